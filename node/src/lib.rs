@@ -6,6 +6,7 @@
 pub mod agent;
 pub mod core;
 pub mod daemon;
+pub mod lease_watch;
 pub mod leaving;
 pub mod listener;
 pub mod member;

@@ -14,6 +14,7 @@ use fs_mirror::Link;
 use fs_mirror::stream::link::LinkError;
 use tokio::sync::watch;
 
+use crate::lease_watch::LeaseWatch;
 use crate::listener::MemberDialer;
 use crate::paths::Paths;
 use crate::security::{Identity, Security};
@@ -38,6 +39,8 @@ pub struct Member {
     pub incarnation: Incarnation,
     /// The last rung of fencing.
     pub watchdog: Watchdog,
+    /// Passes the renewals of the lease on.
+    pub lease_watch: LeaseWatch,
     fresh: watch::Sender<bool>,
     out: watch::Sender<bool>,
     sessions: AtomicU64,
@@ -74,6 +77,7 @@ impl Member {
         watchdog: Watchdog,
     ) -> Self {
         Self {
+            lease_watch: LeaseWatch::start(consensus.lease().changed()),
             paths,
             identity,
             consensus,

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::blocking;
+use super::ticks::next_tick;
 use crate::member::Member;
 use crate::shell::addresses::{
     AddressError, AddressTrouble, Removed, Urgency, ask_for_announcement, remove_configured,
@@ -35,10 +36,10 @@ impl Configured {
     pub(super) fn watch(member: Arc<Member>, module: ModuleName) -> Configured {
         let (tell, found) = watch::channel(None);
         let task = tokio::spawn(async move {
-            let mut looks = tokio::time::interval(LOOK_EVERY);
-            looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            let mut look_at = Instant::now();
             loop {
-                looks.tick().await;
+                tokio::time::sleep_until(look_at).await;
+                look_at = next_tick(Instant::now(), LOOK_EVERY);
                 let removable = removable(&member.state(), &module);
                 if removable.is_empty() {
                     continue;

@@ -150,6 +150,7 @@ impl Leading {
         let warden = Arc::new(Warden {
             consensus: parts.member.consensus.clone(),
             module: parts.module.clone(),
+            lease_watch: parts.member.lease_watch.clone(),
             me: parts.member.id(),
             fresh: parts.member.fresh(),
             out: parts.member.out(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use consensus::state::MirrorRecord;
 use tokio::time::Instant;
 
+use super::ticks::next_tick;
 use super::{Agent, Local, SCRIPTS_LOOK};
 use crate::core::failed_copy::Failures;
 use crate::core::goal::Goal;
@@ -130,9 +131,13 @@ impl Agent {
     }
 
     /// When to look again although no event came.
-    pub(super) fn wake_at(&self) -> Instant {
+    pub(super) fn wake_at(&self, view: &View<'_>) -> Instant {
         let now = Instant::now();
         let lease_ends = self.member.lease_remaining().map(|left| now + left);
+        if view.has_lease && lease_ends.is_none() {
+            // The lease has run out during this look.
+            return now;
+        }
         let early_ends = self.early.as_ref().map(|early| early.until);
         let of_brain = self.brain.wake_at(self.member.lease_length());
         of_brain
@@ -141,6 +146,6 @@ impl Agent {
             .chain(lease_ends)
             .chain(early_ends)
             .filter(|at| *at > now)
-            .fold(now + LOOK_EVERY, Instant::min)
+            .fold(next_tick(now, LOOK_EVERY), Instant::min)
     }
 }

@@ -38,6 +38,7 @@ mod rule_actions;
 mod script_states;
 mod scripts;
 mod stopping_last;
+mod ticks;
 mod warden;
 mod watching;
 
@@ -288,6 +289,7 @@ impl Agent {
     async fn run(mut self) -> Option<Displaced> {
         let mut applied = self.member.consensus.watch();
         let mut lease = self.member.consensus.lease().changed();
+        let mut shortened = self.member.lease_watch.shortened();
         let mut disk_failed = self.disk_failure.changed();
         loop {
             applied.borrow_and_update();
@@ -323,10 +325,11 @@ impl Agent {
             if looks_again {
                 continue;
             }
-            let wake_at = self.wake_at();
+            let wake_at = self.wake_at(&view);
             tokio::select! {
                 changed = applied.changed() => if changed.is_err() { return None },
-                changed = lease.changed() => if changed.is_err() { return None },
+                changed = lease.changed(), if !view.has_lease => if changed.is_err() { return None },
+                changed = shortened.changed() => if changed.is_err() { return None },
                 changed = disk_failed.changed() => if changed.is_err() { return None },
                 changed = self.fresh.changed() => if changed.is_err() { return None },
                 changed = self.out.changed() => if changed.is_err() { return None },

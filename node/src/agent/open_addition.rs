@@ -45,6 +45,11 @@ impl OpenAddition {
         *self.epoch.lock()
     }
 
+    /// The same without waiting; `None` while the note is being written.
+    pub fn try_epoch(&self) -> Option<Option<Epoch>> {
+        self.epoch.try_lock().map(|epoch| *epoch)
+    }
+
     /// Writes, durably, that this primary is about to propose an addition at `epoch`.
     ///
     /// # Errors

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use consensus::liveness::BootTime;
-use consensus::state::{ModuleName, ServerId};
+use consensus::state::{Epoch, ModuleName, ServerId};
 use consensus::{Consensus, Lease};
 use fs_mirror::Gate;
 use parking_lot::Mutex;
@@ -14,11 +14,14 @@ use tokio::sync::{Notify, watch};
 use super::freezing::Freezer;
 use super::open_addition::OpenAddition;
 use crate::core::right::{DaemonFacts, Right};
+use crate::lease_watch::LeaseWatch;
 
 /// Opens and closes the gate of one primary.
 pub(super) struct Warden {
     /// Where records are applied.
     pub consensus: Consensus,
+    /// Tells of each renewal of the lease.
+    pub lease_watch: LeaseWatch,
     /// The module.
     pub module: ModuleName,
     /// This server.
@@ -33,8 +36,8 @@ pub(super) struct Warden {
     pub gate: Arc<Gate>,
     /// Somebody else than the task has set the gate, so the task looks when it closes now.
     pub adjusted: Notify,
-    /// Held from reading to setting: two callers must not set the gate in the wrong order.
-    pub adjusting: Mutex<()>,
+    /// The end of the lease as it was last read. Held from reading to setting: two callers must not set the gate in the wrong order.
+    pub adjusting: Mutex<u64>,
 }
 
 impl Warden {
@@ -46,11 +49,16 @@ impl Warden {
         let mut applied = self.consensus.watch();
         let mut fresh = self.fresh.clone();
         let mut out = self.out.clone();
+        let (warden, renewed) = (Arc::clone(&self), lease.clone());
+        let _renewals = self
+            .lease_watch
+            .subscribe(move || warden.on_renewal(&renewed));
         loop {
             self.adjust(&lease);
-            freezer.follow(self.gate.is_open()).await;
+            let is_open = self.gate.is_open();
+            freezer.follow(is_open).await;
             let ended = tokio::select! {
-                changed = lease_changed.changed() => changed.is_err(),
+                changed = lease_changed.changed(), if !is_open => changed.is_err(),
                 changed = applied.changed() => changed.is_err(),
                 changed = fresh.changed() => changed.is_err(),
                 changed = out.changed() => changed.is_err(),
@@ -65,10 +73,14 @@ impl Warden {
 
     /// The facts about this server that the record does not contain.
     pub(super) fn standing(&self) -> DaemonFacts {
+        self.standing_with(self.addition.epoch())
+    }
+
+    fn standing_with(&self, addition_open: Option<Epoch>) -> DaemonFacts {
         DaemonFacts {
             me: self.me,
             is_fresh: *self.fresh.borrow(),
-            addition_open: self.addition.epoch(),
+            addition_open,
             is_out: *self.out.borrow(),
         }
     }
@@ -76,11 +88,30 @@ impl Warden {
     /// Sets the gate as the right allows now. The partnership calls this before it proposes an addition, too, so that no write is
     /// acknowledged under the former right after that.
     pub(super) fn adjust(&self, lease: &Lease) {
-        let _in_order = self.adjusting.lock();
+        let mut known = self.adjusting.lock();
+        self.set_gate(lease, &mut known, || Some(self.addition.epoch()));
+    }
+
+    /// As `adjust`, but leaves the work to the task when it would have to wait, because a disk must not hold up the gates of other modules.
+    fn on_renewal(&self, lease: &Lease) {
+        match self.adjusting.try_lock() {
+            Some(mut known) => self.set_gate(lease, &mut known, || self.addition.try_epoch()),
+            None => self.adjusted.notify_one(),
+        }
+    }
+
+    fn set_gate(
+        &self,
+        lease: &Lease,
+        known: &mut u64,
+        addition: impl FnOnce() -> Option<Option<Epoch>>,
+    ) {
         // The lease is read first: an older lease on a newer record is harmless, a newer lease on an older record is not.
         let BootTime(until) = lease.valid_until();
         let state = self.consensus.state();
-        let standing = self.standing();
+        let Some(standing) = addition().map(|open| self.standing_with(open)) else {
+            return self.adjusted.notify_one();
+        };
         let right = state
             .modules
             .get(&self.module)
@@ -89,6 +120,10 @@ impl Warden {
             Right::None => self.gate.close(),
             Right::Forever => self.gate.set_forever(),
             Right::WhileLeased => self.gate.set_until(until),
+        }
+        if until < std::mem::replace(known, until) {
+            // The task sleeps until the former end, and must freeze the application sooner.
+            self.adjusted.notify_one();
         }
     }
 }
