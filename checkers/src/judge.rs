@@ -218,7 +218,11 @@ impl Judge {
         match held.rule.action {
             Action::Wait => false,
             Action::Swap => !self.is_swap_barred,
-            Action::Restart | Action::StopStart | Action::Stop | Action::Handler(_) => true,
+            Action::Restart
+            | Action::RestartServices(_)
+            | Action::StopStart
+            | Action::Stop
+            | Action::Handler(_) => true,
         }
     }
 

@@ -21,5 +21,5 @@ mod words;
 pub use condition::set_by_programs;
 pub use judge::{Judge, Reason, RuleState, Verdict};
 pub use programs::Programs;
-pub use resources::{Change, Resource, Resources, States, UnknownResource};
+pub use resources::{Change, Class, Resource, Resources, States, UnknownResource};
 pub use runner::{Moment, Runner};

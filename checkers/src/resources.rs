@@ -1,5 +1,9 @@
 //! The table of resources: what the checkers of one module have found on this server.
 
+mod classes;
+
+pub use classes::Class;
+
 use crate::words::shortened;
 use module::{ResourceName, ResourceState};
 use parking_lot::Mutex;
@@ -32,6 +36,8 @@ pub struct Resources {
 
 struct Table {
     rows: Mutex<Rows>,
+    /// Locked before `rows`.
+    classes: Mutex<BTreeMap<String, Class>>,
     changes: watch::Sender<u64>,
 }
 
@@ -102,7 +108,7 @@ impl Permit {
         self.0.store(false, Ordering::SeqCst);
     }
 
-    fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.0.load(Ordering::SeqCst)
     }
 }
@@ -118,6 +124,7 @@ impl Resources {
         Resources {
             table: Arc::new(Table {
                 rows: Mutex::new(rows),
+                classes: Mutex::default(),
                 changes: watch::Sender::new(0),
             }),
         }

@@ -95,17 +95,19 @@ impl Runner {
         }
     }
 
-    /// Starts the checkers that look at this moment, and ends the others, whose resources go back to `Init`. The same moment again does
-    /// nothing.
+    /// Starts the checkers that look at this moment, and ends the others, whose resources go back to `Init`. The same moment again only
+    /// follows the classes that were enabled or disabled.
     pub fn arm(&mut self, moment: Moment) {
         let former = self.moment.replace(moment);
-        if former == Some(moment) {
-            return;
-        }
+        let is_new = former != Some(moment);
         let resources = &self.surroundings.resources;
+        if let Some(former) = former.filter(|_| is_new) {
+            resources.follow_classes(former, moment);
+        }
         for one in &mut self.checkers {
             let is_wanted = moment.calls_for(one.checker.when);
-            if is_wanted && one.task.is_some() {
+            let is_looking = one.task.as_ref().is_some_and(|task| task.permit.is_valid());
+            if is_wanted && is_looking || !is_wanted && !is_new {
                 continue;
             }
             one.task = None;
@@ -114,15 +116,15 @@ impl Runner {
                 resources.forget(&one.checker.resource);
             }
             if is_wanted {
-                one.task = Some(one.start(resources));
+                one.task = one.start(resources);
             }
         }
     }
 }
 
 impl Armable {
-    fn start(&self, resources: &Resources) -> Task {
-        let permit = Permit::new();
+    fn start(&self, resources: &Resources) -> Option<Task> {
+        let permit = resources.permit(&self.checker.resource)?;
         let own = permit.clone();
         let handle = match &self.source {
             Source::Looks(look) => {
@@ -135,7 +137,7 @@ impl Armable {
                 tokio::spawn(async move { custom.keep_running(&own).await })
             }
         };
-        Task { permit, handle }
+        Some(Task { permit, handle })
     }
 }
 

@@ -1,6 +1,7 @@
 //! The command line. The comments on verbs and options are their help texts.
 
 pub(crate) mod cluster;
+pub(crate) mod errd;
 pub(crate) mod import;
 pub(crate) mod module;
 pub(crate) mod values;

@@ -148,7 +148,7 @@ impl Line {
                 }
                 Some(Takes::Flag(_, option)) => new.push((*option).to_owned()),
                 Some(Takes::Always(_)) => {}
-                Some(Takes::File) => new.push(word.clone()),
+                Some(Takes::File | Takes::Class) => new.push(word.clone()),
                 Some(Takes::Text) => {
                     new.extend(["--".to_owned(), word.clone()]);
                     new.extend(rest.by_ref().cloned());

@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 mod configuration;
+mod errd;
 mod import;
 mod local;
 pub(crate) mod module;

@@ -17,4 +17,5 @@ pub mod renewal;
 pub mod security;
 pub mod services;
 pub mod shell;
+pub mod starts;
 pub mod versions;

@@ -19,6 +19,7 @@ use crate::listener::MemberDialer;
 use crate::paths::Paths;
 use crate::security::{Identity, Security};
 use crate::shell::watchdog::Watchdog;
+use crate::starts::Starts;
 
 /// How long one attempt to commit this daemon's start looks for a leader.
 const START_PROPOSAL_DEADLINE: Duration = Duration::from_secs(5);
@@ -41,6 +42,8 @@ pub struct Member {
     pub watchdog: Watchdog,
     /// Passes the renewals of the lease on.
     pub lease_watch: LeaseWatch,
+    /// When the applications started that run here.
+    pub starts: Starts,
     fresh: watch::Sender<bool>,
     out: watch::Sender<bool>,
     sessions: AtomicU64,
@@ -85,6 +88,7 @@ impl Member {
             dialer,
             incarnation,
             watchdog,
+            starts: Starts::default(),
             fresh: watch::Sender::new(false),
             out: watch::Sender::new(false),
             sessions: AtomicU64::new(incarnation.0 << 32),

@@ -13,6 +13,7 @@ mod control;
 mod difference;
 mod discarding;
 mod diverged;
+mod errd;
 mod explain;
 mod force;
 mod joining;

@@ -25,6 +25,7 @@ mod homecoming;
 mod links;
 mod membership;
 mod relayed;
+mod remedies;
 mod survival;
 mod templates;
 mod trees;
@@ -383,6 +384,20 @@ pub const ALL: &[Scenario] = &[
         start: Start::Formed,
         bounds: &[],
         round: words::start_words,
+    },
+    Scenario {
+        name: "remedies",
+        about: "a handler mends a process of its own class, single services restart, a module follows the restart of another, a server reboots",
+        start: Start::Formed,
+        bounds: &[],
+        round: remedies::remedies,
+    },
+    Scenario {
+        name: "last_primary",
+        about: "defaultprim is lastprim, and the primary is stopped and started: it leads again",
+        start: Start::Mirrored,
+        bounds: &[],
+        round: homecoming::last_primary,
     },
     Scenario {
         name: "templates",

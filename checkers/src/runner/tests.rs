@@ -361,3 +361,40 @@ fn regression_the_first_look_at_a_port_gives_the_application_time_to_listen() {
         assert_eq!(delay_of(&checker), checker.interval * intervals, "{when:?}");
     }
 }
+
+/// Goal: a class looks only while it is enabled, and one of the application does not go on looking on a secondary.
+#[tokio::test]
+async fn a_class_looks_until_it_is_disabled_or_its_role_ends() {
+    let checkers = vec![module("up", When::Pre), module("app", When::Pre)];
+    let (mut runner, resources) = runner(checkers, &Daemon::new(&[]));
+    let classes = [("early", "module.up"), ("late", "module.app")];
+    resources.set_classes(
+        &classes
+            .map(|(class, one)| (class.to_owned(), vec![name(one)]))
+            .into(),
+    );
+    let steps = [
+        (None, Moment::Stopped, Init, Init),
+        (Some(("early", true)), Moment::Waiting, Up, Init),
+        (Some(("late", true)), Moment::Prim, Up, Down),
+        (Some(("late", false)), Moment::Prim, Up, Init),
+        (Some(("late", true)), Moment::Prim, Up, Down),
+        (None, Moment::Alone, Up, Down),
+        (None, Moment::Waiting, Up, Init),
+        (None, Moment::Stopped, Init, Init),
+        (None, Moment::Waiting, Init, Init),
+    ];
+    for (switch, moment, early, late) in steps {
+        if let Some((class, is_enabled)) = switch {
+            resources.switch_class(class, is_enabled);
+        }
+        runner.arm(moment);
+        let looking: Vec<bool> = runner
+            .checkers
+            .iter()
+            .map(|one| one.task.is_some())
+            .collect();
+        assert_eq!(looking, [early != Init, late != Init], "{moment:?}");
+        reaches(&resources, &[("module.up", early), ("module.app", late)]).await;
+    }
+}

@@ -1,5 +1,6 @@
 //! `skcli module ...`
 
+use super::errd::{Errd, Failures};
 use super::values::{author_name, member_name, module_name, resource_name, seconds, word};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -40,6 +41,10 @@ pub(crate) enum ModuleVerb {
     Rules(MaybeNamed),
     /// Switch the failover rules off while you mend something, and on again
     Checkers(Checkers),
+    /// Begin or end watching the processes of a class of your own, on this server
+    Errd(Errd),
+    /// The failures that maxloop counts on this server; exits with 1 when they are too many
+    Failures(Failures),
     /// State changes and script output on this server, newest last
     Log(Log),
     /// Put a line into the log of a module, on this server

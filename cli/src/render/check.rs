@@ -41,6 +41,28 @@ pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
             format!("{server}, whenever its copy is in sync (defaultprim)"),
         );
     }
+    if configuration.service.last_primary_returns {
+        line(
+            "leads",
+            "a primary that was stopped or lost, once it is in sync again (defaultprim)".to_owned(),
+        );
+    }
+    if configuration.service.reboots {
+        line(
+            "reboots",
+            "the server, when a rule says stopstart (automatic_reboot)".to_owned(),
+        );
+    }
+    for (class, resources) in &configuration.watching.classes {
+        let names: Vec<String> = resources.iter().map(ToString::to_string).collect();
+        line(
+            "class",
+            format!(
+                "{}: watched only after skcli module errd enable {class}",
+                names.join(", ")
+            ),
+        );
+    }
     for address in &configuration.virtual_addresses {
         line("address", virtual_address(address));
     }

@@ -26,6 +26,7 @@ fn argument(takes: &Takes) -> (String, String) {
         Takes::Flag(old, new) => (format!(" {old}"), format!(" {new}")),
         Takes::Always(old) => (format!(" {old}"), String::new()),
         Takes::File => same("FILE"),
+        Takes::Class => same("CLASS"),
         Takes::Text => same("TEXT"),
         Takes::Not(..) | Takes::Placed | Takes::Everywhere => Default::default(),
     }

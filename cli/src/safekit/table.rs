@@ -27,6 +27,8 @@ pub(super) enum Takes {
     /// An option that Sidekick always follows.
     Always(&'static str),
     File,
+    /// A class of `<proc>`.
+    Class,
     /// All words from here on. It is the last one of its verb.
     Text,
     /// An argument that is refused, for this reason.
@@ -45,7 +47,7 @@ impl Takes {
             | Takes::Flag(old, _)
             | Takes::Always(old)
             | Takes::Not(old, _) => word == *old,
-            Takes::File => !word.starts_with('-'),
+            Takes::File | Takes::Class => !word.starts_with('-'),
             Takes::Text => true,
             Takes::Placed | Takes::Everywhere => false,
         }
@@ -53,7 +55,7 @@ impl Takes {
 }
 
 use Answer::{Needless, Runs, Type};
-use Takes::{Always, Everywhere, File, Flag, Module, Not, Placed, Text, Value};
+use Takes::{Always, Class, Everywhere, File, Flag, Module, Not, Placed, Text, Value};
 
 /// Who asks. SafeKit counts such calls for `maxloop`.
 const WHO: Takes = Value("-i", "-i", "WHO");
@@ -61,7 +63,6 @@ const NO_FULLSYNC: Takes = Not(
     "fullsync",
     "a reintegration compares whole trees, so it finds every difference by itself",
 );
-const WATCHED: &str = "a running module takes another userconfig.xml, with or without the checker";
 
 const fn verb(old: &'static [&'static str], answer: Answer) -> Verb {
     Verb { old, answer }
@@ -333,16 +334,14 @@ pub(super) const TABLE: &[Verb] = &[
         ),
     ),
     verb(
-        &["errd enable", "errd disable"],
-        Type("skcli module config -m NAME DIRECTORY", WATCHED),
+        &["errd enable"],
+        Runs("module errd enable", &[Module, Class]),
     ),
     verb(
-        &["errd list"],
-        Type(
-            "skcli module resources -m NAME",
-            "it shows all that is watched",
-        ),
+        &["errd disable"],
+        Runs("module errd disable", &[Module, Class]),
     ),
+    verb(&["errd list"], Runs("module errd list", &[Module])),
     verb(
         &["failover"],
         Type(
@@ -354,16 +353,11 @@ pub(super) const TABLE: &[Verb] = &[
         &["kill"],
         Needless("a stop ends every process that the module has started"),
     ),
-    verb(
-        &["incloop", "checkloop"],
-        Needless("the daemon itself counts how often an application is started again"),
-    ),
+    verb(&["incloop"], Runs("module failures --add", &[Module, WHO])),
+    verb(&["checkloop"], Runs("module failures", &[Module])),
     verb(
         &["resetloop"],
-        Type(
-            "skcli module start -m NAME",
-            "a start by a person begins the count anew",
-        ),
+        Runs("module failures --reset", &[Module, WHO]),
     ),
     // Replication
     verb(

@@ -173,7 +173,7 @@ fn the_table_is_consistent() {
         }
         if let Answer::Runs(new, _) = &verb.answer {
             let mut command = Args::command();
-            for word in new.split(' ').take_while(|word| !word.starts_with('-')) {
+            for word in new.split(' ').take(2) {
                 command = command.find_subcommand(word).unwrap().clone();
             }
             assert!(!command.has_subcommands(), "{new} is no verb");

@@ -1,6 +1,6 @@
 //! The verbs of `skcli module`.
 
-use super::{configuration, local, new, state, watching};
+use super::{configuration, errd, local, new, state, watching};
 use crate::args::module::{
     Change, Diverged, Install, Log, ModuleVerb, Named, Placed, Prim, Waited,
 };
@@ -41,6 +41,8 @@ pub(crate) async fn run(
         ModuleVerb::Set(args) => watching::set(args, daemon, output).await,
         ModuleVerb::Rules(args) => watching::rules(args, daemon, output).await,
         ModuleVerb::Checkers(args) => watching::checkers(args, daemon, output).await,
+        ModuleVerb::Errd(args) => errd::errd(args, daemon, output).await,
+        ModuleVerb::Failures(args) => errd::failures(args, daemon, output).await,
         ModuleVerb::Note(args) => watching::note(args, daemon, output).await,
         ModuleVerb::Log(args) => log(args, daemon, output).await,
         ModuleVerb::Explain(args) => explain(args, daemon, output).await,

@@ -182,7 +182,7 @@ pub(super) async fn note(
     )
 }
 
-fn named(name: &Calling) -> Result<String, Failure> {
+pub(super) fn named(name: &Calling) -> Result<String, Failure> {
     let module = name.module.clone().or_else(calling_module);
     module.ok_or_else(no_module)
 }

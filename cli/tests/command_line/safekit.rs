@@ -32,6 +32,28 @@ fn old_commands_run_as_new_ones() {
         ("safekit state -lq", 3, "PRIM\n"),
         ("module state -lq pg", 3, "PRIM\n"),
         ("safekit --dry-run stop", 0, "skcli module stop -m pg\n"),
+        ("safekit errd enable mail", 0, "mail: enabled (proc.mail)\n"),
+        (
+            "safekit errd list",
+            0,
+            "batch: disabled (proc.batch)\nmail: disabled (proc.mail)\n",
+        ),
+        ("safekit errd disable", 2, ""),
+        (
+            "safekit checkloop",
+            0,
+            "failures within 1 h: 3; maxloop allows 3\n",
+        ),
+        (
+            "safekit incloop -i mend",
+            1,
+            "failures within 1 h: 4; maxloop allows 3\n",
+        ),
+        (
+            "safekit resetloop",
+            0,
+            "failures within 1 h: 0; maxloop allows 3\n",
+        ),
         ("safekit stopstart", 2, ""),
         ("safekit boot on", 2, ""),
         ("safekit -p", 2, ""),

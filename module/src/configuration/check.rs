@@ -192,10 +192,6 @@ fn read_module(element: &Element, reading: &mut Reading) -> Result<Checker, Conf
     if reading.value(element, "ident")?.is_some() {
         resource = ident("module", element, reading)?;
     }
-    let text = format!(
-        "<module> makes this module wait while {name} does not serve; unlike in SafeKit, this module goes on when {name} is only started again"
-    );
-    reading.notice(element.at, text);
     let probe = Probe::Module {
         name,
         host: host_asked,

@@ -68,13 +68,20 @@ fn read_process(
     } else {
         Probe::Process(processes(element, &name, reading)?)
     };
-    let when = class(&reading.needed(element, "class")?)?;
+    let class_name = reading.needed(element, "class")?;
+    let when = class(&class_name)?;
+    if when.is_none() {
+        let class = gathering.classes.entry(class_name.text).or_default();
+        class.push(resource.clone());
+    }
     let action = match reading.value(element, "action")? {
         Some(value) => action(&value)?,
         None => Some(Action::StopStart),
     };
-    let because = "scripts are not told which service ended; they start all of them";
-    reading.without_effect(element, "restart_services", because);
+    let may_name_services = is_unit && action == Some(Action::Restart);
+    let action = services(element, may_name_services, reading)?
+        .map(Action::RestartServices)
+        .or(action);
     // No waiting: a process that has ended does not come back by itself.
     let rule = action.map(|action| {
         let label = format!("proc_{}", resource.id);
@@ -82,12 +89,35 @@ fn read_process(
     });
     let checker = Checker {
         resource,
-        when,
+        when: when.unwrap_or(When::Pre),
         probe,
         interval,
         timeout: LOOK_TIMEOUT,
     };
     gathering.add(element.at, checker, rule)
+}
+
+/// The names in `restart_services`, in the order of their start.
+fn services(
+    element: &Element,
+    has_effect: bool,
+    reading: &mut Reading,
+) -> Result<Option<Vec<String>>, ConfigError> {
+    let Some(value) = reading.value(element, "restart_services")? else {
+        return Ok(None);
+    };
+    if !has_effect {
+        let because = "it needs service=\"yes\" and action=\"restart\"";
+        reading.without_effect(element, "restart_services", because);
+        return Ok(None);
+    }
+    let names = value
+        .text
+        .split(',')
+        .map(str::trim)
+        .filter(|name| !name.is_empty());
+    let names: Vec<String> = names.map(str::to_owned).collect();
+    Ok((!names.is_empty()).then_some(names))
 }
 
 fn unit(element: &Element, name: &Value, reading: &mut Reading) -> Result<Probe, ConfigError> {
@@ -189,18 +219,18 @@ fn small(number: u64) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
 
-fn class(value: &Value) -> Result<When, ConfigError> {
+/// `None`: a class of the module's own, which its scripts enable.
+fn class(value: &Value) -> Result<Option<When>, ConfigError> {
     if !CLASSES.contains(&value.text.as_str()) && nearest(&value.text, CLASSES).is_none() {
-        let because = "a class of your own needs the command errd enable; use prim, both, pre, second or sec, which the module switches itself";
-        return Err(value.later(because));
+        return resource_name("proc", value).map(|_| None);
     }
-    Ok(match value.word(CLASSES)? {
+    Ok(Some(match value.word(CLASSES)? {
         "prim" => When::Prim,
         "both" => When::Both,
         "pre" => When::Pre,
         "second" => When::Second,
         _sec => When::Sec,
-    })
+    }))
 }
 
 /// `None`: nothing is done.

@@ -51,6 +51,7 @@ const DEFAULTS: &[(&str, &str, Action)] = &[
 pub(super) struct Failover {
     /// A condition must hold so long before its rule acts.
     pub(super) handle_time: Duration,
+    pub(super) period: Duration,
     pub(super) has_defaults: bool,
     written: Vec<Written>,
     /// The place of `<failover>`, if there is one.
@@ -66,6 +67,7 @@ impl Failover {
         let Some(element) = element else {
             return Ok(Failover {
                 handle_time: HANDLE_TIME,
+                period: PERIOD,
                 has_defaults: true,
                 written: Vec::new(),
                 at: Position { line: 1, column: 1 },
@@ -77,7 +79,7 @@ impl Failover {
             Some(value) => value.word(&["yes", "no"])? == "yes",
             None => true,
         };
-        let handle_time = read_times(element, reading)?;
+        let (period, handle_time) = read_times(element, reading)?;
         if let Some(problem) = lua::refused(&element.texts) {
             return Err(problem);
         }
@@ -85,6 +87,7 @@ impl Failover {
         refuse_twins(&written)?;
         Ok(Failover {
             handle_time,
+            period,
             has_defaults,
             written,
             at: element.at,
@@ -197,8 +200,8 @@ fn names(condition: &Condition, resource: &ResourceName) -> bool {
     }
 }
 
-/// `handle_time`, which must be a multiple of `period`.
-fn read_times(element: &Element, reading: &mut Reading) -> Result<Duration, ConfigError> {
+/// `period`, and `handle_time`, which must be a multiple of it.
+fn read_times(element: &Element, reading: &Reading) -> Result<(Duration, Duration), ConfigError> {
     let period = reading.value(element, "period")?;
     let handle_time = reading.value(element, "handle_time")?;
     let time = |value: &Option<super::value::Value>, default| match value {
@@ -215,10 +218,7 @@ fn read_times(element: &Element, reading: &mut Reading) -> Result<Duration, Conf
             return Err(value.wrong(expected));
         }
     }
-    let because =
-        "rules are tried whenever a resource changes; handle_time alone says when they act";
-    reading.without_effect(element, "period", because);
-    Ok(held)
+    Ok((every, held))
 }
 
 fn refuse_twins(written: &[Written]) -> Result<(), ConfigError> {

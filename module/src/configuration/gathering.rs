@@ -13,6 +13,7 @@ use super::{check, errd};
 use crate::error::{ConfigError, Problem};
 use crate::position::Position;
 use crate::xml::Element;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Most checkers of a module.
@@ -38,6 +39,8 @@ struct Entry {
 #[derive(Default)]
 pub(super) struct Gathering {
     entries: Vec<Entry>,
+    /// The classes of `<proc>` that the module names itself.
+    pub(super) classes: BTreeMap<String, Vec<ResourceName>>,
 }
 
 /// Reads the sections of `<service>` that watch something. `brought` are the checkers that addresses and interfaces bring along.
@@ -60,6 +63,7 @@ pub(super) fn read(
     if let Some(check) = reading.optional(service, "check")? {
         check::read(check, failover.handle_time, reading, &mut gathering)?;
     }
+    let (classes, period) = (std::mem::take(&mut gathering.classes), failover.period);
     let (mut checkers, mut rules) = gathering.finish();
     let own = find_own_addresses(&mut checkers, virtual_addresses);
     if failover.has_defaults {
@@ -76,7 +80,12 @@ pub(super) fn read(
         }
     }
     let rules = failover.rules(rules, &checkers, reading)?;
-    Ok(Watching { checkers, rules })
+    Ok(Watching {
+        checkers,
+        rules,
+        classes,
+        period,
+    })
 }
 
 /// Turns each `<ip>` whose address is not in `<vip>` into a look at this server's own addresses; returns their resources.

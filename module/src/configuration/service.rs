@@ -42,6 +42,10 @@ pub struct Service {
     pub failover: bool,
     /// `defaultprim`: the server that leads whenever its copy is in sync; `None`: the role stays where it is.
     pub default_primary: Option<String>,
+    /// `defaultprim="lastprim"`: a server that stopped or was lost as the primary leads again when its copy is in sync.
+    pub last_primary_returns: bool,
+    /// `automatic_reboot`: the action `stopstart` reboots the server.
+    pub reboots: bool,
     /// `maxloop`: how often an application that died is started again within `restarts_within`.
     pub restarts_max: u64,
     /// `loop_interval`; zero: restarts are not counted.
@@ -72,22 +76,18 @@ impl Service {
             Some(failover) => failover.on_off()?,
             None => true,
         };
-        let default_primary = read_default_primary(element, reading)?;
+        let mut default_primary = read_default_primary(element, reading)?;
+        let last_primary_returns = default_primary.take_if(|name| name == "lastprim").is_some();
         let (restarts_max, restarts_within) = read_loop(element, reading)?;
-        if let Some(reboot) = reading.value(element, "automatic_reboot")?
-            && reboot.on_off()?
-        {
-            reading.without_effect(
-                element,
-                "automatic_reboot",
-                "Sidekick never reboots a server; the module alone is stopped and started",
-            );
-        }
+        let reboots = reading.value(element, "automatic_reboot")?;
+        let reboots = reboots.map_or(Ok(false), |reboots| reboots.on_off())?;
         let service = Service {
             boot,
             boot_delay,
             failover,
             default_primary,
+            last_primary_returns,
+            reboots,
             restarts_max,
             restarts_within,
         };
@@ -131,11 +131,6 @@ fn read_default_primary(
     }
     match value.text.as_ref() {
         "alone" => Ok(None),
-        "lastprim" => {
-            let because = "the primary stays where it is until skcli module swap";
-            reading.without_effect(element, "defaultprim", because);
-            Ok(None)
-        }
         server => Ok(Some(server.to_owned())),
     }
 }

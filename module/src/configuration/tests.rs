@@ -221,18 +221,6 @@ fn attributes_without_effect_give_a_notice_each() {
     assert_eq!(none, []);
     let cases = [
         (
-            "defaultprim=\"lastprim\"",
-            "",
-            "",
-            "defaultprim of <service> has no effect: the primary stays",
-        ),
-        (
-            "automatic_reboot=\"on\"",
-            "",
-            "",
-            "automatic_reboot of <service> has no effect: Sidekick never",
-        ),
-        (
             "",
             "where=\"one_side\"",
             "",

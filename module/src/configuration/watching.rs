@@ -3,6 +3,7 @@
 mod text;
 
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -13,6 +14,10 @@ pub struct Watching {
     pub checkers: Vec<Checker>,
     /// The rules in the order in which they are tried: written ones, then those that follow from a checker, then the default ones.
     pub rules: Vec<Rule>,
+    /// The classes of `<proc>` that scripts enable and disable, each with its resources.
+    pub classes: BTreeMap<String, Vec<ResourceName>>,
+    /// `period` of `<failover>`: the rules see a change of a resource within this time.
+    pub period: Duration,
 }
 
 impl Watching {
@@ -280,6 +285,8 @@ pub enum Which {
 pub enum Action {
     /// Stop and start the application on this server.
     Restart,
+    /// Let the scripts stop and start these services alone; if that fails, the same as `StopStart`.
+    RestartServices(Vec<String>),
     /// Hand over to the secondary; without one in sync, the same as `Restart`.
     StopStart,
     /// Do not lead before the condition ends.

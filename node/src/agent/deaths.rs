@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use api::v1::{Counting, FailuresReply};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::task::JoinHandle;
 
 use super::open_addition::replace_durably;
 use crate::core::deaths::{DeathResponse, Deaths, Limit};
@@ -17,6 +19,9 @@ use crate::core::given_up::GivenUp;
 struct Notes {
     /// Unix times, seconds.
     deaths: Vec<u64>,
+    /// When a rule rebooted the server, in the same form.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    reboots: Vec<u64>,
     /// Why the module was given up on this server.
     given_up: Option<String>,
     /// The cluster does not know of that yet. Not written otherwise, so that the file stays as the first release wrote it.
@@ -36,7 +41,8 @@ pub(super) struct DeathNotes {
 #[derive(Debug, Default)]
 struct PendingNotes {
     content: Mutex<Option<Vec<u8>>>,
-    turn: Mutex<()>,
+    /// The last write has succeeded.
+    turn: Mutex<bool>,
 }
 
 impl DeathNotes {
@@ -56,13 +62,44 @@ impl DeathNotes {
 
     /// Notes that the application died just now, and says what follows.
     pub(super) fn on_death(&mut self, limit: Limit) -> DeathResponse {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = since.map_or(0, |since| since.as_secs());
         let mut deaths = Deaths(std::mem::take(&mut self.notes.deaths));
-        let answer = deaths.on_death(now, limit);
+        let answer = deaths.on_death(unix_s(), limit);
         self.notes.deaths = deaths.0;
         self.keep();
         answer
+    }
+
+    /// Reads or changes the count for a script, which decides itself what follows.
+    pub(super) fn count(&mut self, counting: Counting, limit: Limit) -> FailuresReply {
+        match counting {
+            Counting::Check => {}
+            Counting::Add => {
+                self.on_death(limit);
+            }
+            Counting::Reset => {
+                self.notes.deaths.clear();
+                self.keep();
+            }
+        }
+        FailuresReply {
+            failures: Deaths(self.notes.deaths.clone()).count(unix_s(), limit),
+            failures_max: limit.restarts_max,
+            within_s: limit.within.as_secs(),
+            plan: Vec::new(),
+        }
+    }
+
+    /// True when the server has not rebooted too often.
+    pub(super) fn may_reboot(&self, limit: Limit) -> bool {
+        Deaths(self.notes.reboots.clone()).on_reboot(unix_s(), limit)
+    }
+
+    /// Notes a reboot. The task answers true when the notes are durable; without them nothing would limit the reboots.
+    pub(super) fn on_reboot(&mut self, limit: Limit) -> JoinHandle<bool> {
+        let mut reboots = Deaths(std::mem::take(&mut self.notes.reboots));
+        reboots.on_reboot(unix_s(), limit);
+        self.notes.reboots = reboots.0;
+        self.keep()
     }
 
     /// Why the module was given up on this server.
@@ -98,18 +135,26 @@ impl DeathNotes {
     }
 
     /// Writes in the background, because the disk may hang. At worst the count is lost with the daemon.
-    fn keep(&self) {
+    fn keep(&self) -> JoinHandle<bool> {
         let path = self.path.clone();
         let pending = Arc::clone(&self.pending);
         *pending.content.lock() = serde_json::to_vec(&self.notes).ok();
         tokio::task::spawn_blocking(move || {
-            let _turn = pending.turn.lock();
+            let mut is_kept = pending.turn.lock();
             let Some(content) = pending.content.lock().take() else {
-                return;
+                return *is_kept;
             };
-            if let Err(error) = replace_durably(&path, &content) {
+            let written = replace_durably(&path, &content);
+            *is_kept = written.is_ok();
+            if let Err(error) = written {
                 tracing::warn!(%error, "the deaths of the application are not kept in {}", path.display());
             }
-        });
+            *is_kept
+        })
     }
+}
+
+fn unix_s() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.map_or(0, |since| since.as_secs())
 }

@@ -4,23 +4,27 @@ use consensus::state::{MirrorRecord, ServerId};
 use tokio::sync::oneshot;
 
 use super::{Agent, Local};
-use crate::core::default_primary::stays;
+use crate::core::default_primary::{last_primary, stays};
 use crate::core::goal::Goal;
 use crate::member::unix_ms;
 
 impl Agent {
     /// The other server, when `defaultprim` names it and this one leads.
     pub(super) fn default_primary(&self, record: Option<&MirrorRecord>) -> Option<ServerId> {
-        let named = self
-            .installed
-            .configuration
-            .service
-            .default_primary
-            .as_ref()?;
-        let (record, me) = (record?, self.member.id());
-        let peer = record.peer_of(me)?;
-        let is_named = self.member.name_of(peer) == *named;
-        (is_named && record.primary == Some(me)).then_some(peer)
+        let (service, me) = (&self.installed.configuration.service, self.member.id());
+        let peer = record
+            .filter(|record| record.primary == Some(me))?
+            .peer_of(me)?;
+        if service.last_primary_returns {
+            let state = self.member.state();
+            let events = state
+                .events
+                .iter()
+                .rev()
+                .filter(|event| event.module.as_ref() == Some(&self.module));
+            return last_primary(events.map(|event| &event.kind)).filter(|last| *last == peer);
+        }
+        (*service.default_primary.as_ref()? == self.member.name_of(peer)).then_some(peer)
     }
 
     /// Asks for a switchover when it is time; true when the situation should be looked at again at once.

@@ -44,7 +44,7 @@ impl Agent {
             scripts: application.scripts_under_way(),
             asked: AgentRequests {
                 swap_at: self.swap.as_ref().map(|(epoch, _)| *epoch),
-                is_leaving: self.leaving.is_some(),
+                is_leaving: self.leaving.is_some() || self.reboot.is_wanted(),
                 is_leave_overdue: self.is_leave_overdue,
                 may_lead: self.may_lead(),
                 keeps_role: self.keeps_role(),

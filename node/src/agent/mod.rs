@@ -30,6 +30,7 @@ mod partnership;
 mod preparing;
 mod prestart;
 mod proposals;
+mod rebooting;
 mod reconfiguring;
 mod removal;
 mod report;
@@ -82,6 +83,7 @@ use led_last::LedLast;
 use other_server::OtherServer;
 use preparing::until_ready;
 use prestart::PrestartLook;
+use rebooting::Reboot;
 use reconfiguring::Reconfiguring;
 use requests::{EarlySession, answer};
 
@@ -229,6 +231,7 @@ struct Agent {
     reconfiguring: Reconfiguring,
     /// How long the server that `defaultprim` names has been ready to lead.
     homecoming: Homecoming,
+    reboot: Reboot,
 }
 
 impl Agent {
@@ -246,6 +249,7 @@ impl Agent {
         installed
             .watching
             .switch(CheckerSwitch::of(&module_dir).is_off(), Duration::ZERO);
+        installed.watching.ask_with(Arc::clone(other.ask()));
         let configured = Configured::watch(Arc::clone(&member), module.clone());
         Self {
             configured,
@@ -282,6 +286,7 @@ impl Agent {
             is_displaced: false,
             reconfiguring: Reconfiguring::default(),
             homecoming: Homecoming::default(),
+            reboot: Reboot::default(),
         }
     }
 
@@ -321,7 +326,8 @@ impl Agent {
             }
             let looks_again = self.act(&view, goal).await
                 || self.follow_rules(record.as_ref(), goal)
-                || self.return_role(record.as_ref(), goal);
+                || self.return_role(record.as_ref(), goal)
+                || self.reboot_once_left(&view);
             if looks_again {
                 continue;
             }

@@ -11,8 +11,9 @@ use tokio::sync::watch;
 use crate::core::giving_way::OtherCopy;
 use crate::member::Member;
 
-/// Pause between two questions.
+/// Pause between two questions, unless `period` of `<failover>` is shorter.
 const ASK_EVERY: Duration = Duration::from_secs(2);
+const ASK_EVERY_MIN: Duration = Duration::from_millis(100);
 /// One lost answer may be chance, and would begin the times of all rules anew.
 const MISSED_MAX: u32 = 2;
 
@@ -28,6 +29,10 @@ pub struct OwnWord {
     pub states: States,
     /// It is a secondary that could take over, and no failover rule forbids that.
     pub is_ready: bool,
+    /// The condition of a `wait` rule holds there.
+    pub must_wait: bool,
+    /// When the application started there; `None`: it does not run.
+    pub started_unix_ms: Option<u64>,
     /// It is the primary, and its copy is mounted.
     pub leads: bool,
     /// Its copy.
@@ -39,6 +44,7 @@ pub(super) struct OtherServer {
     ask: AskServer,
     member: Arc<Member>,
     module: ModuleName,
+    pause: Duration,
     /// What counts as its word; the task ends with the last reader.
     answers: Option<watch::Receiver<Heard>>,
 }
@@ -49,6 +55,7 @@ impl OtherServer {
             ask,
             member,
             module,
+            pause: ASK_EVERY,
             answers: None,
         }
     }
@@ -56,6 +63,14 @@ impl OtherServer {
     /// Asks once.
     pub(super) fn ask(&self) -> &AskServer {
         &self.ask
+    }
+
+    /// Asks at least once in this time from now on.
+    pub(super) fn set_period(&mut self, period: Duration) {
+        let pause = period.clamp(ASK_EVERY_MIN, ASK_EVERY);
+        if std::mem::replace(&mut self.pause, pause) != pause {
+            self.answers = None;
+        }
     }
 
     /// Begins or ends to ask.
@@ -74,7 +89,7 @@ impl OtherServer {
                 async move { asked?.await }
             };
             let (said, answers) = watch::channel(Heard::default());
-            tokio::spawn(keep_asking(question, said));
+            tokio::spawn(keep_asking(question, self.pause, said));
             self.answers = Some(answers);
         }
     }
@@ -105,7 +120,7 @@ fn peer_of(member: &Member, module: &ModuleName) -> Option<ServerId> {
     member.state().modules.get(module)?.peer_of(member.id())
 }
 
-async fn keep_asking<F>(question: impl Fn() -> F, said: watch::Sender<Heard>)
+async fn keep_asking<F>(question: impl Fn() -> F, pause: Duration, said: watch::Sender<Heard>)
 where
     F: Future<Output = Option<OwnWord>>,
 {
@@ -119,7 +134,7 @@ where
         });
         tokio::select! {
             () = said.closed() => return,
-            () = tokio::time::sleep(ASK_EVERY) => {}
+            () = tokio::time::sleep(pause) => {}
         }
     }
 }

@@ -80,14 +80,15 @@ impl Agent {
         }
     }
 
+    /// `maxloop` and `loop_interval`.
+    pub(super) fn limit(&self) -> Limit {
+        Limit::of(&self.installed.configuration.service)
+    }
+
     /// Counts a failure of the application, and says that `consequence` follows. After too many failures the module stops on this server
     /// instead, so that the other one can lead; then the answer is false.
     pub(super) fn count_failure(&mut self, because: &str, consequence: &str) -> bool {
-        let service = &self.installed.configuration.service;
-        let limit = Limit {
-            restarts_max: service.restarts_max,
-            within: service.restarts_within,
-        };
+        let limit = self.limit();
         let within = in_words(limit.within);
         let said = match self.deaths.on_death(limit) {
             DeathResponse::Restart { number: 0 } => format!("{because}: {consequence}"),
@@ -198,7 +199,7 @@ impl Agent {
         }));
     }
 
-    fn say_of_application(&self, trouble: Option<String>) {
+    pub(super) fn say_of_application(&self, trouble: Option<String>) {
         self.report
             .send_modify(|report| report.application_trouble = trouble);
     }

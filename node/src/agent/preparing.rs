@@ -83,6 +83,8 @@ fn refuse(request: Request) -> Option<Leaving> {
         }
         // This server is no secondary. The caller learns that, and the primary drops this copy.
         Request::StopLast { .. } | Request::Note { .. } => None,
+        // The caller says that the module is not ready.
+        Request::CountFailures { .. } => None,
         // The agent reads the file that says so.
         Request::SwitchCheckers { .. } => None,
         Request::Session { link, .. } => {

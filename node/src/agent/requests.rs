@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::v1::{Counting, FailuresReply};
 use consensus::state::{Epoch, MirrorRecord, ServerId};
 use fs_mirror::{Hello, Link, RefusalReason, Start};
 use tokio::sync::oneshot;
@@ -50,6 +51,13 @@ pub enum Request {
     SwitchCheckers {
         /// They do not act from now on.
         is_off: bool,
+    },
+    /// Read or change the count of failures that `maxloop` limits.
+    CountFailures {
+        /// The change.
+        counting: Counting,
+        /// Receives the count after it.
+        done: oneshot::Sender<FailuresReply>,
     },
     /// Put a line into the log of the module.
     Note {
@@ -113,6 +121,9 @@ impl Agent {
             Request::SwitchCheckers { is_off } => {
                 let now = self.now();
                 self.installed.watching.switch(is_off, now);
+            }
+            Request::CountFailures { counting, done } => {
+                answer(done, self.deaths.count(counting, self.limit()))
             }
             Request::Note { text } => self.installed.application.note(&text),
             Request::Session { link, hello } => self.on_session(link, hello),

@@ -5,9 +5,11 @@ use consensus::state::MirrorRecord;
 use module::{Action, ResourceState};
 use tokio::sync::oneshot;
 
+use super::rebooting::Reboot;
 use super::watching::{Handler, Watching};
 use super::{Agent, Local};
 use crate::core::goal::Goal;
+use crate::core::module_agent::View;
 use crate::core::wait_rules::{Part, Situation, Successor, WaitRules};
 
 impl Agent {
@@ -79,7 +81,10 @@ impl Agent {
     fn take_handled(&mut self) -> Option<(Action, Reason)> {
         let Handler { reason, task } = self.installed.watching.take_ended_handler()?;
         match futures_util::FutureExt::now_or_never(task)? {
-            Ok(Ok(())) => None,
+            Ok(Ok(())) => {
+                self.say_of_application(None);
+                None
+            }
             Ok(Err(why)) => {
                 let text = format!("{}; {why}", reason.text);
                 Some((Action::StopStart, Reason { text, ..reason }))
@@ -101,7 +106,13 @@ impl Agent {
         let is_leading = matches!(self.local, Local::Leading(_));
         // With `failover="off"` only a rule that names it moves the role.
         let may_move = *action == Action::Swap || !self.keeps_role();
-        let successor = record.filter(|record| is_leading && may_move && record.in_sync.len() >= 2);
+        // A server that must wait would give the role back.
+        let is_welcome =
+            *action == Action::Swap || self.other.word().is_none_or(|word| !word.must_wait);
+        let reboots =
+            self.installed.configuration.service.reboots && self.deaths.may_reboot(self.limit());
+        let successor = record
+            .filter(|record| is_leading && may_move && is_welcome && record.in_sync.len() >= 2);
         match (action, successor) {
             (Action::Wait, _) | (Action::Swap, None) => false,
             (Action::Stop, _) => {
@@ -118,6 +129,16 @@ impl Agent {
                     .set_handler(Handler { reason, task });
                 false
             }
+            (Action::RestartServices(names), _) => {
+                self.restart_services(names, reason, &because);
+                true
+            }
+            (Action::StopStart, _) if reboots => {
+                if self.count_failure(&because, "this server reboots") {
+                    self.reboot = Reboot::Stopping(self.deaths.on_reboot(self.limit()));
+                }
+                true
+            }
             (Action::StopStart | Action::Swap, Some(record)) => {
                 if self.count_failure(&because, "the other server takes over") {
                     self.swap = Some((record.epoch, oneshot::channel().0));
@@ -131,6 +152,36 @@ impl Agent {
                 true
             }
         }
+    }
+
+    fn restart_services(&mut self, names: &[String], reason: &Reason, because: &str) {
+        let services = names.join(", ");
+        if self.count_failure(because, &format!("the scripts restart {services}")) {
+            let task = self.installed.application.restart_services(services);
+            let reason = reason.clone();
+            self.installed
+                .watching
+                .set_handler(Handler { reason, task });
+        }
+    }
+
+    /// Asks for the reboot that a rule wants, once the module has left this server; true when the module starts again instead.
+    pub(super) fn reboot_once_left(&mut self, view: &View<'_>) -> bool {
+        if !self.reboot.is_wanted() || !self.brain.has_left(view) || !self.is_at_rest() {
+            return false;
+        }
+        let Some(why) = self.reboot.on_stopped(self.member.paths.root()) else {
+            self.say_of_application(Some(
+                "this server reboots, as automatic_reboot says".to_owned(),
+            ));
+            return false;
+        };
+        let said = format!("this server does not reboot, and the module starts again: {why}");
+        tracing::error!(module = %self.module, "{said}");
+        self.installed.application.note(&said);
+        self.say_of_application(None);
+        self.is_directory_checked = false;
+        true
     }
 
     fn restart_scripts(&mut self) {

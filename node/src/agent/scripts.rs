@@ -2,6 +2,7 @@
 
 mod life;
 mod runner;
+mod services;
 #[cfg(test)]
 mod tests;
 

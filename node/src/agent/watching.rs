@@ -2,6 +2,7 @@
 
 mod handling;
 mod programs;
+mod restarts;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,6 +14,7 @@ use consensus::state::{MirrorRecord, ModuleName};
 use module::{Action, Checker, Configuration, ResourceName, Rule, When};
 use tokio::sync::watch;
 
+use super::other_server::AskServer;
 use super::script_states::leading_state;
 use super::{Agent, Local};
 use crate::core::plan::Stage;
@@ -23,6 +25,7 @@ use crate::shell::cgroup::CgroupError;
 pub(super) use handling::Handler;
 use handling::Handling;
 use programs::ModulePrograms;
+use restarts::Restarts;
 
 /// The first looks of the checkers mostly end within this time.
 const DECIDES_SOON: Duration = Duration::from_secs(5);
@@ -43,6 +46,7 @@ pub(super) struct Watching {
     /// When the module came into its present state, or when the last action was taken.
     settled_at: Instant,
     handling: Handling,
+    restarts: Restarts,
     /// An operator has switched the rules off.
     is_off: bool,
 }
@@ -76,6 +80,7 @@ impl Watching {
         let checkers = configuration.watching.checkers.clone();
         let rules = configuration.watching.rules.clone();
         let resources = Resources::new(names_of(&checkers, &rules));
+        resources.set_classes(&configuration.watching.classes);
         let programs = Arc::new(ModulePrograms::new(
             member,
             module,
@@ -100,6 +105,7 @@ impl Watching {
             verdict: Verdict::default(),
             settled_at: Instant::now(),
             handling: Handling::default(),
+            restarts: Restarts::default(),
             is_off: false,
         })
     }
@@ -113,6 +119,13 @@ impl Watching {
         let kept = names.iter().filter(|name| !anew.contains(name));
         self.resources.replace(kept.cloned());
         self.resources.replace(names);
+        let classes = next.resources.classes().into_iter();
+        self.resources.set_classes(
+            &classes
+                .map(|(name, class)| (name, class.resources))
+                .collect(),
+        );
+        self.restarts.end();
         self.runner = Runner::new(
             next.programs.module(),
             next.checkers.clone(),
@@ -122,6 +135,11 @@ impl Watching {
         self.runner.arm(self.moment);
         self.judge = std::mem::take(&mut self.judge).with_checkers(&next.checkers);
         (self.programs, self.rules, self.checkers) = (next.programs, next.rules, next.checkers);
+    }
+
+    /// Lets `<module>` notice the restarts of a module on another server.
+    pub(super) fn ask_with(&mut self, ask: AskServer) {
+        self.restarts.ask = Some(ask);
     }
 
     /// Switches the rules off, or on again. Then the time of every rule that does not wait begins anew.
@@ -197,9 +215,9 @@ impl Watching {
             .collect()
     }
 
-    /// True when a rule names a resource of the other server.
+    /// True when a rule names a resource of the other server, or when that server may lack a module that this one needs.
     fn needs_other_server(&self) -> bool {
-        self.rules.iter().any(|rule| rule.condition.names_remote())
+        self.restarts.is_watching() || self.rules.iter().any(|rule| rule.condition.names_remote())
     }
 
     fn look(&mut self, now: Duration, moment: Moment, remote: Option<&States>) {
@@ -209,6 +227,7 @@ impl Watching {
         }
         self.handling.follow(moment);
         self.runner.arm(moment);
+        self.follow_restarts(moment);
         if self.moment != moment {
             self.settled_at = Instant::now();
         }
@@ -222,6 +241,19 @@ impl Watching {
         };
     }
 
+    /// Tells other modules of the starts of this application, and watches theirs while it runs.
+    fn follow_restarts(&mut self, moment: Moment) {
+        let serves = |moment| !matches!(moment, Moment::Stopped | Moment::Waiting | Moment::Second);
+        if serves(moment) != serves(self.moment) {
+            self.programs.note_serving(serves(moment));
+        }
+        if serves(moment) && !self.is_off {
+            self.restarts.watch(&self.checkers, &self.programs);
+        } else {
+            self.restarts.end();
+        }
+    }
+
     /// The state of the module at the last look.
     pub(super) fn moment(&self) -> Moment {
         self.moment
@@ -229,6 +261,9 @@ impl Watching {
 
     /// The action of the first rule that is due, unless a program still tries to mend something.
     pub(super) fn take_due(&mut self, now: Duration) -> Option<(Action, Reason)> {
+        if let Some(reason) = self.restarts.take() {
+            return Some((Action::StopStart, reason));
+        }
         let (action, reason) = self.verdict.action.take()?;
         if self.handling.is_under_way() || !self.has_news(&reason) {
             return None;
@@ -285,6 +320,8 @@ impl Agent {
                 || self.installed.watching.verdict.waits.is_some()
                 || self.waiting_role.is_passing_on()
                 || self.default_primary(record).is_some());
+        self.other
+            .set_period(self.installed.configuration.watching.period);
         self.other.need(is_needed);
         let word = self.other.word();
         let remote = word.as_ref().map(|word| &word.states);

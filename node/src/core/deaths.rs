@@ -11,6 +11,19 @@ pub struct Limit {
     pub within: Duration,
 }
 
+/// Reboots are counted over this time at least, because a shorter `loop_interval` would let a server reboot for ever.
+const REBOOTS_WITHIN_MIN: Duration = Duration::from_secs(24 * 3600);
+
+impl Limit {
+    /// The limit that `<service>` sets.
+    pub fn of(service: &module::Service) -> Limit {
+        Limit {
+            restarts_max: service.restarts_max,
+            within: service.restarts_within,
+        }
+    }
+}
+
 /// The reaction to a death.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DeathResponse {
@@ -31,6 +44,25 @@ pub enum DeathResponse {
 pub struct Deaths(pub Vec<u64>);
 
 impl Deaths {
+    /// The deaths that still count at `now`.
+    pub fn count(&self, now: u64, limit: Limit) -> u64 {
+        let counts = |at: &&u64| now.abs_diff(**at) < limit.within.as_secs();
+        self.0.iter().filter(counts).count() as u64
+    }
+
+    /// Notes a reboot at `now`; false when it would be one too many.
+    pub fn on_reboot(&mut self, now: u64, limit: Limit) -> bool {
+        let limit = Limit {
+            within: limit.within.max(REBOOTS_WITHIN_MIN),
+            ..limit
+        };
+        let is_allowed = self.count(now, limit) < limit.restarts_max;
+        if is_allowed {
+            self.on_death(now, limit);
+        }
+        is_allowed
+    }
+
     /// Notes a death at `now` and returns the reaction.
     pub fn on_death(&mut self, now: u64, limit: Limit) -> DeathResponse {
         if limit.within.is_zero() {
@@ -90,5 +122,17 @@ mod tests {
         for (limit, hours, expected) in table {
             assert_eq!(story(limit, hours), expected, "{limit:?} {hours:?}");
         }
+    }
+
+    #[test]
+    fn reboots_are_limited_even_where_restarts_are_not() {
+        let limit = Limit {
+            restarts_max: 2,
+            within: Duration::ZERO,
+        };
+        let mut reboots = Deaths::default();
+        let allowed =
+            [100, 110, 111, 123, 124, 125].map(|hour| reboots.on_reboot(hour * HOUR, limit));
+        assert_eq!(allowed, [true, true, false, false, true, false]);
     }
 }

@@ -37,6 +37,24 @@ impl Homecoming {
     }
 }
 
+/// The server that led before the present primary, unless it gave the role away in a switchover (`defaultprim="lastprim"`).
+pub fn last_primary<'a>(newest_first: impl IntoIterator<Item = &'a EventKind>) -> Option<ServerId> {
+    // These take the role from nobody.
+    let is_sequel = |kind: &EventKind| {
+        matches!(
+            kind,
+            EventKind::TookOver { .. } | EventKind::PrimaryResumed { .. }
+        )
+    };
+    let mut kinds = newest_first.into_iter();
+    match kinds.find(|kind| kind.moves_primary() && !is_sequel(kind))? {
+        EventKind::FailedOver { from, .. }
+        | EventKind::HandedOver { from, .. }
+        | EventKind::SteppedDown { server: from, .. } => Some(from.id),
+        _ => None,
+    }
+}
+
 /// True when one of a module's `events` keeps the role from moving back to the server `named`.
 pub fn stays<'a>(
     events: impl IntoIterator<Item = &'a Event>,
@@ -150,5 +168,26 @@ mod tests {
                 "{event} {evidence} {seconds_ago} s ago"
             );
         }
+    }
+
+    #[test]
+    fn the_last_primary_is_the_one_that_stopped_or_was_lost() {
+        let lost = EventKind::FailedOver {
+            from: who(NAMED),
+            to: who(OTHER),
+        };
+        let returned = EventKind::SwitchedOver {
+            from: who(OTHER),
+            to: who(NAMED),
+        };
+        let stopped = stepped_down(OTHER, StepDownReason::Stopped);
+        let took = EventKind::TookOver { server: who(NAMED) };
+        let added = EventKind::SecondaryAdded {
+            primary: who(OTHER),
+            server: who(NAMED),
+        };
+        assert_eq!(last_primary([&added, &lost]), Some(NAMED));
+        assert_eq!(last_primary([&returned, &added, &lost]), None);
+        assert_eq!(last_primary([&took, &stopped, &returned]), Some(OTHER));
     }
 }

@@ -424,6 +424,22 @@ impl Module for ModuleService {
         Ok(Response::new(reply))
     }
 
+    async fn switch_class(
+        &self,
+        request: Request<api::v1::SwitchClassRequest>,
+    ) -> Result<Response<api::v1::ClassesReply>, Status> {
+        let reply = super::errd::switch_class(&self.daemon, request.into_inner()).await?;
+        Ok(Response::new(reply))
+    }
+
+    async fn count_failures(
+        &self,
+        request: Request<api::v1::CountFailuresRequest>,
+    ) -> Result<Response<api::v1::FailuresReply>, Status> {
+        let reply = super::errd::count_failures(&self.daemon, request.into_inner()).await?;
+        Ok(Response::new(reply))
+    }
+
     async fn note(&self, request: Request<NoteRequest>) -> Result<Response<ChangeReply>, Status> {
         let reply = watched::note(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))

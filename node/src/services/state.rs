@@ -144,6 +144,8 @@ fn word_of(reply: &ServerModuleReply) -> OwnWord {
         .any(|resource| resource.name.starts_with("tocheck.") && resource.value == "down");
     OwnWord {
         states: watched::states(&reply.resources),
+        started_unix_ms: Some(reply.started_unix_ms).filter(|at| *at > 0),
+        must_wait: has_wait_rule,
         is_ready: is_secondary && !has_wait_rule,
         leads: matches!(reply.state(), ModuleState::Alone | ModuleState::Prim),
         copy: OtherCopy {
@@ -207,6 +209,7 @@ pub(super) fn own(
             .flat_map(watched::resources)
             .collect(),
         rules: report.rules.iter().map(watched::rule).collect(),
+        started_unix_ms: member.starts.of(record.name.as_ref()).unwrap_or(0),
         checkers_off: report.are_checkers_off,
         follows: report.follows(),
         copy: match report.copy {

@@ -247,6 +247,13 @@ fn cases(arena: &Arena, fresh: &Fresh) -> anyhow::Result<Vec<Case>> {
             &[&["off"], &of(MODULE)[..]].concat(),
             ToAPlan,
         ),
+        case(
+            "module errd",
+            "s1",
+            &["enable", "x", "-m", MODULE],
+            ToTheRefusal,
+        ),
+        case("module failures", "s1", &["--add", "-m", MODULE], ToAPlan),
         case("module place", "s1", &at(MODULE, "w"), ToTheRefusal),
         case(
             "module diverged",

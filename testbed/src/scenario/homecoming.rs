@@ -50,6 +50,28 @@ pub(super) fn default_primary(arena: &mut Arena) -> anyhow::Result<Figures> {
     Ok(figures)
 }
 
+/// Goal: with `lastprim` a primary that was stopped leads again when it is in sync. A second round within 10 minutes leaves the role alone.
+pub(super) fn last_primary(arena: &mut Arena) -> anyhow::Result<Figures> {
+    let primary = arena.ready()?;
+    let events = arena.cluster().events()?;
+    let has_moved = events
+        .iter()
+        .any(|event| event.text.contains("planned switchover"));
+    configure(arena, "defaultprim", "lastprim")?;
+    let (cluster, skcli) = (arena.cluster(), arena.cluster().skcli(&primary)?);
+    skcli.run(&["module", "stop", MODULE, "--wait", "50"])?;
+    skcli.run(&["module", "start", MODULE])?;
+    cluster.wait_state(&primary, &[ModuleState::Second], SOON)?;
+    if has_moved {
+        hold(wait::boot_ns(), STAYS);
+        ensure!(arena.primary()? != primary, "the role went to and fro");
+    } else {
+        cluster.wait_state(&primary, &[ModuleState::Prim], RETURNS_WITHIN)?;
+    }
+    arena.ready()?;
+    Ok(Figures::default())
+}
+
 /// Goal: without failover nothing serves while the primary is away, and it leads again when it is back. An operator can exchange the roles,
 /// and can make the other server primary. No write is lost.
 pub(super) fn failover_off(arena: &mut Arena) -> anyhow::Result<Figures> {

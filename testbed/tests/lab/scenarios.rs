@@ -197,6 +197,11 @@ fn start_words() {
 }
 
 #[test]
+fn remedies() {
+    one_round("remedies");
+}
+
+#[test]
 fn templates() {
     one_round("templates");
 }

@@ -152,6 +152,7 @@ fn consequence(action: &Action) -> String {
         Action::Wait => "this server does not lead until that ends".to_owned(),
         Action::Stop => "the module is stopped on this server".to_owned(),
         Action::Swap => "the servers exchange their roles".to_owned(),
+        Action::RestartServices(names) => format!("the scripts restart {}", names.join(", ")),
         Action::Handler(program) => format!("bin/{program} is run"),
     }
 }

@@ -313,6 +313,39 @@ impl Module for Calls {
         ))
     }
 
+    async fn switch_class(
+        &self,
+        request: Request<api::v1::SwitchClassRequest>,
+    ) -> Result<Response<api::v1::ClassesReply>, Status> {
+        let request = request.into_inner();
+        let class = |name: &str| api::v1::ClassReply {
+            name: name.to_owned(),
+            enabled: request.enable && request.class == name,
+            resources: vec![format!("proc.{name}")],
+        };
+        Ok(Response::new(api::v1::ClassesReply {
+            classes: vec![class("batch"), class("mail")],
+            plan: Vec::new(),
+        }))
+    }
+
+    async fn count_failures(
+        &self,
+        request: Request<api::v1::CountFailuresRequest>,
+    ) -> Result<Response<api::v1::FailuresReply>, Status> {
+        let failures = match request.into_inner().counting() {
+            api::v1::Counting::Check => 3,
+            api::v1::Counting::Add => 4,
+            api::v1::Counting::Reset => 0,
+        };
+        Ok(Response::new(api::v1::FailuresReply {
+            failures,
+            failures_max: 3,
+            within_s: 3600,
+            plan: Vec::new(),
+        }))
+    }
+
     async fn note(&self, request: Request<NoteRequest>) -> Result<Response<ChangeReply>, Status> {
         let NoteRequest {
             module,

@@ -90,11 +90,11 @@ fn a_service_is_a_unit_of_systemd() {
     let name = "postgresql".to_owned();
     assert_eq!(checker.probe, Probe::Unit { name });
     let (_, notices) = watching(&proc(&format!(
-        "{unit} atleast=\"1\" action=\"restart\" restart_services=\"yes\""
+        "{unit} atleast=\"1\" action=\"stop\" restart_services=\"a\""
     )));
     let expected = [
         "atleast of <proc> has no effect: systemd is asked whether the service is active, and systemctl start returns once it is",
-        "restart_services of <proc> has no effect: scripts are not told which service ended; they start all of them",
+        "restart_services of <proc> has no effect: it needs service=\"yes\" and action=\"restart\"",
     ];
     assert_eq!(notices, expected);
 }
@@ -210,7 +210,7 @@ fn every_checker_has_its_defaults() {
     ];
     for (element, resource, when, probe, rule) in cases {
         let (watching, notices) = watching(&format!("<check>{element}</check>"));
-        let is_told = element.starts_with("<splitbrain") || element.starts_with("<module");
+        let is_told = element.starts_with("<splitbrain");
         assert_eq!(
             notices.len(),
             usize::from(is_told),
@@ -255,7 +255,7 @@ fn the_attributes_of_a_checker_count() {
         "<check><module name=\"db\" ident=\"x\"><to port=\"9010\" secure=\"off\"/></module></check>",
     );
     assert_eq!(watching.checkers[0].resource.to_string(), "module.x");
-    assert_eq!(notices.len(), 3, "{notices:?}");
+    assert_eq!(notices.len(), 2, "{notices:?}");
 }
 
 /// Goal: an address that no `<vip>` brings is looked for on this server, and its loss has SafeKit's consequence.
@@ -308,8 +308,8 @@ fn mistakes_in_process_checkers() {
             "line 3, column 16: class=\"prime\" of <proc>; allowed: prim, both, pre, second, sec; did you mean \"prim\"?",
         ),
         (
-            proc("name=\"a\" class=\"batch\""),
-            "line 3, column 16: not yet: class=\"batch\" of <proc> (a class of your own needs the command errd enable; use prim, both, pre, second or sec, which the module switches itself)",
+            proc("name=\"a\" class=\"my batch\""),
+            "line 3, column 16: class=\"my batch\" of <proc>: expected a name of at most 64 letters, digits, _, -, ., + and @",
         ),
         (
             proc("name=\"a\" class=\"prim\" action=\"restrat\""),
@@ -538,7 +538,13 @@ fn addresses_and_interfaces_bring_their_checkers() {
     let name = Some("eth0".to_owned());
     assert_eq!(named.checkers[0].probe, Probe::Interface { name, address });
     let none = vip("check=\"off\"", "check=\"off\"");
-    assert_eq!(none, Watching::default());
+    assert_eq!(
+        none,
+        Watching {
+            period: seconds(5),
+            ..Watching::default()
+        }
+    );
 }
 
 #[test]

@@ -93,8 +93,9 @@ impl Display for Action {
             Action::Wait => write!(f, "wait()"),
             Action::Stop => write!(f, "stop()"),
             Action::Swap => write!(f, "swap()"),
-            // Only <proc action="PROGRAM"> has it; the language of rules has no word for it.
+            // Only <proc> has these; the language of rules has no words for them.
             Action::Handler(program) => write!(f, "run {program}"),
+            Action::RestartServices(names) => write!(f, "restart {}", names.join(", ")),
         }
     }
 }

@@ -32,6 +32,12 @@ const BASE: &str = r#"<safe>
 </service>
 </safe>"#;
 
+/// Attributes that work only beside another one with this value.
+const NEEDS: &[(&str, &str, &str)] = &[
+    ("restart_services", "service", "yes"),
+    ("restart_services", "action", "restart"),
+];
+
 /// No word of the language.
 pub(super) const STRANGER: &str = "zzzzzzzz";
 
@@ -104,11 +110,17 @@ impl Row {
         if self.attribute.is_empty() {
             return self.trial_of_element();
         }
+        let prepare = |root: &mut Element| {
+            for (_, name, value) in NEEDS.iter().filter(|(word, ..)| *word == self.attribute) {
+                set(elements(root, self.path).remove(0), name, value);
+            }
+        };
         let with = read(|root| {
+            prepare(root);
             let element = elements(root, self.path).remove(0);
             set(element, self.attribute, self.value);
         });
-        match compare(read(|_| ()), with) {
+        match compare(read(prepare), with) {
             // Whatever stands within an element without effect has none.
             Trial::Same => match self.trial_of_element() {
                 Trial::Notice(why) => Trial::Notice(why),

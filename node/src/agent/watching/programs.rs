@@ -12,6 +12,7 @@ use consensus::state::{Member, MirrorRecord, ModuleName, ServerId};
 use module::Configuration;
 use parking_lot::Mutex;
 
+use super::super::other_server::AskServer;
 use super::super::scripts::environment_of;
 use crate::member;
 use crate::shell::cgroup::{Cgroup, CgroupError};
@@ -60,6 +61,37 @@ impl ModulePrograms {
 
     pub(super) fn module(&self) -> String {
         self.module.to_string()
+    }
+
+    /// Tells the modules that depend on this one that its application has started, or stopped.
+    pub(super) fn note_serving(&self, is_serving: bool) {
+        self.member
+            .starts
+            .set(self.module(), is_serving.then(member::unix_ms));
+    }
+
+    /// When the application of another module started at `place`, or on this server; `None`: it does not run there, or nobody says.
+    pub(super) async fn start_of(
+        &self,
+        module: &str,
+        place: Option<&str>,
+        ask: Option<&AskServer>,
+    ) -> Option<u64> {
+        let Some(place) = place else {
+            return self.member.starts.of(module);
+        };
+        let (state, me) = (self.member.state(), self.member.id());
+        let record = state.modules.get(&module.parse::<ModuleName>().ok()?)?;
+        let leader = state.members.get(&record.primary?);
+        let leader = leader
+            .filter(|leader| is_place(place, record, leader, me))?
+            .id;
+        if leader == me {
+            return self.member.starts.of(module);
+        }
+        ask?(Arc::clone(&self.member), record.name.clone(), leader)
+            .await?
+            .started_unix_ms
     }
 
     /// Notes which addresses another machine has, too.
