@@ -93,7 +93,13 @@ async fn start(args: &Placed, daemon: &DaemonClient, output: &Output) -> Result<
 }
 
 async fn stop(args: &Placed, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = placed_request(args);
+    let mut request = placed_request(args);
+    // The state names a script that stops a module, also one that does not name itself.
+    if let Ok(script) = std::env::var("SK_SCRIPT")
+        && !request.from_script
+    {
+        (request.author, request.from_script) = (script, true);
+    }
     let reply = answer(request.wait_s, daemon.module().await?.stop(request)).await?;
     changed(&args.waited.change, &reply, output)
 }

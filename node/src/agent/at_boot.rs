@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::state::command::SetWanted;
-use consensus::state::{Command, ModuleName, PackageHash, Wanted};
+use consensus::state::{Command, MirrorRecord, ModuleName, PackageHash, ServerId, Wanted};
 use module::{Boot, Service};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::PROPOSAL_DEADLINE;
 use super::open_addition::replace_durably;
-use super::other_server::AskServer;
+use super::other_server::{AskServer, OwnWord};
 use crate::member::Member;
 use crate::shell::blocking::blocking;
 
@@ -90,14 +90,10 @@ async fn decide(
     if record.wanted_on(me) == wanted {
         return Ok(());
     }
+    let ask = |server| ask(Arc::clone(member), module.clone(), server);
     if wanted == Wanted::Stopped
-        && let Some(primary) = record.primary.filter(|primary| *primary != me)
-        && record.in_sync.contains(&me)
-        && ask(Arc::clone(member), module.clone(), primary)
-            .await
-            .is_none_or(|word| !word.leads)
+        && let Some(primary) = awaited_primary(record, me, ask).await
     {
-        // A stopped secondary does not count any more, and this copy may be the only one to return from a power cut.
         return Err(AtBootError::Needed(member.name_of(primary)));
     }
     let command = Command::SetWanted(SetWanted {
@@ -110,6 +106,22 @@ async fn decide(
     noted
         .map(drop)
         .map_err(|error| AtBootError::NotNoted(word, error))
+}
+
+/// The primary that must lead before this server stops. A stopped secondary does not count any more, and its copy may be the only one to
+/// return from a power cut.
+async fn awaited_primary<F: Future<Output = Option<OwnWord>>>(
+    record: &MirrorRecord,
+    me: ServerId,
+    ask: impl FnOnce(ServerId) -> F,
+) -> Option<ServerId> {
+    let primary = record
+        .primary
+        .filter(|primary| *primary != me && record.in_sync.contains(&me))?;
+    ask(primary)
+        .await
+        .is_none_or(|word| !word.leads)
+        .then_some(primary)
 }
 
 fn uptime() -> Duration {
@@ -229,5 +241,26 @@ mod tests {
             }
         });
         assert!(all.iter().all(|marks| !marks.look().unwrap().is_first));
+    }
+
+    /// Goal: a primary that answers without its disk does not become the only copy that counts.
+    #[tokio::test]
+    async fn regression_a_secondary_stops_at_boot_only_when_the_primary_leads() {
+        let (me, peer) = (ServerId(1), ServerId(2));
+        let table: [(&[ServerId], _, _); 4] = [
+            (&[me, peer], None, Some(peer)),
+            (&[me, peer], Some(false), Some(peer)),
+            (&[me, peer], Some(true), None),
+            (&[peer], None, None),
+        ];
+        for (in_sync, leads, expected) in table {
+            let record = crate::core::goal::tests::record(7, Some(peer), in_sync);
+            let word = leads.map(|leads| OwnWord {
+                leads,
+                ..OwnWord::default()
+            });
+            let awaited = awaited_primary(&record, me, |_| std::future::ready(word)).await;
+            assert_eq!(awaited, expected, "{in_sync:?} {leads:?}");
+        }
     }
 }

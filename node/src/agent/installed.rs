@@ -87,6 +87,11 @@ impl Installed {
             Ok::<_, NotReady>((copy, Arc::new(addition)))
         });
         let (copy, addition) = opening.await?;
+        let (folder, opened) = (
+            member.paths.scripts(module),
+            configuration.rfs.directories.clone(),
+        );
+        blocking(move || crate::shell::scripts::note_directories(&folder, &opened)).await;
         Ok(Some(Installed {
             installation,
             package: record.package,

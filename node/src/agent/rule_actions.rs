@@ -17,14 +17,11 @@ impl Agent {
     pub(super) fn look_at_wait_rules(&mut self, record: Option<&MirrorRecord>) {
         let watching = &self.installed.watching;
         self.was_led &= watching.moment() != Moment::Stopped;
-        let lacks_path = wait_rules(watching) == WaitRules::PathMissing;
-        let part = match (&self.local, watching.moment()) {
-            (Local::Leading(_), _) => Part::Leading,
-            (_, Moment::Stopped) => Part::Stopped,
-            // The path was never there since the start, and no primary has shown that the application works without it.
-            (_, Moment::Second) if lacks_path && !self.was_led => Part::Waiting,
-            (_, Moment::Second) => Part::Following,
-            (_, Moment::Waiting | Moment::Alone | Moment::Prim) => Part::Waiting,
+        let part = match &self.local {
+            Local::Leading(_) => Part::Leading,
+            Local::Following(_) | Local::Nothing => {
+                part_beside_primary(watching.moment(), wait_rules(watching), self.was_led)
+            }
         };
         let begins = self.waiting_role.look(&Situation {
             me: self.member.id(),
@@ -203,5 +200,47 @@ fn wait_rules(watching: &Watching) -> WaitRules {
     match watching.wait_rules() {
         WaitRules::Hold if lacks_path => WaitRules::PathMissing,
         rules => rules,
+    }
+}
+
+/// The part of a server that does not lead. `was_led`: a primary has opened its stream since the module started here.
+fn part_beside_primary(moment: Moment, rules: WaitRules, was_led: bool) -> Part {
+    // The path was never there since the start, and no primary has shown that the application works without it.
+    let is_unproven = rules == WaitRules::PathMissing && !was_led;
+    if moment == Moment::Stopped {
+        Part::Stopped
+    } else if moment == Moment::Second && !is_unproven {
+        Part::Following
+    } else {
+        Part::Waiting
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use consensus::state::ServerId;
+
+    use super::*;
+    use crate::core::goal::tests::record;
+    use crate::core::module_agent::MayLead;
+    use crate::core::wait_rules::WaitingRole;
+
+    /// Goal: a secondary whose primary is lost does not start the application without a path of `<tocheck>`, unless that primary has reached it.
+    #[test]
+    fn regression_a_secondary_that_no_primary_has_reached_needs_its_path() {
+        let (me, peer, rules) = (ServerId(1), ServerId(2), WaitRules::PathMissing);
+        for (was_led, expected) in [(false, MayLead::Undecided), (true, MayLead::Yes)] {
+            let mut role = WaitingRole::default();
+            for (primary, moment) in [(peer, Moment::Second), (me, Moment::Waiting)] {
+                role.look(&Situation {
+                    me,
+                    record: Some(&record(7, Some(primary), &[me, peer])),
+                    part: part_beside_primary(moment, rules, was_led),
+                    rules,
+                    successor: Successor::Unable,
+                });
+            }
+            assert_eq!(role.may_lead(), expected);
+        }
     }
 }

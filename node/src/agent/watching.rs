@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use checkers::{Judge, Moment, Reason, Resources, RuleState, Runner, States, Verdict};
 use consensus::state::{MirrorRecord, ModuleName};
-use module::{Action, Checker, Configuration, ResourceName, Rule, When};
+use module::{Action, Checker, Configuration, Origin, ResourceName, Rule, When};
 use tokio::sync::watch;
 
 use super::other_server::AskServer;
@@ -236,9 +236,10 @@ impl Watching {
             .judge
             .look(now, &self.rules, &self.resources.states(), remote);
         self.verdict = match self.is_off {
-            true => without_consequences(verdict),
-            false => verdict.with_details(&self.resources.snapshot()),
-        };
+            true => without_consequences(verdict, &self.rules, &self.resources.states()),
+            false => verdict,
+        }
+        .with_details(&self.resources.snapshot());
     }
 
     /// Tells other modules of the starts of this application, and watches theirs while it runs.
@@ -359,15 +360,19 @@ impl Agent {
     }
 }
 
-/// Rules that were switched off go on to show whether their conditions hold.
-fn without_consequences(verdict: Verdict) -> Verdict {
+/// Rules that were switched off go on to show whether their conditions hold. Those of `<tocheck>` stay in force, because an
+/// application that starts on an empty directory may make new data there.
+fn without_consequences(verdict: Verdict, rules: &[Rule], states: &States) -> Verdict {
+    let is_of_path =
+        |rule: &&Rule| rule.origin == Origin::Default && rule.label.starts_with("tocheck_");
+    let of_paths: Vec<Rule> = rules.iter().filter(is_of_path).cloned().collect();
     let silent = |rule: RuleState| RuleState {
         acts_at: None,
         ..rule
     };
     Verdict {
         rules: verdict.rules.into_iter().map(silent).collect(),
-        ..Verdict::default()
+        ..Judge::new().look(Duration::ZERO, &of_paths, states, None)
     }
 }
 
@@ -435,6 +440,6 @@ mod tests {
             rules: vec![rule(None)],
             ..Verdict::default()
         };
-        assert_eq!(without_consequences(verdict), expected);
+        assert_eq!(without_consequences(verdict, &[], &States::new()), expected);
     }
 }

@@ -61,6 +61,9 @@ impl ModuleService {
         let (state, record) = require_module_in_state(&member, what, &request.module).await?;
         let mut servers = servers_named(member.id(), &state, what, &record, &request.server)?;
         let mut change = VerbChange::new(&member, what, &request.author, request.dry_run).awaited();
+        if request.from_script {
+            change = change.because(stopping::BY_SCRIPT);
+        }
         let mut done = Vec::new();
         let last = match wanted {
             Wanted::Started => None,

@@ -198,7 +198,12 @@ pub(super) fn own(
         state: shown.state.into(),
         quality: shown.quality.into(),
         wanted: record.wanted_on(member.id()).to_string(),
-        detail: shown.detail,
+        detail: match shown.state {
+            ModuleState::Stop => {
+                super::stopping::with_script(shown.detail, state, &record.name, member.id())
+            }
+            _running => shown.detail,
+        },
         report_age_ms: millis(report.at.elapsed()),
         resync_bytes_total: resync.bytes_total,
         resync_bytes_done: resync.bytes_done,

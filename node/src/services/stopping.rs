@@ -6,7 +6,7 @@ use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::peer::v1::{ControlRequest, Verb};
 use api::v1::{ChangeReply, ModuleRequest};
-use consensus::state::{MirrorRecord, ServerId, Wanted};
+use consensus::state::{ClusterState, EventKind, MirrorRecord, ModuleName, ServerId, Wanted};
 use tokio::sync::oneshot;
 
 use super::agents::ask_agent;
@@ -18,6 +18,29 @@ use crate::daemon::Daemon;
 use crate::member::Member;
 
 const WHAT: &str = "the secondary does not wait for the primary";
+
+/// The evidence of a start or a stop that a script has asked for; the author is that script.
+pub(super) const BY_SCRIPT: &str = "command of a script";
+
+/// Adds the script that has stopped the module on a server, if one has, to the detail of its state there.
+pub(super) fn with_script(
+    detail: String,
+    state: &ClusterState,
+    module: &ModuleName,
+    on: ServerId,
+) -> String {
+    let last = state.events.iter().rev().find(|event| {
+        event.module.as_ref() == Some(module)
+            && matches!(&event.kind, EventKind::WantedChanged { server, .. } if server.id == on)
+    });
+    match last.filter(|event| event.evidence == BY_SCRIPT) {
+        Some(event) => format!(
+            "{detail}; the script {} asked for the stop: skcli module log -m {module}",
+            event.author
+        ),
+        None => detail,
+    }
+}
 
 /// The in-sync secondary that stops after its primary, when all `servers` of a mirrored module are to stop.
 pub(super) fn stops_last(record: &MirrorRecord, servers: &[ServerId]) -> Option<ServerId> {

@@ -20,7 +20,7 @@ use super::cgroup::{Cgroup, CgroupError};
 use super::spawn::spawn_in;
 use log::ScriptLog;
 pub use words::write_safekit;
-pub use wrappers::write_wrappers;
+pub use wrappers::{note_directories, write_wrappers};
 
 mod log;
 mod once;
@@ -120,12 +120,13 @@ impl ScriptEnvironment {
             .map(|(name, value)| (name.clone(), value.into()))
             .collect();
         let path = format!("{}:{SYSTEM_PATH}", self.programs.display());
-        let own: [(&str, OsString); 11] = [
+        let own: [(&str, OsString); 12] = [
             ("SAFE", self.safe.clone().into()),
             ("SIDEKICK_ROOT", self.root.clone().into()),
             ("SAFEMODULE", self.module.clone().into()),
             ("SAFEBIN", self.programs.clone().into()),
             ("SAFEUSERBIN", self.bin().into()),
+            ("SAFEUSERCONF", self.package.join("conf").into()),
             ("SAFEVAR", self.state.clone().into()),
             ("SAFEUSERVAR", self.module_state.clone().into()),
             ("SK_MODULE", self.module.clone().into()),
@@ -409,6 +410,7 @@ impl Scripts {
                 .stderr(log.stdio().map_err(failed)?)
                 .kill_on_drop(true);
             command.env_clear().envs(self.environment.variables());
+            command.env("SK_SCRIPT", path.file_name().unwrap_or_default());
             match spawn_in(command, cgroup.door()?, host.clone()) {
                 Ok(child) => return Ok(child),
                 Err(error)

@@ -48,6 +48,8 @@ pub(super) fn remedies(arena: &mut Arena) -> anyhow::Result<Figures> {
     arena
         .cluster()
         .wait_state("s1", &[ModuleState::Stop], SOON)?;
+    let detail = arena.cluster().own_state("s1")?.detail;
+    ensure!(detail.contains("the script mend_batch"), "{detail}");
     Ok(Figures::default())
 }
 

@@ -49,6 +49,8 @@ pub(super) fn start_words(arena: &mut Arena) -> anyhow::Result<Figures> {
         "--servers",
         "s1,s2",
     ])?;
+    // The switch is for failures while the application runs, and must not let it start without its data.
+    skcli.run(&["module", "checkers", "off", "-m", MODULE])?;
     skcli.run(&["module", "prim", MODULE, "--server", "s1"])?;
     wait::until("a primary that waits for the path", SOON, || {
         let own = cluster.own_state("s1").map_err(|e| format!("{e:#}"))?;

@@ -2,8 +2,8 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
 
 use super::ScriptEnvironment;
 use super::words::quoted;
@@ -75,6 +75,13 @@ case "$copy" in
 open | equal) ;;
 *) refuse "The replicated directory of $SK_MODULE is not in place here. Is its disk mounted? skcli module state $SK_MODULE" ;;
 esac
+# The daemon of a stopped module does not notice that a directory is moved away.
+if [ -e "$SAFEUSERVAR/wrapper.directories" ]; then
+    while read -r opened directory; do
+        [ "$(stat -L -c %d:%i "$directory" 2>/dev/null)" = "$opened" ] ||
+            refuse "$directory is not the directory that $SK_MODULE last used here. Put that one back, or start and stop the module once: skcli module start $SK_MODULE"
+    done <"$SAFEUSERVAR/wrapper.directories"
+fi
 
 # Undoes a start that has failed.
 undo() {
@@ -141,6 +148,24 @@ pub fn write_wrappers(
         file.write_all(format!("{clean}{begin}{FUNCTIONS}{own}").as_bytes())?;
     }
     Ok(())
+}
+
+/// Tells `start_wrapper.sh` in `folder` which directories the daemon has just opened. A failure is only logged, because a full disk must not
+/// hold the module up.
+pub fn note_directories(folder: &Path, directories: &[PathBuf]) {
+    let line = |directory: &PathBuf| {
+        let found = fs::metadata(directory)?;
+        Ok(format!(
+            "{}:{} {}\n",
+            found.dev(),
+            found.ino(),
+            directory.display()
+        ))
+    };
+    let text: io::Result<String> = directories.iter().map(line).collect();
+    if let Err(error) = text.and_then(|text| fs::write(folder.join("wrapper.directories"), text)) {
+        tracing::warn!(%error, "start_wrapper.sh cannot tell whether the replicated directory is in place");
+    }
 }
 
 /// What both scripts know of the module.
@@ -439,5 +464,25 @@ mod tests {
         };
         let (is_done, what) = server.run("stop_wrapper.sh", &here.text());
         assert!(!is_done && !what.contains("stop_prim"), "{what}");
+    }
+
+    #[test]
+    fn regression_a_directory_that_was_moved_away_is_not_in_place() {
+        let server = Server::new();
+        let [data, away] = ["my data", "away"].map(|name| server.folder.path().join(name));
+        fs::create_dir(&data).unwrap();
+        note_directories(
+            &server.environment.module_state,
+            std::slice::from_ref(&data),
+        );
+        fs::rename(&data, &away).unwrap();
+        fs::create_dir(&data).unwrap();
+        let (is_done, what) = server.run("start_wrapper.sh", &STOPPED.text());
+        assert!(
+            !is_done && what.contains("my data is not the") && !what.contains("_prim"),
+            "{what}"
+        );
+        fs::rename(&away, &data).unwrap();
+        assert!(server.run("start_wrapper.sh", &STOPPED.text()).0);
     }
 }
