@@ -1,6 +1,7 @@
 //! The things that checkers look at. Each file below knows one kind.
 
 mod address;
+mod connections;
 mod custom;
 mod host;
 mod interface;
@@ -62,6 +63,7 @@ pub(crate) fn source_of(checker: &Checker, with: &Surroundings) -> Source {
         }
         Probe::Address { address } => Arc::new(address::Address::new(*address, programs())),
         Probe::OwnAddress { address } => Arc::new(own_address::OwnAddress::new(*address)),
+        Probe::Connections { address } => Arc::new(connections::Connections::new(*address)),
         Probe::Path { path } => Arc::new(path::Path::new(path, checker, with)),
         Probe::Module { name, host } => Arc::new(other_module::OtherModule {
             name: name.clone(),

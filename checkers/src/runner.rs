@@ -196,6 +196,7 @@ fn interval_of(checker: &Checker) -> Duration {
         | Probe::Interface { .. }
         | Probe::Address { .. }
         | Probe::OwnAddress { .. }
+        | Probe::Connections { .. }
         | Probe::Path { .. }
         | Probe::Custom { .. }
         | Probe::SplitBrain { .. }
@@ -216,6 +217,7 @@ fn looks_skipped(checker: &Checker) -> u32 {
         | Probe::Interface { .. }
         | Probe::Address { .. }
         | Probe::OwnAddress { .. }
+        | Probe::Connections { .. }
         | Probe::Path { .. }
         | Probe::Custom { .. }
         | Probe::Module { .. }

@@ -24,7 +24,7 @@ mod xml;
 pub use configuration::{
     AckMode, Action, Announcements, Boot, Checker, Cluster, Condition, Configuration,
     DIRECTORIES_MAX, Heart, Heartbeat, Mode, Operand, Origin, Probe, ProcessProbe, Replication,
-    ResourceName, ResourceState, Rule, Server, Service, User, VirtualAddress, VirtualHost,
+    ResourceName, ResourceState, Routes, Rule, Server, Service, User, VirtualAddress, VirtualHost,
     Watching, When, Which, is_program_name,
 };
 pub use error::{ConfigError, ConfigErrors, ERRORS_MAX, Malformed, Problem, RuleProblem};

@@ -172,6 +172,7 @@ fn two_looks(checker: &Checker) -> Option<Duration> {
         | Probe::Interface { .. }
         | Probe::Address { .. }
         | Probe::OwnAddress { .. }
+        | Probe::Connections { .. }
         | Probe::SplitBrain { .. } => checker.timeout,
     };
     Some(checker.interval.saturating_add(look))

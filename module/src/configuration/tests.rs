@@ -88,12 +88,14 @@ fn a_full_configuration_means_what_it_says() {
                 interface: interface.clone(),
                 resets_connections: false,
                 announcements,
+                routes: crate::Routes::default(),
             },
             VirtualAddress {
                 addr: "fd00::100".parse().unwrap(),
                 interface,
                 resets_connections: false,
                 announcements,
+                routes: crate::Routes::default(),
             },
         ]
     );
@@ -222,15 +224,9 @@ fn attributes_without_effect_give_a_notice_each() {
     let cases = [
         (
             "",
-            "where=\"one_side\"",
+            "netmask=\"255.0.255.0\"",
             "",
-            "where=\"one_side\" of <virtual_addr> works as one_side_alias",
-        ),
-        (
-            "",
-            "connections=\"on\"",
-            "",
-            "connections of <virtual_addr> has no effect: connections are not counted",
+            "netmask of <virtual_addr> has no effect: no network",
         ),
         (
             "",

@@ -2,6 +2,7 @@
 
 use super::gathering::{INTERVAL, TIMEOUT};
 use super::reading::Reading;
+use super::routes::Routes;
 use super::value::Value;
 use super::watching::{Checker, Probe, ResourceName, When};
 use crate::error::{ConfigError, Problem};
@@ -21,6 +22,8 @@ pub struct VirtualAddress {
     pub resets_connections: bool,
     /// It is announced for longer than a new owner always does.
     pub announcements: Option<Announcements>,
+    /// The routes that come and go with it.
+    pub routes: Routes,
 }
 
 /// Repeated announcements of an address, for neighbours that forget or ignore the first ones.
@@ -213,36 +216,15 @@ fn read_address(
     } else {
         Some(literal(&value)?)
     };
-    if let Some(place) = reading.value(element, "where")? {
-        match place.word(&["one_side_alias", "one_side", "alias"])? {
-            "alias" => return Err(place.later(FARM)),
-            "one_side" => {
-                reading.notice(
-                    place.at,
-                    "where=\"one_side\" of <virtual_addr> works as one_side_alias: what the server itself connects to still sees its own address",
-                );
-            }
-            _one_side_alias => {}
-        }
+    if let Some(place) = reading.value(element, "where")?
+        && place.word(&["one_side_alias", "one_side", "alias"])? == "alias"
+    {
+        return Err(place.later(FARM));
     }
     let is_checked = is_checked(element, reading)?;
-    if let Some(connections) = reading.value(element, "connections")?
-        && connections.on_off()?
-    {
-        reading.without_effect(element, "connections", "connections are not counted");
-    }
-    if let Some(mask) = reading.value(element, "netmask")?
-        && !mask.text.is_empty()
-    {
-        mask.text
-            .parse::<std::net::Ipv4Addr>()
-            .map_err(|_| mask.wrong("an IPv4 netmask such as 255.255.255.0"))?;
-        reading.without_effect(
-            element,
-            "netmask",
-            "virtual addresses are added as single addresses (/32 or /128)",
-        );
-    }
+    let is_counted = reading.value(element, "connections")?;
+    let is_counted = is_counted.map_or(Ok(false), |value| value.on_off())?;
+    let routes = Routes::read(element, addr, reading)?;
     let Some(addr) = addr else {
         // The modules that SafeKit publishes are installed first, and get their address later.
         reading.notice(value.at, NO_ADDRESS);
@@ -253,8 +235,13 @@ fn read_address(
         interface: interface.cloned(),
         resets_connections: found.resets_connections,
         announcements,
+        routes,
     };
     found.add(address, &value)?;
+    if is_counted {
+        let probe = Probe::Connections { address: addr };
+        found.watch("connections", addr.to_string(), When::Prim, probe);
+    }
     if is_checked {
         let probe = Probe::Address { address: addr };
         found.watch("ip", addr.to_string(), When::Prim, probe);

@@ -118,6 +118,11 @@ pub enum Probe {
         /// The address.
         address: std::net::IpAddr,
     },
+    /// The TCP connections of this virtual address are counted.
+    Connections {
+        /// The address.
+        address: std::net::IpAddr,
+    },
     /// A path below the replicated directory exists, or has existed when the module started.
     Path {
         /// The path.

@@ -348,6 +348,7 @@ fn ask_for(
 
 fn manners_of(address: &module::VirtualAddress) -> Manners {
     Manners {
+        routes: address.routes,
         resets_connections: address.resets_connections,
         repeats: address.announcements.map(|wanted| Repeats {
             every: wanted.every,

@@ -18,6 +18,7 @@ mod keeper;
 mod lan;
 mod netlink;
 mod probe;
+mod routes;
 #[cfg(test)]
 mod tests;
 
@@ -43,6 +44,8 @@ pub struct Manners {
     pub resets_connections: bool,
     /// The address is announced for longer than usual.
     pub repeats: Option<Repeats>,
+    /// The routes that come and go with the address.
+    pub routes: module::Routes,
 }
 
 /// Announcements beside the first few, for neighbours that miss them or forget them.

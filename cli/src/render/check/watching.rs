@@ -48,6 +48,7 @@ fn up(probe: &Probe) -> String {
         Probe::Interface { .. } => "the interface has a link".to_owned(),
         Probe::Address { address } => format!("no other machine has {address}"),
         Probe::OwnAddress { address } => format!("its server has {address}"),
+        Probe::Connections { address } => format!("the connections of {address} are counted"),
         Probe::Path { path } => format!("{} exists at the start", path.display()),
         Probe::Custom { program, .. } => format!("bin/{program} says up"),
         Probe::Module { name, host } => match host {

@@ -134,11 +134,11 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
         Works,
         &[
             ("addr", "10.0.0.10", Works),
-            ("where", "one_side", Notice),
+            ("where", "one_side", Works),
             ("where", "alias", Refused),
             ("check", "off", Works),
-            ("connections", "on", Notice),
-            ("netmask", "255.255.255.0", Notice),
+            ("connections", "on", Works),
+            ("netmask", "255.255.255.0", Works),
         ],
     ),
     (

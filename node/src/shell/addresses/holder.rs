@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::lan::{Lan, LanMessage};
+use super::routes::RouteKeeper;
 use super::{
     AddressError, AddressKeeper, Interface, Manners, VirtualAddress, connections, find_interface,
 };
@@ -71,6 +72,7 @@ struct InquiryState {
     other: Option<Mac>,
     keeper: Option<AddressKeeper>,
     manners: Manners,
+    routes: RouteKeeper,
     /// When the address was added, and when it was last announced beyond the first few times.
     added_at: Duration,
     repeated_at: Duration,
@@ -328,7 +330,7 @@ impl AddressHolding {
         Some(free_at.max(not_before.saturating_duration_since(self.started_at)))
     }
 
-    /// Adds the address when it is wanted, due, and free.
+    /// Adds the address when it is wanted, due, and free, and keeps its routes.
     fn add_if_free(&self, state: &mut InquiryState) {
         let is_due = self.add_at(state).is_some_and(|at| self.now() >= at);
         if state.is_wanted
@@ -341,6 +343,7 @@ impl AddressHolding {
             match AddressKeeper::start(&place, self.ip(), move || may_renew()) {
                 Ok(keeper) => {
                     state.keeper = Some(keeper);
+                    state.routes = RouteKeeper::default();
                     state.inquiry.on_added(self.now());
                     (state.added_at, state.repeated_at) = (self.now(), self.now());
                 }
@@ -348,6 +351,11 @@ impl AddressHolding {
                 Err(AddressError::NotAllowed { .. }) => {}
                 Err(error) => state.failure = Some(chain(error)),
             }
+        }
+        if let (Some(keeper), IpAddr::V4(ip)) = (&state.keeper, self.ip()) {
+            state
+                .routes
+                .keep(keeper.interface().index, ip, state.manners.routes);
         }
         self.settle(state);
     }

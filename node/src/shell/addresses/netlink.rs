@@ -143,7 +143,7 @@ impl Netlink {
             .collect())
     }
 
-    fn request(
+    pub(super) fn request(
         &mut self,
         message: RouteNetlinkMessage,
         flags: u16,

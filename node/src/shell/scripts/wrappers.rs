@@ -242,6 +242,7 @@ mod tests {
                 interface: Some("eth0".to_owned()),
                 resets_connections: false,
                 announcements: None,
+                routes: module::Routes::default(),
             };
             write_wrappers(&server.environment, &[address], "s1").unwrap();
             server
