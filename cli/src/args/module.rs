@@ -207,11 +207,17 @@ pub(crate) struct New {
     /// The words of the template, such as ADDRESS=10.0.0.100
     #[arg(long, value_name = "WORD=VALUE", num_args = 1.., value_parser = word)]
     pub(crate) set: Vec<(String, String)>,
+    /// Short for --set UNIT=NAME
+    #[arg(long, value_name = "NAME")]
+    pub(crate) unit: Option<String>,
+    /// Short for --set DIR=DIRECTORY
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(crate) dir: Option<String>,
     /// Where to write; it must not exist [default: NAME here]
     #[arg(short = 'o', long, value_name = "DIRECTORY")]
     pub(crate) output: Option<PathBuf>,
     /// Show the templates and their words
-    #[arg(long, conflicts_with_all = ["module", "template", "set", "output", "dry_run"])]
+    #[arg(long, conflicts_with_all = ["module", "template", "set", "unit", "dir", "output", "dry_run"])]
     pub(crate) list: bool,
     /// Say what would be written, do nothing
     #[arg(long)]

@@ -47,7 +47,7 @@ pub(super) fn new(args: &New, output: &Output) -> Result<u8, Failure> {
 struct Request<'a> {
     module: &'a str,
     template: &'static Template,
-    set: &'a [(String, String)],
+    set: Vec<(String, String)>,
     directory: PathBuf,
     /// As it was typed.
     output: Option<&'a Path>,
@@ -57,10 +57,12 @@ impl Request<'_> {
     fn read(args: &New) -> Result<Request<'_>, Failure> {
         let module = args.module.as_deref().unwrap_or_default();
         let output = args.output.as_deref();
+        let short = [("UNIT", &args.unit), ("DIR", &args.dir)].into_iter();
+        let short = short.filter_map(|(word, value)| Some((word.to_owned(), value.clone()?)));
         let request = Request {
             module,
             template: template(args.template.as_deref())?,
-            set: &args.set,
+            set: args.set.iter().cloned().chain(short).collect(),
             directory: output.map_or_else(|| PathBuf::from(module), Path::to_owned),
             output,
         };

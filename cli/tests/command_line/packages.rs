@@ -193,7 +193,7 @@ fn a_new_module_asks_for_what_it_needs_and_replaces_nothing() {
         let begin = ["module", "new", "web", "-o", &directory];
         command.args(begin).args(words).output().unwrap()
     };
-    let asked = new(&["--template", "service", "--set", "UNIT=my app"]);
+    let asked = new(&["--template", "service", "--unit", "my app"]);
     assert_eq!(asked.status.code(), Some(2));
     let asked = stderr(&asked);
     assert!(asked.contains("needs ADDRESS, the free address"), "{asked}");

@@ -23,7 +23,9 @@ const PATH: &str =
 /// How somebody uses the application. The commands see `$ADDRESS`, `$DIR` and `$PASSWORD`.
 struct Story {
     template: &'static str,
-    /// Without this program the story is skipped.
+    /// Its words beside the address and the directory.
+    words: &'static [&'static str],
+    /// Without these programs the story is skipped.
     program: &'static str,
     /// Stands in `start_prim` below what the template has there.
     start: &'static str,
@@ -43,6 +45,7 @@ const LEFT_OUT: [(&str, &str); 3] = [
 const STORIES: &[Story] = &[
     Story {
         template: "mirror",
+        words: &[],
         program: "python3",
         // The first module of README.md.
         start: "cd \"$SK_DIRECTORY\" && python3 -m http.server 8000 &",
@@ -51,6 +54,7 @@ const STORIES: &[Story] = &[
     },
     Story {
         template: "postgresql",
+        words: &[],
         program: "postgres",
         start: "",
         write: "PGPASSWORD=$PASSWORD psql -h $ADDRESS -U postgres -c \"CREATE TABLE t AS SELECT 'kept' AS a\"",
@@ -58,6 +62,7 @@ const STORIES: &[Story] = &[
     },
     Story {
         template: "mariadb",
+        words: &[],
         program: "mariadbd",
         start: "",
         write: "mariadb --no-defaults -h$ADDRESS -uadmin -p$PASSWORD -e \"CREATE DATABASE d; CREATE TABLE d.t AS SELECT 'kept' AS a\"",
@@ -65,6 +70,7 @@ const STORIES: &[Story] = &[
     },
     Story {
         template: "redis",
+        words: &[],
         program: "redis-server",
         start: "",
         write: "REDISCLI_AUTH=$PASSWORD redis-cli -h $ADDRESS SET a kept",
@@ -72,10 +78,19 @@ const STORIES: &[Story] = &[
     },
     Story {
         template: "nginx",
+        words: &[],
         program: "nginx",
         start: "",
         write: "echo kept >$DIR/www/kept",
         read: "curl -fsS http://$ADDRESS/kept",
+    },
+    Story {
+        template: "nfs",
+        words: &["CLIENTS=10.77.0.0/16", "SIZE=32M", "GRACE=2"],
+        program: "ganesha.nfsd nfs-cp",
+        start: "",
+        write: "echo kept >$DIR/kept && nfs-cp $DIR/kept \"nfs://$ADDRESS/files/kept?version=4\"",
+        read: "nfs-cat \"nfs://$ADDRESS/files/kept?version=4\"",
     },
 ];
 
@@ -88,7 +103,7 @@ pub(super) fn templates(arena: &mut Arena) -> anyhow::Result<Figures> {
         eprintln!("skipped: template {template}: {why}");
     }
     for story in STORIES {
-        if !shell(arena, "s1", "", &format!("command -v {}", story.program))?.0 {
+        if !shell(arena, "s1", "", &format!("type {}", story.program))?.0 {
             eprintln!(
                 "skipped: template {}: {} is not installed",
                 story.template, story.program
@@ -175,7 +190,10 @@ fn make(arena: &Arena, story: &Story) -> anyhow::Result<String> {
         &address,
         &place,
     ];
-    arena.cluster().skcli("s1")?.run(&new)?;
+    arena
+        .cluster()
+        .skcli("s1")?
+        .run(&[&new, story.words].concat())?;
     let script = Path::new(&package).join("bin/start_prim");
     let mut script = fs::OpenOptions::new().append(true).open(script)?;
     writeln!(script, "{}", story.start)?;
