@@ -9,16 +9,7 @@ const NOT_CONFIGURED: &str = "skcli module check knows the rules of the language
 
 /// Scripts of SafeKit that are never run, each with the reason and the alternative.
 const NEVER_RUN: &[(&str, &str)] = &[
-    ("config", NOT_CONFIGURED),
     ("confcheck", NOT_CONFIGURED),
-    (
-        "deconfig",
-        "nothing is asked when a module is uninstalled; what must be cleaned up belongs into bin/poststop, which runs last when it stops",
-    ),
-    (
-        "update",
-        "a running module is not reconfigured by scripts; what belongs to a change belongs into bin/stop_prim and bin/start_prim",
-    ),
     (
         "state",
         "skcli module state has no lines of its own from a module; what a script prints is in skcli module log",

@@ -500,8 +500,7 @@ fn scripts_that_are_never_run_are_named() {
         assert!(why.contains(';'), "no alternative: {why}");
         (notice.at.line, what)
     });
-    let expected =
-        ["_rfs_sync", "config", "level"].map(|name| (1, format!("bin/{name} is never run")));
+    let expected = ["_rfs_sync", "level"].map(|name| (1, format!("bin/{name} is never run")));
     assert!(told.eq(expected.iter().map(|(line, what)| (*line, what.as_str()))));
 }
 

@@ -526,6 +526,7 @@ impl Agent {
 
     /// Removes the state of an uninstalled module. The data stay, and the files that a force set aside.
     async fn remove(&self) {
+        self.installed.application.deconfigure().await;
         let dir = self.member.paths.module(&self.module);
         let removed = {
             let dir = dir.clone();

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use consensus::state::ModuleName;
 use module::{Configuration, User};
 use tokio::runtime::Handle;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
 use crate::core::module_agent::ScriptActivity;
 use crate::core::script_order::ScriptState;
@@ -107,6 +107,8 @@ pub(super) struct Application {
     under_way: Option<UnderWay>,
     /// Scripts that nobody waits for: those of a secondary, and those of a primary whose secondary joins or leaves.
     beside: Option<JoinHandle<()>>,
+    /// The script `update`, which changes no state.
+    updating: JoinSet<bool>,
     /// Notices the end of the application.
     watched: Watched,
     /// When the start script of the application began last.
@@ -154,13 +156,14 @@ impl Application {
             state: ScriptState::Stop,
             under_way: None,
             beside: None,
+            updating: JoinSet::new(),
             watched: Watched::new(Life::Unwatched),
             started_at: Instant::now(),
             has_died: false,
         }
     }
 
-    /// Takes the scripts of `next` for future runs; scripts under way go on unchanged.
+    /// Takes the scripts of `next` for future runs; scripts under way go on unchanged. A module that has a role runs `update`.
     pub(super) fn take_scripts(&mut self, next: Application) {
         let scripts = next.runner.scripts.replacing(&self.runner.scripts);
         self.runner = Runner {
@@ -168,6 +171,21 @@ impl Application {
             last_begun: Arc::clone(&self.runner.last_begun),
             ..next.runner
         };
+        let (runner, state) = (self.runner.clone(), self.state);
+        if !self.is_busy() && !matches!(state, ScriptState::Stop | ScriptState::Wait) {
+            self.updating =
+                JoinSet::from_iter([async move { runner.optional("update", state, state).await }]);
+        }
+    }
+
+    /// Runs `deconfig`, because the module was uninstalled.
+    pub(super) async fn deconfigure(&self) {
+        if self.runner.present.contains("deconfig") {
+            self.runner
+                .optional("deconfig", ScriptState::Stop, ScriptState::Stop)
+                .await;
+            self.runner.kill().await;
+        }
     }
 
     /// Kills processes that an earlier daemon left running. They serve nobody, because their mount is dead.
@@ -362,6 +380,7 @@ impl Application {
 
     /// Stops waiting for scripts. Each script is killed; the cgroup ends the processes that it started.
     fn abandon(&mut self) {
+        self.updating.abort_all();
         self.watched = Watched::new(Life::Unwatched);
         if let Some(under_way) = self.under_way.take() {
             under_way.task.abort();

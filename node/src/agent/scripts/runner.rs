@@ -13,14 +13,14 @@ use crate::core::script_order::{Pair, ScriptState, entered, left};
 use crate::shell::cgroup::{Cgroup, CgroupError, Watch};
 use crate::shell::scripts::{Run, ScriptOutcome, Scripts};
 
-/// How long `transition` may run, because nobody is served meanwhile.
+/// How long `transition` and `deconfig` may run, because the agent does nothing else meanwhile.
 const TRANSITION_DEADLINE: Duration = Duration::from_secs(10);
 /// How long processes may take to end after a stop script has ended them.
 const STOP_SETTLES: Duration = Duration::from_secs(1);
 /// The start script of the application; the other start scripts may fail.
 const APPLICATION: &str = "start_prim";
-/// Prepares a server for a new package, for example by switching off a service that starts at boot.
-const PREPARES: &str = "postconfig";
+/// Prepare a server for a new package, for example by switching off a service that starts at boot.
+const PREPARES: [&str; 2] = ["config", "postconfig"];
 
 /// Runs the scripts of a module within their time limits.
 #[derive(Clone)]
@@ -42,7 +42,11 @@ impl Runner {
             .flat_map(|pair| [pair.start, pair.stop])
             .chain(["transition"])
             .chain((from == ScriptState::Stop).then_some("prestart"))
-            .chain((from == ScriptState::Stop && !self.scripts.is_prepared()).then_some(PREPARES))
+            .chain(
+                PREPARES
+                    .into_iter()
+                    .filter(|_| from == ScriptState::Stop && !self.scripts.is_prepared()),
+            )
             .chain((to == ScriptState::Stop).then_some("poststop"));
         names.any(|name| self.present.contains(name))
     }
@@ -114,20 +118,22 @@ impl Runner {
         }
     }
 
-    /// Runs `postconfig` until it has succeeded once with this package.
+    /// Runs `config` and `postconfig` until both have succeeded once with this package.
     async fn prepare_once(&self, from: ScriptState, to: ScriptState) {
-        if !self.present.contains(PREPARES) || self.scripts.is_prepared() {
+        if !PREPARES.iter().any(|name| self.present.contains(*name)) || self.scripts.is_prepared() {
             return;
         }
-        if self.optional(PREPARES, from, to).await
-            && let Err(error) = self.scripts.note_prepared()
-        {
-            tracing::warn!(%error, "{PREPARES} will run again at the next start");
+        let mut is_prepared = true;
+        for name in PREPARES {
+            is_prepared &= self.optional(name, from, to).await;
+        }
+        if is_prepared && let Err(error) = self.scripts.note_prepared() {
+            tracing::warn!(%error, "config and postconfig will run again at the next start");
         }
     }
 
     /// Runs a script whose failure is logged and changes nothing else; false when it failed.
-    async fn optional(&self, name: &str, from: ScriptState, to: ScriptState) -> bool {
+    pub(super) async fn optional(&self, name: &str, from: ScriptState, to: ScriptState) -> bool {
         let Some(user) = self.user.as_ref().filter(|_| self.present.contains(name)) else {
             return true;
         };
@@ -140,7 +146,7 @@ impl Runner {
             }
         };
         let limit = match name {
-            "transition" => limit.min(TRANSITION_DEADLINE),
+            "transition" | "deconfig" => limit.min(TRANSITION_DEADLINE),
             _ => limit,
         };
         let arguments = [from.word(), to.word(), action];

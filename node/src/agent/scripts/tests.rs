@@ -321,3 +321,28 @@ async fn a_server_is_prepared_once() {
         assert_eq!(fs::read_to_string(&runs).unwrap().lines().count(), expected);
     }
 }
+
+#[tokio::test]
+async fn scripts_hear_of_a_first_a_changed_and_a_removed_configuration() {
+    let Some(module) = Module::new(LOG_BYTES) else {
+        return;
+    };
+    for name in ["config", "postconfig", "update", "deconfig"] {
+        module.script(name, "echo $SK_SCRIPT $1 >>$SAFE/ran");
+    }
+    let configured = || Application::with(Arc::clone(&module.scripts), Some(user()));
+    let mut application = configured();
+    application.take_scripts(configured());
+    assert!(application.prestart());
+    end_of(&mut application).await;
+    application.start(ScriptState::Prim);
+    end_of(&mut application).await;
+    application.take_scripts(configured());
+    application.updating.join_next().await;
+    application.deconfigure().await;
+    let ran = fs::read_to_string(module.folder().join("ran")).unwrap();
+    assert_eq!(
+        ran,
+        "config STOP\npostconfig STOP\nupdate PRIM\ndeconfig STOP\n"
+    );
+}
