@@ -15,6 +15,7 @@ pub mod secondary;
 pub mod stream;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod tick;
 
 pub use alone::Alone;
 pub use copy::aside::{Amount, Aside, AsideFile, AsideSet, BELOW_STATE as ASIDE_BELOW_STATE};

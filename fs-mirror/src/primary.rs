@@ -602,7 +602,7 @@ impl Sweeper {
                 let (is_stopped, changed) = &*waiting;
                 let mut stopped = is_stopped.lock();
                 while !*stopped {
-                    changed.wait_for(&mut stopped, TIMES_SWEPT_EVERY);
+                    changed.wait_for(&mut stopped, crate::tick::until_tick(TIMES_SWEPT_EVERY));
                     parking_lot::MutexGuard::unlocked(&mut stopped, || fs.sweep_times());
                 }
             })?;

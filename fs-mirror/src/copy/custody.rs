@@ -424,7 +424,8 @@ impl CustodyFile {
     fn touch_until_the_end_of(&self, of_use: u64) {
         let mut state = self.state.lock();
         while state.uses == of_use {
-            self.ended.wait_for(&mut state, TOUCHED_EVERY);
+            self.ended
+                .wait_for(&mut state, crate::tick::until_tick(TOUCHED_EVERY));
             if state.uses != of_use {
                 return;
             }

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::state::{ClusterState, ModuleName};
+use fs_mirror::tick::until_tick;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::blocking;
-use super::ticks::next_tick;
 use crate::member::Member;
 use crate::shell::addresses::{
     AddressError, AddressTrouble, Removed, Urgency, ask_for_announcement, remove_configured,
@@ -39,7 +39,7 @@ impl Configured {
             let mut look_at = Instant::now();
             loop {
                 tokio::time::sleep_until(look_at).await;
-                look_at = next_tick(Instant::now(), LOOK_EVERY);
+                look_at = Instant::now() + until_tick(LOOK_EVERY);
                 let removable = removable(&member.state(), &module);
                 if removable.is_empty() {
                     continue;

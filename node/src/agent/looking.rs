@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use consensus::state::MirrorRecord;
+use fs_mirror::tick::until_tick;
 use tokio::time::Instant;
 
-use super::ticks::next_tick;
 use super::{Agent, Local, SCRIPTS_LOOK};
 use crate::core::failed_copy::Failures;
 use crate::core::goal::Goal;
@@ -146,6 +146,6 @@ impl Agent {
             .chain(lease_ends)
             .chain(early_ends)
             .filter(|at| *at > now)
-            .fold(next_tick(now, LOOK_EVERY), Instant::min)
+            .fold(now + until_tick(LOOK_EVERY), Instant::min)
     }
 }

@@ -39,7 +39,6 @@ mod rule_actions;
 mod script_states;
 mod scripts;
 mod stopping_last;
-mod ticks;
 mod warden;
 mod watching;
 

@@ -113,7 +113,8 @@ impl Session {
     fn keep_alive(&self) {
         let mut ending = self.ending.lock();
         while !ending.is_over {
-            self.ended.wait_for(&mut ending, PING_AFTER);
+            self.ended
+                .wait_for(&mut ending, crate::tick::until_tick(PING_AFTER));
             if ending.is_over {
                 return;
             }

@@ -122,7 +122,8 @@ impl SessionState {
     pub(super) fn keep_alive(&self) {
         let mut is_over = self.is_over.lock();
         while !*is_over {
-            self.over.wait_for(&mut is_over, PING_AFTER);
+            self.over
+                .wait_for(&mut is_over, crate::tick::until_tick(PING_AFTER));
             if !*is_over {
                 parking_lot::MutexGuard::unlocked(&mut is_over, || {
                     if !self.outbox.take_was_used() {
