@@ -1,0 +1,141 @@
+//! The farm's presence on its LAN: memberships, announcements and the self-test. All of it ends with the process.
+
+pub(crate) mod frames;
+pub(crate) mod packet_socket;
+
+use std::io;
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use socket2::{Domain, Socket, Type};
+
+use crate::host::links::Link;
+use crate::{Delivery, Mac, Settings};
+use frames::Step;
+use packet_socket::PacketSocket;
+
+/// A self-test asks so many times, because frames may be lost.
+const ROUNDS: u32 = 8;
+/// A round ends early after so many frames, so that a busy LAN cannot prolong the test.
+const FRAMES_PER_ROUND_MAX: usize = 4096;
+
+/// Whether frames for the virtual MAC reach this server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SelfTest {
+    /// They do.
+    Floods,
+    /// Another server reaches the real MAC, but not the virtual one. The farm needs directed delivery.
+    DoesNotFlood,
+    /// No other server answered, so nothing is known.
+    NoPeer,
+}
+
+pub(crate) struct Lan {
+    socket: PacketSocket,
+    pub(crate) own_mac: Mac,
+    virtual_mac: Mac,
+    advertised_mac: Mac,
+    /// Held by the one self-test that reads the socket.
+    testing: Mutex<()>,
+    /// An address on `lo` joins no group, so a switch that snoops would withhold the solicitations.
+    _solicited_nodes: Vec<Socket>,
+}
+
+impl Lan {
+    pub(crate) fn join(link: &Link, settings: &Settings) -> io::Result<Lan> {
+        let socket = PacketSocket::open(link.index, frames::SELF_TEST.0)?;
+        let advertised_mac = match settings.delivery {
+            Delivery::Flooded => {
+                socket.join(settings.virtual_mac)?;
+                settings.virtual_mac
+            }
+            Delivery::Directed => link.mac,
+        };
+        let mut members = Vec::new();
+        for address in &settings.rules.addresses {
+            if let IpAddr::V6(v6) = address {
+                let member = Socket::new(Domain::IPV6, Type::DGRAM, None)?;
+                member.join_multicast_v6(&frames::solicited_node(*v6), link.index)?;
+                members.push(member);
+            }
+        }
+        Ok(Lan {
+            socket,
+            own_mac: link.mac,
+            virtual_mac: settings.virtual_mac,
+            advertised_mac,
+            testing: Mutex::new(()),
+            _solicited_nodes: members,
+        })
+    }
+
+    pub(crate) fn announce(&self, address: IpAddr) -> io::Result<()> {
+        self.socket.send(&frames::announcement(
+            address,
+            self.advertised_mac,
+            self.own_mac,
+        ))
+    }
+
+    pub(crate) fn self_test(&self, wait: Duration) -> io::Result<SelfTest> {
+        let _testing = self.testing.lock();
+        self.socket.join(self.virtual_mac)?;
+        let result = self.ask_peers(wait / ROUNDS);
+        self.socket.leave(self.virtual_mac)?;
+        result
+    }
+
+    fn ask_peers(&self, round: Duration) -> io::Result<SelfTest> {
+        // Answers to earlier tests, those of other servers too, say nothing about now.
+        for _ in 0..FRAMES_PER_ROUND_MAX {
+            if self.socket.receive(Instant::now())?.is_none() {
+                break;
+            }
+        }
+        let mut unflooded_rounds = 0;
+        for _ in 0..ROUNDS {
+            match self.ask_once(round)? {
+                SelfTest::Floods => return Ok(SelfTest::Floods),
+                SelfTest::DoesNotFlood => unflooded_rounds += 1,
+                SelfTest::NoPeer => {}
+            }
+        }
+        // One round proves nothing, because a peer may stop between its two answers.
+        Ok(if unflooded_rounds > 1 {
+            SelfTest::DoesNotFlood
+        } else {
+            SelfTest::NoPeer
+        })
+    }
+
+    fn ask_once(&self, wait: Duration) -> io::Result<SelfTest> {
+        for step in [Step::AskReal, Step::AskVirtual] {
+            let question = frames::self_test(self.virtual_mac, step);
+            self.socket.send(&frames::ethernet(
+                Mac::BROADCAST,
+                self.own_mac,
+                frames::SELF_TEST,
+                &question,
+            ))?;
+        }
+        let answer = frames::self_test(self.virtual_mac, Step::Answer);
+        let deadline = Instant::now() + wait;
+        let mut result = SelfTest::NoPeer;
+        for _ in 0..FRAMES_PER_ROUND_MAX {
+            let Some(frame) = self.socket.receive(deadline)? else {
+                break;
+            };
+            let payload = frame
+                .get(etherparse::Ethernet2Header::LEN..)
+                .unwrap_or_default();
+            if payload.starts_with(&answer) {
+                if frame.starts_with(&self.virtual_mac.0) {
+                    return Ok(SelfTest::Floods);
+                }
+                result = SelfTest::DoesNotFlood;
+            }
+        }
+        Ok(result)
+    }
+}
