@@ -140,7 +140,7 @@ pub(super) fn boot_decides(arena: &mut Arena) -> anyhow::Result<Figures> {
     Ok(figures)
 }
 
-fn wait_stopped(arena: &Arena, server: &str) -> anyhow::Result<()> {
+pub(super) fn wait_stopped(arena: &Arena, server: &str) -> anyhow::Result<()> {
     Ok(wait::until("a stopped module", SOON, || {
         let own = arena.cluster().own_state(server);
         let own = own.map_err(|error| format!("{error:#}"))?;

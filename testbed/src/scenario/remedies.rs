@@ -3,10 +3,10 @@
 use super::arena::Arena;
 use super::fencing::write_module;
 use super::figures::Figures;
+use super::homecoming::wait_stopped;
 use crate::cluster::{MODULE, package};
 use crate::wait;
 use anyhow::ensure;
-use api::v1::ModuleState;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -45,9 +45,7 @@ pub(super) fn remedies(arena: &mut Arena) -> anyhow::Result<Figures> {
     the_server_reboots(arena)?;
     // The failure before the reboot still counts, so the handler gives up.
     type_on(arena, "s1", "safekit errd enable nightly -m app")?;
-    arena
-        .cluster()
-        .wait_state("s1", &[ModuleState::Stop], SOON)?;
+    wait_stopped(arena, "s1")?;
     let detail = arena.cluster().own_state("s1")?.detail;
     ensure!(detail.contains("the script mend_batch"), "{detail}");
     Ok(Figures::default())
