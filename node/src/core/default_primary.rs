@@ -37,22 +37,25 @@ impl Homecoming {
     }
 }
 
-/// The server that led before the present primary, unless it gave the role away in a switchover (`defaultprim="lastprim"`).
+/// The server that led before the present primary, unless a switchover or a person has moved the role since (`defaultprim="lastprim"`).
 pub fn last_primary<'a>(newest_first: impl IntoIterator<Item = &'a EventKind>) -> Option<ServerId> {
-    // These take the role from nobody.
-    let is_sequel = |kind: &EventKind| {
-        matches!(
-            kind,
-            EventKind::TookOver { .. } | EventKind::PrimaryResumed { .. }
-        )
-    };
-    let mut kinds = newest_first.into_iter();
-    match kinds.find(|kind| kind.moves_primary() && !is_sequel(kind))? {
-        EventKind::FailedOver { from, .. }
-        | EventKind::HandedOver { from, .. }
-        | EventKind::SteppedDown { server: from, .. } => Some(from.id),
-        _ => None,
+    // A server that gave the role back before its application ran has not led.
+    let mut lost_role = None;
+    for kind in newest_first {
+        match kind {
+            EventKind::SwitchedOver { .. }
+            | EventKind::PrimaryClaimed { .. }
+            | EventKind::PrimaryForced { .. } => return None,
+            EventKind::FailedOver { from, .. }
+            | EventKind::HandedOver { from, .. }
+            | EventKind::SteppedDown { server: from, .. } => lost_role = Some(from.id),
+            EventKind::ApplicationStarted { server, .. } if lost_role == Some(server.id) => {
+                return lost_role;
+            }
+            _ => {}
+        }
     }
+    None
 }
 
 /// True when one of a module's `events` keeps the role from moving back to the server `named`.
@@ -186,8 +189,22 @@ mod tests {
             primary: who(OTHER),
             server: who(NAMED),
         };
-        assert_eq!(last_primary([&added, &lost]), Some(NAMED));
-        assert_eq!(last_primary([&returned, &added, &lost]), None);
-        assert_eq!(last_primary([&took, &stopped, &returned]), Some(OTHER));
+        let [ran, other_ran] = [NAMED, OTHER].map(|id| EventKind::ApplicationStarted {
+            server: who(id),
+            after_ms: 1,
+        });
+        assert_eq!(last_primary([&added, &other_ran, &lost, &ran]), Some(NAMED));
+        assert_eq!(
+            last_primary([&ran, &returned, &other_ran, &lost, &ran]),
+            None
+        );
+        assert_eq!(
+            last_primary([&ran, &took, &stopped, &other_ran, &lost, &ran]),
+            Some(OTHER)
+        );
+        assert_eq!(
+            last_primary([&ran, &took, &stopped, &lost, &ran]),
+            Some(NAMED)
+        );
     }
 }
