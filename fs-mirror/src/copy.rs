@@ -1,15 +1,19 @@
 //! One server's copy of a replicated directory: the real directory, opened before anything is mounted over it, and the
 //! records that must outlive a restart of the daemon.
 
+pub(crate) mod apply_error;
 pub(crate) mod aside;
 pub(crate) mod content;
-pub(crate) mod epoch;
+pub(crate) mod errno;
+pub(crate) mod mount_table;
+pub(crate) mod proc_path;
 
 mod custody;
 mod disk;
 mod doubt;
 mod epoch_file;
 mod identity;
+mod inode_key;
 mod opened;
 mod sealed;
 
@@ -25,15 +29,14 @@ use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::copy::aside::{Aside, Keeper};
-use crate::copy::epoch::Epoch;
-use crate::mount::table;
-use crate::secondary::session::object::InodeKey;
+use crate::epoch::Epoch;
 pub(crate) use custody::{Custody, Foreign, MovedIn};
 use disk::Disk;
 pub use epoch_file::EpochError;
 use epoch_file::EpochFile;
 pub(crate) use identity::ATTRIBUTE as OWN_ATTRIBUTE;
 use identity::{CopyIdentity, NotThisCopy};
+pub(crate) use inode_key::InodeKey;
 pub use sealed::SealedError;
 
 /// How long a mounted file system may take to say that it is alive.
@@ -406,7 +409,7 @@ fn detach_dead_mounts(directory: &Path) -> Result<(), OpenError> {
         if !is_dead(directory)? {
             return Ok(());
         }
-        crate::mount::detach(directory).map_err(|source| OpenError::Io {
+        mount_table::detach(directory).map_err(|source| OpenError::Io {
             action: "detach the dead mount on",
             path: directory.to_owned(),
             source,
@@ -444,7 +447,7 @@ fn canonical(directory: &Path) -> Result<PathBuf, OpenError> {
     if canonical == Path::new("/") {
         return Err(OpenError::RootDirectory);
     }
-    if table::is_mirror(&canonical) {
+    if mount_table::is_mirror(&canonical) {
         return Err(OpenError::AlreadyMounted(canonical));
     }
     Ok(canonical)

@@ -19,7 +19,6 @@ mod dir_read;
 mod dir_stream;
 mod dir_write;
 mod entries;
-pub(crate) mod errno;
 mod file_handle;
 mod handles;
 mod inode_read;
@@ -28,7 +27,6 @@ pub(crate) mod inodes;
 pub(crate) mod listing;
 mod names;
 mod on_behalf;
-mod proc_path;
 mod rename;
 pub(crate) mod room;
 mod times;
@@ -42,16 +40,16 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::{Mode, OFlags, ResolveFlags, Stat, fstat, openat2};
 
-use crate::copy::Copy;
+use crate::copy::{Copy, errno};
 use crate::fs::shipping::{Completion, Shipping, Ticket};
 use crate::gate::Gate;
 use crate::stream::change::{Change, FileId};
 
+pub use crate::copy::errno::{DiskFault, Errno};
 pub use attributes::{KernelAttributes, SetAttributes, TimeChange};
 pub use creator::Caller;
 pub use dir_stream::Listed;
 pub use dir_write::NewObject;
-pub use errno::{Errno, Fault};
 pub use handles::HandleId;
 pub use inode_read::{Seek, is_direct, is_direct_and_synced};
 pub use inode_write::Writing;
@@ -71,7 +69,7 @@ const SMALL_CHANGE_BYTES: usize = 1024;
 
 /// The access that applications have to the tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Access {
+pub enum MountAccess {
     /// On the primary: applications change the tree only through this file system.
     ReadWrite,
     /// On the secondary: every change is refused with EROFS, because only the replication changes the tree.
@@ -92,11 +90,11 @@ pub struct Changed<T> {
 pub type OnStale = Box<dyn Fn(NodeId) + Send + Sync>;
 
 /// Called when this server's own disk fails (R11).
-pub type OnFault = Box<dyn Fn(Fault) + Send + Sync>;
+pub type OnFault = Box<dyn Fn(DiskFault) + Send + Sync>;
 
 /// The file system over one copy.
 pub struct Fs<C: Completion> {
-    access: Access,
+    access: MountAccess,
     gate: Arc<Gate>,
     shipping: Arc<dyn Shipping<C>>,
     on_fault: OnFault,
@@ -131,7 +129,7 @@ impl<C: Completion> Fs<C> {
     /// The real directory cannot be looked at.
     pub fn new(
         copy: &Copy,
-        access: Access,
+        access: MountAccess,
         gate: Arc<Gate>,
         shipping: Arc<dyn Shipping<C>>,
         on_fault: OnFault,
@@ -143,7 +141,7 @@ impl<C: Completion> Fs<C> {
     /// The same with descriptors that are shared with others.
     fn sharing(
         copy: &Copy,
-        access: Access,
+        access: MountAccess,
         gate: Arc<Gate>,
         shipping: Arc<dyn Shipping<C>>,
         on_fault: OnFault,
@@ -172,7 +170,7 @@ impl<C: Completion> Fs<C> {
     }
 
     /// The access that applications have here.
-    pub fn access(&self) -> Access {
+    pub fn access(&self) -> MountAccess {
         self.access
     }
 
@@ -218,7 +216,7 @@ impl<C: Completion> Fs<C> {
 
     /// Lets in a request that changes something and needs `bytes` on the wire.
     fn admit_change(&self, bytes: usize) -> Result<(), Errno> {
-        if self.access == Access::ReadOnly {
+        if self.access == MountAccess::ReadOnly {
             return Err(Errno::ROFS);
         }
         self.admit()?;
@@ -242,7 +240,7 @@ impl<C: Completion> Fs<C> {
 
     fn note_fault(&self, operation: &'static str, errno: Errno) {
         if errno::is_disk_failure(errno) {
-            (self.on_fault)(Fault { operation, errno });
+            (self.on_fault)(DiskFault { operation, errno });
         }
     }
 
@@ -250,7 +248,7 @@ impl<C: Completion> Fs<C> {
     fn synced(&self, operation: &'static str, result: Result<(), Errno>) -> Result<(), Errno> {
         result.inspect_err(|&errno| {
             if errno::is_failed_sync(errno) {
-                (self.on_fault)(Fault { operation, errno });
+                (self.on_fault)(DiskFault { operation, errno });
             }
         })
     }

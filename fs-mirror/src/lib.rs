@@ -7,6 +7,7 @@
 
 mod alone;
 pub mod copy;
+mod epoch;
 pub mod fs;
 pub mod gate;
 pub mod mount;
@@ -19,8 +20,8 @@ pub mod tick;
 
 pub use alone::Alone;
 pub use copy::aside::{Amount, Aside, AsideFile, AsideSet, BELOW_STATE as ASIDE_BELOW_STATE};
-pub use copy::epoch::Epoch;
 pub use copy::{Copy, CopyConfig, EpochError, OpenError};
+pub use epoch::Epoch;
 pub use gate::Gate;
 pub use primary::resync::Progress;
 pub use primary::{DrainError, Primary, PrimaryEvent, PrimaryOptions, StopError, Unmount};

@@ -6,7 +6,6 @@
 pub mod fuse;
 
 mod control;
-pub(crate) mod table;
 mod watch;
 
 use std::ffi::CString;
@@ -25,7 +24,8 @@ use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use rustix::process::{getgid, getuid};
 
-use crate::fs::{Access, Fs};
+use crate::copy::mount_table;
+use crate::fs::{Fs, MountAccess};
 use crate::mount::fuse::{Answer, Frontend};
 use watch::MountWatch;
 pub use watch::OnLost;
@@ -143,7 +143,7 @@ impl Mount {
         let session = session.map_err(|error| given_up(directory, failed(error)))?;
         Ok(Mount {
             directory: directory.to_owned(),
-            connection: table::connection_of(directory),
+            connection: mount_table::connection_of(directory),
             session,
             watch: None,
             fs,
@@ -293,7 +293,7 @@ fn config(threads: usize) -> Config {
 
 /// Mounts a connection that nobody serves yet. fuser must not do it, because at the end of a session it takes one more
 /// mount off the directory: the disk of the copy, or a later mount of somebody else.
-fn mount_over(directory: &Path, access: Access) -> io::Result<OwnedFd> {
+fn mount_over(directory: &Path, access: MountAccess) -> io::Result<OwnedFd> {
     let flags = OFlags::RDWR | OFlags::CLOEXEC;
     let device = openat(CWD, c"/dev/fuse", flags, Mode::empty())?;
     let options = format!(
@@ -305,24 +305,25 @@ fn mount_over(directory: &Path, access: Access) -> io::Result<OwnedFd> {
     );
     let options = CString::new(options).expect("numbers and words have no NUL");
     let flags = match access {
-        Access::ReadWrite => MountFlags::empty(),
-        Access::ReadOnly => MountFlags::RDONLY,
+        MountAccess::ReadWrite => MountFlags::empty(),
+        MountAccess::ReadOnly => MountFlags::RDONLY,
     };
-    mount(table::SOURCE, directory, "fuse", flags, Some(&*options))?;
+    mount(
+        mount_table::SOURCE,
+        directory,
+        "fuse",
+        flags,
+        Some(&*options),
+    )?;
     Ok(device)
 }
 
 /// Takes off the mount that was just made, because nothing serves it.
 fn given_up(directory: &Path, error: MountError) -> MountError {
-    if let Err(error) = detach(directory) {
+    if let Err(error) = mount_table::detach(directory) {
         tracing::warn!(%error, "could not take off a mount that nothing serves");
     }
     error
-}
-
-/// Detaches the topmost mount on `directory`, whoever uses it.
-pub(crate) fn detach(directory: &Path) -> io::Result<()> {
-    unmount(directory, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).map_err(io::Error::from)
 }
 
 /// Unmounts in a thread of its own, because that may wait for requests that only our own threads can answer.

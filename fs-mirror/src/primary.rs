@@ -21,15 +21,15 @@ use crate::Copy;
 use crate::Epoch;
 use crate::Gate;
 use crate::copy::EpochError;
-use crate::fs::errno::is_disk_failure;
+use crate::copy::errno::is_disk_failure;
 use crate::fs::shipping::{Shipping, Ticket};
-use crate::fs::{Access, Errno, Fault, Fs};
+use crate::fs::{DiskFault, Errno, Fs, MountAccess};
 use crate::mount::fuse::Answer;
 use crate::mount::{self, Mount, MountError, THREADS_DEFAULT, UnmountError};
 use crate::primary::replicator::{
     AdditionHold, AttachError, LossCause, Replicator, ReplicatorEvent, StaleRecord, WaitError,
 };
-use crate::primary::resync::source::{ResyncOutcome, Source};
+use crate::primary::resync::source::{ResyncOutcome, ResyncSource};
 use crate::primary::resync::{Progress, ResyncListener};
 use crate::stream::change::FileId;
 use crate::stream::link::Link;
@@ -112,7 +112,7 @@ pub type PrimaryEventSink = Box<dyn Fn(PrimaryEvent) + Send + Sync>;
 
 /// Why a server could not become primary.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub enum PrimaryStartError {
     /// The epoch is old, or cannot be made durable.
     #[error("make the epoch durable")]
     Epoch(#[from] EpochError),
@@ -186,7 +186,7 @@ pub struct Primary {
     is_confirmed: AtomicBool,
     resync: Mutex<Option<Resync>>,
     /// The last resync, for [`Primary::progress`]. Its lock is never held across network or disk.
-    shown: Mutex<Option<Arc<Source<Answer>>>>,
+    shown: Mutex<Option<Arc<ResyncSource<Answer>>>>,
     sweeper: Sweeper,
 }
 
@@ -201,7 +201,7 @@ impl Primary {
     /// does. Then nothing is acknowledged before the peer is attached or a record without it was set.
     ///
     /// # Errors
-    /// See [`StartError`]; nothing is mounted then.
+    /// See [`PrimaryStartError`]; nothing is mounted then.
     pub fn start(
         copy: Arc<Copy>,
         epoch: Epoch,
@@ -209,7 +209,7 @@ impl Primary {
         gate: Arc<Gate>,
         events: PrimaryEventSink,
         options: PrimaryOptions,
-    ) -> Result<Primary, StartError> {
+    ) -> Result<Primary, PrimaryStartError> {
         copy.persist_epoch(epoch)?;
         let events = Arc::new(events);
         let replicator = Replicator::start(
@@ -218,17 +218,17 @@ impl Primary {
             Arc::clone(&gate),
             session_events(&events),
         );
-        let replicator = Arc::new(replicator.map_err(StartError::Thread)?);
+        let replicator = Arc::new(replicator.map_err(PrimaryStartError::Thread)?);
         let shipping: Arc<dyn Shipping<Answer>> = Arc::clone(&replicator) as _;
         let fs = Fs::new(
             &copy,
-            Access::ReadWrite,
+            MountAccess::ReadWrite,
             Arc::clone(&gate),
             shipping,
             disk_events(&events, &copy),
         );
-        let fs = Arc::new(fs.map_err(StartError::Directory)?);
-        let sweeper = Sweeper::start(Arc::clone(&fs)).map_err(StartError::Thread)?;
+        let fs = Arc::new(fs.map_err(PrimaryStartError::Directory)?);
+        let sweeper = Sweeper::start(Arc::clone(&fs)).map_err(PrimaryStartError::Thread)?;
         let mut mount = Mount::start(Arc::clone(&fs), copy.directory(), options.threads)?;
         copy.begin_use(true);
         let watched = mount.watch(on_mount_lost(&copy, &gate, &replicator, &events));
@@ -236,7 +236,7 @@ impl Primary {
             // Nothing was served yet.
             let _ = mount.stop(mount::MountEnd::Abort);
             copy.end_use();
-            return Err(StartError::Thread(error));
+            return Err(PrimaryStartError::Thread(error));
         }
         tracing::info!(
             module = copy.module(),
@@ -270,7 +270,7 @@ impl Primary {
         if hello.start == Start::Identical {
             return self.replicator.attach(link, &hello, Arc::new(InSync));
         }
-        let source = Source::new(Arc::clone(&self.fs), hello.session);
+        let source = ResyncSource::new(Arc::clone(&self.fs), hello.session);
         self.replicator
             .attach(link, &hello, Arc::clone(&source) as Arc<dyn ResyncListener>)?;
         // The session of the previous resync is over, so that resync is about to end.
@@ -301,7 +301,11 @@ impl Primary {
         self.replicator.resume(link, hello)
     }
 
-    fn run_resync(&self, source: Arc<Source<Answer>>, session: u64) -> io::Result<JoinHandle<()>> {
+    fn run_resync(
+        &self,
+        source: Arc<ResyncSource<Answer>>,
+        session: u64,
+    ) -> io::Result<JoinHandle<()>> {
         let (replicator, events) = (Arc::clone(&self.replicator), Arc::clone(&self.events));
         std::thread::Builder::new()
             .name("mirror-resync".into())
@@ -547,7 +551,7 @@ fn session_events(events: &Arc<PrimaryEventSink>) -> crate::primary::replicator:
 
 fn disk_events(events: &Arc<PrimaryEventSink>, copy: &Arc<Copy>) -> crate::fs::OnFault {
     let (events, copy) = (Arc::clone(events), Arc::clone(copy));
-    Box::new(move |Fault { operation, errno }| {
+    Box::new(move |DiskFault { operation, errno }| {
         copy.note_disk_failure(errno);
         let errno = errno.raw_os_error();
         events(PrimaryEvent::LocalDiskFailed { operation, errno });

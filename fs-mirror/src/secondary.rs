@@ -17,7 +17,7 @@ use crate::Alone;
 use crate::Copy;
 use crate::Epoch;
 use crate::Gate;
-use crate::fs::{Access, Fs};
+use crate::fs::{Fs, MountAccess};
 use crate::mount::{Mount, MountEnd, MountError, THREADS_DEFAULT, UnmountError};
 use crate::secondary::session::{
     AcceptError, ApplySession, EndCause, OnReceipt, SessionFigures, SessionOptions,
@@ -113,7 +113,7 @@ impl Secondary {
         let events = Arc::new(events);
         let on_fault = {
             let (events, copy) = (events.clone(), Arc::clone(&copy));
-            Box::new(move |fault: crate::fs::Fault| {
+            Box::new(move |fault: crate::fs::DiskFault| {
                 copy.note_disk_failure(fault.errno);
                 let errno = fault.errno.raw_os_error();
                 events(SecondaryEvent::LocalDiskFailed {
@@ -123,7 +123,13 @@ impl Secondary {
             })
         };
         let gate = Arc::new(Gate::open_forever());
-        let fs = Fs::new(&copy, Access::ReadOnly, gate, Arc::new(Alone), on_fault);
+        let fs = Fs::new(
+            &copy,
+            MountAccess::ReadOnly,
+            gate,
+            Arc::new(Alone),
+            on_fault,
+        );
         let fs = Arc::new(fs.map_err(SecondaryStartError::Directory)?);
         let mut mount = Mount::start(fs, copy.directory(), THREADS_DEFAULT)?;
         copy.begin_use(false);

@@ -6,3 +6,13 @@ pub mod link;
 pub(crate) mod outbox;
 pub mod stats;
 pub mod wire;
+
+use std::time::Duration;
+
+/// Bytes shipped and not acknowledged; a request that would exceed it waits in `reserve`. Requests that passed `reserve`
+/// at the same moment may exceed it by what they ship.
+pub const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
+/// The same for the number of changes.
+pub const IN_FLIGHT_FRAMES_MAX: usize = 64 << 10;
+/// A link on which nothing was sent for so long carries a ping.
+pub const PING_AFTER: Duration = Duration::from_millis(150);

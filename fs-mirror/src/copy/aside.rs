@@ -31,8 +31,8 @@ use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 
 use crate::Epoch;
+use crate::copy::mount_table;
 use crate::copy::{Custody, Foreign, MovedIn, SealedError};
-use crate::mount::table;
 pub(crate) use keeper::Keeper;
 
 /// Kept because it had no name on the primary any more.
@@ -110,7 +110,7 @@ impl Aside {
         root: &Arc<OwnedFd>,
     ) -> Aside {
         let place = match (directory.parent(), directory.file_name()) {
-            (Some(parent), Some(name)) if !table::is_foreign_mount(directory) => {
+            (Some(parent), Some(name)) if !mount_table::is_foreign_mount(directory) => {
                 let mut hidden = std::ffi::OsString::from(".");
                 hidden.push(name);
                 hidden.push(".sidekick-diverged");

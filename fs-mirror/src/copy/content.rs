@@ -11,7 +11,7 @@ const PIECE_BYTES: u64 = 64 << 10;
 
 /// The result of a write, which may have ended early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Written {
+pub(crate) struct WriteOutcome {
     /// Bytes, from the start of the data.
     pub(crate) bytes: usize,
     /// The error that ended it early. A write that takes nothing has none and counts as `EIO`.
@@ -19,7 +19,7 @@ pub(crate) struct Written {
 }
 
 /// Writes `data` at `offset`, all of it unless the file system refuses.
-pub(crate) fn write(file: impl AsFd, offset: u64, data: &[u8]) -> Written {
+pub(crate) fn write(file: impl AsFd, offset: u64, data: &[u8]) -> WriteOutcome {
     let mut bytes = 0;
     while bytes < data.len() {
         let at = offset + bytes as u64;
@@ -34,12 +34,12 @@ pub(crate) fn write(file: impl AsFd, offset: u64, data: &[u8]) -> Written {
             Err(Errno::INTR) => continue,
             Err(errno) => errno,
         };
-        return Written {
+        return WriteOutcome {
             bytes,
             failure: Some(failure),
         };
     }
-    Written {
+    WriteOutcome {
         bytes,
         failure: None,
     }
@@ -56,7 +56,7 @@ mod tests {
         let path = directory.path().join("file");
         let file = std::fs::File::create_new(&path).unwrap();
         let data: Vec<u8> = (0..300_000_u32).map(|i| (i % 251) as u8).collect();
-        let all = Written {
+        let all = WriteOutcome {
             bytes: data.len(),
             failure: None,
         };
@@ -73,7 +73,7 @@ mod tests {
             .write(true)
             .open("/dev/full")
             .unwrap();
-        let refused = Written {
+        let refused = WriteOutcome {
             bytes: 0,
             failure: Some(Errno::NOSPC),
         };

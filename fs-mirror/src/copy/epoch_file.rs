@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::copy::epoch::Epoch;
 use crate::copy::sealed::{self, SealedError};
+use crate::epoch::Epoch;
 
 const FILE_NAME: &str = "epoch";
 const MAGIC: &[u8; 8] = b"SKEPOCH1";

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use rustix::fs::{CWD, readlinkat};
 
+use crate::copy::errno::Errno;
 use crate::fs::Fs;
-use crate::fs::errno::Errno;
 use crate::fs::inodes::Inode;
 use crate::fs::shipping::Completion;
 use crate::stream::change::{Change, FileId};

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use rustix::fs::OFlags;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::copy::errno::Errno;
 use crate::fs::Fs;
-use crate::fs::errno::Errno;
 use crate::fs::inode_read::read_full;
 use crate::fs::inodes::Inode;
 use crate::fs::shipping::{Completion, Ticket};

@@ -13,7 +13,7 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 
-use crate::fs::errno::Errno;
+use crate::copy::errno::Errno;
 
 /// The user and group that a request comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -22,9 +22,9 @@ use parking_lot::Mutex;
 use rustix::fs::{CWD, FileType, Mode, OFlags, fstat, openat, readlinkat};
 use rustix::process::{Resource, getrlimit};
 
-use crate::fs::errno::Errno;
+use crate::copy::errno::Errno;
+use crate::copy::proc_path::ProcPath;
 use crate::fs::file_handle::FileHandle;
-use crate::fs::proc_path::ProcPath;
 
 /// Objects looked at, at most, to make room for one. The next caller goes on from there.
 const LOOKED_AT_MAX: usize = 256;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use rustix::fs::{Mode, OFlags, fsync, openat};
 
+use crate::copy::errno::Errno;
 use crate::fs::Changed;
 use crate::fs::Fs;
 use crate::fs::KernelAttributes;
 use crate::fs::SMALL_CHANGE_BYTES;
 use crate::fs::dir_stream::{DirStream, Listed};
-use crate::fs::errno::Errno;
 use crate::fs::handles::{DirectoryHandle, HandleId};
 use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::names;

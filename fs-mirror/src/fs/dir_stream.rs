@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 
 use rustix::fs::{FileType, RawDir, SeekFrom, seek};
 
-use crate::fs::errno::Errno;
+use crate::copy::errno::Errno;
 
 /// One call of `getdents64`; about 800 short names.
 const BATCH_BYTES: usize = 32 * 1024;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use rustix::fs::{AtFlags, Dev, FileType, Mode, OFlags, Stat};
 use rustix::fs::{linkat, mkdirat, mknodat, openat, statat, symlinkat, unlinkat};
 
+use crate::copy::errno::Errno;
 use crate::fs::Caller;
 use crate::fs::Changed;
 use crate::fs::Fs;
@@ -13,7 +14,6 @@ use crate::fs::KernelAttributes;
 use crate::fs::SMALL_CHANGE_BYTES;
 use crate::fs::creator::set_umask;
 use crate::fs::entries::{FollowedDirectory, RegisteredObject};
-use crate::fs::errno::Errno;
 use crate::fs::handles::{HandleId, OpenFile};
 use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::names;

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use rustix::fs::{AtFlags, FileType, Gid, Mode, Stat, Uid, chmod, chownat};
 
+use crate::copy::errno::Errno;
+use crate::copy::proc_path::ProcPath;
 use crate::fs::Caller;
 use crate::fs::Changed;
 use crate::fs::Fs;
 use crate::fs::KernelAttributes;
 use crate::fs::attributes;
-use crate::fs::errno::Errno;
 use crate::fs::inode_read;
 use crate::fs::inodes::Inode;
-use crate::fs::proc_path::ProcPath;
 use crate::fs::shipping::{Completion, Ticket};
 use crate::stream::change::{Change, FileId};
 

@@ -8,7 +8,7 @@ use std::os::fd::{AsFd, AsRawFd as _, FromRawFd as _, OwnedFd};
 
 use rustix::fs::OFlags;
 
-use crate::fs::errno::Errno;
+use crate::copy::errno::Errno;
 
 /// Longest handle the kernel makes (`MAX_HANDLE_SZ`).
 const HANDLE_BYTES_MAX: usize = 128;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
 
+use crate::copy::errno::Errno;
 use crate::fs::descriptors::Seat;
 use crate::fs::dir_stream::DirStream;
-use crate::fs::errno::Errno;
 use crate::fs::inodes::Inode;
 
 /// Number of an open file or directory.

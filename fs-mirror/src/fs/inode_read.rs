@@ -5,13 +5,13 @@ use std::sync::Arc;
 use rustix::fs::{Mode, OFlags, SeekFrom, Stat, StatVfs, fstatvfs, openat, readlinkat, seek};
 use rustix::io::pread;
 
+use crate::copy::errno::Errno;
 use crate::fs::descriptors::Seat;
-use crate::fs::errno::Errno;
 use crate::fs::handles::{HandleId, OpenFile};
 use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::on_behalf::acting_for;
 use crate::fs::shipping::Completion;
-use crate::fs::{Access, Fs, KernelAttributes};
+use crate::fs::{Fs, KernelAttributes, MountAccess};
 
 /// Where `lseek` looks next for data or a hole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,7 +55,7 @@ impl<C: Completion> Fs<C> {
         self.admit()?;
         let inode = self.inode(node)?;
         let writes = OFlags::from_bits_retain(flags) & OFlags::ACCMODE != OFlags::RDONLY;
-        if writes && self.access == Access::ReadOnly {
+        if writes && self.access == MountAccess::ReadOnly {
             return Err(Errno::ROFS);
         }
         let seat = self.inodes.descriptors().seat()?;

@@ -6,9 +6,9 @@ use std::os::fd::AsFd;
 use rustix::fs::{AtFlags, FallocateFlags, Gid, Mode, Timestamps, Uid};
 use rustix::fs::{chmod, chownat, fallocate, fdatasync, fsync, ftruncate, utimensat};
 
-use crate::copy::content::{self, Written};
+use crate::copy::content::{self, WriteOutcome};
+use crate::copy::errno::Errno;
 use crate::fs::attributes::{self, SetAttributes, timespec};
-use crate::fs::errno::Errno;
 use crate::fs::handles::{HandleId, OpenFile};
 use crate::fs::inodes::{Inode, NodeId, Order};
 use crate::fs::shipping::{Completion, Ticket};
@@ -294,10 +294,10 @@ fn shipped_change(set: SetAttributes, stat: &rustix::fs::Stat) -> AttributeChang
 /// Writes `data` and returns the length written, which is shorter when the file system becomes full.
 fn write_full(file: impl AsFd, offset: u64, data: &[u8]) -> Result<usize, Errno> {
     match content::write(file, offset, data) {
-        Written {
+        WriteOutcome {
             bytes: 0,
             failure: Some(errno),
         } => Err(errno),
-        Written { bytes, .. } => Ok(bytes),
+        WriteOutcome { bytes, .. } => Ok(bytes),
     }
 }

@@ -16,8 +16,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use rustix::fs::{FileType, Stat, fstat};
 
+use crate::copy::errno::Errno;
 use crate::fs::descriptors::{HeldObject, ObjectPath};
-use crate::fs::errno::Errno;
 pub(crate) use binding::Binding;
 pub(crate) use table::{InodeTable, Released};
 

@@ -9,10 +9,10 @@ use std::sync::atomic::Ordering;
 
 use rustix::fs::FileType;
 
+use crate::copy::errno::Errno;
 use crate::fs::Fs;
 use crate::fs::attributes;
 use crate::fs::entries::FollowedDirectory;
-use crate::fs::errno::Errno;
 use crate::fs::inode_read;
 use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::names;

@@ -1,6 +1,6 @@
 //! Valid names in a directory.
 
-use crate::fs::errno::Errno;
+use crate::copy::errno::Errno;
 
 /// Longest name, in bytes.
 pub(crate) const NAME_BYTES_MAX: usize = 255;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use rustix::fs::{RenameFlags, renameat_with};
 
+use crate::copy::errno::Errno;
 use crate::fs::Changed;
 use crate::fs::Fs;
 use crate::fs::SMALL_CHANGE_BYTES;
 use crate::fs::entries::FollowedDirectory;
-use crate::fs::errno::Errno;
 use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::names;
 use crate::fs::shipping::{Completion, Ticket};

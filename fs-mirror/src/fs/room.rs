@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rustix::fs::{StatVfs, fstat, fstatvfs};
 
 use crate::Copy;
-use crate::fs::errno::Errno;
+use crate::copy::errno::Errno;
 
 /// The reserve is the file system's size divided by this, and at most so many bytes.
 const RESERVE_PART: u64 = 20;

@@ -149,16 +149,16 @@ const WRITING: Writing<'_> = Writing {
 const ME: Caller = Caller { uid: 0, gid: 0 };
 
 impl Fixture {
-    fn new(access: Access) -> Fixture {
+    fn new(access: MountAccess) -> Fixture {
         Fixture::with(access, Descriptors::of_process())
     }
 
     /// The same for a process that may have `limit` files open.
     fn with_descriptors(limit: usize) -> Fixture {
-        Fixture::with(Access::ReadWrite, Arc::new(Descriptors::new(limit)))
+        Fixture::with(MountAccess::ReadWrite, Arc::new(Descriptors::new(limit)))
     }
 
-    fn with(access: Access, descriptors: Arc<Descriptors>) -> Fixture {
+    fn with(access: MountAccess, descriptors: Arc<Descriptors>) -> Fixture {
         let directory = tempfile::tempdir().unwrap();
         let data = directory.path().join("data");
         std::fs::create_dir(&data).unwrap();
@@ -257,7 +257,7 @@ impl Fixture {
 
 #[test]
 fn without_a_session_nothing_is_shipped() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     let (_, handle) = fixture.create(NodeId::ROOT, "f");
     assert_eq!(fixture.write(handle, "x"), Ticket::NotShipped);
     fixture.fs.release(handle);
@@ -267,7 +267,7 @@ fn without_a_session_nothing_is_shipped() {
 
 #[test]
 fn the_life_of_a_file() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     fixture.begin(true);
     let (node, handle) = fixture.create(NodeId::ROOT, "f");
     assert_eq!(
@@ -319,7 +319,7 @@ fn the_life_of_a_file() {
 
 #[test]
 fn what_is_not_listed_is_not_shipped() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     std::fs::create_dir(fixture.path().join("d")).unwrap();
     std::fs::write(fixture.path().join("d/f"), "x").unwrap();
     fixture.begin(true);
@@ -348,7 +348,7 @@ fn what_is_not_listed_is_not_shipped() {
 
 #[test]
 fn a_name_that_moves_into_an_unlisted_directory_has_it_listed_first() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     std::fs::create_dir_all(fixture.path().join("a/b")).unwrap();
     fixture.begin(true);
     fixture.create(NodeId::ROOT, "f");
@@ -371,7 +371,7 @@ fn a_name_that_moves_into_an_unlisted_directory_has_it_listed_first() {
 
 #[test]
 fn removing_a_directory_that_is_not_listed_lists_it_first() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     std::fs::create_dir(fixture.path().join("d")).unwrap();
     fixture.begin(true);
     fixture.shipped();
@@ -387,7 +387,7 @@ fn removing_a_directory_that_is_not_listed_lists_it_first() {
 
 #[test]
 fn a_file_whose_last_listed_name_goes_is_found_anew_under_another() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     std::fs::create_dir(fixture.path().join("d")).unwrap();
     std::fs::write(fixture.path().join("f"), "x").unwrap();
     std::fs::hard_link(fixture.path().join("f"), fixture.path().join("d/g")).unwrap();
@@ -413,7 +413,7 @@ fn a_file_whose_last_listed_name_goes_is_found_anew_under_another() {
 
 #[test]
 fn objects_are_bound_on_first_use_in_a_session_that_began_in_sync() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     std::fs::create_dir_all(fixture.path().join("a/b")).unwrap();
     std::fs::write(fixture.path().join("a/b/f"), "x").unwrap();
     fixture.recorder.binds_on_use.store(true, Ordering::Relaxed);
@@ -437,7 +437,7 @@ fn objects_are_bound_on_first_use_in_a_session_that_began_in_sync() {
 
 #[test]
 fn a_binding_outlives_the_use_of_an_object_but_not_the_session() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     fixture.begin(true);
     let (node, handle) = fixture.create(NodeId::ROOT, "f");
     fixture.fs.release(handle);
@@ -458,7 +458,7 @@ fn a_binding_outlives_the_use_of_an_object_but_not_the_session() {
 
 #[test]
 fn a_write_by_another_user_takes_setuid_away_on_both_copies() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     fixture.begin(true);
     let (node, handle) = fixture.create(NodeId::ROOT, "f");
     let set = SetAttributes {
@@ -488,7 +488,7 @@ fn a_write_by_another_user_takes_setuid_away_on_both_copies() {
 
 #[test]
 fn blocks_are_compared_as_they_are_now() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     std::fs::write(fixture.path().join("f"), vec![b'a'; 1000]).unwrap();
     fixture.begin(true);
     fixture.shipped();
@@ -536,7 +536,7 @@ fn blocks_are_compared_as_they_are_now() {
 
 #[test]
 fn a_secondary_refuses_every_change() {
-    let fixture = Fixture::new(Access::ReadOnly);
+    let fixture = Fixture::new(MountAccess::ReadOnly);
     std::fs::write(fixture.path().join("f"), "x").unwrap();
     let (fs, node) = (&fixture.fs, fixture.node("f"));
     let handle = fs.open(node, OFlags::RDONLY.bits()).unwrap();
@@ -561,7 +561,7 @@ fn a_secondary_refuses_every_change() {
 
 #[test]
 fn a_fenced_file_system_answers_nothing() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     let (node, handle) = fixture.create(NodeId::ROOT, "f");
     fixture.gate.fence();
     assert_eq!(fixture.fs.attributes(node).unwrap_err(), Errno::IO);
@@ -577,7 +577,7 @@ fn a_fenced_file_system_answers_nothing() {
 
 #[test]
 fn names_that_lead_elsewhere_are_refused() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     for name in [&b".."[..], b"a/b", b"", b"."] {
         assert_eq!(
             fixture.fs.lookup(NodeId::ROOT, name).unwrap_err(),

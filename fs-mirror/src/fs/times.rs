@@ -10,9 +10,9 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
+use crate::copy::errno::Errno;
 use crate::fs::Fs;
 use crate::fs::attributes;
-use crate::fs::errno::Errno;
 use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::shipping::Completion;
 use crate::stream::change::{AttributeChange, Change};

@@ -3,7 +3,7 @@
 use rustix::fs::{XattrFlags, getxattr, listxattr, removexattr, setxattr};
 
 use crate::copy::OWN_ATTRIBUTE;
-use crate::fs::errno::Errno;
+use crate::copy::errno::Errno;
 use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::shipping::Completion;
 use crate::fs::{Changed, Fs, SMALL_CHANGE_BYTES};

@@ -20,7 +20,7 @@ use fuser::{
 };
 
 use crate::fs::{
-    self, Access, Changed, Fs, HandleId, NodeId, Renaming, Seek, SetAttributes, Writing,
+    self, Changed, Fs, HandleId, MountAccess, NodeId, Renaming, Seek, SetAttributes, Writing,
 };
 pub use answer::Answer;
 use convert::{NO_ATTRIBUTES, caller, dot, errno, file_attr, file_type, new_object, time_change};
@@ -71,8 +71,8 @@ impl Frontend {
     /// Serves `fs`.
     pub fn new(fs: Arc<Fs<Answer>>) -> Frontend {
         let timeout = match fs.access() {
-            Access::ReadWrite => KEPT,
-            Access::ReadOnly => Duration::ZERO,
+            MountAccess::ReadWrite => KEPT,
+            MountAccess::ReadOnly => Duration::ZERO,
         };
         Frontend {
             fs,
@@ -88,7 +88,7 @@ impl Frontend {
     }
 
     fn is_primary(&self) -> bool {
-        self.fs.access() == Access::ReadWrite
+        self.fs.access() == MountAccess::ReadWrite
     }
 
     fn open_flags(&self, flags: u32) -> FopenFlags {
@@ -393,7 +393,7 @@ impl Filesystem for Frontend {
         ) {
             Ok(Changed { ticket, value }) => self.fs.complete(
                 ticket,
-                Answer::Written {
+                Answer::WriteOutcome {
                     reply,
                     bytes: value,
                 },

@@ -38,14 +38,8 @@ use crate::stream::change::Change;
 use crate::stream::link::Link;
 use crate::stream::stats::ReplicationStats;
 use crate::stream::wire::{Hello, HelloReply, Message, Start, WireError};
+use crate::stream::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_FRAMES_MAX};
 
-/// Bytes shipped and not acknowledged; a request that would exceed it waits in `reserve`. Requests that passed `reserve`
-/// at the same moment may exceed it by what they ship.
-pub const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
-/// The same for the number of changes.
-pub const IN_FLIGHT_FRAMES_MAX: usize = 64 << 10;
-/// A link on which nothing was sent for so long carries a ping.
-pub const PING_AFTER: Duration = Duration::from_millis(150);
 /// A peer of whom nothing was heard for so long is lost.
 pub const PEER_SILENCE_MAX: Duration = Duration::from_secs(1);
 /// A change that requests wait for and that is not acknowledged for so long makes the peer too slow to keep.

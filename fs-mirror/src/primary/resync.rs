@@ -26,7 +26,7 @@ pub trait ResyncListener: Send + Sync + 'static {
 
 /// The phase of a resync.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub enum Phase {
+pub enum ResyncPhase {
     /// Listing the tree for the secondary: `bytes_total` still grows.
     #[default]
     Listing,
@@ -42,7 +42,7 @@ pub enum Phase {
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Progress {
     /// The phase.
-    pub phase: Phase,
+    pub phase: ResyncPhase,
     /// Names that were listed for the secondary.
     pub entries: u64,
     /// Bytes of all files found so far.

@@ -12,11 +12,12 @@ use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::copy::InodeKey;
 use crate::copy::MovedIn;
+use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::Keeper;
-use crate::secondary::session::error::{ApplyError, during};
-use crate::secondary::session::object::{InodeKey, Object, OpenFiles};
-use crate::secondary::session::tree::{ObjectTree, Place, open_beneath};
+use crate::secondary::session::object::{Object, OpenFiles};
+use crate::secondary::session::tree::{NameInDirectory, ObjectTree, open_beneath};
 use crate::stream::change::{Attributes, FileId, Kind};
 use crate::stream::wire::Block;
 
@@ -35,7 +36,7 @@ struct Listing {
 /// One name, as the primary describes it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ListedEntry<'a> {
-    pub(crate) place: Place<'a>,
+    pub(crate) place: NameInDirectory<'a>,
     pub(crate) file: FileId,
     pub(crate) kind: Kind<'a>,
     pub(crate) attributes: Attributes,
@@ -187,7 +188,7 @@ fn is_same_kind(fd: &OwnedFd, stat: &Stat, kind: Kind<'_>) -> Result<bool, Apply
     })
 }
 
-fn make_way(tree: &ObjectTree, place: Place<'_>) -> Result<(), ApplyError> {
+fn make_way(tree: &ObjectTree, place: NameInDirectory<'_>) -> Result<(), ApplyError> {
     let parent = tree.directory(place.parent)?;
     remove(tree, Parent::of(parent, &*parent.fd()?), place.name)
 }

@@ -7,7 +7,6 @@
 //! refused, and the session is over (R11).
 
 pub(crate) mod apply;
-pub(crate) mod error;
 pub(crate) mod object;
 mod pool;
 mod receiver;
@@ -22,15 +21,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-pub use self::error::ApplyError;
+pub use crate::copy::apply_error::ApplyError;
 
 use self::apply::{Counters, Files};
-use self::error::during;
 use self::receiver::{Receiver, SessionState};
 use self::tree::ObjectTree;
 use crate::Copy;
 use crate::Epoch;
 use crate::copy::EpochError;
+use crate::copy::apply_error::during;
 use crate::copy::aside::Keeper;
 use crate::fs::room::{ReserveKeeper, Room};
 use crate::stream::link::{Link, LinkError};

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fs_mirror::fs::{Access, Fs};
+use fs_mirror::fs::{Fs, MountAccess};
 use fs_mirror::mount::{Mount, MountEnd};
 use fs_mirror::{Alone, Copy, CopyConfig, Gate};
 
@@ -30,12 +30,12 @@ impl Mounted {
     }
 
     /// `None` where this machine cannot mount.
-    pub(crate) fn new(access: Access) -> Option<Mounted> {
+    pub(crate) fn new(access: MountAccess) -> Option<Mounted> {
         Mounted::with(access, |_| {})
     }
 
     /// The same after `prepare` has filled the directory.
-    pub(crate) fn with(access: Access, prepare: impl FnOnce(&Path)) -> Option<Mounted> {
+    pub(crate) fn with(access: MountAccess, prepare: impl FnOnce(&Path)) -> Option<Mounted> {
         if !Mounted::can_mount() {
             return None;
         }
@@ -49,7 +49,7 @@ impl Mounted {
     }
 
     /// Mounts over `data` in a directory.
-    pub(crate) fn over(directory: &Path, access: Access) -> Mounted {
+    pub(crate) fn over(directory: &Path, access: MountAccess) -> Mounted {
         let (data, state_dir) = (directory.join("data"), directory.join("state"));
         let config = CopyConfig {
             module: "test".into(),

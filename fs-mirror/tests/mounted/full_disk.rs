@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use fs_mirror::fs::Access;
+use fs_mirror::fs::MountAccess;
 
 use crate::Mounted;
 use crate::programs::has;
@@ -42,7 +42,7 @@ fn a_full_disk_is_full_for_whom_it_would_be_without_a_mirror() {
     let directory = tempfile::tempdir().unwrap();
     let disk = Disk::new(directory.path());
     std::fs::create_dir(disk.0.join("data")).unwrap();
-    let mounted = Mounted::over(&disk.0, Access::ReadWrite);
+    let mounted = Mounted::over(&disk.0, MountAccess::ReadWrite);
     mounted.sh(r#"
         chmod 1777 .; said=../said; fill='dd if=/dev/zero bs=64k status=none'
         as() { setpriv --reuid 1000 --regid 1000 --clear-groups -- "$@"; }

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use fs_mirror::fs::Access;
+use fs_mirror::fs::MountAccess;
 use fs_mirror::mount::{MountEnd, UnmountError};
 use fs_mirror::{Copy, CopyConfig, OpenError};
 
@@ -20,7 +20,7 @@ fn wait_until(what: &str, mut is_true: impl FnMut() -> bool) {
 
 #[test]
 fn a_secondary_shows_what_changes_below_and_refuses_changes() {
-    let Some(mounted) = Mounted::with(Access::ReadOnly, |data| {
+    let Some(mounted) = Mounted::with(MountAccess::ReadOnly, |data| {
         std::fs::write(data.join("f"), "one").unwrap()
     }) else {
         return;
@@ -50,7 +50,7 @@ fn a_secondary_shows_what_changes_below_and_refuses_changes() {
 
 #[test]
 fn a_mount_in_use_is_kept_or_aborted() {
-    let Some(mut mounted) = Mounted::new(Access::ReadWrite) else {
+    let Some(mut mounted) = Mounted::new(MountAccess::ReadWrite) else {
         return;
     };
     std::fs::write(mounted.path().join("f"), "x").unwrap();
@@ -75,7 +75,7 @@ fn a_mount_in_use_is_kept_or_aborted() {
 
 #[test]
 fn requests_that_wait_for_the_gate_do_not_keep_an_abort_waiting() {
-    let Some(mut mounted) = Mounted::new(Access::ReadWrite) else {
+    let Some(mut mounted) = Mounted::new(MountAccess::ReadWrite) else {
         return;
     };
     std::fs::write(mounted.path().join("f"), "x").unwrap();
@@ -137,7 +137,7 @@ impl Drop for Elsewhere {
 
 #[test]
 fn a_copy_of_the_mount_in_another_namespace_does_not_keep_it_alive() {
-    let Some(mut mounted) = Mounted::new(Access::ReadWrite) else {
+    let Some(mut mounted) = Mounted::new(MountAccess::ReadWrite) else {
         return;
     };
     let _elsewhere = Elsewhere::new();
@@ -156,7 +156,7 @@ fn a_copy_of_the_mount_in_another_namespace_does_not_keep_it_alive() {
 #[ignore = "a helper process of a_dead_mount_is_detached"]
 fn helper_that_is_killed() {
     let directory = std::path::PathBuf::from(std::env::var_os("HELPER_DIRECTORY").unwrap());
-    let mounted = Mounted::over(&directory, Access::ReadWrite);
+    let mounted = Mounted::over(&directory, MountAccess::ReadWrite);
     println!("mounted");
     std::io::stdin().read_line(&mut String::new()).unwrap();
     drop(mounted);
@@ -220,7 +220,7 @@ fn a_dead_mount_is_detached() {
 fn the_name_of_the_copy_is_not_for_the_application() {
     use rustix::fs::{XattrFlags, getxattr, listxattr, removexattr, setxattr};
     const NAME: &str = "trusted.sidekick.copy";
-    let Some(mounted) = Mounted::new(Access::ReadWrite) else {
+    let Some(mounted) = Mounted::new(MountAccess::ReadWrite) else {
         return;
     };
     let (path, below) = (mounted.path(), mounted.below());
@@ -277,7 +277,7 @@ fn regression_somebody_elses_umount_is_noticed_and_the_disk_below_stays() {
         ],
     );
     std::fs::write(data.join("f"), "x").unwrap();
-    let mut mounted = Mounted::over(directory.path(), Access::ReadWrite);
+    let mut mounted = Mounted::over(directory.path(), MountAccess::ReadWrite);
     // A process in the directory keeps the connection alive.
     let held = std::fs::File::open(data.join("f")).unwrap();
     let lost = watched(&mut mounted);
@@ -298,7 +298,7 @@ fn regression_somebody_elses_umount_is_noticed_and_the_disk_below_stays() {
     );
     drop(mounted);
 
-    let mut mounted = Mounted::over(directory.path(), Access::ReadWrite);
+    let mut mounted = Mounted::over(directory.path(), MountAccess::ReadWrite);
     let lost = watched(&mut mounted);
     run(
         "mount",
@@ -325,7 +325,7 @@ fn regression_somebody_elses_umount_is_noticed_and_the_disk_below_stays() {
     drop(mounted);
 
     // It ends in order without an event.
-    let mut mounted = Mounted::over(directory.path(), Access::ReadWrite);
+    let mut mounted = Mounted::over(directory.path(), MountAccess::ReadWrite);
     let lost = watched(&mut mounted);
     mounted.unmount();
     assert!(lost.try_recv().is_err());

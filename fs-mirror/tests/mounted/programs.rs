@@ -1,6 +1,6 @@
 //! Ordinary programs on the mount.
 
-use fs_mirror::fs::Access;
+use fs_mirror::fs::MountAccess;
 
 use crate::Mounted;
 
@@ -18,7 +18,7 @@ pub(crate) fn has(program: &str) -> bool {
 
 #[test]
 fn a_shell_session() {
-    let Some(mut mounted) = Mounted::new(Access::ReadWrite) else {
+    let Some(mut mounted) = Mounted::new(MountAccess::ReadWrite) else {
         return;
     };
     mounted.sh(
@@ -43,7 +43,7 @@ fn a_shell_session() {
 
 #[test]
 fn a_database() {
-    let Some(mounted) = Mounted::new(Access::ReadWrite).filter(|_| has("sqlite3")) else {
+    let Some(mounted) = Mounted::new(MountAccess::ReadWrite).filter(|_| has("sqlite3")) else {
         return;
     };
     for mode in ["DELETE", "WAL"] {
@@ -64,7 +64,7 @@ fn a_database() {
 
 #[test]
 fn a_repository() {
-    let Some(mounted) = Mounted::new(Access::ReadWrite).filter(|_| has("git")) else {
+    let Some(mounted) = Mounted::new(MountAccess::ReadWrite).filter(|_| has("git")) else {
         return;
     };
     mounted.sh(
@@ -80,7 +80,7 @@ fn a_repository() {
 
 #[test]
 fn an_archive_survives_the_round_trip() {
-    let Some(mut mounted) = Mounted::new(Access::ReadWrite) else {
+    let Some(mut mounted) = Mounted::new(MountAccess::ReadWrite) else {
         return;
     };
     mounted.sh(
@@ -104,7 +104,7 @@ fn an_archive_survives_the_round_trip() {
 
 #[test]
 fn permissions_of_another_user() {
-    let Some(mounted) = Mounted::new(Access::ReadWrite).filter(|_| has("setpriv")) else {
+    let Some(mounted) = Mounted::new(MountAccess::ReadWrite).filter(|_| has("setpriv")) else {
         return;
     };
     mounted.sh(
@@ -128,7 +128,7 @@ fn permissions_of_another_user() {
 
 #[test]
 fn direct_and_mapped_access() {
-    let Some(mounted) = Mounted::new(Access::ReadWrite).filter(|_| has("python3")) else {
+    let Some(mounted) = Mounted::new(MountAccess::ReadWrite).filter(|_| has("python3")) else {
         return;
     };
     std::fs::write(mounted.path().join("check.py"), include_str!("check.py")).unwrap();

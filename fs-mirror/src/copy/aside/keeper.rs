@@ -14,11 +14,11 @@ use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, OFlags, RenameFlags, Stat, Timestamps, Uid};
 use rustix::io::Errno;
 
+use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::content::{self, CopyError};
 use crate::copy::aside::{KEPT, OVERWRITTEN, PARTIAL, REMOVED, SUSPECTED};
-use crate::copy::{Foreign, MovedIn};
-use crate::secondary::session::error::{ApplyError, during};
-use crate::secondary::session::object::{InodeKey, ProcPath};
+use crate::copy::proc_path::ProcPath;
+use crate::copy::{Foreign, InodeKey, MovedIn};
 
 /// Begins the name of a note beside those of suspected inodes, where a power loss may take those: since its time some of
 /// the session that made it may be missing. Each session has its own, because the end of one overlaps the next.
@@ -281,7 +281,7 @@ impl Keeper {
         }
         let source = rustix::fs::openat(
             CWD,
-            ProcPath::new(file).as_c_str(),
+            ProcPath::of(file).as_c_str(),
             OFlags::RDONLY | OFlags::NOATIME | OFlags::CLOEXEC,
             Mode::empty(),
         )

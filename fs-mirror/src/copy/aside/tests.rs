@@ -8,9 +8,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::fs::{CWD, Mode, OFlags};
 
+use crate::copy::InodeKey;
+use crate::copy::apply_error::ApplyError;
 use crate::copy::aside::*;
-use crate::secondary::session::error::ApplyError;
-use crate::secondary::session::object::InodeKey;
 
 const SINCE: Epoch = Epoch(5);
 

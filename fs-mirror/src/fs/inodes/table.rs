@@ -7,8 +7,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use rustix::fs::{FileType, Stat, fstat};
 
+use crate::copy::errno::Errno;
 use crate::fs::descriptors::{Descriptors, Volume};
-use crate::fs::errno::Errno;
 use crate::fs::inodes::{Binding, Inode, NodeId};
 
 const SHARDS: usize = 64;

@@ -113,7 +113,7 @@ fn a_file_without_a_descriptor_can_be_named_to_the_secondary() {
 
 #[test]
 fn dots_have_the_numbers_of_their_directories() {
-    let fixture = Fixture::new(Access::ReadWrite);
+    let fixture = Fixture::new(MountAccess::ReadWrite);
     std::fs::create_dir(fixture.path().join("d")).unwrap();
     let directory = fixture.node("d");
     let mut listed = fixture.list(directory).unwrap();

@@ -16,7 +16,7 @@ pub enum Answer {
     /// Nothing but success.
     Done(ReplyEmpty),
     /// Bytes written.
-    Written {
+    WriteOutcome {
         /// The request.
         reply: ReplyWrite,
         /// The number of bytes.
@@ -68,7 +68,7 @@ impl Answer {
     fn succeed(self) {
         match self {
             Answer::Done(reply) => reply.ok(),
-            Answer::Written { reply, bytes } => reply.written(bytes),
+            Answer::WriteOutcome { reply, bytes } => reply.written(bytes),
             Answer::Entry {
                 reply,
                 timeout,
@@ -94,7 +94,7 @@ impl Answer {
     fn fail(self) {
         match self {
             Answer::Done(reply) => reply.error(Errno::EIO),
-            Answer::Written { reply, .. } => reply.error(Errno::EIO),
+            Answer::WriteOutcome { reply, .. } => reply.error(Errno::EIO),
             Answer::Entry { reply, .. } => reply.error(Errno::EIO),
             Answer::Attributes { reply, .. } => reply.error(Errno::EIO),
             Answer::Created { reply, .. } => reply.error(Errno::EIO),

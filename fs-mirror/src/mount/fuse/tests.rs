@@ -67,7 +67,7 @@ impl Mounted {
         let gate_below = Arc::clone(&gate);
         let fs = Fs::new(
             &copy.copy,
-            Access::ReadWrite,
+            MountAccess::ReadWrite,
             gate_below,
             shipping,
             on_fault,

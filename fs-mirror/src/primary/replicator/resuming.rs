@@ -1,7 +1,6 @@
 //! Moving the running session to another link, when the one in use has gone silent.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::primary::replicator::session::Session;
 use crate::primary::replicator::{
@@ -9,9 +8,6 @@ use crate::primary::replicator::{
 };
 use crate::stream::link::Link;
 use crate::stream::wire::{Hello, HelloReply, Start};
-
-/// A link on which nothing was heard for so long is doubted: two pings went unanswered.
-pub(super) const QUIET_AFTER: Duration = Duration::from_millis(350);
 
 impl<C: Completion> Replicator<C> {
     /// Goes on with session `hello.session` over `link`, in the epoch in force here. Bytes that did not arrive over the
@@ -29,7 +25,7 @@ impl<C: Completion> Replicator<C> {
         resumed
     }
 
-    /// True when this session runs and nothing was heard on its link for [`QUIET_AFTER`].
+    /// True when this session runs and nothing was heard on its link for `QUIET_AFTER`.
     pub fn is_quiet(&self, session: u64) -> bool {
         let running = self.shared.running();
         running.is_some_and(|running| running.id == session && running.is_quiet())

@@ -9,15 +9,18 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 
 use crate::Epoch;
-use crate::primary::replicator::resuming::QUIET_AFTER;
 use crate::primary::replicator::{
-    ACKNOWLEDGE_MAX, ACKNOWLEDGE_RESYNC_MAX, Completion, LossCause, PEER_SILENCE_MAX, PING_AFTER,
+    ACKNOWLEDGE_MAX, ACKNOWLEDGE_RESYNC_MAX, Completion, LossCause, PEER_SILENCE_MAX,
     ReplicatorEvent, ReplicatorShared, Verdict,
 };
 use crate::primary::resync::ResyncListener;
+use crate::stream::PING_AFTER;
 use crate::stream::link::{Link, LinkError, LinkHandle, LinkReceiver, Received};
 use crate::stream::outbox::Outbox;
 use crate::stream::wire::{self, Acks, Hello, Message};
+
+/// A link on which nothing was heard for so long is doubted: two pings went unanswered.
+const QUIET_AFTER: Duration = Duration::from_millis(350);
 
 /// The running session.
 pub(super) struct Session {

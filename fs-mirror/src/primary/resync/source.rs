@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
+use crate::copy::errno::Errno;
 use crate::fs::Fs;
 use crate::fs::blocks::{BlockOf, BlockShipment};
-use crate::fs::errno::Errno;
 use crate::fs::inodes::Inode;
 use crate::fs::shipping::{Completion, Ticket};
 use crate::primary::resync::core::{BlockRange, Plan, ResyncStep};
-use crate::primary::resync::{Phase, Progress, ResyncListener};
+use crate::primary::resync::{Progress, ResyncListener, ResyncPhase};
 use crate::stream::change::FileId;
 
 /// The resync thread gives way to the application's (see `nice(1)`).
@@ -46,7 +46,7 @@ pub enum ResyncOutcome {
 
 /// One resync, of one session.
 #[derive(Debug)]
-pub struct Source<C: Completion> {
+pub struct ResyncSource<C: Completion> {
     fs: Arc<Fs<C>>,
     session: u64,
     inbox: Mutex<ResyncInbox>,
@@ -82,10 +82,10 @@ struct PlannedObject {
 #[derive(Debug)]
 struct Over;
 
-impl<C: Completion> Source<C> {
+impl<C: Completion> ResyncSource<C> {
     /// A resync of `session`, which need not have begun yet.
-    pub fn new(fs: Arc<Fs<C>>, session: u64) -> Arc<Source<C>> {
-        Arc::new(Source {
+    pub fn new(fs: Arc<Fs<C>>, session: u64) -> Arc<ResyncSource<C>> {
+        Arc::new(ResyncSource {
             fs,
             session,
             inbox: Mutex::default(),
@@ -116,7 +116,7 @@ impl<C: Completion> Source<C> {
         if !is_complete {
             return ResyncOutcome::SessionOver;
         }
-        self.progress.lock().phase = Phase::Done;
+        self.progress.lock().phase = ResyncPhase::Done;
         let bytes = work.plan.bytes();
         ResyncOutcome::Complete {
             bytes_total: bytes.total,
@@ -159,7 +159,7 @@ impl<C: Completion> Source<C> {
     }
 }
 
-impl<C: Completion> ResyncListener for Source<C> {
+impl<C: Completion> ResyncListener for ResyncSource<C> {
     fn need_block(&self, file: FileId, offset: u64, _length: u32) {
         // The plan knows its blocks, and goes on when the digest is acknowledged. So this wakes no thread.
         let mut inbox = self.inbox.lock();
@@ -188,7 +188,7 @@ impl<C: Completion> ResyncListener for Source<C> {
 
 /// The resync thread's own state.
 struct ResyncWork<'a, C: Completion> {
-    source: &'a Source<C>,
+    source: &'a ResyncSource<C>,
     plan: Plan,
     held: HashMap<FileId, PlannedObject>,
     buffer: Vec<u8>,
@@ -222,9 +222,9 @@ impl<C: Completion> ResyncWork<'_, C> {
             }
             self.give_back_over();
             self.report(if self.plan.is_listing() {
-                Phase::Listing
+                ResyncPhase::Listing
             } else {
-                Phase::Comparing
+                ResyncPhase::Comparing
             });
         }
     }
@@ -356,7 +356,7 @@ impl<C: Completion> ResyncWork<'_, C> {
         }
     }
 
-    fn report(&self, phase: Phase) {
+    fn report(&self, phase: ResyncPhase) {
         let bytes = self.plan.bytes();
         let mut progress = self.source.progress.lock();
         progress.entries = self.source.fs.listed_count();
@@ -368,7 +368,7 @@ impl<C: Completion> ResyncWork<'_, C> {
 
     fn finish(&mut self) -> Result<(), Over> {
         let source = self.source;
-        self.report(Phase::Finishing);
+        self.report(ResyncPhase::Finishing);
         let ticket = source.shipping_own(
             || source.fs.ship_barrier(source.session),
             |ticket| match ticket {
@@ -391,7 +391,7 @@ impl<C: Completion> ResyncWork<'_, C> {
     }
 }
 
-impl<C: Completion> Source<C> {
+impl<C: Completion> ResyncSource<C> {
     fn opened(&self, inode: &Inode) -> Result<OwnedFd, Over> {
         self.fs
             .open_for_resync(inode)

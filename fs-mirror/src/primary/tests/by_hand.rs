@@ -1,7 +1,7 @@
 //! Files that somebody puts into a copy, or changes there, without the mirror.
 
 use super::*;
-use crate::secondary::session::object::InodeKey;
+use crate::copy::InodeKey;
 
 /// Changes the copy as a person does while it is not in use. The clock of inodes ticks every few milliseconds, so this
 /// waits before and after.

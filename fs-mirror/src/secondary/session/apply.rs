@@ -9,11 +9,11 @@ use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
 use crate::Copy;
+use crate::copy::apply_error::{ApplyError, during};
 use crate::fs::room::Room;
 use crate::secondary::compare::{ListedEntry, ListingTarget, compare};
-use crate::secondary::session::error::{ApplyError, during};
 use crate::secondary::session::object::{Object, OpenFiles};
-use crate::secondary::session::tree::{ObjectTree, Place};
+use crate::secondary::session::tree::{NameInDirectory, ObjectTree};
 use crate::stream::change::{Change, FileId};
 use crate::stream::wire::Block;
 
@@ -92,10 +92,12 @@ impl Namespace {
                 file,
                 kind,
                 attributes,
-            } => tree.create(Place { parent, name }, file, kind, &attributes),
-            Change::Link { file, parent, name } => tree.link(file, Place { parent, name }),
-            Change::Unlink { parent, name } => tree.unlink(Place { parent, name }),
-            Change::Rmdir { parent, name } => tree.rmdir(Place { parent, name }),
+            } => tree.create(NameInDirectory { parent, name }, file, kind, &attributes),
+            Change::Link { file, parent, name } => {
+                tree.link(file, NameInDirectory { parent, name })
+            }
+            Change::Unlink { parent, name } => tree.unlink(NameInDirectory { parent, name }),
+            Change::Rmdir { parent, name } => tree.rmdir(NameInDirectory { parent, name }),
             Change::Rename {
                 parent,
                 name,
@@ -103,14 +105,16 @@ impl Namespace {
                 new_name,
                 flags,
             } => tree.rename(
-                Place { parent, name },
-                Place {
+                NameInDirectory { parent, name },
+                NameInDirectory {
                     parent: new_parent,
                     name: new_name,
                 },
                 flags,
             ),
-            Change::Bind { parent, name, file } => tree.bind(Place { parent, name }, file),
+            Change::Bind { parent, name, file } => {
+                tree.bind(NameInDirectory { parent, name }, file)
+            }
             Change::Forget { file } => {
                 tree.forget(file);
                 Ok(())
@@ -129,7 +133,7 @@ impl Namespace {
             } => target.entry(
                 tree,
                 &ListedEntry {
-                    place: Place { parent, name },
+                    place: NameInDirectory { parent, name },
                     file,
                     kind,
                     attributes,

@@ -5,9 +5,7 @@
 //! open.
 
 use std::collections::VecDeque;
-use std::ffi::CString;
-use std::fmt::Write as _;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -19,11 +17,11 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 use crate::Copy;
+use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::Keeper;
 use crate::copy::content;
-use crate::copy::{MovedIn, OWN_ATTRIBUTE};
+use crate::copy::{InodeKey, MovedIn, OWN_ATTRIBUTE};
 use crate::fs::descriptors::{HeldObject, ObjectPath};
-use crate::secondary::session::error::{ApplyError, during};
 use crate::stream::change::{AttributeChange, Attributes, FileId, Time};
 
 /// Files that stay open for reading and writing.
@@ -32,32 +30,6 @@ pub(crate) const OPEN_FILES_MAX: usize = 1024;
 /// The extended attribute with a program's capabilities, `capabilities(7)`; it has 24 bytes at the most so far.
 const CAPABILITY: &[u8] = b"security.capability";
 const CAPABILITY_BYTES_MAX: usize = 256;
-
-/// The identity of an inode below one directory.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct InodeKey {
-    device: u64,
-    number: u64,
-}
-
-impl InodeKey {
-    pub(crate) fn of(stat: &Stat) -> InodeKey {
-        InodeKey {
-            device: stat.st_dev,
-            number: stat.st_ino,
-        }
-    }
-
-    /// Device and number.
-    pub(crate) fn key(self) -> (u64, u64) {
-        (self.device, self.number)
-    }
-
-    /// Its number in its file system.
-    pub(crate) fn number(self) -> u64 {
-        self.number
-    }
-}
 
 /// One object.
 #[derive(Debug)]
@@ -477,21 +449,6 @@ impl OpenFiles {
                 *oldest.content.lock() = None;
             }
         }
-    }
-}
-
-/// `/proc/self/fd/N`.
-pub(crate) struct ProcPath(CString);
-
-impl ProcPath {
-    pub(crate) fn new(fd: &OwnedFd) -> ProcPath {
-        let mut path = String::with_capacity(24);
-        let _ = write!(path, "/proc/self/fd/{}", fd.as_raw_fd());
-        ProcPath(CString::new(path).expect("digits have no NUL"))
-    }
-
-    pub(crate) fn as_c_str(&self) -> &std::ffi::CStr {
-        &self.0
     }
 }
 

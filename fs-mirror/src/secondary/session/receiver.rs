@@ -9,9 +9,8 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::Copy;
 use crate::Epoch;
-use crate::primary::replicator::{IN_FLIGHT_BYTES_MAX, PING_AFTER};
+use crate::copy::apply_error::ApplyError;
 use crate::secondary::session::apply::{ChangeOrder, Files, Namespace};
-use crate::secondary::session::error::ApplyError;
 use crate::secondary::session::object::Object;
 use crate::secondary::session::pool::{Job, JobHandler, Owed, Pool};
 use crate::secondary::session::tree::ObjectTree;
@@ -20,6 +19,7 @@ use crate::stream::change::Change;
 use crate::stream::link::{LinkError, LinkHandle, LinkReceiver, LinkSender, Received};
 use crate::stream::outbox::Outbox;
 use crate::stream::wire::{self, FRAME_BYTES_MAX, Message, WireError};
+use crate::stream::{IN_FLIGHT_BYTES_MAX, PING_AFTER};
 
 /// A change with fewer bytes of data is applied at once: handing it over would cost more.
 const INLINE_BYTES_MAX: usize = 16 << 10;

@@ -11,15 +11,16 @@ use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, RenameFlags, ResolveFlags
 use rustix::io::Errno;
 
 use crate::Copy;
+use crate::copy::InodeKey;
+use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::Keeper;
 use crate::fs::descriptors::{Descriptors, Volume};
-use crate::secondary::session::error::{ApplyError, during};
-use crate::secondary::session::object::{InodeKey, Object, OpenFiles};
+use crate::secondary::session::object::{Object, OpenFiles};
 use crate::stream::change::{Attributes, FileId, Kind};
 
 /// A name in a directory.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place<'a> {
+pub(crate) struct NameInDirectory<'a> {
     pub(crate) parent: FileId,
     pub(crate) name: &'a [u8],
 }
@@ -95,7 +96,7 @@ impl ObjectTree {
     }
 
     /// Sets aside the own content of the object that is about to lose this name.
-    fn keep_own(&self, place: Place<'_>) -> Result<(), ApplyError> {
+    fn keep_own(&self, place: NameInDirectory<'_>) -> Result<(), ApplyError> {
         if self.keeper().is_none() {
             return Ok(());
         }
@@ -114,7 +115,10 @@ impl ObjectTree {
     }
 
     /// Opens the object that has the name now, without following a link.
-    pub(crate) fn look_up(&self, place: Place<'_>) -> Result<Option<(OwnedFd, Stat)>, ApplyError> {
+    pub(crate) fn look_up(
+        &self,
+        place: NameInDirectory<'_>,
+    ) -> Result<Option<(OwnedFd, Stat)>, ApplyError> {
         let directory = self.directory(place.parent)?;
         let directory = directory.fd()?;
         let flags = OFlags::PATH | OFlags::NOFOLLOW;
@@ -130,7 +134,11 @@ impl ObjectTree {
     }
 
     /// Both copies have this name: from now on its object is `file`.
-    pub(crate) fn bind(&mut self, place: Place<'_>, file: FileId) -> Result<(), ApplyError> {
+    pub(crate) fn bind(
+        &mut self,
+        place: NameInDirectory<'_>,
+        file: FileId,
+    ) -> Result<(), ApplyError> {
         let (fd, stat) = self
             .look_up(place)?
             .ok_or(during("look up name")(Errno::NOENT))?;
@@ -161,7 +169,7 @@ impl ObjectTree {
     /// Makes a new object and binds it; its attributes are what the system gave it.
     pub(crate) fn make(
         &mut self,
-        place: Place<'_>,
+        place: NameInDirectory<'_>,
         file: FileId,
         kind: Kind<'_>,
         mode: u32,
@@ -183,7 +191,7 @@ impl ObjectTree {
 
     pub(crate) fn create(
         &mut self,
-        place: Place<'_>,
+        place: NameInDirectory<'_>,
         file: FileId,
         kind: Kind<'_>,
         attributes: &Attributes,
@@ -192,7 +200,7 @@ impl ObjectTree {
         object.set_all(&self.open_files, &stat, attributes)
     }
 
-    pub(crate) fn link(&self, file: FileId, place: Place<'_>) -> Result<(), ApplyError> {
+    pub(crate) fn link(&self, file: FileId, place: NameInDirectory<'_>) -> Result<(), ApplyError> {
         let path = self.object(file)?.proc_path()?;
         let directory = self.directory(place.parent)?.fd()?;
         rustix::fs::linkat(
@@ -205,14 +213,14 @@ impl ObjectTree {
         .map_err(during("link"))
     }
 
-    pub(crate) fn unlink(&self, place: Place<'_>) -> Result<(), ApplyError> {
+    pub(crate) fn unlink(&self, place: NameInDirectory<'_>) -> Result<(), ApplyError> {
         self.keep_own(place)?;
         let _victim = self.victim(place)?;
         let directory = self.directory(place.parent)?.fd()?;
         rustix::fs::unlinkat(&*directory, place.name, AtFlags::empty()).map_err(during("unlink"))
     }
 
-    pub(crate) fn rmdir(&self, place: Place<'_>) -> Result<(), ApplyError> {
+    pub(crate) fn rmdir(&self, place: NameInDirectory<'_>) -> Result<(), ApplyError> {
         let victim = self.victim(place)?;
         let directory = self.directory(place.parent)?.fd()?;
         rustix::fs::unlinkat(&*directory, place.name, AtFlags::REMOVEDIR)
@@ -225,8 +233,8 @@ impl ObjectTree {
 
     pub(crate) fn rename(
         &self,
-        from: Place<'_>,
-        to: Place<'_>,
+        from: NameInDirectory<'_>,
+        to: NameInDirectory<'_>,
         flags: u32,
     ) -> Result<(), ApplyError> {
         let (old, new) = (
@@ -250,7 +258,7 @@ impl ObjectTree {
 
     /// The object that is about to lose this name, if the primary knows it, with its descriptor: without one it would go
     /// with its last name, though the application may use it still.
-    fn victim(&self, place: Place<'_>) -> Result<Option<UnlinkedObject>, ApplyError> {
+    fn victim(&self, place: NameInDirectory<'_>) -> Result<Option<UnlinkedObject>, ApplyError> {
         let directory = self.directory(place.parent)?.fd()?;
         let stat = match rustix::fs::statat(&*directory, place.name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(stat) => stat,

@@ -1,8 +1,11 @@
 //! The mounts that this process sees, from `/proc/self/mountinfo`: reading it never touches a mount, dead ones
 //! included.
 
+use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
+
+use rustix::mount::{UnmountFlags, unmount};
 
 /// `fsname` of our mounts, as shown by `mount` and `df`.
 pub(crate) const SOURCE: &str = "sidekick";
@@ -25,6 +28,11 @@ pub(crate) fn connection_of(directory: &Path) -> Option<u32> {
     topmost(directory)
         .filter(|mount| mount.is_mirror)
         .map(|mount| mount.minor)
+}
+
+/// Detaches the topmost mount on `directory`, whoever uses it.
+pub(crate) fn detach(directory: &Path) -> io::Result<()> {
+    unmount(directory, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).map_err(io::Error::from)
 }
 
 fn topmost(directory: &Path) -> Option<Mounted> {

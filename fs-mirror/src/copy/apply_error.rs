@@ -2,7 +2,7 @@
 
 use rustix::io::Errno;
 
-use crate::fs::errno::is_disk_failure;
+use crate::copy::errno::is_disk_failure;
 use crate::stream::change::FileId;
 
 /// The session ends, and this copy leaves the in-sync set (R11).

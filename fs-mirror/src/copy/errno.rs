@@ -24,7 +24,7 @@ pub(crate) fn is_failed_sync(errno: Errno) -> bool {
 
 /// A failure of this server's own disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Fault {
+pub struct DiskFault {
     /// The system call, for messages.
     pub operation: &'static str,
     /// How it failed.
