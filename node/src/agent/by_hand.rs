@@ -7,12 +7,12 @@ use std::io;
 
 use api::peer::v1::peer_client::PeerClient;
 use api::peer::v1::{ControlRequest, Verb};
-use consensus::state::{MirrorRecord, ServerId};
+use consensus::state::{MirrorRecord, ModuleName, ServerId};
 use fs_mirror::Primary;
 use tokio::task::JoinHandle;
 use tonic::Code;
 
-use super::partnership::Partnership;
+use crate::member::Member;
 
 /// The check of a primary's copy for changes by hand, and what came of it.
 #[derive(Debug)]
@@ -35,12 +35,11 @@ impl ByHand {
             is_settled: false,
         }
     }
-}
 
-impl Partnership {
     /// True when the copy of `peer` may be brought up to date, because nothing that must be kept is lost from it.
     pub(super) async fn peer_keeps_its_own(
         &mut self,
+        me: &Member,
         record: &MirrorRecord,
         peer: ServerId,
     ) -> bool {
@@ -48,64 +47,63 @@ impl Partnership {
         if record.unfilled.contains(&peer) {
             return true;
         }
-        if let Some(look) = self.by_hand.look.take() {
-            self.by_hand.is_settled = !self.is_changed(look).await;
+        if let Some(look) = self.look.take() {
+            self.is_settled = !is_changed(&record.name, look).await;
         }
-        if !self.by_hand.is_settled {
-            self.by_hand.is_settled = self.ask_to_keep(peer).await;
+        if !self.is_settled {
+            self.is_settled = ask_to_keep(me, &record.name, peer).await;
         }
-        self.by_hand.is_settled
+        self.is_settled
     }
 
     /// Notes that both copies are the same: changes by hand are on both.
-    pub(super) fn set_equal(&mut self) {
-        self.primary.set_equal();
-        self.by_hand.is_settled = true;
-        self.by_hand.look = None;
+    pub(super) fn settle(&mut self) {
+        self.is_settled = true;
+        self.look = None;
     }
+}
 
-    async fn is_changed(&self, look: JoinHandle<io::Result<bool>>) -> bool {
-        let error = match look.await {
-            Ok(Ok(is_changed)) => return is_changed,
-            Ok(Err(error)) => error,
-            Err(error) => io::Error::other(error),
-        };
-        tracing::warn!(module = %self.module, %error, "could not find out if the copy was changed by hand: the other server sets its differing files aside");
-        true
-    }
+async fn is_changed(module: &ModuleName, look: JoinHandle<io::Result<bool>>) -> bool {
+    let error = match look.await {
+        Ok(Ok(is_changed)) => return is_changed,
+        Ok(Err(error)) => error,
+        Err(error) => io::Error::other(error),
+    };
+    tracing::warn!(%module, %error, "could not find out if the copy was changed by hand: the other server sets its differing files aside");
+    true
+}
 
-    /// False when `peer` has not answered.
-    async fn ask_to_keep(&self, peer: ServerId) -> bool {
-        let state = self.member.state();
-        let Some(member) = state.members.get(&peer) else {
+/// False when `peer` has not answered.
+async fn ask_to_keep(me: &Member, module: &ModuleName, peer: ServerId) -> bool {
+    let state = me.state();
+    let Some(member) = state.members.get(&peer) else {
+        return false;
+    };
+    let request = ControlRequest {
+        verb: Verb::KeepAll.into(),
+        module: module.to_string(),
+        errand: rand::random::<[u8; 16]>().to_vec().into(),
+        ..ControlRequest::default()
+    };
+    let channel = match me.dialer.channel(peer, &member.addresses).await {
+        Ok(channel) => channel,
+        Err(error) => {
+            tracing::debug!(%error, "cannot reach {}", member.name);
             return false;
-        };
-        let request = ControlRequest {
-            verb: Verb::KeepAll.into(),
-            module: self.module.to_string(),
-            errand: rand::random::<[u8; 16]>().to_vec().into(),
-            ..ControlRequest::default()
-        };
-        let channel = match self.member.dialer.channel(peer, &member.addresses).await {
-            Ok(channel) => channel,
-            Err(error) => {
-                tracing::debug!(%error, "cannot reach {}", member.name);
-                return false;
-            }
-        };
-        match PeerClient::new(channel).control(request).await {
-            Ok(_) => {
-                tracing::info!(module = %self.module, "the copy of this server was changed by hand: {} sets its differing files aside", member.name);
-                true
-            }
-            Err(status) if status.code() == Code::InvalidArgument => {
-                tracing::warn!(module = %self.module, "the copy of this server was changed by hand: {} runs an earlier release, which does not set its differing files aside", member.name);
-                true
-            }
-            Err(status) => {
-                tracing::info!(module = %self.module, %status, "{} does not set its differing files aside yet", member.name);
-                false
-            }
+        }
+    };
+    match PeerClient::new(channel).control(request).await {
+        Ok(_) => {
+            tracing::info!(%module, "the copy of this server was changed by hand: {} sets its differing files aside", member.name);
+            true
+        }
+        Err(status) if status.code() == Code::InvalidArgument => {
+            tracing::warn!(%module, "the copy of this server was changed by hand: {} runs an earlier release, which does not set its differing files aside", member.name);
+            true
+        }
+        Err(status) => {
+            tracing::info!(%module, %status, "{} does not set its differing files aside yet", member.name);
+            false
         }
     }
 }

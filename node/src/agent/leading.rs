@@ -22,6 +22,7 @@ use super::open_addition::OpenAddition;
 use super::partnership::{Partnership, StreamHistory};
 use super::warden::Warden;
 use crate::core::address_times::AddressTimes;
+use crate::core::peer_stream::PeerStream;
 use crate::core::plan::Stage;
 use crate::member::Member;
 use crate::shell::addresses::{
@@ -173,7 +174,8 @@ impl Leading {
             addition: parts.addition,
             warden: Arc::clone(&warden),
             events,
-            may_begin_identical: parts.is_first_tenure,
+            stream: PeerStream::new(parts.is_first_tenure),
+            started: Instant::now(),
             disk_failure: parts.disk_failure,
             told: StreamHistory::default(),
             by_hand: ByHand::of(&primary, parts.was_covered),

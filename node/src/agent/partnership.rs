@@ -5,10 +5,9 @@
 
 use consensus::state::command::{AddSecondary, DropSecondary};
 use std::sync::Arc;
-use std::time::Duration;
 
 use consensus::ProposeError;
-use consensus::state::{Command, Epoch, MirrorRecord, ModuleName, ServerId, Wanted};
+use consensus::state::{Command, Epoch, MirrorRecord, ModuleName, ServerId};
 use fs_mirror::{Hello, Primary, PrimaryEvent, Start};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -18,19 +17,12 @@ use super::by_hand::ByHand;
 use super::disk_failure::DiskFailure;
 use super::open_addition::OpenAddition;
 use super::warden::Warden;
-use crate::core::partnership::{Facts, Move, StreamState, next_move};
-use crate::core::readmission::Readmission;
+use crate::core::partnership::{
+    Facts, HOLD_PATIENCE, Move, StreamState, prepares_addition, syncs_before_dropping,
+};
+use crate::core::peer_stream::{ATTACH_RETRY, HANDOVER_DIAL_MAX, PeerStream};
 use crate::member::Member;
-
-/// How long the primary may dial the peer for the first session after a switchover, before it drops and reintegrates it instead. Together
-/// with the greeting (`GREETING_IN_SYNC_MAX`) this limits how long a switchover may keep writers waiting.
-const HANDOVER_DIAL_MAX: Duration = Duration::from_millis(1700);
-/// How long the primary may take to reach lock-step after it has compared every block.
-const HOLD_PATIENCE: Duration = Duration::from_secs(5);
-/// Pause between two attempts to reach a peer that is just becoming secondary in a switchover.
-const HANDOVER_RETRY: Duration = Duration::from_millis(30);
-/// Pause between two attempts to reach a peer that has to be reintegrated.
-const ATTACH_RETRY: Duration = Duration::from_millis(300);
+use crate::shell::blocking::blocking;
 
 /// The parts that one tenure's partnership works with.
 pub(super) struct Partnership {
@@ -46,8 +38,10 @@ pub(super) struct Partnership {
     pub warden: Arc<Warden>,
     /// Events of the mounted copy.
     pub events: mpsc::UnboundedReceiver<PrimaryEvent>,
-    /// The copies may still be identical, as a switchover left them.
-    pub may_begin_identical: bool,
+    /// Decides when the peer is dialled.
+    pub stream: PeerStream,
+    /// The start of the tenure, and of the clock of `stream`.
+    pub started: Instant,
     /// Failures of the local disk (R11).
     pub disk_failure: DiskFailure,
     /// The history of the stream; empty at first.
@@ -65,66 +59,16 @@ pub(super) struct StreamHistory {
     resynced: String,
 }
 
-/// The stream to the peer, as far as this task knows.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum PeerSession {
-    /// No session; the next attempt is due at this time.
-    None { retry_at: Instant },
-    /// Attached; catching up or in lock-step.
-    Attached { id: u64 },
-    /// Attached, and all blocks are equal as long as the session lives. The primary proposes to add the peer whenever the record lacks it.
-    CaughtUp { id: u64 },
-}
-
-impl PeerSession {
-    fn stream(self) -> StreamState {
-        match self {
-            PeerSession::None { .. } => StreamState::Down,
-            PeerSession::Attached { .. } => StreamState::Attached,
-            PeerSession::CaughtUp { .. } => StreamState::CaughtUp,
-        }
-    }
-
-    /// True when the task may act on the session now.
-    fn is_due(self, now: Instant) -> bool {
-        match self {
-            PeerSession::None { retry_at } => now >= retry_at,
-            PeerSession::Attached { .. } | PeerSession::CaughtUp { .. } => true,
-        }
-    }
-}
-
-/// When the peer may be dialled again.
-struct RedialPause {
-    readmission: Readmission,
-    attached_at: Instant,
-    not_before: Instant,
-}
-
-impl RedialPause {
-    fn on_loss(&mut self, now: Instant) {
-        self.not_before = now + self.readmission.on_loss(now - self.attached_at);
-    }
-}
-
 impl Partnership {
     /// Works until this server is not the primary any more, or until the agent ends the task.
     pub(super) async fn run(mut self) {
-        let started = Instant::now();
         let mut applied = self.member.consensus.watch();
         let mut fresh = self.member.fresh();
-        let mut session = PeerSession::None { retry_at: started };
-        let mut admission = RedialPause {
-            readmission: Readmission::default(),
-            attached_at: started,
-            not_before: started,
-        };
-        let mut obeyed = None;
-        let mut partner = None;
+        let (mut obeyed, mut partner) = (None, None);
         loop {
             applied.borrow_and_update();
             while let Ok(event) = self.events.try_recv() {
-                session = self.on_event(event, session, &mut admission);
+                self.on_event(event);
             }
             // Check for fencing first: a session that ended because of it is no reason to go on alone.
             if self.warden.gate.is_fenced() {
@@ -133,82 +77,60 @@ impl Partnership {
             let Some(record) = self.record() else { return };
             let is_obeyed = self.obey(&record, &mut obeyed);
             let peer = record.peer_of(self.member.id());
-            if partner != peer {
-                // A session belongs to one server, so a new peer needs a new session.
-                partner = peer;
-                session = PeerSession::None { retry_at: started };
+            if std::mem::replace(&mut partner, peer) != peer {
+                self.stream.on_new_peer();
             }
-            let Some(peer) = peer else {
-                if applied.changed().await.is_err() {
-                    return;
-                }
+            let is_fresh = *fresh.borrow_and_update();
+            if let Some(peer) = peer
+                && self
+                    .act(&record, peer, self.facts(peer, is_fresh, is_obeyed))
+                    .await
+            {
                 continue;
-            };
-            if session.stream() == StreamState::CaughtUp && record.in_sync.contains(&peer) {
-                self.set_equal();
             }
-            let facts = Facts {
-                me: self.member.id(),
-                is_fresh: *fresh.borrow_and_update(),
-                stream: session.stream(),
-                addition_open: self.addition.epoch(),
-                peer_is_down: self.counts_as_down(peer),
-                may_begin_identical: self.may_begin_identical
-                    && started.elapsed() < HANDOVER_DIAL_MAX,
-                is_obeyed,
-                has_failed_disk: self.disk_failure.is_noted() || self.primary.is_doubted(),
+            let retry_at = match is_obeyed {
+                true => peer.and(self.stream.retry_at()),
+                false => Some(self.started.elapsed() + ATTACH_RETRY),
             };
-            if session.is_due(Instant::now()) {
-                match next_move(&record, facts) {
-                    Move::Attach { .. } if Instant::now() < admission.not_before => {
-                        session = PeerSession::None {
-                            retry_at: admission.not_before,
-                        };
-                    }
-                    Move::Attach { identical } => {
-                        admission.attached_at = Instant::now();
-                        let dial_until = identical.then_some(started + HANDOVER_DIAL_MAX);
-                        session = if identical || self.peer_keeps_its_own(&record, peer).await {
-                            self.attach(&record, peer, dial_until).await
-                        } else {
-                            PeerSession::None {
-                                retry_at: Instant::now() + ATTACH_RETRY,
-                            }
-                        };
-                        continue;
-                    }
-                    Move::DropPeer => {
-                        self.drop_peer(&record, peer, session.stream()).await;
-                        continue;
-                    }
-                    Move::AddPeer => {
-                        self.add_peer(&record, peer).await;
-                        continue;
-                    }
-                    Move::Wait => {
-                        if let PeerSession::None { retry_at } = &mut session {
-                            *retry_at = Instant::now() + ATTACH_RETRY;
-                        }
-                    }
-                }
-            }
-            let retry_at = match session {
-                _ if !is_obeyed => Instant::now() + ATTACH_RETRY,
-                PeerSession::None { retry_at } => retry_at,
-                PeerSession::Attached { .. } | PeerSession::CaughtUp { .. } => {
-                    Instant::now() + Duration::from_secs(3600)
-                }
-            };
+            let retry = tokio::time::sleep_until(self.started + retry_at.unwrap_or_default());
             tokio::select! {
                 changed = applied.changed() => if changed.is_err() { return },
                 changed = fresh.changed() => if changed.is_err() { return },
                 event = self.events.recv() => match event {
-                    Some(event) => session = self.on_event(event, session, &mut admission),
+                    Some(event) => self.on_event(event),
                     None => return,
                 },
-                () = tokio::time::sleep_until(retry_at) => {}
+                () = retry, if retry_at.is_some() => {}
             }
         }
+    }
+
+    fn facts(&self, peer: ServerId, is_fresh: bool, is_obeyed: bool) -> Facts {
+        Facts {
+            me: self.member.id(),
+            is_fresh,
+            stream: self.stream.state(),
+            addition_open: self.addition.epoch(),
+            peer_is_down: self.counts_as_down(peer),
+            may_begin_identical: self.stream.may_begin_identical(self.started.elapsed()),
+            is_obeyed,
+            has_failed_disk: self.disk_failure.is_noted() || self.primary.is_doubted(),
+        }
+    }
+
+    /// Carries out the move that is due; false when there is none.
+    async fn act(&mut self, record: &MirrorRecord, peer: ServerId, facts: Facts) -> bool {
+        if facts.stream == StreamState::CaughtUp && record.in_sync.contains(&peer) {
+            self.primary.set_equal();
+            self.by_hand.settle();
+        }
+        match self.stream.due_move(self.started.elapsed(), record, facts) {
+            Move::Attach { identical } => self.attach(record, peer, identical).await,
+            Move::DropPeer => self.drop_peer(record, peer).await,
+            Move::AddPeer => self.add_peer(record, peer).await,
+            Move::Wait => return false,
+        }
+        true
     }
 
     /// The record, as long as this server is its primary.
@@ -249,36 +171,17 @@ impl Partnership {
         *obeyed == Some(record.epoch)
     }
 
-    fn on_event(
-        &mut self,
-        event: PrimaryEvent,
-        session: PeerSession,
-        admission: &mut RedialPause,
-    ) -> PeerSession {
+    fn on_event(&mut self, event: PrimaryEvent) {
         match event {
-            PrimaryEvent::SessionLost {
-                session: lost,
-                cause,
-            } => match session {
-                PeerSession::Attached { id } | PeerSession::CaughtUp { id } if id == lost => {
-                    let now = Instant::now();
-                    admission.on_loss(now);
-                    let (losses, wait) =
-                        (admission.readmission.losses(), admission.not_before - now);
+            PrimaryEvent::SessionLost { session, cause } => {
+                if let Some(wait) = self.stream.on_lost(self.started.elapsed(), session) {
+                    let losses = self.stream.losses();
                     tracing::info!(module = %self.module, %cause, losses, ?wait, "the stream to the secondary ended");
-                    self.told.lost = Some((now, cause.to_string()));
-                    PeerSession::None { retry_at: now }
+                    self.told.lost = Some((Instant::now(), cause.to_string()));
                 }
-                PeerSession::None { .. }
-                | PeerSession::Attached { .. }
-                | PeerSession::CaughtUp { .. } => session,
-            },
-            // Other tasks handle these events, because this one may be waiting for the log.
-            PrimaryEvent::LinkQuiet { .. }
-            | PrimaryEvent::LocalDiskFailed { .. }
-            | PrimaryEvent::MountLost => session,
+            }
             PrimaryEvent::Resynced {
-                session: id,
+                session,
                 bytes_total,
                 bytes_sent,
                 took,
@@ -288,93 +191,67 @@ impl Partnership {
                     "; {bytes_sent} of {bytes_total} bytes were sent, in {} ms",
                     took.as_millis()
                 );
-                match session {
-                    PeerSession::Attached { id: current } if current == id => {
-                        PeerSession::CaughtUp { id }
-                    }
-                    PeerSession::None { .. }
-                    | PeerSession::Attached { .. }
-                    | PeerSession::CaughtUp { .. } => session,
-                }
+                self.stream.on_caught_up(session);
             }
+            // Other tasks handle these events, because this one may be waiting for the log.
+            PrimaryEvent::LinkQuiet { .. }
+            | PrimaryEvent::LocalDiskFailed { .. }
+            | PrimaryEvent::MountLost => {}
         }
     }
 
-    /// Dials the peer and starts a session. After a switchover the peer counts at once and must be reached before `dial_until`. Otherwise
-    /// the session begins with a resync.
-    async fn attach(
-        &self,
-        record: &MirrorRecord,
-        peer: ServerId,
-        dial_until: Option<Instant>,
-    ) -> PeerSession {
-        let in_sync = dial_until.is_some();
-        let id = self.member.next_session();
-        let retry = if in_sync {
-            HANDOVER_RETRY
-        } else {
-            ATTACH_RETRY
-        };
-        let failed = PeerSession::None {
-            retry_at: Instant::now() + retry,
-        };
-        if record.wanted_on(peer) != Wanted::Started {
-            return failed;
+    /// Starts a session. With `in_sync` the peer counts at once, because a switchover left both copies equal. Otherwise the session begins
+    /// with a resync.
+    async fn attach(&mut self, record: &MirrorRecord, peer: ServerId, in_sync: bool) {
+        if !in_sync
+            && !self
+                .by_hand
+                .peer_keeps_its_own(&self.member, record, peer)
+                .await
+        {
+            return;
         }
+        let id = self.member.next_session();
         let start = if in_sync {
             Start::Identical
         } else {
             Start::Compare
         };
         let hello = greeting(self.member.id(), record, peer, id, start);
-        let dialled = self.member.dial_mirror(peer);
-        let dialled = match dial_until {
-            None => dialled.await,
-            Some(until) => match tokio::time::timeout_at(until, dialled).await {
-                Ok(dialled) => dialled,
-                Err(_) => return failed,
-            },
-        };
-        let link = match dialled {
-            Ok(link) => link,
-            Err(error) => {
-                tracing::debug!(module = %self.module, %error, "cannot reach server {peer}");
-                return failed;
-            }
-        };
-        let primary = Arc::clone(&self.primary);
-        match tokio::task::spawn_blocking(move || primary.attach(link, hello)).await {
-            Ok(Ok(())) => {
+        match self.dial_and_greet(peer, hello).await {
+            Ok(()) => {
                 tracing::info!(module = %self.module, peer = peer.0, in_sync, "attached the secondary");
-                if in_sync {
-                    PeerSession::CaughtUp { id }
-                } else {
-                    PeerSession::Attached { id }
-                }
-            }
-            Ok(Err(error)) => {
-                tracing::debug!(module = %self.module, %error, "server {peer} did not take the stream");
-                failed
+                self.stream.on_attached(id, in_sync);
             }
             Err(error) => {
-                tracing::error!(module = %self.module, %error, "attaching the secondary panicked");
-                failed
+                tracing::debug!(module = %self.module, %error, "server {peer} did not take the stream");
             }
         }
+    }
+
+    async fn dial_and_greet(&self, peer: ServerId, hello: Hello) -> anyhow::Result<()> {
+        let dialled = self.member.dial_mirror(peer);
+        let link = if hello.start == Start::Identical {
+            tokio::time::timeout_at(self.started + HANDOVER_DIAL_MAX, dialled).await??
+        } else {
+            dialled.await?
+        };
+        let primary = Arc::clone(&self.primary);
+        Ok(blocking(move || primary.attach(link, hello)).await?)
     }
 
     /// Proposes to drop the peer. Waiting writes stay unacknowledged until this server has applied that (R4). The task repeats the proposal
     /// until it has applied a newer record; Raft orders the drop against a promotion of the peer.
     ///
     /// A copy that leads with writes that it had only received is synced to disk before the other copy stops counting (R16).
-    async fn drop_peer(&self, record: &MirrorRecord, peer: ServerId, stream: StreamState) {
-        if record.received_only.contains(&self.member.id()) && !self.sync_copy().await {
+    async fn drop_peer(&self, record: &MirrorRecord, peer: ServerId) {
+        if syncs_before_dropping(record, self.member.id()) && !self.sync_copy().await {
             return self.wait_for_news(record).await;
         }
         if self.warden.gate.is_fenced() {
             return;
         }
-        let evidence = match stream {
+        let evidence = match self.stream.state() {
             StreamState::Down => self.how_lost(),
             StreamState::Attached | StreamState::CaughtUp => {
                 "the addition of the secondary is taken back: it is stopped, or counts as down"
@@ -417,11 +294,9 @@ impl Partnership {
     }
 
     /// Proposes to add the peer (R10). Before that the note is durable and the gate obeys both records (R6).
-    ///
-    /// If the note is already open at this epoch, the primary has proposed before and has not applied the outcome yet. So it only repeats
-    /// the proposal.
     async fn add_peer(&self, record: &MirrorRecord, peer: ServerId) {
-        if self.addition.epoch() != Some(record.epoch) && !self.prepare_addition(record).await {
+        if prepares_addition(record, self.addition.epoch()) && !self.prepare_addition(record).await
+        {
             return;
         }
         let command = Command::AddSecondary(AddSecondary {

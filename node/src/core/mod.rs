@@ -28,6 +28,7 @@ pub mod hand_over;
 pub mod ladder;
 pub mod module_agent;
 pub mod partnership;
+pub mod peer_stream;
 pub mod plan;
 pub mod readmission;
 pub mod right;

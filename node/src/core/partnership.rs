@@ -1,6 +1,11 @@
 //! Decides what a primary does next about its peer (R4, R6, R10), from facts alone.
 
+use std::time::Duration;
+
 use consensus::state::{Epoch, MirrorRecord, ServerId, Wanted};
+
+/// How long the primary may take to reach lock-step after it has compared every block.
+pub const HOLD_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The stream to the peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,6 +87,17 @@ pub fn next_move(record: &MirrorRecord, facts: Facts) -> Move {
         }
         StreamState::CaughtUp | StreamState::Attached => Move::Wait,
     }
+}
+
+/// True when the primary must sync its copy before it drops the peer, because it leads with writes that it had only received (R16).
+pub fn syncs_before_dropping(record: &MirrorRecord, me: ServerId) -> bool {
+    record.received_only.contains(&me)
+}
+
+/// True when the primary must reach lock-step and write its note before it proposes the addition (R6, R10). With a note of this epoch it
+/// has done both, and only repeats the proposal.
+pub fn prepares_addition(record: &MirrorRecord, addition_open: Option<Epoch>) -> bool {
+    addition_open != Some(record.epoch)
 }
 
 #[cfg(test)]

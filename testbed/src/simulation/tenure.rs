@@ -1,18 +1,21 @@
 //! One tenure as primary: the gate, the writes that wait, the stream to the peer and the partnership.
 //!
-//! The right comes from `node::core::right`, the next move about the peer from `node::core::partnership`, and which write may
+//! The right comes from `node::core::right`, the next move about the peer from `node::core::peer_stream`, and which write may
 //! be answered from `fs_mirror`'s core; this file carries their decisions out in virtual time.
 
 use consensus::state::command::{AddSecondary, DropSecondary};
 use std::time::Duration;
 
 use consensus::liveness::BootTime;
-use consensus::state::{Command, Epoch, MirrorRecord, Wanted};
+use consensus::state::{Command, Epoch, MirrorRecord};
 use fs_mirror::fs::shipping::Ticket;
 use fs_mirror::primary::acknowledgement::{AckEvent, AnswerTime, Core};
 use node::core::address_times::{AddressTimes, Renewal, wait_before_adding};
 use node::core::hand_over::Ending;
-use node::core::partnership::{Facts, Move, StreamState, next_move};
+use node::core::partnership::{
+    Facts, HOLD_PATIENCE, Move, StreamState, prepares_addition, syncs_before_dropping,
+};
+use node::core::peer_stream::{ATTACH_RETRY, PeerStream};
 use node::core::plan::Stage;
 use node::core::right::Right;
 
@@ -29,10 +32,6 @@ use crate::planted::Bug;
 const PING_AFTER: u64 = 150 * MS;
 const PEER_SILENCE_MAX: u64 = SECOND;
 const GREETING_MAX: u64 = 2 * SECOND;
-const HANDOVER_SESSION_MAX: u64 = 2 * SECOND;
-const HOLD_PATIENCE: u64 = 5 * SECOND;
-const HANDOVER_RETRY: u64 = 30 * MS;
-const ATTACH_RETRY: u64 = 300 * MS;
 /// The kernel keeps an address for this long after its last renewal.
 const ADDRESS_LIFE_MS: (u64, u64) = (1000, 1140);
 const ADDRESS_RENEW_EVERY: u64 = 300 * MS;
@@ -56,15 +55,11 @@ struct Session {
     /// The next part of the tree to send; `PARTS`: all were sent.
     next_part: u32,
     barrier: Option<u64>,
-    /// As the partnership knows it.
-    has_caught_up: bool,
 }
 
 #[derive(Debug)]
 enum Line {
-    Down {
-        retry_at: BootTime,
-    },
+    Down,
     Dialing {
         session: u64,
         until: BootTime,
@@ -100,7 +95,7 @@ pub(super) struct Tenure {
     core: Core,
     obeyed: Epoch,
     started: BootTime,
-    may_begin_identical: bool,
+    stream: PeerStream,
     line: Line,
     partner: Partner,
     writes: Vec<Waiting>,
@@ -130,8 +125,8 @@ impl Tenure {
             core: Core::new(counts_peer),
             obeyed: epoch,
             started: desk.now,
-            may_begin_identical: is_first_tenure,
-            line: Line::Down { retry_at: desk.now },
+            stream: PeerStream::new(is_first_tenure),
+            line: Line::Down,
             partner: Partner::Idle,
             writes: Vec::new(),
             renewed: None,
@@ -215,7 +210,7 @@ impl Tenure {
                 false
             }
             Line::Dialing { until, .. } if now >= *until => true,
-            Line::Up(_) | Line::Dialing { .. } | Line::Down { .. } => false,
+            Line::Up(_) | Line::Dialing { .. } | Line::Down => false,
         };
         if lost {
             self.lose_line(desk);
@@ -225,25 +220,20 @@ impl Tenure {
     }
 
     fn lose_line(&mut self, desk: &mut Desk<'_>) {
-        let retry = match &self.line {
-            Line::Up(session) => {
-                let session = session.id;
-                desk.note(format_args!("session {session} lost"));
-                self.core.on(AckEvent::SessionLost { session });
-                0
-            }
-            Line::Dialing {
-                is_identical: true, ..
-            } => HANDOVER_RETRY,
-            Line::Dialing { .. } | Line::Down { .. } => ATTACH_RETRY,
-        };
-        self.line = Line::Down {
-            retry_at: desk.now.plus_ns(retry),
-        };
+        if let Line::Up(Session { id: session, .. }) = self.line {
+            desk.note(format_args!("session {session} lost"));
+            self.core.on(AckEvent::SessionLost { session });
+            self.stream.on_lost(self.age(desk), session);
+        }
+        self.line = Line::Down;
+    }
+
+    fn age(&self, desk: &Desk<'_>) -> Duration {
+        Duration::from_nanos(desk.now.ns_since(self.started))
     }
 
     pub(super) fn end_session(&mut self, desk: &mut Desk<'_>) {
-        if !matches!(self.line, Line::Down { .. }) {
+        if !matches!(self.line, Line::Down) {
             self.lose_line(desk);
         }
     }
@@ -286,25 +276,21 @@ impl Tenure {
             return;
         }
         self.obey(record, desk);
-        let stream = match &self.line {
-            Line::Down { retry_at } if desk.now < *retry_at => return,
-            Line::Dialing { .. } => return,
-            Line::Down { .. } => StreamState::Down,
-            Line::Up(session) if session.has_caught_up => StreamState::CaughtUp,
-            Line::Up(_) => StreamState::Attached,
-        };
+        if let Line::Dialing { .. } = self.line {
+            return;
+        }
+        let now = self.age(desk);
         let facts = Facts {
             me: desk.me,
             is_fresh: desk.is_fresh,
-            stream,
+            stream: self.stream.state(),
             addition_open: desk.standing().addition_open,
             peer_is_down: desk.peer_is_down(),
-            may_begin_identical: self.may_begin_identical
-                && desk.now.ns_since(self.started) < HANDOVER_SESSION_MAX,
+            may_begin_identical: self.stream.may_begin_identical(now),
             is_obeyed: true,
             has_failed_disk: self.disk_failed && desk.out.bug != Some(Bug::WholeCopyDropped),
         };
-        match next_move(record, facts) {
+        match self.stream.due_move(now, record, facts) {
             Move::Attach { identical } => self.dial(record, identical, desk),
             Move::DropPeer => self.drop_peer(record, desk),
             Move::AddPeer => self.add_peer(record, desk),
@@ -337,7 +323,7 @@ impl Tenure {
                 true
             }
             Partner::Proposing { epoch } => {
-                let until = desk.now.plus_ns(ATTACH_RETRY);
+                let until = desk.now.plus_ns(ATTACH_RETRY.as_nanos() as u64);
                 self.partner = Partner::News { epoch, until };
                 record.epoch == epoch
             }
@@ -350,13 +336,6 @@ impl Tenure {
     }
 
     fn dial(&mut self, record: &MirrorRecord, is_identical: bool, desk: &mut Desk<'_>) {
-        let peer = consensus::state::ServerId(desk.peer() as u64 + 1);
-        if record.wanted_on(peer) != Wanted::Started {
-            self.line = Line::Down {
-                retry_at: desk.now.plus_ns(ATTACH_RETRY),
-            };
-            return;
-        }
         *desk.next_session += 1;
         let session = *desk.next_session;
         self.line = Line::Dialing {
@@ -406,8 +385,8 @@ impl Tenure {
             pinged: desk.now,
             next_part: if is_identical { PARTS } else { 0 },
             barrier: None,
-            has_caught_up: is_identical,
         });
+        self.stream.on_attached(id, is_identical);
         if !is_identical {
             self.schedule_part(desk);
         }
@@ -454,7 +433,7 @@ impl Tenure {
         session.acked = session.acked.max(seq);
         if session.barrier.is_some_and(|barrier| seq >= barrier) {
             session.barrier = None;
-            session.has_caught_up = true;
+            self.stream.on_caught_up(id);
             self.core.on(AckEvent::Resynced { session: id });
             desk.note(format_args!("session {id}: the peer has everything"));
         }
@@ -470,7 +449,7 @@ impl Tenure {
                 primary: desk.me.to_string(),
             });
         }
-        if record.received_only.contains(&desk.me) {
+        if syncs_before_dropping(record, desk.me) {
             desk.copy.sync();
         }
         let command = Command::DropSecondary(DropSecondary {
@@ -494,7 +473,7 @@ impl Tenure {
 
     /// R10, and the first half of R6.
     fn add_peer(&mut self, record: &MirrorRecord, desk: &mut Desk<'_>) {
-        if desk.copy.addition == Some(record.epoch) {
+        if !prepares_addition(record, desk.copy.addition) {
             self.propose_addition(record.epoch, desk);
             return;
         }
@@ -509,7 +488,7 @@ impl Tenure {
             epoch: record.epoch,
             // A new barrier, because older acknowledgements prove nothing.
             seq: self.ship(Payload::Barrier, desk),
-            until: desk.now.plus_ns(HOLD_PATIENCE),
+            until: desk.now.plus_ns(HOLD_PATIENCE.as_nanos() as u64),
             is_ours,
         };
         self.partner = Partner::Holding(hold);
@@ -518,8 +497,10 @@ impl Tenure {
 
     fn hold(&mut self, hold: Hold, desk: &mut Desk<'_>) {
         let is_acked = match &self.line {
-            Line::Up(session) if session.has_caught_up => session.acked >= hold.seq,
-            Line::Up(_) | Line::Dialing { .. } | Line::Down { .. } => {
+            Line::Up(session) if self.stream.state() == StreamState::CaughtUp => {
+                session.acked >= hold.seq
+            }
+            Line::Up(_) | Line::Dialing { .. } | Line::Down => {
                 self.abandon(hold, desk);
                 return;
             }
@@ -540,7 +521,7 @@ impl Tenure {
         }
         self.partner = Partner::News {
             epoch: hold.epoch,
-            until: desk.now.plus_ns(ATTACH_RETRY),
+            until: desk.now.plus_ns(ATTACH_RETRY.as_nanos() as u64),
         };
         self.answer_writes(desk);
     }
@@ -573,7 +554,7 @@ impl Tenure {
                 Ticket::Shipped { session, seq }
             }
             Line::Up(_) => Ticket::NotShipped,
-            Line::Dialing { .. } | Line::Down { .. } => {
+            Line::Dialing { .. } | Line::Down => {
                 self.core.on_unshipped();
                 Ticket::NotShipped
             }
@@ -618,7 +599,7 @@ impl Tenure {
         }
         let (session, acked) = match &self.line {
             Line::Up(session) => (session.id, session.acked),
-            Line::Dialing { .. } | Line::Down { .. } => (0, 0),
+            Line::Dialing { .. } | Line::Down => (0, 0),
         };
         let core = self.core;
         let bug = desk.out.bug;
@@ -663,7 +644,7 @@ impl Tenure {
                 }
                 self.core.waits_for_peer()
             }
-            Line::Up(_) | Line::Dialing { .. } | Line::Down { .. } => false,
+            Line::Up(_) | Line::Dialing { .. } | Line::Down => false,
         };
         if !self.writes.is_empty() {
             return None;
