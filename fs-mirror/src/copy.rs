@@ -73,6 +73,11 @@ pub enum OpenError {
     /// A mirror file system is mounted there and serves.
     #[error("{0} is already served by a running mirror; stop it first")]
     AlreadyMounted(PathBuf),
+    /// Symbolic links lead two directories of a module into each other.
+    #[error(
+        "the symbolic links of two replicated directories lead to {0} and {1}, which overlap; name only the outer one"
+    )]
+    Overlap(PathBuf, PathBuf),
     /// The state would replicate itself.
     #[error("state directory {state_dir} is inside the replicated directory {directory}")]
     StateInside {
@@ -324,8 +329,13 @@ impl Copy {
     ) -> Result<Option<Epoch>, EpochError> {
         match opened::is_noted(run_dir, state_dir) {
             true => Ok(None),
-            false => Ok(Some(EpochFile::open(state_dir)?.epoch())),
+            false => Copy::stored_epoch(state_dir).map(Some),
         }
+    }
+
+    /// The epoch in the state directory of a copy that need not be open.
+    pub(crate) fn stored_epoch(state_dir: &Path) -> Result<Epoch, EpochError> {
+        Ok(EpochFile::open(state_dir)?.epoch())
     }
 
     /// True when data that is read from this copy may not be on its disk.

@@ -10,6 +10,7 @@ pub mod copy;
 mod epoch;
 pub mod fs;
 pub mod gate;
+mod group;
 pub mod mount;
 pub mod primary;
 pub mod secondary;
@@ -23,6 +24,10 @@ pub use copy::aside::{Amount, Aside, AsideFile, AsideSet, BELOW_STATE as ASIDE_B
 pub use copy::{Copy, CopyConfig, EpochError, OpenError};
 pub use epoch::Epoch;
 pub use gate::Gate;
+pub use group::{
+    AsideGroup, CopyGroup, PrimaryGroup, SecondaryGroup, StreamName, is_state_of_directory,
+    state_of_directory,
+};
 pub use primary::resync::Progress;
 pub use primary::{DrainError, Primary, PrimaryEvent, PrimaryOptions, StopError, Unmount};
 pub use secondary::{Secondary, SecondaryEvent};

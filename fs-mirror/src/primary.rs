@@ -288,6 +288,11 @@ impl Primary {
         Ok(())
     }
 
+    /// Ends the running session, if any; `SessionLost` follows.
+    pub fn end_session(&self) {
+        self.replicator.end_session();
+    }
+
     /// True when this session runs and nothing was heard on its link for a while.
     pub fn is_quiet(&self, session: u64) -> bool {
         self.replicator.is_quiet(session)

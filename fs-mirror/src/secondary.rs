@@ -222,6 +222,14 @@ impl Secondary {
         }
     }
 
+    /// Ends a session that is older than the one that greets, and waits until nothing of it is applied any more.
+    pub(crate) fn finish_before(&self, hello: &Hello) {
+        let mut running = self.running.lock();
+        if hello.epoch >= self.copy.epoch() && running.newer_than(hello).is_none() {
+            running.finish();
+        }
+    }
+
     /// True when somebody else has ended the read-only mount: this copy has to be compared before it counts again.
     pub fn has_lost_mount(&self) -> bool {
         let has_ended = self.mount.as_ref().is_some_and(Mount::has_ended);

@@ -21,7 +21,7 @@ use arc_swap::ArcSwapOption;
 use consensus::state::{Command, Incarnation, MemberKind, ModuleName, ServerId};
 use consensus::{Consensus, Options, StoreHistory};
 use fs_mirror::stream::link::LinkError;
-use fs_mirror::{Link, RefusalReason};
+use fs_mirror::{Link, RefusalReason, StreamName};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -486,7 +486,10 @@ impl Daemon {
         let from = connection.peer;
         let mut link = Link::server(connection.socket, connection.tls)?;
         let hello = link.read_hello(GREETING_MAX)?;
-        let module = hello.module.parse::<ModuleName>().ok();
+        let module = StreamName::of(&hello.module)
+            .module
+            .parse::<ModuleName>()
+            .ok();
         match module.and_then(|module| self.agent(&module)) {
             None => link.refuse(RefusalReason::UnknownModule),
             Some(_) if hello.from != from.0 || !self.is_member(from) => {

@@ -15,6 +15,7 @@ mod clocks;
 mod clusters;
 pub mod command_line;
 mod copies;
+mod directories;
 mod dry_runs;
 pub(crate) mod excuse;
 mod failover;
@@ -342,6 +343,13 @@ pub const ALL: &[Scenario] = &[
         start: Start::Formed,
         bounds: &[],
         round: copies::foreign_files,
+    },
+    Scenario {
+        name: "several_directories",
+        about: "a module with two directories on two file systems: swap, lost LAN, power cut, return without one disk",
+        start: Start::Formed,
+        bounds: &[],
+        round: directories::several_directories,
     },
     Scenario {
         name: "reinstalled_at_once",

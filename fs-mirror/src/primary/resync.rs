@@ -25,7 +25,7 @@ pub trait ResyncListener: Send + Sync + 'static {
 }
 
 /// The phase of a resync.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ResyncPhase {
     /// Listing the tree for the secondary: `bytes_total` still grows.
     #[default]

@@ -143,6 +143,9 @@ pub enum AcceptError {
         /// Its number.
         session: u64,
     },
+    /// The greeting names a directory that the module does not have here.
+    #[error("the module has no directory number {0} on this server")]
+    NoSuchDirectory(usize),
     /// No descriptor is left.
     #[error("open the copy")]
     Descriptor(#[source] io::Error),

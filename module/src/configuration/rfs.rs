@@ -9,8 +9,8 @@ use crate::xml::Element;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
-/// Most replicated directories of a module, for now.
-pub const DIRECTORIES_MAX: usize = 1;
+/// Most replicated directories of a module. Each has its own mount, threads and connection.
+pub const DIRECTORIES_MAX: usize = 16;
 
 /// Longest path of a replicated directory.
 const PATH_BYTES_MAX: usize = 1024;
@@ -228,11 +228,11 @@ fn read_directories(
         found.push((path, at));
     }
     if let Some((path, at)) = found.get(DIRECTORIES_MAX) {
-        let what = format!("a second <replicated dir=\"{}\">", path.display());
+        let what = format!("one more <replicated dir=\"{}\">", path.display());
         return Err(not_yet(
             *at,
             what,
-            "one directory per module for now: put the others below it",
+            "a module has at most 16 directories: name one that holds several of them",
         ));
     }
     if found.is_empty() {
@@ -268,7 +268,15 @@ fn read_directory(
         reading.attributes(path, &["path"])?;
         reading.childless(path)?;
         let value = reading.needed(path, "path")?;
-        needed.push(path_below(&directory, &value)?);
+        let mut new = path_below(&directory, &value)?;
+        if needed
+            .iter()
+            .any(|other| other.name == new.name && other.path != new.path)
+        {
+            // Two directories must not share a resource.
+            new.name = new.path.display().to_string();
+        }
+        needed.push(new);
     }
     Ok((directory, value.at))
 }

@@ -1,8 +1,10 @@
 //! The replicated directory before the mirror is mounted over it: writes that a process makes there, or through a descriptor that it keeps,
 //! are not replicated.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+use futures_util::future::join_all;
 
 use super::{Agent, STEP_RETRY, blocking};
 use crate::shell::holders::{Holder, find_holder};
@@ -18,8 +20,8 @@ impl Agent {
         if self.is_directory_checked {
             return true;
         }
-        let holder = match holder_of(&self.installed.directory).await {
-            Occupancy::By(holder) => holder,
+        let (holder, directory) = match holder_of(self.installed.directories()).await {
+            Occupancy::By(holder, directory) => (holder, directory),
             Occupancy::Free | Occupancy::Unknown => {
                 self.is_directory_checked = true;
                 return true;
@@ -29,7 +31,7 @@ impl Agent {
             "{} (process {}) uses {} without the module, and what it writes there would be lost. Type: {}; the module goes on by itself then",
             holder.name,
             holder.process,
-            self.installed.directory.display(),
+            directory.display(),
             holder.way_out()
         );
         if self.report.borrow().trouble.as_ref() != Some(&said) {
@@ -47,16 +49,31 @@ impl Agent {
 /// The result of the search for a process outside the module that uses a directory.
 pub(super) enum Occupancy {
     Free,
-    By(Holder),
+    By(Holder, PathBuf),
     /// The search did not end in time.
     Unknown,
 }
 
-pub(super) async fn holder_of(directory: &Path) -> Occupancy {
+/// The first process that uses one of the directories. `Free` only when every search has ended without one.
+pub(super) async fn holder_of(directories: &[PathBuf]) -> Occupancy {
+    let mut found = Occupancy::Free;
+    for occupancy in join_all(directories.iter().map(|each| search(each))).await {
+        match occupancy {
+            Occupancy::By(..) => return occupancy,
+            Occupancy::Unknown => found = occupancy,
+            Occupancy::Free => {}
+        }
+    }
+    found
+}
+
+async fn search(directory: &Path) -> Occupancy {
     let searched = directory.to_owned();
     let search = blocking(move || find_holder(&searched, SEARCH_DEADLINE));
     match tokio::time::timeout(SEARCH_DEADLINE, search).await {
-        Ok(Ok(Ok(holder))) => holder.map_or(Occupancy::Free, Occupancy::By),
+        Ok(Ok(Ok(holder))) => holder.map_or(Occupancy::Free, |holder| {
+            Occupancy::By(holder, directory.to_owned())
+        }),
         Ok(Ok(Err(error))) => {
             tracing::info!(%error, "could not find out which process uses {}", directory.display());
             Occupancy::Unknown

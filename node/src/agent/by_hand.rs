@@ -8,7 +8,7 @@ use std::io;
 use api::peer::v1::peer_client::PeerClient;
 use api::peer::v1::{ControlRequest, Verb};
 use consensus::state::{MirrorRecord, ModuleName, ServerId};
-use fs_mirror::Primary;
+use fs_mirror::PrimaryGroup;
 use tokio::task::JoinHandle;
 use tonic::Code;
 
@@ -26,8 +26,8 @@ pub(super) struct ByHand {
 impl ByHand {
     /// Begins to look. `was_covered`: the directory was mounted over until a moment ago. The look goes on when the tenure has
     /// ended, because the next one would not see what the application has changed meanwhile.
-    pub(super) fn of(primary: &Primary, was_covered: bool) -> Self {
-        let aside = primary.aside().clone();
+    pub(super) fn of(primary: &PrimaryGroup, was_covered: bool) -> Self {
+        let aside = primary.aside();
         Self {
             look: Some(tokio::task::spawn_blocking(move || {
                 aside.is_changed_by_hand(was_covered)

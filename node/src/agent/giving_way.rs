@@ -98,7 +98,14 @@ impl GivingWay<'_> {
     async fn used(&self) -> Option<Epoch> {
         let state_dir = self.member.module_dir(self.module).ok()?;
         let run_dir = self.member.paths.run();
-        let read = move || fs_mirror::Copy::epoch_before_boot(&state_dir, &run_dir);
+        let count = self
+            .member
+            .state()
+            .modules
+            .get(self.module)?
+            .directories
+            .len();
+        let read = move || fs_mirror::CopyGroup::epoch_before_boot(&state_dir, &run_dir, count);
         let epoch = blocking(read).await.ok()??;
         Some(Epoch(epoch.0))
     }

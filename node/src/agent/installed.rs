@@ -1,10 +1,10 @@
 //! A module as it is installed on this server, before its agent does anything with it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use consensus::state::{ModuleName, PackageHash};
-use fs_mirror::{Copy, CopyConfig};
+use consensus::state::{MirrorRecord, ModuleName, PackageHash};
+use fs_mirror::{CopyConfig, CopyGroup, state_of_directory};
 use module::Configuration;
 
 use super::at_boot::{self, AtBootError};
@@ -41,14 +41,18 @@ pub(super) struct Installed {
     /// The package that `configuration` and the scripts are from.
     pub(super) package: PackageHash,
     pub(super) configuration: Configuration,
-    pub(super) directory: PathBuf,
-    pub(super) copy: Arc<Copy>,
+    pub(super) copy: Arc<CopyGroup>,
     pub(super) addition: Arc<OpenAddition>,
     pub(super) application: Application,
     pub(super) watching: Watching,
 }
 
 impl Installed {
+    /// The replicated directories.
+    pub(super) fn directories(&self) -> &[PathBuf] {
+        &self.configuration.rfs.directories
+    }
+
     /// `None` when the module is not installed any more.
     pub(super) async fn prepare(
         member: &Arc<Member>,
@@ -63,17 +67,11 @@ impl Installed {
         let module_dir = member.module_dir(module)?;
         let (package, unpacked) = packages::unpacked(member, module, &record.package).await?;
         let configuration = package.configuration().clone();
-        let directory = configuration
-            .rfs
-            .directories
-            .first()
-            .cloned()
-            .unwrap_or_default();
         let application = Application::new(member, module, &configuration, &unpacked)?;
         application.end_leftovers().await?;
         at_boot::follow(member, module, record.package, &configuration.service, ask).await?;
         let watching = Watching::new(member, module, &configuration, &unpacked)?;
-        let config = copy_config(member, module, &directory)?;
+        let configs = copy_configs(member, record)?;
         let scripts = member.paths.scripts(module);
         let version = Version::in_force(&state, record);
         let addresses = configuration.addresses();
@@ -82,7 +80,7 @@ impl Installed {
             std::fs::create_dir_all(scripts)?;
             versions::note(&module_dir, version)?;
             crate::shell::addresses::remove_leftovers(&addresses)?;
-            let copy = Copy::open(config)?;
+            let copy = CopyGroup::open(configs)?;
             let addition = OpenAddition::load(&module_dir)?;
             Ok::<_, NotReady>((copy, Arc::new(addition)))
         });
@@ -99,22 +97,22 @@ impl Installed {
             copy,
             addition,
             application,
-            directory,
             watching,
         }))
     }
 }
 
-/// The paths of this server's copy and of the files that describe it.
-pub(crate) fn copy_config(
+/// The paths of this server's copy of each directory, and of the files that describe it.
+pub(crate) fn copy_configs(
     member: &Member,
-    module: &ModuleName,
-    directory: &Path,
-) -> std::io::Result<CopyConfig> {
-    Ok(CopyConfig {
-        module: module.to_string(),
-        directory: directory.to_owned(),
-        state_dir: member.module_dir(module)?,
+    record: &MirrorRecord,
+) -> std::io::Result<Vec<CopyConfig>> {
+    let module_dir = member.module_dir(&record.name)?;
+    let config = |(number, directory)| CopyConfig {
+        module: record.name.to_string(),
+        directory: PathBuf::from(directory),
+        state_dir: state_of_directory(&module_dir, number),
         run_dir: member.paths.run(),
-    })
+    };
+    Ok(record.directories.iter().enumerate().map(config).collect())
 }

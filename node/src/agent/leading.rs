@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use consensus::Lease;
 use consensus::state::{Epoch, ModuleName};
-use fs_mirror::{Copy, Gate, Primary, PrimaryEvent, PrimaryOptions, Progress, Unmount};
+use fs_mirror::{CopyGroup, Gate, PrimaryEvent, PrimaryGroup, PrimaryOptions, Progress, Unmount};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
@@ -40,7 +40,7 @@ pub(super) struct LeadingParts {
     /// The module.
     pub module: ModuleName,
     /// The copy to mount.
-    pub copy: Arc<Copy>,
+    pub copy: Arc<CopyGroup>,
     /// The note of a proposed addition.
     pub addition: Arc<OpenAddition>,
     /// Where a failure of the disk is noted.
@@ -58,7 +58,7 @@ pub(super) struct LeadingParts {
 /// One tenure as primary.
 pub(super) struct Leading {
     stage: Stage,
-    primary: Arc<Primary>,
+    primary: Arc<PrimaryGroup>,
     gate: Arc<Gate>,
     addresses: Vec<AddressHolder>,
     /// No address before this time: the former primary's may still be in its kernel.
@@ -137,8 +137,8 @@ impl Leading {
         };
         let primary = blocking(move || {
             let options = PrimaryOptions::default();
-            Primary::start(
-                copy,
+            PrimaryGroup::start(
+                &copy,
                 fs_mirror::Epoch(epoch.0),
                 counts_peer,
                 primary_gate,

@@ -44,7 +44,7 @@ mod watching;
 
 pub(crate) use checker_switch::CheckerSwitch;
 pub use handle::AgentHandle;
-pub(crate) use installed::copy_config;
+pub(crate) use installed::copy_configs;
 pub use other_server::{AskServer, OwnWord};
 pub use report::{CopyReport, Report};
 pub use requests::{Request, RestartRefused, SwapRefused};
@@ -55,7 +55,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::state::{Epoch, MirrorRecord, ModuleName, Wanted};
-use fs_mirror::{Secondary, SecondaryEvent};
+use fs_mirror::{SecondaryEvent, SecondaryGroup};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -146,7 +146,7 @@ async fn run(
             return;
         };
         kept.report.send_modify(|report| report.trouble = None);
-        tracing::info!(module = %module, directory = %installed.directory.display(), "module ready on this server");
+        tracing::info!(module = %module, directories = ?installed.directories(), "module ready on this server");
         let (member, module) = (Arc::clone(&member), module.clone());
         let other = OtherServer::new(Arc::clone(&ask), Arc::clone(&member), module.clone());
         match Agent::new(member, module, installed, other, kept)
@@ -162,7 +162,7 @@ async fn run(
 /// The part that this server plays for the module.
 enum Local {
     Nothing,
-    Following(Secondary),
+    Following(SecondaryGroup),
     Leading(Leading),
 }
 
@@ -432,7 +432,7 @@ impl Agent {
             }
             SecondaryEvent::MountLost => disk_failure.wake_agent(),
         };
-        let secondary = blocking(move || Secondary::start(copy, Box::new(report))).await??;
+        let secondary = blocking(move || SecondaryGroup::start(&copy, Box::new(report))).await??;
         self.local = Local::Following(secondary);
         Ok(())
     }
@@ -573,7 +573,7 @@ impl Agent {
             report.rules = watching.rules(self.now());
             report.are_checkers_off = watching.is_off();
             report.failures = failures;
-            report.aside = Some(self.installed.copy.aside().clone());
+            report.aside = Some(self.installed.copy.aside());
             report.copy = match self.installed.copy.was_equal() {
                 true => CopyReport::Equal,
                 false => CopyReport::Open,

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use consensus::state::{ModuleName, ServerId};
-use fs_mirror::{Hello, Primary, Start};
+use fs_mirror::{Hello, PrimaryGroup, Start};
+use futures_util::future::join_all;
 use tokio::sync::watch;
 
 use super::partnership::greeting;
@@ -14,7 +15,7 @@ use crate::member::Member;
 pub(super) struct Moving {
     pub(super) member: Arc<Member>,
     pub(super) module: ModuleName,
-    pub(super) primary: Arc<Primary>,
+    pub(super) primary: Arc<PrimaryGroup>,
 }
 
 impl Moving {
@@ -23,7 +24,9 @@ impl Moving {
         while quiet.changed().await.is_ok() {
             let session = *quiet.borrow_and_update();
             if let Some(hello) = session.and_then(|session| self.hello(session)) {
-                self.move_on(hello).await;
+                let directories = 0..self.primary.directory_count();
+                let silent = directories.filter(|each| self.primary.is_quiet(*each, hello.session));
+                join_all(silent.map(|each| self.move_on(each, hello.clone()))).await;
             }
         }
     }
@@ -39,7 +42,7 @@ impl Moving {
         Some(greeting(me, record, peer, session, start))
     }
 
-    async fn move_on(&self, hello: Hello) {
+    async fn move_on(&self, directory: usize, hello: Hello) {
         let (module, peer) = (&self.module, hello.to);
         let link = match self.member.dial_mirror(ServerId(peer)).await {
             Ok(link) => link,
@@ -49,11 +52,11 @@ impl Moving {
             }
         };
         // The old link is given up from here on, so check again: it may work by now, or the session may be over.
-        if !self.primary.is_quiet(hello.session) {
+        if !self.primary.is_quiet(directory, hello.session) {
             return;
         }
         let primary = Arc::clone(&self.primary);
-        match tokio::task::spawn_blocking(move || primary.resume(link, hello)).await {
+        match tokio::task::spawn_blocking(move || primary.resume(directory, link, &hello)).await {
             Ok(Ok(())) => tracing::info!(%module, "the stream goes on over another connection"),
             Ok(Err(error)) => {
                 tracing::info!(%module, %error, "the stream does not go on over another connection");

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use consensus::ProposeError;
 use consensus::state::{Command, Epoch, MirrorRecord, ModuleName, ServerId};
-use fs_mirror::{Hello, Primary, PrimaryEvent, Start};
+use fs_mirror::{Hello, PrimaryEvent, PrimaryGroup, Start};
+use futures_util::future::try_join_all;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -31,7 +32,7 @@ pub(super) struct Partnership {
     /// The module.
     pub module: ModuleName,
     /// The mounted copy.
-    pub primary: Arc<Primary>,
+    pub primary: Arc<PrimaryGroup>,
     /// The note of a proposed addition.
     pub addition: Arc<OpenAddition>,
     /// Sets the gate.
@@ -175,6 +176,7 @@ impl Partnership {
         match event {
             PrimaryEvent::SessionLost { session, cause } => {
                 if let Some(wait) = self.stream.on_lost(self.started.elapsed(), session) {
+                    self.primary.end_session();
                     let losses = self.stream.losses();
                     tracing::info!(module = %self.module, %cause, losses, ?wait, "the stream to the secondary ended");
                     self.told.lost = Some((Instant::now(), cause.to_string()));
@@ -230,14 +232,15 @@ impl Partnership {
     }
 
     async fn dial_and_greet(&self, peer: ServerId, hello: Hello) -> anyhow::Result<()> {
-        let dialled = self.member.dial_mirror(peer);
-        let link = if hello.start == Start::Identical {
+        let directories = 0..self.primary.directory_count();
+        let dialled = try_join_all(directories.map(|_| self.member.dial_mirror(peer)));
+        let links = if hello.start == Start::Identical {
             tokio::time::timeout_at(self.started + HANDOVER_DIAL_MAX, dialled).await??
         } else {
             dialled.await?
         };
         let primary = Arc::clone(&self.primary);
-        Ok(blocking(move || primary.attach(link, hello)).await?)
+        Ok(blocking(move || primary.attach(links, &hello)).await?)
     }
 
     /// Proposes to drop the peer. Waiting writes stay unacknowledged until this server has applied that (R4). The task repeats the proposal

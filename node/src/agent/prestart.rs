@@ -58,10 +58,10 @@ impl Agent {
         match &mut self.prestart_look {
             PrestartLook::None if application.has_prestart() => {
                 let copy = Arc::clone(&self.installed.copy);
-                let directory = self.installed.directory.clone();
+                let directories = self.installed.directories().to_vec();
                 let began = SystemTime::now() - CLOCK_TICK;
                 let look = tokio::spawn(async move {
-                    let is_free = matches!(holder_of(&directory).await, Occupancy::Free);
+                    let is_free = matches!(holder_of(&directories).await, Occupancy::Free);
                     let looked = blocking(move || copy.aside().foreign_exists()).await;
                     is_free && matches!(looked, Ok(Ok(false)))
                 });

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use fs_mirror::ASIDE_BELOW_STATE;
+use fs_mirror::{ASIDE_BELOW_STATE, is_state_of_directory};
 
 /// Empties the module's directory, and removes it unless a force has set files aside there: they may be all that is left of
 /// acknowledged writes, and only an operator gives them up.
@@ -17,10 +17,13 @@ pub(super) fn remove_all_but_aside(directory: &Path) -> io::Result<()> {
                 "files that a force set aside stay in {}",
                 entry.path().display()
             );
-        } else if entry.file_type()?.is_dir() {
-            fs::remove_dir_all(entry.path())?;
-        } else {
+        } else if !entry.file_type()?.is_dir() {
             fs::remove_file(entry.path())?;
+        } else if is_state_of_directory(&entry.file_name()) {
+            remove_all_but_aside(&entry.path())?;
+            keeps_aside |= entry.path().try_exists()?;
+        } else {
+            fs::remove_dir_all(entry.path())?;
         }
     }
     if keeps_aside {
@@ -35,9 +38,16 @@ mod tests {
 
     #[test]
     fn regression_uninstalling_keeps_what_a_force_set_aside() {
+        for number in [0, 1] {
+            uninstall_with_files_of_directory(number);
+        }
+    }
+
+    fn uninstall_with_files_of_directory(number: usize) {
         let directory = tempfile::tempdir().unwrap();
         let module = directory.path().join("m");
-        let kept = module.join(ASIDE_BELOW_STATE).join("5/removed");
+        let aside = fs_mirror::state_of_directory(&module, number).join(ASIDE_BELOW_STATE);
+        let kept = aside.join("5/removed");
         fs::create_dir_all(&kept).unwrap();
         fs::write(kept.join("rows"), "acknowledged").unwrap();
         fs::create_dir(module.join("package")).unwrap();
@@ -50,7 +60,7 @@ mod tests {
             "acknowledged"
         );
 
-        fs::remove_dir_all(module.join(ASIDE_BELOW_STATE)).unwrap();
+        fs::remove_dir_all(aside).unwrap();
         remove_all_but_aside(&module).unwrap();
         assert!(!module.exists());
     }

@@ -2,7 +2,7 @@
 
 use checkers::Resources;
 use consensus::state::{Epoch, MirrorRecord, ServerId, Wanted};
-use fs_mirror::{Aside, Progress};
+use fs_mirror::{AsideGroup, Progress};
 use tokio::time::Instant;
 
 use api::v1::{ModuleState, Quality};
@@ -44,7 +44,7 @@ pub struct Report {
     /// Failures of this copy.
     pub failures: Failures,
     /// Files of this copy that were set aside.
-    pub aside: Option<Aside>,
+    pub aside: Option<AsideGroup>,
     /// The directory of this copy.
     pub copy: CopyReport,
     /// Why the last step failed; `None` when nothing is wrong.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::v1::{Counting, FailuresReply};
 use consensus::state::{Epoch, MirrorRecord, ServerId};
-use fs_mirror::{Hello, Link, RefusalReason, Start};
+use fs_mirror::{Hello, Link, RefusalReason, Start, StreamName};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -216,7 +216,9 @@ impl Agent {
             Local::Following(secondary) if is_credible && !is_usurped && !has_no_room => {
                 let accepted =
                     tokio::task::block_in_place(|| secondary.accept(link, &hello, diverged_since));
-                if accepted.is_ok() && hello.start == Start::Compare {
+                // Once for each session: a failure of the first directory must outlast the greeting of the second.
+                let is_first = StreamName::of(&hello.module).directory == 0;
+                if accepted.is_ok() && is_first && hello.start == Start::Compare {
                     self.forget_failures();
                 }
                 if accepted.is_ok() {

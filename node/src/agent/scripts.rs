@@ -88,7 +88,7 @@ pub(super) fn environment_of(
         package: unpacked.to_owned(),
         state: member.paths.state(),
         module_state: member.paths.scripts(module),
-        directory: configuration.rfs.directories.first().cloned(),
+        directories: configuration.rfs.directories.clone(),
         variables: user.map(|user| user.variables.clone()).unwrap_or_default(),
         virtual_host: configuration.virtual_host.clone(),
     };
@@ -113,8 +113,8 @@ pub(super) struct Application {
     watched: Watched,
     /// When the start script of the application began last.
     started_at: Instant,
-    /// The replicated directory.
-    directory: Option<PathBuf>,
+    /// The replicated directories.
+    directories: Vec<PathBuf>,
     /// The application died before this start. If the script leaves nothing running this time, it has died again.
     has_died: bool,
 }
@@ -146,7 +146,7 @@ impl Application {
             None => BTreeSet::new(),
         };
         Self {
-            directory: scripts.directory().map(Path::to_owned),
+            directories: scripts.directories().to_vec(),
             runner: Runner {
                 scripts,
                 user,
@@ -234,7 +234,7 @@ impl Application {
     /// Where the application may live when it is not in the module's cgroup.
     fn elsewhere(&self) -> Elsewhere {
         Elsewhere {
-            directory: self.directory.clone(),
+            directories: self.directories.clone(),
             module: self.runner.scripts.cgroup().clone(),
             since: self.started_at,
         }

@@ -169,7 +169,7 @@ fn refuse_other_directories(
     }
     let why = format!(
         "the replicated directory stays {} while the module is installed; with another directory it is a new module, whose first start needs `skcli module prim`; uninstalling it leaves the files in place",
-        record.directories.join(", ")
+        record.directories.join(", then ")
     );
     let name = &record.name;
     Err(Refusal::not_now(what, why).next(format!(

@@ -10,7 +10,7 @@ use api::v1::{
     ChangeReply, DivergedFile, DivergedReply, DivergedRequest, DivergedServer, DivergedSet,
 };
 use consensus::state::{ClusterState, Epoch, EventKind, MirrorRecord, ServerId};
-use fs_mirror::{Amount, Aside, AsideFile, AsideSet};
+use fs_mirror::{Amount, AsideFile, AsideGroup, AsideSet};
 
 use super::lookup::{require_member, require_module, require_module_in_state};
 use super::reach;
@@ -197,7 +197,7 @@ fn size(bytes: u64) -> String {
     )
 }
 
-pub(super) fn aside_of(daemon: &Daemon, record: &MirrorRecord) -> Option<Aside> {
+pub(super) fn aside_of(daemon: &Daemon, record: &MirrorRecord) -> Option<AsideGroup> {
     daemon
         .agent(&record.name)
         .and_then(|agent| agent.report().borrow().aside.clone())

@@ -1,7 +1,6 @@
 //! `skcli module place` on a server that has a place already: an operator says that its directory is new, and the other server
 //! fills it.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,13 +9,13 @@ use api::peer::v1::relay_request::Call;
 use api::peer::v1::{ControlRequest, Verb};
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::{ClusterState, MirrorRecord, ServerId};
-use fs_mirror::Copy;
+use fs_mirror::{Copy, CopyConfig, OpenError};
 
 use super::change::NO_RISK;
 use super::lookup::{newest_module, require_member};
 use super::refusal::{Refusal, chain};
 use super::{once_only, reach};
-use crate::agent::copy_config;
+use crate::agent::copy_configs;
 use crate::daemon::Daemon;
 
 const WHAT: &str = "no copy was placed";
@@ -69,20 +68,16 @@ pub(super) async fn here(
         tracing::debug!("the start of this daemon is not applied yet");
     }
     let (state, record) = newest_module(&member, WHAT, &request.module).await?;
-    let directory = record.directories.first().cloned().unwrap_or_default();
-    let config = copy_config(&member, &record.name, Path::new(&directory))
-        .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
+    let configs =
+        copy_configs(&member, &record).map_err(|error| Refusal::failed(WHAT, chain(error)))?;
     let counted = why_counted(&state, &record, member.id());
     let may_place = counted.is_none() && !request.dry_run;
-    let placing = tokio::task::spawn_blocking(move || match may_place {
-        true => Copy::place(&config),
-        false => Copy::is_elsewhere(&config),
-    });
-    let is_new = placing
+    let new = tokio::task::spawn_blocking(move || new_directories(configs, may_place))
         .await
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?
         .map_err(|error| Refusal::not_now(WHAT, chain(error)))?;
-    let name = member.name();
+    let (name, is_new) = (member.name(), !new.is_empty());
+    let directory = if is_new { &new } else { &record.directories }.join(" with ");
     let lines = match (is_new, counted) {
         (false, _) => {
             let so = format!("{directory} of {name} is its copy of {}", record.name);
@@ -110,6 +105,25 @@ pub(super) async fn here(
         lines,
         epoch: record.epoch.0,
     })
+}
+
+/// The directories that are not the copies of this server. With `may_place` they become its copies, unless one cannot be looked at.
+fn new_directories(configs: Vec<CopyConfig>, may_place: bool) -> Result<Vec<String>, OpenError> {
+    let mut new = Vec::new();
+    for config in configs {
+        if Copy::is_elsewhere(&config)? {
+            new.push(config);
+        }
+    }
+    if may_place {
+        for config in &new {
+            Copy::place(config)?;
+        }
+    }
+    Ok(new
+        .iter()
+        .map(|each| each.directory.display().to_string())
+        .collect())
 }
 
 /// Refuses a new directory while the record counts the copy of `me` as complete, because the server could then lead with the

@@ -66,8 +66,8 @@ pub struct ScriptEnvironment {
     pub state: PathBuf,
     /// The module's own state, where output files go too: `SAFEUSERVAR`.
     pub module_state: PathBuf,
-    /// The first replicated directory: `SK_DIRECTORY`.
-    pub directory: Option<PathBuf>,
+    /// The replicated directories; the first one is `SK_DIRECTORY`.
+    pub directories: Vec<PathBuf>,
     /// The variables of the configuration. They cannot replace the ones above.
     pub variables: BTreeMap<String, String>,
     /// The host name that scripts of some states see.
@@ -133,7 +133,7 @@ impl ScriptEnvironment {
             ("SK_BIN", self.programs.clone().into()),
             (
                 "SK_DIRECTORY",
-                self.directory.clone().unwrap_or_default().into(),
+                self.directories.first().cloned().unwrap_or_default().into(),
             ),
             ("PATH", path.into()),
         ];
@@ -269,10 +269,10 @@ impl Scripts {
         &self.cgroup
     }
 
-    /// The first replicated directory.
+    /// The replicated directories.
     #[must_use]
-    pub fn directory(&self) -> Option<&Path> {
-        self.environment.directory.as_deref()
+    pub fn directories(&self) -> &[PathBuf] {
+        &self.environment.directories
     }
 
     /// The names of the files in `bin/`.

@@ -270,12 +270,12 @@ fn mount_disk(arena: &Arena, server: &str) -> anyhow::Result<String> {
     Ok(path)
 }
 
-fn power_on(arena: &mut Arena, server: &str) -> anyhow::Result<()> {
+pub(super) fn power_on(arena: &mut Arena, server: &str) -> anyhow::Result<()> {
     arena.lab_mut().power_on(server)?;
     arena.lab_mut().start_daemon(server)
 }
 
-fn on(arena: &Arena, server: &str, script: &str) -> anyhow::Result<()> {
+pub(super) fn on(arena: &Arena, server: &str, script: &str) -> anyhow::Result<()> {
     let done = arena
         .lab()
         .exec(server, &["sh", "-c", script], TOOL_DEADLINE)?;
@@ -283,7 +283,12 @@ fn on(arena: &Arena, server: &str, script: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn wait_says(arena: &Arena, server: &str, state: ModuleState, why: &str) -> anyhow::Result<()> {
+pub(super) fn wait_says(
+    arena: &Arena,
+    server: &str,
+    state: ModuleState,
+    why: &str,
+) -> anyhow::Result<()> {
     wait::until(&format!("{state:?} on {server}, and why"), SOON, || {
         let own = arena.cluster().own_state(server);
         let own = own.map_err(|error| format!("{error:#}"))?;

@@ -172,6 +172,11 @@ fn blackout_disk_missing() {
 }
 
 #[test]
+fn several_directories() {
+    one_round("several_directories");
+}
+
+#[test]
 fn foreign_files() {
     one_round("foreign_files");
 }

@@ -273,8 +273,13 @@ fn what_comes_later_is_refused_by_name() {
             "line 2, column 40: path=\"../x\" of <tocheck>: expected a path below the replicated directory, such as data/base",
         ),
         (
-            rfs("<rfs><replicated dir=\"/srv/a\"/>\n<replicated dir=\"/srv/b\"/></rfs>"),
-            "line 3, column 13: not yet: a second <replicated dir=\"/srv/b\"> (one directory per module for now: put the others below it)",
+            rfs(&format!(
+                "<rfs>{}</rfs>",
+                (1..=17)
+                    .map(|n| format!("\n<replicated dir=\"/srv/{n}\"/>"))
+                    .collect::<String>()
+            )),
+            "line 19, column 13: not yet: one more <replicated dir=\"/srv/17\"> (a module has at most 16 directories: name one that holds several of them)",
         ),
     ]);
 }

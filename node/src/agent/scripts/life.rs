@@ -139,7 +139,7 @@ impl Application {
 /// Looks for an application outside the module's cgroup.
 #[derive(Clone)]
 pub(super) struct Elsewhere {
-    pub(super) directory: Option<PathBuf>,
+    pub(super) directories: Vec<PathBuf>,
     pub(super) module: Cgroup,
     /// When the start script began. An older service that uses the directory is another one, such as a collector of logs.
     pub(super) since: Instant,
@@ -164,13 +164,15 @@ impl Elsewhere {
         Life::Elsewhere(task)
     }
 
-    /// The application that uses the directory outside the cgroups of this daemon.
+    /// The application that uses one of the directories outside the cgroups of this daemon.
     pub(super) async fn application(&self) -> Option<Holder> {
-        let directory = self.directory.clone()?;
+        let directories = self.directories.clone();
         let (module, age_max) = (self.module.clone(), self.since.elapsed() + ROUNDING);
         let search = tokio::task::spawn_blocking(move || {
             let ours = module.path().parent()?;
-            find_application(&directory, ours, age_max, SEARCH_DEADLINE).ok()?
+            directories
+                .iter()
+                .find_map(|each| find_application(each, ours, age_max, SEARCH_DEADLINE).ok()?)
         });
         // A disk that hangs must not keep the application from being started again.
         let found = tokio::time::timeout(SEARCH_DEADLINE, search).await;

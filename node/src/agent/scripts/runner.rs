@@ -218,10 +218,7 @@ impl Runner {
             return false;
         }
         // An application that runs elsewhere, for example as a unit of systemd, is found by its open files.
-        match self.scripts.directory() {
-            Some(directory) => matches!(holder_of(directory).await, Occupancy::Free),
-            None => true,
-        }
+        matches!(holder_of(self.scripts.directories()).await, Occupancy::Free)
     }
 
     /// Kills the application, without waiting for processes that hang in the file system.

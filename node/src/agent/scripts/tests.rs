@@ -76,7 +76,7 @@ async fn regression_the_end_of_a_helper_is_not_the_death_of_a_service() {
         return;
     };
     let (data, service) = service_beside(&module).await;
-    application.directory = Some(data);
+    application.directories = vec![data];
     for lives in [true, false] {
         if !lives {
             service.scripts.cgroup().kill(LONG).await.unwrap();
@@ -101,7 +101,7 @@ async fn regression_a_service_that_runs_elsewhere_is_missed_when_it_has_ended() 
         return;
     };
     let (data, service) = service_beside(&module).await;
-    application.directory = Some(data);
+    application.directories = vec![data];
     application.start(ScriptState::Prim);
     // The start script would have started the service.
     application.started_at -= LONG;

@@ -84,7 +84,7 @@ pub(super) fn environment_in(folder: &Path) -> ScriptEnvironment {
         package: folder.join("package"),
         state: folder.join("var"),
         module_state: folder.join("var/shop"),
-        directory: Some("/srv/shop".into()),
+        directories: vec!["/srv/shop".into(), "/srv/logs".into()],
         variables: BTreeMap::from([
             ("PORT".to_owned(), "5432".to_owned()),
             ("SAFEMODULE".to_owned(), "not this".to_owned()),

@@ -1,0 +1,128 @@
+//! The copies that one server has of the directories of a module.
+
+use std::fs::File;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustix::io::Errno;
+
+use super::aside::AsideGroup;
+use super::names::state_of_directory;
+use super::side_by_side;
+use crate::{Copy, CopyConfig, Epoch, EpochError, OpenError};
+
+/// The open copies, in the order of the configuration.
+#[derive(Debug)]
+pub struct CopyGroup {
+    pub(super) copies: Vec<Arc<Copy>>,
+}
+
+impl CopyGroup {
+    /// Opens every directory, or none.
+    ///
+    /// # Errors
+    /// See [`OpenError`].
+    pub fn open(configs: Vec<CopyConfig>) -> Result<Arc<CopyGroup>, OpenError> {
+        let mut copies: Vec<Arc<Copy>> = Vec::new();
+        // The first directory opens last, so that its note "was open" speaks for the group.
+        for (number, config) in configs.into_iter().enumerate().rev() {
+            let state_dir = config.state_dir.clone();
+            let copy = Copy::open(config)?;
+            if number > 0 {
+                sync_name(&state_dir)?;
+            }
+            let new = copy.directory();
+            let mut others = copies.iter().map(|other| other.directory());
+            if let Some(other) =
+                others.find(|other| other.starts_with(new) || new.starts_with(other))
+            {
+                return Err(OpenError::Overlap(new.to_owned(), other.to_owned()));
+            }
+            copies.insert(0, copy);
+        }
+        Ok(Arc::new(CopyGroup { copies }))
+    }
+
+    /// As [`Copy::epoch_before_boot`], for a module with so many `directories`: the newest epoch of any of them.
+    ///
+    /// # Errors
+    /// The file of an epoch cannot be read.
+    pub fn epoch_before_boot(
+        module_dir: &Path,
+        run_dir: &Path,
+        directories: usize,
+    ) -> Result<Option<Epoch>, EpochError> {
+        let Some(mut newest) = Copy::epoch_before_boot(module_dir, run_dir)? else {
+            return Ok(None);
+        };
+        for number in 1..directories {
+            newest = newest.max(Copy::stored_epoch(&state_of_directory(module_dir, number))?);
+        }
+        Ok(Some(newest))
+    }
+
+    /// The files that were set aside from these copies.
+    pub fn aside(&self) -> AsideGroup {
+        AsideGroup(
+            self.copies
+                .iter()
+                .map(|copy| copy.aside().clone())
+                .collect(),
+        )
+    }
+
+    /// Returns when every copy is on its disk.
+    ///
+    /// # Errors
+    /// See [`Copy::sync`].
+    pub fn sync(&self) -> Result<(), Errno> {
+        side_by_side(&self.copies, |copy| copy.sync())
+    }
+
+    /// True when [`Copy::is_in_place`] holds for every directory.
+    pub fn is_in_place(&self) -> bool {
+        self.copies.iter().all(|copy| copy.is_in_place())
+    }
+
+    /// True when [`Copy::was_equal`] holds for every directory.
+    pub fn was_equal(&self) -> bool {
+        self.copies.iter().all(|copy| copy.was_equal())
+    }
+
+    /// True when any of the disks has failed (R11).
+    pub fn is_doubted(&self) -> bool {
+        self.copies.iter().any(|copy| copy.is_doubted())
+    }
+
+    /// Calls [`Copy::go_on_alone`] for every directory.
+    pub fn go_on_alone(&self) {
+        for copy in &self.copies {
+            copy.go_on_alone();
+        }
+    }
+
+    /// Calls [`Copy::excuse_changes`] for every directory.
+    pub fn excuse_changes(&self) {
+        for copy in &self.copies {
+            copy.excuse_changes();
+        }
+    }
+
+    /// Calls [`Copy::set_whole`] for every directory.
+    pub fn set_whole(&self) {
+        for copy in &self.copies {
+            copy.set_whole();
+        }
+    }
+}
+
+/// Makes the name of a state directory durable. If a power loss took it, any empty directory would pass for the copy.
+fn sync_name(state_dir: &Path) -> Result<(), OpenError> {
+    let path = state_dir.join("..");
+    let synced = File::open(&path).and_then(|parent| parent.sync_all());
+    synced.map_err(|source| OpenError::Io {
+        action: "sync",
+        path,
+        source,
+    })
+}

@@ -1,0 +1,257 @@
+//! This server as primary of all directories of a module.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::aside::AsideGroup;
+use super::copy::CopyGroup;
+use super::names::StreamName;
+use super::side_by_side;
+use crate::primary::replicator::{AdditionHold, AttachError, WaitError};
+use crate::primary::{PrimaryEventSink, PrimaryStartError, RecordError};
+use crate::{
+    DrainError, Epoch, Gate, Hello, Link, Primary, PrimaryEvent, PrimaryOptions, Progress,
+    StopError, Unmount,
+};
+
+/// One [`Primary`] for each directory. The methods fail as those of a single one do, with the first error.
+#[derive(Debug)]
+pub struct PrimaryGroup {
+    primaries: Vec<Primary>,
+}
+
+impl PrimaryGroup {
+    /// Mounts every directory, or none; see [`Primary::start`]. `events` gets `Resynced` when the last directory of a session is, and
+    /// every other event from each directory.
+    pub fn start(
+        copies: &CopyGroup,
+        epoch: Epoch,
+        counts_peer: bool,
+        gate: Arc<Gate>,
+        events: PrimaryEventSink,
+        options: PrimaryOptions,
+    ) -> Result<PrimaryGroup, PrimaryStartError> {
+        let (tally, directories) = (Mutex::new(ResyncTally::default()), copies.copies.len());
+        let sink = Arc::new(move |event| {
+            let event = tally.lock().pass(event, directories);
+            if let Some(event) = event {
+                events(event);
+            }
+        });
+        let mut primaries = Vec::new();
+        for copy in &copies.copies {
+            let (copy, gate, sink) = (Arc::clone(copy), Arc::clone(&gate), Arc::clone(&sink));
+            let sink = Box::new(move |event| sink(event));
+            primaries.push(Primary::start(
+                copy,
+                epoch,
+                counts_peer,
+                gate,
+                sink,
+                options,
+            )?);
+        }
+        Ok(PrimaryGroup { primaries })
+    }
+
+    /// The number of directories, and so of the links of a session.
+    pub fn directory_count(&self) -> usize {
+        self.primaries.len()
+    }
+
+    /// Begins a session for every directory in turn, or for none.
+    ///
+    /// # Panics
+    /// There is not one link for each directory.
+    pub fn attach(&self, links: Vec<Link>, hello: &Hello) -> Result<(), AttachError> {
+        assert_eq!(links.len(), self.primaries.len());
+        for (directory, link) in links.into_iter().enumerate() {
+            self.primaries[directory]
+                .attach(link, hello_of(hello, directory))
+                .inspect_err(|_| self.end_session())?;
+        }
+        Ok(())
+    }
+
+    /// Ends the session of every directory. Call it after `SessionLost`, because a copy counts with all its directories or not at all.
+    pub fn end_session(&self) {
+        for primary in &self.primaries {
+            primary.end_session();
+        }
+    }
+
+    /// True when this session runs and nothing was heard on the link of this directory for a while.
+    pub fn is_quiet(&self, directory: usize, session: u64) -> bool {
+        self.primaries[directory].is_quiet(session)
+    }
+
+    /// Moves the session of one directory to `link`.
+    pub fn resume(&self, directory: usize, link: Link, hello: &Hello) -> Result<(), AttachError> {
+        self.primaries[directory].resume(link, hello_of(hello, directory))
+    }
+
+    /// Brings every directory into lock-step, or none (R10). Each stays in lock-step while the next one gets there.
+    pub fn hold_for_addition(&self, patience: Duration) -> Result<Vec<AdditionHold>, WaitError> {
+        let mut holds = Vec::new();
+        for primary in &self.primaries {
+            match primary.hold_for_addition(patience) {
+                Ok(hold) => holds.push(hold),
+                Err(error) => {
+                    self.abandon_addition(holds);
+                    return Err(error);
+                }
+            }
+        }
+        Ok(holds)
+    }
+
+    /// Undoes the holds, because the addition was not proposed and will not be.
+    pub fn abandon_addition(&self, holds: Vec<AdditionHold>) {
+        for (primary, hold) in self.primaries.iter().zip(holds) {
+            primary.abandon_addition(hold);
+        }
+    }
+
+    /// Applies a committed record. After an error some directories may obey it already, and the caller tries again.
+    pub fn set_record(&self, epoch: Epoch, counts_peer: bool) -> Result<(), RecordError> {
+        side_by_side(&self.primaries, |primary| {
+            primary.set_record(epoch, counts_peer)
+        })
+    }
+
+    /// The changes that were made to the copies by hand, and the files that were set aside from them.
+    pub fn aside(&self) -> AsideGroup {
+        AsideGroup(self.primaries.iter().map(Primary::aside).cloned().collect())
+    }
+
+    /// Notes that the secondary counts and that all directories are equal.
+    pub fn set_equal(&self) {
+        for primary in &self.primaries {
+            primary.set_equal();
+        }
+    }
+
+    /// Ends every waiting and later request with an error. Final.
+    pub fn fence(&self) {
+        for primary in &self.primaries {
+            primary.fence();
+        }
+    }
+
+    /// Returns when every directory is equal and durable on both servers.
+    pub fn drain(&self, within: Duration) -> Result<(), DrainError> {
+        side_by_side(&self.primaries, |primary| primary.drain(within))
+    }
+
+    /// Returns when every directory is on its disk here.
+    pub fn sync(&self) -> Result<(), DrainError> {
+        side_by_side(&self.primaries, Primary::sync)
+    }
+
+    /// Takes every mount off, also when one of them fails.
+    pub fn stop(&self, how: Unmount) -> Result<(), StopError> {
+        side_by_side(&self.primaries, |primary| primary.stop(how))
+    }
+
+    /// True when the secondary confirmed the clean end of every directory (R16).
+    pub fn is_confirmed(&self) -> bool {
+        self.primaries.iter().all(|primary| primary.is_confirmed())
+    }
+
+    /// True when any of the disks has failed (R11).
+    pub fn is_doubted(&self) -> bool {
+        self.primaries.iter().any(|primary| primary.is_doubted())
+    }
+
+    /// True when somebody else has ended any of the mounts.
+    pub fn has_lost_mount(&self) -> bool {
+        self.primaries
+            .iter()
+            .any(|primary| primary.has_lost_mount())
+    }
+
+    /// The sums of the last resync, in the phase of the slowest directory.
+    pub fn progress(&self) -> Progress {
+        let sum = |one: Progress, other: Progress| Progress {
+            phase: one.phase.min(other.phase),
+            entries: one.entries + other.entries,
+            bytes_total: one.bytes_total + other.bytes_total,
+            bytes_done: one.bytes_done + other.bytes_done,
+            bytes_sent: one.bytes_sent + other.bytes_sent,
+        };
+        let each = self.primaries.iter().map(Primary::progress);
+        each.reduce(sum).unwrap_or_default()
+    }
+}
+
+fn hello_of(hello: &Hello, directory: usize) -> Hello {
+    let module = &hello.module;
+    Hello {
+        module: StreamName { module, directory }.to_string(),
+        ..hello.clone()
+    }
+}
+
+/// The directories that are resynchronised in the newest session.
+#[derive(Default)]
+struct ResyncTally {
+    session: u64,
+    directories: usize,
+    bytes_total: u64,
+    bytes_sent: u64,
+}
+
+impl ResyncTally {
+    /// Turns the event of one directory into the event of a group of so many `directories`.
+    fn pass(&mut self, event: PrimaryEvent, directories: usize) -> Option<PrimaryEvent> {
+        let PrimaryEvent::Resynced {
+            session,
+            bytes_total,
+            bytes_sent,
+            took,
+        } = event
+        else {
+            return Some(event);
+        };
+        if session < self.session {
+            return None;
+        }
+        if session > self.session {
+            *self = ResyncTally {
+                session,
+                ..ResyncTally::default()
+            };
+        }
+        self.directories += 1;
+        self.bytes_total += bytes_total;
+        self.bytes_sent += bytes_sent;
+        (self.directories == directories).then_some(PrimaryEvent::Resynced {
+            session,
+            bytes_total: self.bytes_total,
+            bytes_sent: self.bytes_sent,
+            took,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_resynchronised_when_all_directories_are_in_one_session() {
+        let mut tally = ResyncTally::default();
+        let totals = [1, 2, 1, 2].map(|session| {
+            let event = PrimaryEvent::Resynced {
+                session,
+                bytes_total: 10,
+                bytes_sent: 1,
+                took: Duration::ZERO,
+            };
+            tally.pass(event, 2).map(|_| tally.bytes_total)
+        });
+        assert_eq!(totals, [None, None, None, Some(20)]);
+    }
+}

@@ -1,0 +1,87 @@
+//! This server as secondary of all directories of a module.
+
+use std::sync::Arc;
+
+use super::copy::CopyGroup;
+use super::names::StreamName;
+use super::side_by_side;
+use crate::mount::UnmountError;
+use crate::secondary::session::AcceptError;
+use crate::secondary::{SecondaryEventSink, SecondaryStartError};
+use crate::{Epoch, Hello, Link, RefusalReason, Secondary, Start};
+
+/// One [`Secondary`] for each directory. The methods fail as those of a single one do, with the first error.
+pub struct SecondaryGroup {
+    secondaries: Vec<Secondary>,
+}
+
+impl SecondaryGroup {
+    /// Mounts every directory read-only, or none. `events` gets the events of all.
+    pub fn start(
+        copies: &CopyGroup,
+        events: SecondaryEventSink,
+    ) -> Result<SecondaryGroup, SecondaryStartError> {
+        let events = Arc::new(events);
+        let mut secondaries = Vec::new();
+        for copy in &copies.copies {
+            let events = Arc::clone(&events);
+            let sink = Box::new(move |event| events(event));
+            secondaries.push(Secondary::start(Arc::clone(copy), sink)?);
+        }
+        Ok(SecondaryGroup { secondaries })
+    }
+
+    /// Gives the link to the directory that the greeting names; see [`Secondary::accept`]. A session begins with the first directory.
+    /// When that is accepted, no directory applies or reports anything of an older session any more.
+    pub fn accept(
+        &self,
+        link: Link,
+        hello: &Hello,
+        diverged_since: Option<Epoch>,
+    ) -> Result<(), AcceptError> {
+        let directory = StreamName::of(&hello.module).directory;
+        let Some(secondary) = self.secondaries.get(directory) else {
+            link.refuse(RefusalReason::UnknownModule)?;
+            return Err(AcceptError::NoSuchDirectory(directory));
+        };
+        if directory == 0 && !matches!(hello.start, Start::Resume { .. }) {
+            for other in &self.secondaries[1..] {
+                other.finish_before(hello);
+            }
+        }
+        secondary.accept(link, hello, diverged_since)
+    }
+
+    /// Closes the session of every directory, because this copy must not count.
+    pub fn end_session(&self) {
+        for secondary in &self.secondaries {
+            secondary.end_session();
+        }
+    }
+
+    /// Calls [`Secondary::set_whole`] for every directory.
+    pub fn set_whole(&self) {
+        for secondary in &self.secondaries {
+            secondary.set_whole();
+        }
+    }
+
+    /// Calls [`Secondary::acknowledge_on_receipt`] for every directory.
+    pub fn acknowledge_on_receipt(&self, through: Option<Epoch>) {
+        for secondary in &self.secondaries {
+            secondary.acknowledge_on_receipt(through);
+        }
+    }
+
+    /// True when somebody else has ended any of the mounts.
+    pub fn has_lost_mount(&self) -> bool {
+        self.secondaries
+            .iter()
+            .any(|secondary| secondary.has_lost_mount())
+    }
+
+    /// Stops every directory, also when one of them fails; see [`Secondary::stop`].
+    pub fn stop(self) -> Result<(), UnmountError> {
+        side_by_side(self.secondaries, Secondary::stop)
+    }
+}

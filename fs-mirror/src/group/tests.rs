@@ -1,0 +1,104 @@
+//! Modules with two directories.
+
+use std::fs;
+use std::path::Path;
+use std::sync::{Arc, mpsc};
+
+use super::*;
+use crate::testing::{PATIENCE, hello, links};
+use crate::{CopyConfig, Epoch, Gate, OpenError, PrimaryEvent, PrimaryOptions, Unmount};
+
+fn server() -> tempfile::TempDir {
+    let root = tempfile::tempdir().unwrap();
+    for name in ["0", "1"] {
+        fs::create_dir(root.path().join(name)).unwrap();
+    }
+    root
+}
+
+fn open(root: &Path) -> Result<Arc<CopyGroup>, OpenError> {
+    let config = |number: usize| CopyConfig {
+        module: "test".into(),
+        directory: root.join(number.to_string()),
+        state_dir: state_of_directory(&root.join("state"), number),
+        run_dir: root.join("run"),
+    };
+    CopyGroup::open(vec![config(0), config(1)])
+}
+
+#[test]
+fn the_first_directory_has_the_names_of_its_module() {
+    for (directory, text, state) in [(0, "db", "/db"), (1, "db/1", "/db/directory-1")] {
+        let name = StreamName {
+            module: "db",
+            directory,
+        };
+        assert_eq!(name.to_string(), text);
+        assert_eq!(StreamName::of(text), name);
+        assert_eq!(
+            state_of_directory(Path::new("/db"), directory),
+            Path::new(state)
+        );
+    }
+}
+
+#[test]
+fn directories_that_links_lead_into_each_other_are_refused() {
+    let root = server();
+    fs::rename(root.path().join("1"), root.path().join("0/inner")).unwrap();
+    std::os::unix::fs::symlink("0/inner", root.path().join("1")).unwrap();
+    assert!(matches!(open(root.path()), Err(OpenError::Overlap(..))));
+}
+
+/// Goal: a server that lacks either disk after a boot opens nothing, and still knows the newest epoch of its copy.
+#[test]
+fn one_missing_disk_keeps_the_group_closed() {
+    for missing in ["0", "1"] {
+        let root = server();
+        let path = |name| root.path().join(name);
+        for (copy, epoch) in open(root.path()).unwrap().copies.iter().zip(4..) {
+            copy.persist_epoch(Epoch(epoch)).unwrap();
+        }
+        let epoch = || CopyGroup::epoch_before_boot(&path("state"), &path("run"), 2).unwrap();
+        assert_eq!(epoch(), None);
+        fs::remove_dir_all(path("run")).unwrap();
+        fs::rename(path(missing), path("disk")).unwrap();
+        fs::create_dir(path(missing)).unwrap();
+        assert!(open(root.path()).unwrap_err().lacks_copy());
+        assert_eq!(epoch(), Some(Epoch(5)));
+    }
+}
+
+/// Goal: a peer that takes only the first directory is not added, and nothing waits for it.
+#[test]
+fn a_session_that_lacks_a_directory_ends() {
+    if !rustix::process::geteuid().is_root() || !Path::new("/dev/fuse").exists() {
+        return println!("skipped: mounting needs root and /dev/fuse");
+    }
+    let (ours, theirs) = (server(), server());
+    let (told, events) = mpsc::channel();
+    let sink = Box::new(move |event| drop(told.send(event)));
+    let (gate, options) = (Arc::new(Gate::open_forever()), PrimaryOptions::default());
+    let copies = open(ours.path()).unwrap();
+    let primary = PrimaryGroup::start(&copies, Epoch(1), false, gate, sink, options).unwrap();
+    let copies = open(theirs.path()).unwrap().copies[..1].to_vec();
+    let secondary = SecondaryGroup::start(&CopyGroup { copies }, Box::new(drop)).unwrap();
+    let (dialled, accepted): (Vec<_>, Vec<_>) = [links(), links()].into_iter().unzip();
+    std::thread::scope(|scope| {
+        scope.spawn(|| primary.attach(dialled, &hello(1, 1)).unwrap_err());
+        for (mut link, is_taken) in accepted.into_iter().zip([true, false]) {
+            let hello = link.read_hello(PATIENCE).unwrap();
+            assert_eq!(secondary.accept(link, &hello, None).is_ok(), is_taken);
+        }
+    });
+    loop {
+        match events.recv_timeout(PATIENCE).unwrap() {
+            PrimaryEvent::SessionLost { .. } => break,
+            PrimaryEvent::LinkQuiet { .. } => {}
+            other => panic!("{other:?}"),
+        }
+    }
+    assert!(primary.hold_for_addition(PATIENCE).is_err());
+    fs::write(ours.path().join("0/row"), "answered alone").unwrap();
+    primary.stop(Unmount::Clean).unwrap();
+}
