@@ -333,6 +333,9 @@ impl<C: Completion> Shipping<C> for Replicator<C> {
             .filter(|running| running.id == session)
         {
             running.end(LossCause::Abandoned(reason));
+            // The reading thread reports the end a moment later. Until then a change that was not shipped would count as one
+            // that the peer has (R3).
+            self.shared.step(AckEvent::SessionLost { session });
         }
     }
 
@@ -486,11 +489,11 @@ impl<C: Completion> ReplicatorShared<C> {
         let session = state.running.as_ref().ok_or(WaitError::NoSession)?.id;
         let last = state.window.next_seq() - 1;
         loop {
-            if state
+            let is_over = state
                 .running
                 .as_ref()
-                .is_none_or(|running| running.id != session)
-            {
+                .is_none_or(|running| running.id != session);
+            if is_over || state.core.counts_on_memory_of_peer() {
                 return Err(WaitError::NoSession);
             }
             if state.window.is_acked_through(last) {

@@ -604,3 +604,22 @@ fn regression_silent_peer_of_a_switchover_is_given_up_soon() {
     assert!(took < GREETING_MAX / 2, "{took:?}");
     drop(server);
 }
+
+/// Goal: a change that the file system could not ship waits for the record, however late the reading thread notices the end of the
+/// session. Method: that thread is held up in the listener.
+#[test]
+fn regression_an_abandoned_session_acknowledges_nothing() {
+    let (fixture, mut peer) = Fixture::lock_step();
+    let held = fixture.answers.acknowledged.lock();
+    let first = fixture.write();
+    peer.ack(&[1]);
+    assert_eq!(first.verdict(), Verdict::Acknowledged);
+    fixture.replicator.abandon(1, "an object cannot be named");
+    let (completion, reply) = request();
+    fixture.replicator.complete(Ticket::NotShipped, completion);
+    assert!(!reply.is_answered());
+    assert!(fixture.replicator.hold_for_addition(PATIENCE).is_err());
+    drop(held);
+    fixture.replicator.set_record(Epoch(6), false).unwrap();
+    assert_eq!(reply.verdict(), Verdict::Acknowledged);
+}
