@@ -14,6 +14,7 @@ mod doubt;
 mod epoch_file;
 mod identity;
 mod inode_key;
+mod local_files;
 mod opened;
 mod sealed;
 
@@ -37,6 +38,8 @@ use epoch_file::EpochFile;
 pub(crate) use identity::ATTRIBUTE as OWN_ATTRIBUTE;
 use identity::{CopyIdentity, NotThisCopy};
 pub(crate) use inode_key::InodeKey;
+pub(crate) use local_files::Border;
+pub use local_files::LocalFiles;
 pub use sealed::SealedError;
 
 /// How long a mounted file system may take to say that it is alive.
@@ -53,6 +56,8 @@ pub struct CopyConfig {
     pub state_dir: PathBuf,
     /// Where it keeps notes that hold until the machine starts again, `/run/sidekick`; made when missing.
     pub run_dir: PathBuf,
+    /// The files that are not replicated, if there are any. The same on both servers, for the life of the copy.
+    pub local_files: Option<LocalFiles>,
 }
 
 /// Why a directory cannot be replicated.
@@ -163,6 +168,7 @@ pub struct Copy {
     module: String,
     directory: PathBuf,
     root: Arc<OwnedFd>,
+    border: Option<Border>,
     disk: Disk,
     custody: Arc<Custody>,
     aside: Aside,
@@ -207,6 +213,10 @@ impl Copy {
             source,
         })?;
         Ok(Arc::new(Copy {
+            border: config.local_files.map(|rule| Border {
+                rule,
+                root: Arc::clone(&root),
+            }),
             module: config.module,
             directory,
             root,
@@ -270,6 +280,11 @@ impl Copy {
     /// The real directory (an `O_PATH` descriptor), whatever is mounted over it.
     pub fn root(&self) -> BorrowedFd<'_> {
         self.root.as_fd()
+    }
+
+    /// The border between replicated and local files; `None` when everything is replicated.
+    pub(crate) fn border(&self) -> Option<Border> {
+        self.border.clone()
     }
 
     /// True when this server's own records are on the same file system.

@@ -25,6 +25,7 @@ mod inode_read;
 mod inode_write;
 pub(crate) mod inodes;
 pub(crate) mod listing;
+mod local;
 mod names;
 mod on_behalf;
 mod rename;
@@ -40,7 +41,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::{Mode, OFlags, ResolveFlags, Stat, fstat, openat2};
 
-use crate::copy::{Copy, errno};
+use crate::copy::{Border, Copy, errno};
 use crate::fs::shipping::{Completion, Shipping, Ticket};
 use crate::gate::Gate;
 use crate::stream::change::{Change, FileId};
@@ -103,6 +104,7 @@ pub struct Fs<C: Completion> {
     files: Handles<OpenFile>,
     directories: Handles<DirectoryHandle>,
     namespace: Mutex<()>,
+    border: Option<Border>,
     room: Room,
     pending_times: PendingTimes,
     /// The next name on the wire.
@@ -111,6 +113,8 @@ pub struct Fs<C: Completion> {
     found: Mutex<Vec<ListedObject>>,
     /// Names that listings have described in the running resync.
     listed_count: AtomicU64,
+    /// The session whose resync still takes what listings find; 0: none. Changed under the namespace lock.
+    listing_session: AtomicU64,
 }
 
 impl<C: Completion> std::fmt::Debug for Fs<C> {
@@ -161,11 +165,13 @@ impl<C: Completion> Fs<C> {
             files: Handles::default(),
             directories: Handles::default(),
             namespace: Mutex::new(()),
+            border: copy.border(),
             room: Room::of(copy, ReserveKeeper::Primary)?,
             pending_times: PendingTimes::default(),
             file_id_next: AtomicU64::new(FileId::ROOT.0 + 1),
             found: Mutex::default(),
             listed_count: AtomicU64::new(0),
+            listing_session: AtomicU64::new(0),
         })
     }
 

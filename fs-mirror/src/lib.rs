@@ -21,7 +21,7 @@ pub mod tick;
 
 pub use alone::Alone;
 pub use copy::aside::{Amount, Aside, AsideFile, AsideSet, BELOW_STATE as ASIDE_BELOW_STATE};
-pub use copy::{Copy, CopyConfig, EpochError, OpenError};
+pub use copy::{Copy, CopyConfig, EpochError, LocalFiles, OpenError};
 pub use epoch::Epoch;
 pub use gate::Gate;
 pub use group::{

@@ -146,6 +146,13 @@ impl TestCopy {
     }
 
     fn on(directory: tempfile::TempDir) -> TestCopy {
+        TestCopy::with(directory, None)
+    }
+
+    pub(crate) fn with(
+        directory: tempfile::TempDir,
+        local_files: Option<crate::LocalFiles>,
+    ) -> TestCopy {
         let data = directory.path().join("data");
         std::fs::create_dir(&data).unwrap();
         let config = CopyConfig {
@@ -153,6 +160,7 @@ impl TestCopy {
             directory: data,
             state_dir: directory.path().join("state"),
             run_dir: directory.path().join("run"),
+            local_files,
         };
         TestCopy {
             copy: Copy::open(config).unwrap(),

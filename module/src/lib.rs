@@ -21,6 +21,7 @@ mod position;
 mod text;
 mod xml;
 
+pub use configuration::NotReplicated;
 pub use configuration::{
     AckMode, Action, Announcements, Boot, Checker, Cluster, Condition, Configuration,
     DIRECTORIES_MAX, Heart, Heartbeat, Mode, Operand, Origin, Probe, ProcessProbe, Replication,

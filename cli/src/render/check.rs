@@ -30,6 +30,9 @@ pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
     line("mode", mode_word(configuration.mode).to_owned());
     for directory in &configuration.rfs.directories {
         line("replicated", directory.display().to_string());
+        if let Some(local) = configuration.rfs.not_replicated.get(directory) {
+            line("  except", local.words().join("  "));
+        }
     }
     line(
         "acknowledges",

@@ -7,6 +7,7 @@ fn open(directory: &Path, state: &Path) -> Result<Arc<Copy>, OpenError> {
         module: "test".into(),
         directory,
         run_dir: state_dir.clone(),
+        local_files: None,
         state_dir,
     })
 }
@@ -58,6 +59,7 @@ fn regression_only_a_reboot_ends_the_use_of_a_copy() {
         directory: data.clone(),
         state_dir: state.clone(),
         run_dir: run.clone(),
+        local_files: None,
     };
     let copy = Copy::open(config.clone()).unwrap();
     copy.persist_epoch(Epoch(7)).unwrap();
@@ -98,6 +100,7 @@ fn config(directory: &Path, state: &Path) -> CopyConfig {
         module: "test".into(),
         directory: directory.to_owned(),
         run_dir: state.to_owned(),
+        local_files: None,
         state_dir: state.to_owned(),
     }
 }

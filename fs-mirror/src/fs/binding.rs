@@ -48,6 +48,15 @@ impl<C: Completion> Fs<C> {
         if Arc::as_ptr(root) == std::ptr::from_ref(inode) {
             return Ok(());
         }
+        if self.is_local_object(inode).ok_or(Errno::NOENT)? {
+            // Another name of the file may be replicated, and only a comparison finds it.
+            let has_one_name = inode.is_directory() || inode.stat()?.st_nlink == 1;
+            return if has_one_name {
+                Ok(())
+            } else {
+                Err(Errno::MLINK)
+            };
+        }
         let path = self.path_below_root(inode)?;
         let mut parent = (Arc::clone(root), root_file);
         for name in path.split(|byte| *byte == b'/') {

@@ -194,7 +194,14 @@ impl<C: Completion> Fs<C> {
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let (inode, parent) = (self.inode(node)?, self.inode(parent)?);
         let _namespace = self.lock_namespace();
-        let place = self.place_for_link(&inode, &parent);
+        let place = match (
+            self.is_local_object(&inode),
+            self.is_local_name(&parent, name, false)?,
+        ) {
+            (Some(before), after) if before != after => return Err(Errno::XDEV),
+            (_, true) => None,
+            (_, false) => self.place_for_link(&inode, &parent),
+        };
         self.checked(
             "link",
             linkat(
@@ -246,6 +253,11 @@ impl<C: Completion> Fs<C> {
                     },
                 )
             }
+            // The object was local under a name that is gone, and no resync would send its content.
+            None if !self.is_listing(place.session) => {
+                self.abandon(place.session, "a local file got a replicated name");
+                Ticket::NotShipped
+            }
             // The object's other names are in directories that are not listed yet, so the secondary does not know it.
             None => self.ship_entry(place, name, inode),
         }
@@ -272,12 +284,12 @@ impl<C: Completion> Fs<C> {
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let parent = self.inode(parent)?;
         let _namespace = self.lock_namespace();
-        let place = self.place(&parent);
+        let is_directory = flags.contains(AtFlags::REMOVEDIR);
+        let place = self.place_of_name(&parent, name, is_directory)?;
         let victim = self.checked("stat", self.victim(place, &parent, name))?;
         self.checked("unlink", unlinkat(&*parent.fd()?, name, flags))?;
         let ticket = place.map_or(Ticket::NotShipped, |place| {
             let parent = place.directory;
-            let is_directory = flags.contains(AtFlags::REMOVEDIR);
             let change = if is_directory {
                 Change::Rmdir { parent, name }
             } else {

@@ -48,8 +48,10 @@ impl<C: Completion> Fs<C> {
     ) -> Result<RegisteredObject, Errno> {
         let (fd, stat) = self.open_child(parent, name)?;
         let stat = give_to(parent, &fd, stat, mode, caller)?;
+        let is_directory = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
+        let place = self.place_of_name(parent, name, is_directory)?;
         let inode = self.inodes.acquire(fd, &stat);
-        let ticket = match self.place(parent) {
+        let ticket = match place {
             Some(place) => self.ship_creation(place, name, &inode, &stat)?,
             None => Ticket::NotShipped,
         };

@@ -34,6 +34,7 @@ impl<C: Completion> Fs<C> {
     pub(crate) fn begin_resync(&self, session: u64) -> Arc<Inode> {
         let _namespace = self.lock_namespace();
         self.inodes.begin_session(session);
+        self.listing_session.store(session, Ordering::Relaxed);
         self.listed_count.store(0, Ordering::Relaxed);
         for left in std::mem::take(&mut *self.found.lock()) {
             self.release_node(left.inode.node, 1);
@@ -47,6 +48,21 @@ impl<C: Completion> Fs<C> {
     /// Takes the objects that listings have bound since the last call.
     pub(crate) fn take_found(&self) -> Vec<ListedObject> {
         std::mem::take(&mut *self.found.lock())
+    }
+
+    /// Notes that the resync takes no more objects. False when a request has found some meanwhile, which it must take first.
+    pub(crate) fn end_listing(&self) -> bool {
+        let _namespace = self.lock_namespace();
+        let is_over = self.found.lock().is_empty();
+        if is_over {
+            self.listing_session.store(0, Ordering::Relaxed);
+        }
+        is_over
+    }
+
+    /// True when a resync will compare the content of an object that is described now. With the namespace lock held.
+    pub(super) fn is_listing(&self, session: u64) -> bool {
+        self.listing_session.load(Ordering::Relaxed) == session
     }
 
     /// How many names listings have described in the running resync.
@@ -190,6 +206,10 @@ impl<C: Completion> Fs<C> {
             }
             Err(e) => return Err(e),
         };
+        let is_directory = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
+        if self.is_local_name(directory, name, is_directory)? {
+            return Ok(());
+        }
         let inode = self.inodes.acquire(fd, &stat);
         let shipped = self.try_ship_entry(place, name, &inode);
         self.release_node(inode.node, 1);

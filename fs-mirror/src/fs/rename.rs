@@ -33,7 +33,7 @@ impl<C: Completion> Fs<C> {
     /// `renameat2(2)`.
     ///
     /// # Errors
-    /// As the system call; EINVAL for flags other than the two.
+    /// As the system call; EINVAL for flags other than the two; EXDEV between local and replicated files.
     pub fn rename(&self, renaming: Renaming<'_>) -> Result<Changed<()>, Errno> {
         let Renaming {
             parent,
@@ -51,8 +51,18 @@ impl<C: Completion> Fs<C> {
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let (from, to) = (self.inode(parent)?, self.inode(new_parent)?);
         let _namespace = self.lock_namespace();
-        self.list_both(&from, &to);
-        let replaced = self.replaced(renaming, self.place(&to), &from, &to);
+        let is_local = self.is_local_rename(renaming, &from, &to)?;
+        let place = if is_local {
+            None
+        } else {
+            self.list_both(&from, &to);
+            self.place(&to)
+        };
+        let ship = || match is_local {
+            true => Ticket::NotShipped,
+            false => self.ship_rename(renaming, &from, &to),
+        };
+        let replaced = self.replaced(renaming, place, &from, &to);
         let victim = self.checked("stat", replaced)?;
         self.checked(
             "rename",
@@ -66,15 +76,31 @@ impl<C: Completion> Fs<C> {
                 });
             }
             Replaced::Object(victim) => {
-                let ticket = self.ship_rename(renaming, &from, &to);
+                let ticket = ship();
                 self.after_removal(Some(victim));
                 ticket
             }
-            Replaced::Nothing => self.ship_rename(renaming, &from, &to),
+            Replaced::Nothing => ship(),
         };
         self.mark_times(&from);
         self.mark_times(&to);
         Ok(Changed { ticket, value: () })
+    }
+
+    /// True when both names are local; EXDEV when anything would cross the border.
+    fn is_local_rename(
+        &self,
+        renaming: Renaming<'_>,
+        from: &Inode,
+        to: &Inode,
+    ) -> Result<bool, Errno> {
+        let Some(border) = &self.border else {
+            return Ok(false);
+        };
+        let (from, to) = (from.fd()?, to.fd()?);
+        let flags = RenameFlags::from_bits_retain(renaming.flags);
+        border.check_rename((&*from, renaming.name), (&*to, renaming.new_name), flags)?;
+        border.is_local((&*from, renaming.name))
     }
 
     /// Lists the other directory first when the secondary follows only one of the two: a rename is shipped only between

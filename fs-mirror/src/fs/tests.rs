@@ -167,6 +167,7 @@ impl Fixture {
             module: "test".into(),
             directory: data,
             run_dir: state_dir.clone(),
+            local_files: None,
             state_dir,
         })
         .unwrap();

@@ -22,6 +22,7 @@ fn open(root: &Path) -> Result<Arc<CopyGroup>, OpenError> {
         directory: root.join(number.to_string()),
         state_dir: state_of_directory(&root.join("state"), number),
         run_dir: root.join("run"),
+        local_files: None,
     };
     CopyGroup::open(vec![config(0), config(1)])
 }

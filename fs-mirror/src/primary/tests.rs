@@ -2,6 +2,7 @@
 
 mod by_hand;
 mod load;
+mod local_files;
 
 use std::process::Command;
 use std::sync::mpsc;

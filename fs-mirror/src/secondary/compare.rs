@@ -216,8 +216,39 @@ fn remove_others(
     while let Some(entry) = entries.read() {
         let entry = entry.map_err(during("list directory"))?;
         let name = entry.file_name().to_bytes();
-        if !is_dot(name) && !kept.contains(name) {
+        if !is_dot(name) && !kept.contains(name) && !is_local(tree, directory, name)? {
             remove(tree, directory, name)?;
+        }
+    }
+    Ok(())
+}
+
+fn is_local(tree: &ObjectTree, directory: Parent<'_>, name: &[u8]) -> Result<bool, ApplyError> {
+    let Some(border) = &tree.border else {
+        return Ok(false);
+    };
+    border
+        .is_local((directory.fd, name))
+        .map_err(during("find the path"))
+}
+
+/// Removes the local files of this server from a directory that the primary has removed or replaced.
+pub(crate) fn remove_local_files(
+    tree: &ObjectTree,
+    place: NameInDirectory<'_>,
+) -> Result<(), ApplyError> {
+    if tree.border.is_none() {
+        return Ok(());
+    }
+    let found = tree.look_up(place)?;
+    if found.is_none_or(|(_, stat)| FileType::from_raw_mode(stat.st_mode) != FileType::Directory) {
+        return Ok(());
+    }
+    let parent = tree.directory(place.parent)?;
+    let mut level = Level::open(tree, Parent::of(parent, &*parent.fd()?), place.name)?;
+    while let Some(name) = level.next()? {
+        if is_local(tree, level.parent(), &name)? {
+            remove(tree, level.parent(), &name)?;
         }
     }
     Ok(())

@@ -234,6 +234,7 @@ impl ApplySession {
             root,
             keeper.clone(),
             copy.is_doubted().then(|| copy.clone()),
+            copy.border(),
         )
         .map_err(AcceptError::Directory)?;
         let room = Room::of(&copy, ReserveKeeper::Secondary).map_err(during("open the directory"));

@@ -55,6 +55,7 @@ impl Mounted {
             module: "test".into(),
             directory: data.clone(),
             run_dir: state_dir.clone(),
+            local_files: None,
             state_dir,
         };
         let copy = Copy::open(config).unwrap();

@@ -178,6 +178,7 @@ fn a_dead_mount_is_detached() {
         module: "test".into(),
         directory: data.clone(),
         run_dir: state_dir.clone(),
+        local_files: None,
         state_dir,
     };
     for _ in 0..2 {

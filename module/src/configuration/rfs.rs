@@ -1,5 +1,9 @@
 //! `<rfs>`: the replicated directories, and when a write is acknowledged.
 
+mod not_replicated;
+
+pub use not_replicated::NotReplicated;
+
 use super::gathering::is_program_name;
 use super::reading::{Reading, not_yet};
 use super::value::Value;
@@ -7,6 +11,7 @@ use crate::error::{ConfigError, Problem};
 use crate::position::Position;
 use crate::xml::Element;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Most replicated directories of a module. Each has its own mount, threads and connection.
@@ -23,10 +28,11 @@ const SYSTEM_DIRECTORIES: &[&str] = &[
 ];
 
 /// When a write is answered.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AckMode {
     /// Both servers have applied it, and synced it where the application asked for that (`async="none"`).
+    #[default]
     Disk,
     /// The secondary has received it, and applies it after; synced as with `Disk` where the application asked for that
     /// (`async="second"`).
@@ -34,12 +40,15 @@ pub enum AckMode {
 }
 
 /// `<rfs>`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct Replication {
     /// The replicated directories; they do not overlap.
     pub directories: Vec<PathBuf>,
     /// When a write is answered.
     pub ack: AckMode,
+    /// The files that stay on their server, for each directory that has any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub not_replicated: BTreeMap<PathBuf, NotReplicated>,
 }
 
 /// `<tocheck>`: a path without which the module does not start as primary.
@@ -158,9 +167,16 @@ impl Replication {
                 "<flow> has no effect: replication uses the first LAN that works",
             );
         }
-        let mut needed = Vec::new();
-        let directories = read_directories(element, reading, &mut needed)?;
-        Ok((Replication { directories, ack }, needed))
+        let (mut needed, mut not_replicated) = (Vec::new(), BTreeMap::new());
+        let directories = read_directories(element, reading, &mut needed, &mut not_replicated)?;
+        Ok((
+            Replication {
+                directories,
+                ack,
+                not_replicated,
+            },
+            needed,
+        ))
     }
 }
 
@@ -213,10 +229,11 @@ fn read_directories(
     element: &Element,
     reading: &mut Reading,
     needed: &mut Vec<Needed>,
+    not_replicated: &mut BTreeMap<PathBuf, NotReplicated>,
 ) -> Result<Vec<PathBuf>, ConfigError> {
     let mut found: Vec<(PathBuf, Position)> = Vec::new();
     for replicated in reading.all(element, "replicated") {
-        let (path, at) = read_directory(replicated, reading, needed)?;
+        let (path, at) = read_directory(replicated, reading, needed, not_replicated)?;
         if let Some((other, first)) = found.iter().find(|(other, _)| overlap(other, &path)) {
             let problem = Problem::Overlap {
                 one: path.display().to_string(),
@@ -252,18 +269,18 @@ fn read_directory(
     element: &Element,
     reading: &mut Reading,
     needed: &mut Vec<Needed>,
+    not_replicated: &mut BTreeMap<PathBuf, NotReplicated>,
 ) -> Result<(PathBuf, Position), ConfigError> {
     reading.attributes(element, &["dir", "mode"])?;
     reading.children(element, &["notreplicated", "tocheck"], &[])?;
-    for exception in reading.all(element, "notreplicated") {
-        read_exception(exception, reading)?;
-    }
+    let exceptions = NotReplicated::read(element, reading)?;
     if let Some(mode) = reading.value(element, "mode")? {
         // The attribute changes nothing, because the secondary is always read-only.
         mode.word(&["read_only"])?;
     }
     let value = reading.needed(element, "dir")?;
     let directory = directory(&value)?;
+    not_replicated.extend(exceptions.map(|each| (directory.clone(), each)));
     for path in reading.all(element, "tocheck") {
         reading.attributes(path, &["path"])?;
         reading.childless(path)?;
@@ -291,19 +308,6 @@ fn path_below(directory: &Path, value: &Value) -> Result<Needed, ConfigError> {
         path: directory.join(name),
     })
 }
-
-/// `<notreplicated path="" regexpath=""/>`
-fn read_exception(element: &Element, reading: &mut Reading) -> Result<(), ConfigError> {
-    reading.attributes(element, &["path", "regexpath"])?;
-    reading.childless(element)?;
-    if reading.value(element, "regexpath")?.is_none() {
-        reading.needed(element, "path")?;
-    }
-    reading.notice(element.at, ALL_REPLICATED);
-    Ok(())
-}
-
-const ALL_REPLICATED: &str = "<notreplicated> has no effect: these files are replicated too, because the copies of a directory are always the same; put a file that must differ between servers outside, and a symbolic link in its place";
 
 fn directory(value: &Value) -> Result<PathBuf, ConfigError> {
     let text = value.text.as_str();

@@ -392,7 +392,7 @@ proptest! {
 
 /// Goal: modules that are published with empty values can be installed, and say what is missing.
 #[test]
-fn an_address_may_come_later_and_exceptions_are_told() {
+fn an_address_may_come_later() {
     let text = "<safe><service mode=\"mirror\"><vip><interface_list><interface><real_interface>\
          <virtual_addr addr=\"\"/></real_interface></interface></interface_list></vip>\
          <rfs><replicated dir=\"/srv/a\"><notreplicated path=\"tmp\"/><notreplicated regexpath=\"!a\"/></replicated></rfs>\
@@ -400,11 +400,7 @@ fn an_address_may_come_later_and_exceptions_are_told() {
     let (configuration, notices) = Configuration::parse(text).unwrap();
     assert_eq!(configuration.virtual_addresses, []);
     assert_eq!(configuration.watching.checkers, []);
-    let begins = [
-        "addr of <virtual_addr> is empty: ",
-        "<notreplicated> has no effect: ",
-        "<notreplicated> has no effect: ",
-    ];
+    let begins = ["addr of <virtual_addr> is empty: "];
     assert_eq!(notices.len(), begins.len());
     for (notice, begin) in notices.iter().zip(begins) {
         assert!(notice.text.starts_with(begin), "{notice}");

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use consensus::state::{MirrorRecord, ModuleName, PackageHash};
-use fs_mirror::{CopyConfig, CopyGroup, state_of_directory};
+use fs_mirror::{CopyConfig, CopyGroup, LocalFiles, state_of_directory};
 use module::Configuration;
 
 use super::at_boot::{self, AtBootError};
@@ -71,7 +71,11 @@ impl Installed {
         application.end_leftovers().await?;
         at_boot::follow(member, module, record.package, &configuration.service, ask).await?;
         let watching = Watching::new(member, module, &configuration, &unpacked)?;
-        let configs = copy_configs(member, record)?;
+        let mut configs = copy_configs(member, record)?;
+        for config in &mut configs {
+            let local = configuration.rfs.not_replicated.get(&config.directory);
+            config.local_files = local.map(|local| LocalFiles::new(local.matcher()));
+        }
         let scripts = member.paths.scripts(module);
         let version = Version::in_force(&state, record);
         let addresses = configuration.addresses();
@@ -113,6 +117,7 @@ pub(crate) fn copy_configs(
         directory: PathBuf::from(directory),
         state_dir: state_of_directory(&module_dir, number),
         run_dir: member.paths.run(),
+        local_files: None,
     };
     Ok(record.directories.iter().enumerate().map(config).collect())
 }

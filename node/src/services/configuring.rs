@@ -73,6 +73,7 @@ pub(super) async fn change(
     let old = bytes_of(&member, WHAT, &record.package).await?;
     let old = Package::read(&old).map_err(|error| Refusal::failed(WHAT, chain(error)))?;
     refuse_other_directories(WHAT, &record, new.configuration())?;
+    refuse_other_local_files(WHAT, &record.name, &old, &new)?;
 
     let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run).awaited();
     let hash = PackageHash(new.hash());
@@ -171,10 +172,27 @@ fn refuse_other_directories(
         "the replicated directory stays {} while the module is installed; with another directory it is a new module, whose first start needs `skcli module prim`; uninstalling it leaves the files in place",
         record.directories.join(", then ")
     );
-    let name = &record.name;
-    Err(Refusal::not_now(what, why).next(format!(
+    Err(Refusal::not_now(what, why).next(installing_anew(&record.name)))
+}
+
+/// Refuses another `<notreplicated>`, because a copy that counts would lack the files that are replicated from then on.
+fn refuse_other_local_files(
+    what: &str,
+    name: &ModuleName,
+    old: &Package,
+    new: &Package,
+) -> Result<(), Refusal> {
+    if old.configuration().rfs.not_replicated == new.configuration().rfs.not_replicated {
+        return Ok(());
+    }
+    let why = "<notreplicated> stays as it is while the module is installed, because each server has its own version of those files; uninstalling the module leaves the files in place, and `skcli module prim` then says whose count";
+    Err(Refusal::not_now(what, why).next(installing_anew(name)))
+}
+
+fn installing_anew(name: &ModuleName) -> String {
+    format!(
         "skcli module stop {name} --all --wait 300 && skcli module uninstall {name} && skcli module install PACKAGE -m {name}"
-    )))
+    )
 }
 
 /// The versions that this server knows, newest first. The first one is in force.

@@ -18,6 +18,7 @@ const SOON: Duration = Duration::from_secs(60);
 pub(super) fn several_directories(arena: &mut Arena) -> anyhow::Result<Figures> {
     install(arena)?;
     append(arena, "s1", 1)?;
+    beside(arena, "s1", "test ! -e logs/own; echo s1 >logs/own")?;
     let skcli = arena.cluster().skcli("s1")?;
     let kept = skcli.run(&["module", "diverged", "-m", MODULE])?;
     ensure!(kept.contains("only-on-s2"), "{kept}");
@@ -26,6 +27,7 @@ pub(super) fn several_directories(arena: &mut Arena) -> anyhow::Result<Figures> 
     skcli.run(&["module", "swap", "-m", MODULE, "--wait", "60"])?;
     ensure!(arena.cluster().wait_mirrored(SOON)? == "s2");
     append(arena, "s2", 2)?;
+    beside(arena, "s2", "grep s2 logs/own")?;
     arena.lose_lan(0)?;
     append(arena, "s2", 3)?;
     arena.mend()?;
@@ -58,14 +60,29 @@ pub(super) fn several_directories(arena: &mut Arena) -> anyhow::Result<Figures> 
 fn install(arena: &Arena) -> anyhow::Result<()> {
     let package = package::write_bare(arena.lab())?;
     let logs = package::replicated_directory(arena.lab()).with_file_name("logs");
-    let second = format!("<replicated dir=\"{}\"/></rfs>", logs.display());
+    let second = format!(
+        "<replicated dir=\"{}\"><notreplicated path=\"own\"/></replicated></rfs>",
+        logs.display()
+    );
     let path = package.join("conf/userconfig.xml");
     fs::write(&path, fs::read_to_string(&path)?.replace("</rfs>", &second))?;
     for server in ["s1", "s2"] {
         beside(arena, server, "mkdir logs; mount -t tmpfs logs logs")?;
     }
-    beside(arena, "s2", "echo mine >logs/only-on-s2")?;
-    arena.cluster().install_package(&package, "s1")
+    beside(arena, "s2", "echo s2 | tee logs/only-on-s2 logs/own")?;
+    arena.cluster().install_package(&package, "s1")?;
+    fs::write(
+        &path,
+        fs::read_to_string(&path)?.replace("\"own\"", "\"other\""),
+    )?;
+    let package = package.display().to_string();
+    let changed = arena
+        .cluster()
+        .skcli("s1")?
+        .run(&["module", "config", "-m", MODULE, &package]);
+    let said = format!("{changed:?}");
+    ensure!(said.contains("<notreplicated> stays"), "{said}");
+    Ok(())
 }
 
 /// Appends row number `row` in both directories, which must have all rows before it.

@@ -217,7 +217,7 @@ impl<C: Completion> ResyncWork<'_, C> {
                     self.hear(true)?;
                 }
                 // A rename may have listed more in the meantime.
-                ResyncStep::Finish if self.take_found() => {}
+                ResyncStep::Finish if !self.source.fs.end_listing() => {}
                 ResyncStep::Finish => return self.finish(),
             }
             self.give_back_over();
@@ -240,11 +240,9 @@ impl<C: Completion> ResyncWork<'_, C> {
         Ok(())
     }
 
-    /// Plans what listings have bound; true when there was anything.
-    fn take_found(&mut self) -> bool {
-        let found = self.source.fs.take_found();
-        let is_any = !found.is_empty();
-        for found in found {
+    /// Plans what listings have bound.
+    fn take_found(&mut self) {
+        for found in self.source.fs.take_found() {
             if found.inode.is_directory() {
                 self.plan.on_directory(found.file);
             } else {
@@ -258,7 +256,6 @@ impl<C: Completion> ResyncWork<'_, C> {
                 },
             );
         }
-        is_any
     }
 
     fn list(&mut self, directory: FileId) {

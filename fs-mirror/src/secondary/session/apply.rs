@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::fs::room::Room;
-use crate::secondary::compare::{ListedEntry, ListingTarget, compare};
+use crate::secondary::compare::{ListedEntry, ListingTarget, compare, remove_local_files};
 use crate::secondary::session::object::{Object, OpenFiles};
 use crate::secondary::session::tree::{NameInDirectory, ObjectTree};
 use crate::stream::change::{Change, FileId};
@@ -97,21 +97,26 @@ impl Namespace {
                 tree.link(file, NameInDirectory { parent, name })
             }
             Change::Unlink { parent, name } => tree.unlink(NameInDirectory { parent, name }),
-            Change::Rmdir { parent, name } => tree.rmdir(NameInDirectory { parent, name }),
+            Change::Rmdir { parent, name } => {
+                remove_local_files(tree, NameInDirectory { parent, name })?;
+                tree.rmdir(NameInDirectory { parent, name })
+            }
             Change::Rename {
                 parent,
                 name,
                 new_parent,
                 new_name,
                 flags,
-            } => tree.rename(
-                NameInDirectory { parent, name },
-                NameInDirectory {
+            } => {
+                let to = NameInDirectory {
                     parent: new_parent,
                     name: new_name,
-                },
-                flags,
-            ),
+                };
+                if flags == 0 {
+                    remove_local_files(tree, to)?;
+                }
+                tree.rename(NameInDirectory { parent, name }, to, flags)
+            }
             Change::Bind { parent, name, file } => {
                 tree.bind(NameInDirectory { parent, name }, file)
             }

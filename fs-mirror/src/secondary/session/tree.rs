@@ -11,9 +11,9 @@ use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, RenameFlags, ResolveFlags
 use rustix::io::Errno;
 
 use crate::Copy;
-use crate::copy::InodeKey;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::Keeper;
+use crate::copy::{Border, InodeKey};
 use crate::fs::descriptors::{Descriptors, Volume};
 use crate::secondary::session::object::{Object, OpenFiles};
 use crate::stream::change::{Attributes, FileId, Kind};
@@ -36,6 +36,7 @@ pub(crate) struct ObjectTree {
     pub(crate) open_files: Arc<OpenFiles>,
     keeper: Option<Arc<Keeper>>,
     doubted: Option<Arc<Copy>>,
+    pub(crate) border: Option<Border>,
 }
 
 impl ObjectTree {
@@ -45,6 +46,7 @@ impl ObjectTree {
         root: OwnedFd,
         keeper: Option<Arc<Keeper>>,
         doubted: Option<Arc<Copy>>,
+        border: Option<Border>,
     ) -> Result<ObjectTree, ApplyError> {
         let stat = rustix::fs::fstat(&root).map_err(during("stat"))?;
         let descriptors = Descriptors::of_process();
@@ -57,6 +59,7 @@ impl ObjectTree {
             open_files: Arc::new(open_files),
             keeper,
             doubted,
+            border,
         };
         let root = tree.insert(tree.new_object(FileId::ROOT, root, &stat))?;
         root.mark_removed();
@@ -242,6 +245,12 @@ impl ObjectTree {
             self.directory(to.parent)?.fd()?,
         );
         let flags = RenameFlags::from_bits_retain(flags);
+        if let Some(border) = &self.border {
+            // Local files of this server must not appear among the replicated ones.
+            border
+                .check_rename((&*old, from.name), (&*new, to.name), flags)
+                .map_err(during("rename a directory with local files"))?;
+        }
         let victim = if flags.contains(RenameFlags::EXCHANGE) {
             None
         } else {

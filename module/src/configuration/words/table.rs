@@ -230,8 +230,8 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
     ),
     (
         "service/rfs/replicated/notreplicated",
-        Notice,
-        &[("path", "a", Notice), ("regexpath", "a", Notice)],
+        Works,
+        &[("path", "a", Works), ("regexpath", "a", Works)],
     ),
     ("service/rfs/flow", Notice, &[("name", "private", Notice)]),
     (

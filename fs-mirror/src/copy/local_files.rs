@@ -1,0 +1,135 @@
+//! Files that stay on their server: the primary ships nothing of them, and the secondary keeps its own.
+//!
+//! The path of an object decides, relative to the replicated directory. Both servers have the same rule, so the stream does not carry
+//! it. No rename may take an object across the border, because the secondary would need its whole content in the same step.
+
+use std::ffi::OsStr;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fmt, fs, io};
+
+use rustix::fs::{AtFlags, FileType, RenameFlags, statat};
+use rustix::io::Errno;
+
+use crate::copy::proc_path::ProcPath;
+
+type IsLocal = dyn Fn(&Path, bool) -> bool + Send + Sync;
+
+/// Says which objects are not replicated.
+#[derive(Clone)]
+pub struct LocalFiles(Arc<IsLocal>);
+
+impl LocalFiles {
+    /// `is_local` gets a relative path, and whether it names a directory. Everything below a local directory must be local.
+    pub fn new(is_local: impl Fn(&Path, bool) -> bool + Send + Sync + 'static) -> LocalFiles {
+        LocalFiles(Arc::new(is_local))
+    }
+}
+
+impl fmt::Debug for LocalFiles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("LocalFiles")
+    }
+}
+
+/// A directory and a name in it.
+type NameAt<'a> = (&'a OwnedFd, &'a [u8]);
+
+/// The rule, applied to the real directory of one copy. No name may change while it is asked.
+#[derive(Clone, Debug)]
+pub(crate) struct Border {
+    pub(super) rule: LocalFiles,
+    pub(super) root: Arc<OwnedFd>,
+}
+
+impl Border {
+    pub(crate) fn is_local_path(&self, path: &Path, is_directory: bool) -> bool {
+        (self.rule.0)(path, is_directory)
+    }
+
+    /// True when an object of this kind would be local under this name.
+    pub(crate) fn would_be_local(
+        &self,
+        name: NameAt<'_>,
+        is_directory: bool,
+    ) -> Result<bool, Errno> {
+        Ok(self.is_local_path(&self.path_of(name)?, is_directory))
+    }
+
+    /// True when the object that has this name is local.
+    pub(crate) fn is_local(&self, name: NameAt<'_>) -> Result<bool, Errno> {
+        self.would_be_local(name, is_directory(name)?)
+    }
+
+    /// Fails with `EXDEV` when this rename would make a local object replicated, or the reverse.
+    pub(crate) fn check_rename(
+        &self,
+        from: NameAt<'_>,
+        to: NameAt<'_>,
+        flags: RenameFlags,
+    ) -> Result<(), Errno> {
+        let is_crossing = self.crosses(from, to)?
+            || (flags.contains(RenameFlags::EXCHANGE)
+                && (self.is_local(from)? != self.is_local(to)? || self.crosses(to, from)?));
+        if is_crossing {
+            Err(Errno::XDEV)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn crosses(&self, from: NameAt<'_>, to: NameAt<'_>) -> Result<bool, Errno> {
+        let (old, new, is_directory) =
+            (self.path_of(from)?, self.path_of(to)?, is_directory(from)?);
+        match (
+            self.is_local_path(&old, is_directory),
+            self.is_local_path(&new, is_directory),
+        ) {
+            (false, false) if is_directory => self.content_crosses(old, new).map_err(errno_of),
+            (before, after) => Ok(before != after),
+        }
+    }
+
+    fn content_crosses(&self, old: PathBuf, new: PathBuf) -> io::Result<bool> {
+        let root = by_descriptor(&self.root);
+        let mut directories = vec![(old, new)];
+        while let Some((old, new)) = directories.pop() {
+            for entry in fs::read_dir(root.join(&old))? {
+                let entry = entry?;
+                let (name, is_directory) = (entry.file_name(), entry.file_type()?.is_dir());
+                let (old, new) = (old.join(&name), new.join(&name));
+                let is_local = self.is_local_path(&old, is_directory);
+                if is_local != self.is_local_path(&new, is_directory) {
+                    return Ok(true);
+                }
+                if is_directory && !is_local {
+                    directories.push((old, new));
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// The kernel knows the path of every open directory, also after renames.
+    fn path_of(&self, (directory, name): NameAt<'_>) -> Result<PathBuf, Errno> {
+        let root = fs::read_link(by_descriptor(&self.root)).map_err(errno_of)?;
+        let directory = fs::read_link(by_descriptor(directory)).map_err(errno_of)?;
+        let below = directory.strip_prefix(root).map_err(|_| Errno::STALE)?;
+        Ok(below.join(OsStr::from_bytes(name)))
+    }
+}
+
+fn is_directory((directory, name): NameAt<'_>) -> Result<bool, Errno> {
+    let stat = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
+    Ok(FileType::from_raw_mode(stat.st_mode) == FileType::Directory)
+}
+
+fn by_descriptor(fd: impl AsFd) -> PathBuf {
+    OsStr::from_bytes(ProcPath::of(fd).as_c_str().to_bytes()).into()
+}
+
+fn errno_of(error: io::Error) -> Errno {
+    Errno::from_io_error(&error).unwrap_or(Errno::INVAL)
+}

@@ -1,0 +1,57 @@
+//! Keeps local files out of the stream (see `copy/local_files.rs`). A local object is never bound, so nothing of it is shipped.
+//! Everything here needs the namespace lock.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
+use rustix::fs::{AtFlags, statat};
+
+use crate::copy::errno::Errno;
+use crate::fs::Fs;
+use crate::fs::entries::FollowedDirectory;
+use crate::fs::inodes::Inode;
+use crate::fs::shipping::Completion;
+
+impl<C: Completion> Fs<C> {
+    /// True when an object of this kind is local under this name.
+    pub(super) fn is_local_name(
+        &self,
+        parent: &Inode,
+        name: &[u8],
+        is_directory: bool,
+    ) -> Result<bool, Errno> {
+        match &self.border {
+            Some(border) => border.would_be_local((&*parent.fd()?, name), is_directory),
+            None => Ok(false),
+        }
+    }
+
+    /// As [`Fs::place`], but `None` for a local name.
+    pub(super) fn place_of_name(
+        &self,
+        parent: &Inode,
+        name: &[u8],
+        is_directory: bool,
+    ) -> Result<Option<FollowedDirectory>, Errno> {
+        Ok(match self.is_local_name(parent, name, is_directory)? {
+            true => None,
+            false => self.place(parent),
+        })
+    }
+
+    /// True when the name by which we know the object is local. `None` when that name is gone: the object may have others.
+    pub(super) fn is_local_object(&self, inode: &Inode) -> Option<bool> {
+        let Some(border) = &self.border else {
+            return Some(false);
+        };
+        let (root, path) = (
+            self.inodes.root().fd().ok()?,
+            self.path_below_root(inode).ok()?,
+        );
+        let path = Path::new(OsStr::from_bytes(&path));
+        let found = statat(&*root, path, AtFlags::SYMLINK_NOFOLLOW).ok()?;
+        let is_same = self.inodes.node_of(found.st_ino) == inode.node;
+        is_same.then(|| border.is_local_path(path, inode.is_directory()))
+    }
+}
