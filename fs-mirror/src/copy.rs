@@ -30,7 +30,7 @@ use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::copy::aside::{Aside, Keeper};
-use crate::epoch::Epoch;
+use crate::{Epoch, Tuning};
 pub(crate) use custody::{Custody, Foreign, MovedIn};
 use disk::Disk;
 pub use epoch_file::EpochError;
@@ -58,6 +58,8 @@ pub struct CopyConfig {
     pub run_dir: PathBuf,
     /// The files that are not replicated, if there are any. The same on both servers, for the life of the copy.
     pub local_files: Option<LocalFiles>,
+    /// The limits of the module.
+    pub tuning: Arc<Tuning>,
 }
 
 /// Why a directory cannot be replicated.
@@ -169,6 +171,7 @@ pub struct Copy {
     directory: PathBuf,
     root: Arc<OwnedFd>,
     border: Option<Border>,
+    tuning: Arc<Tuning>,
     disk: Disk,
     custody: Arc<Custody>,
     aside: Aside,
@@ -218,6 +221,7 @@ impl Copy {
                 root: Arc::clone(&root),
             }),
             module: config.module,
+            tuning: config.tuning,
             directory,
             root,
             disk,
@@ -280,6 +284,11 @@ impl Copy {
     /// The real directory (an `O_PATH` descriptor), whatever is mounted over it.
     pub fn root(&self) -> BorrowedFd<'_> {
         self.root.as_fd()
+    }
+
+    /// The limits of the module.
+    pub(crate) fn tuning(&self) -> Arc<Tuning> {
+        Arc::clone(&self.tuning)
     }
 
     /// The border between replicated and local files; `None` when everything is replicated.

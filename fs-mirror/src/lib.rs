@@ -18,6 +18,7 @@ pub mod stream;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod tick;
+mod tuning;
 
 pub use alone::Alone;
 pub use copy::aside::{Amount, Aside, AsideFile, AsideSet, BELOW_STATE as ASIDE_BELOW_STATE};
@@ -33,3 +34,4 @@ pub use primary::{DrainError, Primary, PrimaryEvent, PrimaryOptions, StopError, 
 pub use secondary::{Secondary, SecondaryEvent};
 pub use stream::link::Link;
 pub use stream::wire::{Hello, HelloReply, RefusalReason, Start};
+pub use tuning::{Tuning, TuningValues};

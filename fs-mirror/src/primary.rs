@@ -217,6 +217,7 @@ impl Primary {
             counts_peer,
             Arc::clone(&gate),
             session_events(&events),
+            copy.tuning(),
         );
         let replicator = Arc::new(replicator.map_err(PrimaryStartError::Thread)?);
         let shipping: Arc<dyn Shipping<Answer>> = Arc::clone(&replicator) as _;
@@ -270,7 +271,7 @@ impl Primary {
         if hello.start == Start::Identical {
             return self.replicator.attach(link, &hello, Arc::new(InSync));
         }
-        let source = ResyncSource::new(Arc::clone(&self.fs), hello.session);
+        let source = ResyncSource::new(Arc::clone(&self.fs), Arc::clone(&self.copy), hello.session);
         self.replicator
             .attach(link, &hello, Arc::clone(&source) as Arc<dyn ResyncListener>)?;
         // The session of the previous resync is over, so that resync is about to end.

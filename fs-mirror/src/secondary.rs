@@ -197,7 +197,7 @@ impl Secondary {
         let options = SessionOptions {
             diverged_since,
             on_receipt: self.on_receipt.clone(),
-            ..SessionOptions::default()
+            workers: self.copy.tuning().get().workers,
         };
         let session = ApplySession::accept(self.copy.clone(), link, hello, options, on_end)?;
         tracing::info!(

@@ -161,6 +161,7 @@ impl TestCopy {
             state_dir: directory.path().join("state"),
             run_dir: directory.path().join("run"),
             local_files,
+            tuning: Default::default(),
         };
         TestCopy {
             copy: Copy::open(config).unwrap(),

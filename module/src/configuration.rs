@@ -23,7 +23,7 @@ mod watching;
 pub use cluster::{Cluster, Server};
 pub use gathering::is_program_name;
 pub use heart::{Heart, Heartbeat};
-pub use rfs::{AckMode, DIRECTORIES_MAX, NotReplicated, Replication};
+pub use rfs::{AckMode, DIRECTORIES_MAX, NotReplicated, Replication, ReplicationTuning};
 pub use routes::Routes;
 pub use service::{Boot, Mode, Service};
 pub use user::User;

@@ -21,13 +21,13 @@ mod position;
 mod text;
 mod xml;
 
-pub use configuration::NotReplicated;
 pub use configuration::{
     AckMode, Action, Announcements, Boot, Checker, Cluster, Condition, Configuration,
     DIRECTORIES_MAX, Heart, Heartbeat, Mode, Operand, Origin, Probe, ProcessProbe, Replication,
     ResourceName, ResourceState, Routes, Rule, Server, Service, User, VirtualAddress, VirtualHost,
     Watching, When, Which, is_program_name,
 };
+pub use configuration::{NotReplicated, ReplicationTuning};
 pub use error::{ConfigError, ConfigErrors, ERRORS_MAX, Malformed, Problem, RuleProblem};
 pub use expression::compile_expression;
 pub use notice::Notice;

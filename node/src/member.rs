@@ -159,7 +159,11 @@ impl Member {
     ///
     /// # Errors
     /// The peer is unknown, or no LAN answers.
-    pub async fn dial_mirror(&self, peer: ServerId) -> Result<Link, MirrorDialError> {
+    pub async fn dial_mirror(
+        &self,
+        peer: ServerId,
+        preferred_lan: usize,
+    ) -> Result<Link, MirrorDialError> {
         let state = self.state();
         let member = state
             .members
@@ -167,7 +171,7 @@ impl Member {
             .ok_or(MirrorDialError::Unknown(peer))?;
         let (socket, tls) = self
             .dialer
-            .dial_mirror(peer, &member.addresses)
+            .dial_mirror(peer, &member.addresses, preferred_lan)
             .await
             .map_err(|source| MirrorDialError::Unreachable {
                 server: peer,

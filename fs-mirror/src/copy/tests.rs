@@ -8,6 +8,7 @@ fn open(directory: &Path, state: &Path) -> Result<Arc<Copy>, OpenError> {
         directory,
         run_dir: state_dir.clone(),
         local_files: None,
+        tuning: Default::default(),
         state_dir,
     })
 }
@@ -60,6 +61,7 @@ fn regression_only_a_reboot_ends_the_use_of_a_copy() {
         state_dir: state.clone(),
         run_dir: run.clone(),
         local_files: None,
+        tuning: Default::default(),
     };
     let copy = Copy::open(config.clone()).unwrap();
     copy.persist_epoch(Epoch(7)).unwrap();
@@ -101,6 +103,7 @@ fn config(directory: &Path, state: &Path) -> CopyConfig {
         directory: directory.to_owned(),
         run_dir: state.to_owned(),
         local_files: None,
+        tuning: Default::default(),
         state_dir: state.to_owned(),
     }
 }

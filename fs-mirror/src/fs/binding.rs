@@ -70,7 +70,7 @@ impl<C: Completion> Fs<C> {
     }
 
     /// A path from the root to an object below it.
-    pub(super) fn path_below_root(&self, inode: &Inode) -> Result<Vec<u8>, Errno> {
+    pub(crate) fn path_below_root(&self, inode: &Inode) -> Result<Vec<u8>, Errno> {
         let root = path_of(self.inodes.root())?;
         let below = |path: &[u8]| {
             let below = path.strip_prefix(root.as_slice())?.strip_prefix(b"/")?;

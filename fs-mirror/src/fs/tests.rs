@@ -168,6 +168,7 @@ impl Fixture {
             directory: data,
             run_dir: state_dir.clone(),
             local_files: None,
+            tuning: Default::default(),
             state_dir,
         })
         .unwrap();

@@ -23,6 +23,7 @@ fn open(root: &Path) -> Result<Arc<CopyGroup>, OpenError> {
         state_dir: state_of_directory(&root.join("state"), number),
         run_dir: root.join("run"),
         local_files: None,
+        tuning: Default::default(),
     };
     CopyGroup::open(vec![config(0), config(1)])
 }

@@ -30,7 +30,6 @@ use self::delivery::Delivery;
 use self::session::Session;
 use self::window::Window;
 use crate::Epoch;
-use crate::Gate;
 use crate::fs::shipping::{Completion, Shipping, Ticket, Verdict};
 use crate::primary::acknowledgement::{AckAction, AckEvent, AnswerTime, Core, PeerRecord};
 use crate::primary::resync::ResyncListener;
@@ -39,13 +38,12 @@ use crate::stream::link::Link;
 use crate::stream::stats::ReplicationStats;
 use crate::stream::wire::{Hello, HelloReply, Message, Start, WireError};
 use crate::stream::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_FRAMES_MAX};
+use crate::{Gate, Tuning};
 
 /// A peer of whom nothing was heard for so long is lost.
 pub const PEER_SILENCE_MAX: Duration = Duration::from_secs(1);
-/// A change that requests wait for and that is not acknowledged for so long makes the peer too slow to keep.
-pub const ACKNOWLEDGE_MAX: Duration = Duration::from_secs(30);
-/// The same while nothing waits for the peer: removing a tree in a resync takes its time.
-pub const ACKNOWLEDGE_RESYNC_MAX: Duration = Duration::from_secs(600);
+/// A peer may take at least so long for a sync or a barrier, which may have much to write.
+pub const ACKNOWLEDGE_SYNC_MAX: Duration = Duration::from_secs(600);
 /// How long the peer may take to answer our greeting.
 pub const GREETING_MAX: Duration = Duration::from_secs(5);
 /// The same after a switchover. Writers wait meanwhile, and the record can drop the peer instead.
@@ -74,6 +72,7 @@ struct ReplicatorShared<C: Completion> {
     binds_on_use: AtomicBool,
     delivery: Delivery<C>,
     events: EventSink,
+    tuning: Arc<Tuning>,
 }
 
 struct ReplicationState<C> {
@@ -103,6 +102,7 @@ impl<C: Completion> Replicator<C> {
         counts_peer: bool,
         gate: Arc<Gate>,
         events: EventSink,
+        tuning: Arc<Tuning>,
     ) -> io::Result<Replicator<C>> {
         let state = ReplicationState {
             core: Core::new(counts_peer),
@@ -123,6 +123,7 @@ impl<C: Completion> Replicator<C> {
             binds_on_use: AtomicBool::new(false),
             delivery: Delivery::new(gate),
             events,
+            tuning,
         });
         let deliverer = std::thread::Builder::new()
             .name("mirror-gate".into())

@@ -3,6 +3,7 @@
 mod by_hand;
 mod load;
 mod local_files;
+mod tuning;
 
 use std::process::Command;
 use std::sync::mpsc;

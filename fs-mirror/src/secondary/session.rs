@@ -53,7 +53,7 @@ pub struct SessionOptions {
 impl Default for SessionOptions {
     fn default() -> SessionOptions {
         SessionOptions {
-            workers: 2,
+            workers: crate::TuningValues::default().workers,
             diverged_since: None,
             on_receipt: Arc::default(),
         }

@@ -71,6 +71,7 @@ fn primary(epoch: u64) -> Replicator<Request> {
         false,
         Arc::new(Gate::open_forever()),
         Box::new(|_| {}),
+        Arc::default(),
     )
     .unwrap()
 }

@@ -4,6 +4,8 @@
 //! sends, so that a single writer pays no hand-over to another thread, and many writers share one system call. Frames
 //! that are appended meanwhile go with the sender's next batch.
 
+use std::time::Instant;
+
 use parking_lot::Mutex;
 
 use crate::Epoch;
@@ -29,6 +31,7 @@ struct OutboxState {
     sender: Option<LinkSender>,
     /// The buffer for frames that are appended while a batch is being sent.
     spare: Vec<u8>,
+    sending_since: Option<Instant>,
     has_failed: bool,
     /// Something was sent since the last [`Outbox::take_was_used`].
     was_used: bool,
@@ -44,6 +47,7 @@ impl Outbox {
             epoch,
             sender: Some(sender),
             spare: Vec::new(),
+            sending_since: None,
             has_failed: false,
             was_used: false,
             bytes_sent: 0,
@@ -98,10 +102,12 @@ impl Outbox {
             }
             let spare = std::mem::take(&mut state.spare);
             let batch = std::mem::replace(&mut state.pending, spare);
+            state.sending_since = Some(Instant::now());
             drop(state);
             let bytes = batch.len() as u64;
             let sent = sender.send(batch);
             state = self.state.lock();
+            state.sending_since = None;
             state.was_used = true;
             state.bytes_sent += bytes;
             match sent {
@@ -124,6 +130,11 @@ impl Outbox {
     /// True when anything was sent since the last call.
     pub(crate) fn take_was_used(&self) -> bool {
         std::mem::take(&mut self.state.lock().was_used)
+    }
+
+    /// The time at which the batch that is being sent began.
+    pub(crate) fn sending_since(&self) -> Option<Instant> {
+        self.state.lock().sending_since
     }
 
     /// Plaintext bytes sent so far.

@@ -56,6 +56,7 @@ impl Mounted {
             directory: data.clone(),
             run_dir: state_dir.clone(),
             local_files: None,
+            tuning: Default::default(),
             state_dir,
         };
         let copy = Copy::open(config).unwrap();

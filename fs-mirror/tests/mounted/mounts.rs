@@ -179,6 +179,7 @@ fn a_dead_mount_is_detached() {
         directory: data.clone(),
         run_dir: state_dir.clone(),
         local_files: None,
+        tuning: Default::default(),
         state_dir,
     };
     for _ in 0..2 {

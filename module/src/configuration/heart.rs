@@ -38,7 +38,7 @@ const TIMES: [&str; 2] = ["pulse", "timeout"];
 const HEARTBEATS_MAX: usize = 8;
 
 const PULSE_FOLLOWS: &str = "heartbeats are sent six times in a lease, and every 150ms at least";
-const FLOW: &str = "replication uses the first LAN that works";
+const FLOW: &str = "ident of <heartbeat> counts by its place: for the second <heartbeat>, replication prefers the second address of each server";
 const NO_RESOURCE: &str = "heartbeats are no resources; skcli cluster state shows which servers hear each other on which LAN";
 const TIMEOUT_LOWERS: &str = "lowers the lease of the module's servers where it is shorter than that of the cluster, to 500ms at the \
                               least; skcli module install says which lease is in force";
@@ -124,7 +124,7 @@ impl Heartbeat {
             None => name.text.clone(),
         };
         if ident == "flow" {
-            reading.without_effect(element, "ident", FLOW);
+            reading.notice(element.at, FLOW);
         } else if ident != name.text {
             reading.without_effect(element, "ident", NO_RESOURCE);
         }

@@ -1,8 +1,10 @@
 //! `<rfs>`: the replicated directories, and when a write is acknowledged.
 
 mod not_replicated;
+mod tuning;
 
 pub use not_replicated::NotReplicated;
+pub use tuning::ReplicationTuning;
 
 use super::gathering::is_program_name;
 use super::reading::{Reading, not_yet};
@@ -46,6 +48,8 @@ pub struct Replication {
     pub directories: Vec<PathBuf>,
     /// When a write is answered.
     pub ack: AckMode,
+    /// The limits of replication, and its LAN.
+    pub tuning: ReplicationTuning,
     /// The files that stay on their server, for each directory that has any.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub not_replicated: BTreeMap<PathBuf, NotReplicated>,
@@ -70,7 +74,6 @@ enum Form {
 }
 
 const CHOSEN: &str = "Sidekick chooses sizes and parallelism itself";
-const LEASE: &str = "a lost peer is noticed by heartbeats, within the lease of the cluster";
 const WINDOWS: &str = "it is for Windows only";
 const NOT_ASKED: &str = "nobody asks the replicated directory for signs of life yet";
 
@@ -89,21 +92,12 @@ const WITHOUT_EFFECT: &[(&str, Form, &str)] = &[
     ("packetsize", Form::Number, CHOSEN),
     ("reipacketsize", Form::Number, CHOSEN),
     ("ruzone_blocksize", Form::Number, CHOSEN),
-    ("nbrei", Form::Number, CHOSEN),
     ("nbremconn", Form::Number, CHOSEN),
     ("reicommit", Form::Number, CHOSEN),
     (
         "namespacepolicy",
         Form::Number,
         "interrupted reintegrations always compare and copy only what differs",
-    ),
-    ("locktimeout", Form::Duration("s"), LEASE),
-    ("sendtimeout", Form::Duration("s"), LEASE),
-    ("reitimeout", Form::Duration("s"), LEASE),
-    (
-        "reidetail",
-        Form::OnOff,
-        "skcli module state shows the progress of a reintegration",
     ),
     ("iotimeout", Form::Duration("s"), WINDOWS),
     ("roflags", Form::Any, WINDOWS),
@@ -118,12 +112,6 @@ const WITHOUT_EFFECT_UNLESS: &[(&str, Form, &[&str], &str)] = &[
         Form::OnOff,
         &["on"],
         "access control lists are always replicated",
-    ),
-    (
-        "reiallowedbw",
-        Form::Any,
-        &["", "0", "unlimited"],
-        "the bandwidth of a reintegration is not limited yet",
     ),
     (
         "scripts",
@@ -152,6 +140,7 @@ impl Replication {
     ) -> Result<(Replication, Vec<Needed>), ConfigError> {
         let known: Vec<&'static str> = ["async", "syncat"]
             .into_iter()
+            .chain(tuning::ATTRIBUTES)
             .chain(WITHOUT_EFFECT.iter().map(|(name, _, _)| *name))
             .chain(WITHOUT_EFFECT_UNLESS.iter().map(|(name, _, _, _)| *name))
             .collect();
@@ -159,20 +148,14 @@ impl Replication {
         reading.children(element, &["replicated", "flow"], &[])?;
         let ack = read_ack(element, reading)?;
         read_others(element, reading)?;
-        for flow in reading.all(element, "flow") {
-            reading.attributes(flow, &["name"])?;
-            reading.childless(flow)?;
-            reading.notice(
-                flow.at,
-                "<flow> has no effect: replication uses the first LAN that works",
-            );
-        }
+        let tuning = ReplicationTuning::read(element, reading)?;
         let (mut needed, mut not_replicated) = (Vec::new(), BTreeMap::new());
         let directories = read_directories(element, reading, &mut needed, &mut not_replicated)?;
         Ok((
             Replication {
                 directories,
                 ack,
+                tuning,
                 not_replicated,
             },
             needed,

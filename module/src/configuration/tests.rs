@@ -121,10 +121,9 @@ fn a_full_configuration_means_what_it_says() {
     let expected = [
         "line 7, column 12: pulse of <heart> has no effect: heartbeats are sent six times in a lease, and every 150ms at least",
         "line 7, column 24: timeout of <heart> lowers the lease of the module's servers where it is shorter than that of the cluster, to 500ms at the least; skcli module install says which lease is in force",
-        "line 9, column 33: ident of <heartbeat> has no effect: replication uses the first LAN that works",
+        "line 9, column 7: ident of <heartbeat> counts by its place: for the second <heartbeat>, replication prefers the second address of each server",
         "line 21, column 25: mountoversuffix of <rfs> has no effect: the directory itself is mounted over, nothing is renamed",
         "line 21, column 68: packetsize of <rfs> has no effect: Sidekick chooses sizes and parallelism itself",
-        "line 21, column 89: nbrei of <rfs> has no effect: Sidekick chooses sizes and parallelism itself",
         "line 21, column 99: acl of <rfs> has no effect: access control lists are always replicated",
     ];
     assert_eq!(told, expected);
@@ -231,7 +230,7 @@ fn attributes_without_effect_give_a_notice_each() {
         (
             "",
             "",
-            "reiallowedbw=\"1000\"",
+            "reiallowedbw=\"fast\"",
             "reiallowedbw of <rfs> has no effect: the bandwidth",
         ),
         (

@@ -11,6 +11,7 @@ use super::at_boot::{self, AtBootError};
 use super::open_addition::OpenAddition;
 use super::other_server::AskServer;
 use super::scripts::Application;
+use super::tuning::MirrorTuning;
 use super::watching::Watching;
 use crate::member::Member;
 use crate::packages;
@@ -42,6 +43,7 @@ pub(super) struct Installed {
     pub(super) package: PackageHash,
     pub(super) configuration: Configuration,
     pub(super) copy: Arc<CopyGroup>,
+    pub(super) tuning: MirrorTuning,
     pub(super) addition: Arc<OpenAddition>,
     pub(super) application: Application,
     pub(super) watching: Watching,
@@ -72,7 +74,10 @@ impl Installed {
         at_boot::follow(member, module, record.package, &configuration.service, ask).await?;
         let watching = Watching::new(member, module, &configuration, &unpacked)?;
         let mut configs = copy_configs(member, record)?;
+        let tuning = MirrorTuning::default();
+        tuning.set(&configuration);
         for config in &mut configs {
+            config.tuning = Arc::clone(&tuning.of_copies);
             let local = configuration.rfs.not_replicated.get(&config.directory);
             config.local_files = local.map(|local| LocalFiles::new(local.matcher()));
         }
@@ -99,6 +104,7 @@ impl Installed {
             package: record.package,
             configuration,
             copy,
+            tuning,
             addition,
             application,
             watching,
@@ -118,6 +124,7 @@ pub(crate) fn copy_configs(
         state_dir: state_of_directory(&module_dir, number),
         run_dir: member.paths.run(),
         local_files: None,
+        tuning: Arc::default(),
     };
     Ok(record.directories.iter().enumerate().map(config).collect())
 }

@@ -20,6 +20,7 @@ use super::freezing::Freezer;
 use super::moving::Moving;
 use super::open_addition::OpenAddition;
 use super::partnership::{Partnership, StreamHistory};
+use super::tuning::MirrorTuning;
 use super::warden::Warden;
 use crate::core::address_times::AddressTimes;
 use crate::core::peer_stream::PeerStream;
@@ -41,6 +42,8 @@ pub(super) struct LeadingParts {
     pub module: ModuleName,
     /// The copy to mount.
     pub copy: Arc<CopyGroup>,
+    /// Names the LAN of replication.
+    pub tuning: MirrorTuning,
     /// The note of a proposed addition.
     pub addition: Arc<OpenAddition>,
     /// Where a failure of the disk is noted.
@@ -163,11 +166,13 @@ impl Leading {
         // Set the gate now, because the task below may start after the first request.
         warden.adjust(&lease);
         let moving = Moving {
+            tuning: parts.tuning.clone(),
             member: Arc::clone(&parts.member),
             module: parts.module.clone(),
             primary: Arc::clone(&primary),
         };
         let partnership = Partnership {
+            tuning: parts.tuning,
             member: parts.member,
             module: parts.module.clone(),
             primary: Arc::clone(&primary),

@@ -39,6 +39,7 @@ mod rule_actions;
 mod script_states;
 mod scripts;
 mod stopping_last;
+mod tuning;
 mod warden;
 mod watching;
 
@@ -454,6 +455,7 @@ impl Agent {
             member: Arc::clone(&self.member),
             module: self.module.clone(),
             copy: Arc::clone(&self.installed.copy),
+            tuning: self.installed.tuning.clone(),
             addition: Arc::clone(&self.installed.addition),
             disk_failure: self.disk_failure.clone(),
             is_first_tenure,

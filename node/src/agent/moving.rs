@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 
 use super::partnership::greeting;
+use super::tuning::MirrorTuning;
 use crate::member::Member;
 
 /// Moves the sessions of one tenure. This is a task of its own, because the session ends after a second of silence and the partnership may
@@ -16,6 +17,7 @@ pub(super) struct Moving {
     pub(super) member: Arc<Member>,
     pub(super) module: ModuleName,
     pub(super) primary: Arc<PrimaryGroup>,
+    pub(super) tuning: MirrorTuning,
 }
 
 impl Moving {
@@ -44,7 +46,11 @@ impl Moving {
 
     async fn move_on(&self, directory: usize, hello: Hello) {
         let (module, peer) = (&self.module, hello.to);
-        let link = match self.member.dial_mirror(ServerId(peer)).await {
+        let link = match self
+            .member
+            .dial_mirror(ServerId(peer), self.tuning.lan())
+            .await
+        {
             Ok(link) => link,
             Err(error) => {
                 tracing::debug!(%module, %error, "no LAN to server {peer} answers");

@@ -17,6 +17,7 @@ use super::PROPOSAL_DEADLINE;
 use super::by_hand::ByHand;
 use super::disk_failure::DiskFailure;
 use super::open_addition::OpenAddition;
+use super::tuning::MirrorTuning;
 use super::warden::Warden;
 use crate::core::partnership::{
     Facts, HOLD_PATIENCE, Move, StreamState, prepares_addition, syncs_before_dropping,
@@ -33,6 +34,8 @@ pub(super) struct Partnership {
     pub module: ModuleName,
     /// The mounted copy.
     pub primary: Arc<PrimaryGroup>,
+    /// Names the LAN of replication.
+    pub tuning: MirrorTuning,
     /// The note of a proposed addition.
     pub addition: Arc<OpenAddition>,
     /// Sets the gate.
@@ -233,7 +236,8 @@ impl Partnership {
 
     async fn dial_and_greet(&self, peer: ServerId, hello: Hello) -> anyhow::Result<()> {
         let directories = 0..self.primary.directory_count();
-        let dialled = try_join_all(directories.map(|_| self.member.dial_mirror(peer)));
+        let dialled =
+            try_join_all(directories.map(|_| self.member.dial_mirror(peer, self.tuning.lan())));
         let links = if hello.start == Start::Identical {
             tokio::time::timeout_at(self.started + HANDOVER_DIAL_MAX, dialled).await??
         } else {

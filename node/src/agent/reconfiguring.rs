@@ -92,6 +92,7 @@ impl Agent {
             let lease = self.member.consensus.lease();
             leading.change_addresses(&configuration.virtual_addresses, &lease)?;
         }
+        self.installed.tuning.set(&configuration);
         self.installed.configuration = configuration;
         self.installed.package = PackageHash(package.hash());
         Ok(())

@@ -58,7 +58,8 @@ impl MemberDialer {
         self.own.store(Arc::new(own));
     }
 
-    /// Opens the stream of a mirror to `peer`, over the LAN that answers first. The returned socket blocks, and the handshake is complete.
+    /// Opens the stream of a mirror to `peer`, over the LAN that answers first; `preferred_lan` has a head start.
+    /// The returned socket blocks, and the handshake is complete.
     ///
     /// # Errors
     /// A [`DialError`] inside, that of the address that failed last.
@@ -66,8 +67,11 @@ impl MemberDialer {
         &self,
         peer: ServerId,
         addresses: &[SocketAddr],
+        preferred_lan: usize,
     ) -> io::Result<(BlockingStream, ClientConnection)> {
-        let stream = self.dial_any(peer, addresses, ALPN_MIRROR).await?;
+        let stream = self
+            .dial_any(peer, addresses, preferred_lan, ALPN_MIRROR)
+            .await?;
         let (socket, tls) = stream.into_inner();
         let socket = socket.into_std()?;
         socket.set_nonblocking(false)?;
@@ -83,7 +87,7 @@ impl MemberDialer {
         peer: ServerId,
         addresses: &[SocketAddr],
     ) -> Result<Channel, DialError> {
-        let first = self.dial_any(peer, addresses, ALPN_GRPC).await?;
+        let first = self.dial_any(peer, addresses, 0, ALPN_GRPC).await?;
         let dialer = MemberDialer {
             security: Arc::clone(&self.security),
             own: Arc::clone(&self.own),
@@ -91,7 +95,7 @@ impl MemberDialer {
         let (dialer, known) = (Arc::new(dialer), Arc::new(addresses.to_vec()));
         over(first, move || {
             let (dialer, known) = (Arc::clone(&dialer), Arc::clone(&known));
-            async move { dialer.dial_any(peer, &known, ALPN_GRPC).await }
+            async move { dialer.dial_any(peer, &known, 0, ALPN_GRPC).await }
         })
         .await
     }
@@ -100,13 +104,16 @@ impl MemberDialer {
         &self,
         peer: ServerId,
         addresses: &[SocketAddr],
+        preferred_lan: usize,
         protocol: &[u8],
     ) -> Result<TlsStream<TcpStream>, DialError> {
+        let mut lans: Vec<usize> = (0..addresses.len()).collect();
+        lans.sort_by_key(|lan| *lan != preferred_lan);
         let mut dialling: FuturesUnordered<_> = (0u32..)
-            .zip(addresses)
-            .map(async |(lan, &address)| {
-                sleep(HEAD_START * lan).await;
-                self.dial_one(peer, lan as usize, address, protocol).await
+            .zip(lans)
+            .map(async |(turn, lan)| {
+                sleep(HEAD_START * turn).await;
+                self.dial_one(peer, lan, addresses[lan], protocol).await
             })
             .collect();
         let mut failure = DialError::NoAddress(peer);

@@ -170,7 +170,7 @@ async fn mirror_stream_is_handed_over_with_blocking_sockets_at_both_ends() {
     let (founder, second) = pair();
     let port = Port::of(&founder).await;
     let (mut socket, mut tls) = dialer(&second)
-        .dial_mirror(ServerId(1), &[port.address])
+        .dial_mirror(ServerId(1), &[port.address], 0)
         .await
         .unwrap();
     tokio::task::spawn_blocking(move || {
@@ -202,7 +202,7 @@ async fn first_address_that_answers_is_taken() {
     let port = Port::of(&founder).await;
     let addresses = [nobody(), port.address];
     dialer(&second)
-        .dial_mirror(ServerId(1), &addresses)
+        .dial_mirror(ServerId(1), &addresses, 0)
         .await
         .unwrap();
 }
@@ -241,7 +241,7 @@ async fn wrong_servers_are_named_for_what_they_are() {
     );
     // The same through the interfaces that speak `io::Error`.
     let error = dialer(&stranger)
-        .dial_mirror(ServerId(1), &[port.address])
+        .dial_mirror(ServerId(1), &[port.address], 0)
         .await
         .unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::PermissionDenied);
@@ -276,7 +276,7 @@ async fn expired_member_gets_nowhere() {
     let port = Port::of(&founder).await;
     // With TLS 1.3 the client learns of the refusal only after its own side of the handshake.
     let dialled = dialer(&expired)
-        .dial_mirror(ServerId(1), &[port.address])
+        .dial_mirror(ServerId(1), &[port.address], 0)
         .await;
     let outcome = tokio::task::spawn_blocking(move || {
         let (mut socket, mut tls) = dialled?;

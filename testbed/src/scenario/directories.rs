@@ -5,6 +5,7 @@ use super::copies::{on, power_on, wait_says};
 use super::figures::Figures;
 use super::force::wait_state;
 use crate::cluster::{MODULE, package};
+use crate::wait;
 use anyhow::ensure;
 use api::v1::ModuleState;
 use std::fs;
@@ -12,6 +13,8 @@ use std::time::Duration;
 
 /// A state is reached within this time.
 const SOON: Duration = Duration::from_secs(60);
+/// The start of `<rfs>`: replication prefers the second LAN, and names the files that it reintegrates.
+const TUNED: &str = r#"<heart><heartbeat name="a"/><heartbeat name="b" ident="flow"/></heart><rfs reidetail="on" reiallowedbw="9000" nbrei="3" "#;
 
 /// Goal: the directories of a module move together, and a copy counts only with all of them. Method: `logs` lies beside `app` on a file
 /// system in memory, which a power cut takes away like a broken disk.
@@ -28,8 +31,9 @@ pub(super) fn several_directories(arena: &mut Arena) -> anyhow::Result<Figures> 
     ensure!(arena.cluster().wait_mirrored(SOON)? == "s2");
     append(arena, "s2", 2)?;
     beside(arena, "s2", "grep s2 logs/own")?;
-    arena.lose_lan(0)?;
+    arena.lose_lan(2)?;
     append(arena, "s2", 3)?;
+    wait_logged(arena, "s2", "over another connection")?;
     arena.mend()?;
     let mut figures = Figures::default();
     let epochs = arena.cluster().module_state("s1")?.epoch - epoch;
@@ -49,6 +53,7 @@ pub(super) fn several_directories(arena: &mut Arena) -> anyhow::Result<Figures> 
         "{plan}"
     );
     skcli.run(&place)?;
+    wait_logged(arena, "s1", "/logs/rows")?;
     arena.cluster().wait_mirrored(SOON)?;
 
     arena.lab_mut().power_cut("s1")?;
@@ -65,7 +70,8 @@ fn install(arena: &Arena) -> anyhow::Result<()> {
         logs.display()
     );
     let path = package.join("conf/userconfig.xml");
-    fs::write(&path, fs::read_to_string(&path)?.replace("</rfs>", &second))?;
+    let text = fs::read_to_string(&path)?.replace("<rfs ", TUNED);
+    fs::write(&path, text.replace("</rfs>", &second))?;
     for server in ["s1", "s2"] {
         beside(arena, server, "mkdir logs; mount -t tmpfs logs logs")?;
     }
@@ -100,4 +106,16 @@ fn beside(arena: &Arena, server: &str, script: &str) -> anyhow::Result<()> {
         server,
         &format!("set -e; cd {}; {script}", parent.display()),
     )
+}
+
+fn wait_logged(arena: &Arena, server: &str, text: &str) -> anyhow::Result<()> {
+    let log = arena.lab().server(server)?.log();
+    wait::until(&format!("{server} to log {text:?}"), SOON, || {
+        let logged = fs::read_to_string(log).map_err(|error| error.to_string())?;
+        logged
+            .contains(text)
+            .then_some(())
+            .ok_or("it has not".to_owned())
+    })?;
+    Ok(())
 }

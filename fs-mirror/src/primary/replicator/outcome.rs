@@ -43,6 +43,12 @@ pub enum LossCause {
         /// The limit.
         limit: Duration,
     },
+    /// The peer is alive but does not take what is sent.
+    #[error("sending to the secondary took longer than {limit:?}")]
+    NotReading {
+        /// The limit.
+        limit: Duration,
+    },
     /// The peer could not apply a change: its copy leaves the in-sync set (R11).
     #[error("the secondary could not apply change {seq}: {}", io::Error::from_raw_os_error(*errno))]
     Refused {

@@ -10,8 +10,8 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::Epoch;
 use crate::primary::replicator::{
-    ACKNOWLEDGE_MAX, ACKNOWLEDGE_RESYNC_MAX, Completion, LossCause, PEER_SILENCE_MAX,
-    ReplicatorEvent, ReplicatorShared, Verdict,
+    ACKNOWLEDGE_SYNC_MAX, Completion, LossCause, PEER_SILENCE_MAX, ReplicatorEvent,
+    ReplicatorShared, Verdict,
 };
 use crate::primary::resync::ResyncListener;
 use crate::stream::PING_AFTER;
@@ -267,13 +267,22 @@ impl<'s, C: Completion> Reader<'s, C> {
             return Ok(());
         }
         self.checked_at = now;
+        let tuning = self.shared.tuning.get();
+        if let (Some(limit), Some(since)) = (tuning.send_max, self.session.outbox.sending_since())
+            && now.saturating_duration_since(since) > limit
+        {
+            return Err(LossCause::NotReading { limit });
+        }
         let state = self.shared.state.lock();
         let limit = if state.core.waits_for_peer() {
-            ACKNOWLEDGE_MAX
+            tuning.acknowledge_max
         } else {
-            ACKNOWLEDGE_RESYNC_MAX
+            tuning.acknowledge_resync_max
         };
-        match state.window.overdue(now, limit, ACKNOWLEDGE_RESYNC_MAX) {
+        match state
+            .window
+            .overdue(now, limit, ACKNOWLEDGE_SYNC_MAX.max(limit))
+        {
             Some(seq) => Err(LossCause::TooSlow { seq, limit }),
             None => Ok(()),
         }

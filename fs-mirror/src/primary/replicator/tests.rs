@@ -1,5 +1,7 @@
 //! The replicator over a real link, with a peer that does what each test says.
 
+mod slow_peer;
+
 use std::sync::mpsc;
 
 use crate::primary::replicator::*;
@@ -33,7 +35,8 @@ impl Fixture {
         let gate = Arc::new(Gate::open_forever());
         let (told, events) = mpsc::channel();
         let sink: EventSink = Box::new(move |event| drop(told.send(event)));
-        let replicator = Replicator::start(Epoch(5), counts_peer, gate.clone(), sink).unwrap();
+        let replicator =
+            Replicator::start(Epoch(5), counts_peer, gate.clone(), sink, Arc::default()).unwrap();
         Fixture {
             replicator: Arc::new(replicator),
             gate,

@@ -48,6 +48,7 @@ pub enum ResyncOutcome {
 #[derive(Debug)]
 pub struct ResyncSource<C: Completion> {
     fs: Arc<Fs<C>>,
+    copy: Arc<crate::Copy>,
     session: u64,
     inbox: Mutex<ResyncInbox>,
     told: Condvar,
@@ -76,6 +77,7 @@ enum ResyncEvent {
 struct PlannedObject {
     inode: Arc<Inode>,
     open: Option<OwnedFd>,
+    is_logged: bool,
 }
 
 /// The session ended, or the disk failed so that it will.
@@ -84,9 +86,10 @@ struct Over;
 
 impl<C: Completion> ResyncSource<C> {
     /// A resync of `session`, which need not have begun yet.
-    pub fn new(fs: Arc<Fs<C>>, session: u64) -> Arc<ResyncSource<C>> {
+    pub fn new(fs: Arc<Fs<C>>, copy: Arc<crate::Copy>, session: u64) -> Arc<ResyncSource<C>> {
         Arc::new(ResyncSource {
             fs,
+            copy,
             session,
             inbox: Mutex::default(),
             told: Condvar::new(),
@@ -203,6 +206,7 @@ impl<C: Completion> ResyncWork<'_, C> {
             PlannedObject {
                 inode: root,
                 open: None,
+                is_logged: false,
             },
         );
         self.plan.on_directory(FileId::ROOT);
@@ -253,6 +257,7 @@ impl<C: Completion> ResyncWork<'_, C> {
                 PlannedObject {
                     inode: found.inode,
                     open: None,
+                    is_logged: false,
                 },
             );
         }
@@ -279,12 +284,46 @@ impl<C: Completion> ResyncWork<'_, C> {
     }
 
     fn send(&mut self, block: BlockRange) -> Result<(), Over> {
+        self.wait_for_allowance(block.length)?;
+        self.log_once(block.file);
         match self.ship(block, Fs::ship_content)? {
             BlockShipment::Shipped { seq, length } => self.plan.on_sent(block, Some((seq, length))),
             BlockShipment::Nothing => self.plan.on_sent(block, None),
             BlockShipment::SessionOver => return Err(Over),
         }
         Ok(())
+    }
+
+    /// Waits until the bandwidth of resyncs allows `bytes` more.
+    fn wait_for_allowance(&mut self, bytes: u32) -> Result<(), Over> {
+        let now = Instant::now();
+        let at = self.source.copy.tuning().allow_resync(bytes, now);
+        if at <= now {
+            return Ok(());
+        }
+        self.flush();
+        let mut inbox = self.source.inbox.lock();
+        self.source
+            .told
+            .wait_while_until(&mut inbox, |inbox| !inbox.is_session_over, at);
+        if inbox.is_session_over {
+            Err(Over)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Names a file that differs, if the operator has asked for that.
+    fn log_once(&mut self, file: FileId) {
+        let ResyncSource { fs, copy, .. } = self.source;
+        if copy.tuning().get().logs_resynced_files
+            && let Some(held) = self.held.get_mut(&file)
+            && !std::mem::replace(&mut held.is_logged, true)
+            && let Ok(path) = fs.path_below_root(&held.inode)
+        {
+            let (directory, path) = (copy.directory().display(), path.escape_ascii());
+            tracing::info!(module = %copy.module(), "reintegrating {directory}/{path}");
+        }
     }
 
     fn ship(

@@ -55,8 +55,9 @@ impl Mirror {
 
     fn with(source: tempfile::TempDir, copy: TestCopy, options: SessionOptions) -> Mirror {
         let gate = Arc::new(Gate::open_forever());
-        let replicator =
-            Arc::new(Replicator::start(Epoch(3), false, gate, Box::new(|_| {})).unwrap());
+        let replicator = Arc::new(
+            Replicator::start(Epoch(3), false, gate, Box::new(|_| {}), Arc::default()).unwrap(),
+        );
         let mut primary = Primary::alone(source.path().to_owned());
         let is_lost = Arc::default();
         let (session, ended) = connect(

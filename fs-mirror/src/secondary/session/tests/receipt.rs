@@ -219,7 +219,8 @@ fn a_takeover_applies_everything_that_was_acknowledged() {
     const FILES: std::ops::Range<u64> = 2..6;
     for round in 0..5 {
         let gate = Arc::new(Gate::open_forever());
-        let replicator = Replicator::start(Epoch(3), true, gate, Box::new(|_| {})).unwrap();
+        let replicator =
+            Replicator::start(Epoch(3), true, gate, Box::new(|_| {}), Arc::default()).unwrap();
         let (source, copy) = (tempfile::tempdir().unwrap(), TestCopy::new());
         let primary = Primary::alone(source.path().to_owned());
         let mut hello = hello(3, 1);

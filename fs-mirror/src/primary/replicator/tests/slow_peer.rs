@@ -1,0 +1,54 @@
+//! A peer that lives, but does not keep up.
+
+use super::*;
+use crate::TuningValues;
+
+const LIMIT: Duration = Duration::from_millis(100);
+
+/// Ships so many changes of 1 MiB in session 1, without sending them.
+fn ship_mebibytes(fixture: &Fixture, count: usize) {
+    let data = vec![0; wire::DATA_BYTES_MAX];
+    for _ in 0..count {
+        fixture.replicator.ship(
+            1,
+            &Change::Write {
+                file: FileId(2),
+                offset: 0,
+                data: &data,
+            },
+        );
+    }
+}
+
+/// The peer neither reads nor acknowledges, and shows that it lives until the session ends.
+fn loss_with(counts_peer: bool, tune: impl FnOnce(&mut TuningValues)) -> LossCause {
+    let (fixture, mut peer) = Fixture::lock_step();
+    fixture
+        .replicator
+        .set_record(Epoch(5), counts_peer)
+        .unwrap();
+    let mut values = TuningValues::default();
+    tune(&mut values);
+    fixture.replicator.shared.tuning.set(values);
+    ship_mebibytes(&fixture, 32);
+    let mut pong = Vec::new();
+    wire::encode(&mut pong, peer.epoch, 0, &Message::Pong);
+    eventually("the session ends", || {
+        peer.sender.send(pong.clone()).is_err() || fixture.replicator.session() == 0
+    });
+    fixture.loss()
+}
+
+#[test]
+fn each_time_limit_ends_the_session() {
+    let locked = loss_with(true, |values| values.acknowledge_max = LIMIT);
+    let resyncing = loss_with(false, |values| values.acknowledge_resync_max = LIMIT);
+    for cause in [locked, resyncing] {
+        assert!(
+            matches!(cause, LossCause::TooSlow { seq: 1, .. }),
+            "{cause}"
+        );
+    }
+    let cause = loss_with(true, |values| values.send_max = Some(LIMIT));
+    assert!(matches!(cause, LossCause::NotReading { .. }), "{cause}");
+}

@@ -1,0 +1,89 @@
+//! Limits that an operator may change while a module runs.
+
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+/// A resync that has sent nothing for a while may catch up on this much of its allowance.
+const BURST: Duration = Duration::from_millis(100);
+
+/// The limits of one module.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TuningValues {
+    /// Content that a resync may send in a second, for all directories together.
+    pub resync_bytes_per_second: Option<u64>,
+    /// A resync logs each file of which it sends something.
+    pub logs_resynced_files: bool,
+    /// Threads of a secondary that compare and write, beside the receiving one. Counts from the next session.
+    pub workers: usize,
+    /// A change that requests wait for and that is not acknowledged for so long makes the peer too slow to keep.
+    pub acknowledge_max: Duration,
+    /// The same while nothing waits for the peer: removing a tree in a resync takes its time.
+    pub acknowledge_resync_max: Duration,
+    /// A peer that does not take the frames of one sending for so long is too slow as well.
+    pub send_max: Option<Duration>,
+}
+
+impl Default for TuningValues {
+    fn default() -> TuningValues {
+        TuningValues {
+            resync_bytes_per_second: None,
+            logs_resynced_files: false,
+            workers: 2,
+            acknowledge_max: Duration::from_secs(30),
+            acknowledge_resync_max: Duration::from_secs(600),
+            send_max: None,
+        }
+    }
+}
+
+/// The limits in force. The node and all directories of a module share them.
+#[derive(Debug, Default)]
+pub struct Tuning {
+    values: Mutex<TuningValues>,
+    /// The content that resyncs have sent uses up their allowance until then.
+    used_until: Mutex<Option<Instant>>,
+}
+
+impl Tuning {
+    /// Puts other limits in force.
+    pub fn set(&self, values: TuningValues) {
+        *self.values.lock() = values;
+    }
+
+    pub(crate) fn get(&self) -> TuningValues {
+        *self.values.lock()
+    }
+
+    /// Takes the allowance for `bytes` of a resync, and returns the time at which they may be sent.
+    pub(crate) fn allow_resync(&self, bytes: u32, now: Instant) -> Instant {
+        let mut used_until = self.used_until.lock();
+        let Some(rate) = self.get().resync_bytes_per_second.filter(|rate| *rate > 0) else {
+            *used_until = None;
+            return now;
+        };
+        let earliest = now.checked_sub(BURST).unwrap_or(now);
+        let at = used_until.map_or(now, |until| until.max(earliest));
+        *used_until = Some(at + Duration::from_nanos(u64::from(bytes) * 1_000_000_000 / rate));
+        at
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blocks_leave_at_the_rate_and_a_pause_saves_little() {
+        let (tuning, start) = (Tuning::default(), Instant::now());
+        tuning.set(TuningValues {
+            resync_bytes_per_second: Some(1000),
+            ..TuningValues::default()
+        });
+        let at =
+            |ms| (tuning.allow_resync(500, start + Duration::from_millis(ms)) - start).as_millis();
+        assert_eq!([0, 0, 510, 9000, 9000].map(at), [0, 500, 1000, 8900, 9400]);
+        tuning.set(TuningValues::default());
+        assert_eq!(at(9000), 9000);
+    }
+}
