@@ -78,9 +78,9 @@ impl<C: Completion> Fs<C> {
         ticket
     }
 
-    /// Waits until the resync may ship `bytes` more.
-    pub(crate) fn pace(&self, bytes: usize) {
-        self.shipping.reserve(bytes);
+    /// Waits while too much is in flight for another listing.
+    pub(crate) fn pace(&self) {
+        self.shipping.reserve(0);
     }
 
     /// Ends the session, because a part of the tree cannot be described to the secondary.

@@ -262,7 +262,9 @@ impl ApplySession {
         let receiver = receiver.map_err(AcceptError::Thread)?;
         let pulse = session.shared.clone();
         session.spawn("mirror-receive", move || on_end(receiver.run()))?;
-        session.spawn("mirror-pulse", move || pulse.keep_alive())?;
+        session.spawn("mirror-pulse", move || {
+            pulse.outbox.run_pulse(&Message::Pong)
+        })?;
         Ok(session)
     }
 
@@ -282,7 +284,7 @@ impl ApplySession {
         }
         // The pulse thread sends the lost bytes again, so that a primary that dies at this moment does not delay a
         // takeover.
-        self.shared.wake_pulse();
+        self.shared.outbox.wake_pulse();
         Ok(resumed?)
     }
 

@@ -2,21 +2,28 @@
 //!
 //! Flat combining: frames are appended under a short lock; [`Outbox::kick`] makes its caller the sender when nobody
 //! sends, so that a single writer pays no hand-over to another thread, and many writers share one system call. Frames
-//! that are appended meanwhile go with the sender's next batch.
+//! that are appended meanwhile go with the sender's next batch. After a few batches the pulse thread takes over, because
+//! writers that wait for no acknowledgement would keep the caller from its own work for ever.
 
 use std::time::Instant;
 
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::Epoch;
+use crate::stream::PING_AFTER;
 use crate::stream::link::{LinkHandle, LinkSender};
 use crate::stream::wire::{self, ACK_SEQS_MAX, Acks, Message};
+use crate::tick::until_tick;
+
+/// Batches that one call of [`Outbox::kick`] sends.
+const BATCHES_MAX: usize = 4;
 
 /// Both sides have one per session. The limit of changes in flight bounds its size.
 #[derive(Debug)]
 pub(crate) struct Outbox {
     state: Mutex<OutboxState>,
     link: LinkHandle,
+    pulse: Condvar,
 }
 
 #[derive(Debug)]
@@ -33,7 +40,10 @@ struct OutboxState {
     spare: Vec<u8>,
     sending_since: Option<Instant>,
     has_failed: bool,
-    /// Something was sent since the last [`Outbox::take_was_used`].
+    /// The pulse thread has to send now.
+    is_pulse_due: bool,
+    is_over: bool,
+    /// Something was sent since the pulse thread last looked.
     was_used: bool,
     bytes_sent: u64,
 }
@@ -49,12 +59,15 @@ impl Outbox {
             spare: Vec::new(),
             sending_since: None,
             has_failed: false,
+            is_pulse_due: false,
+            is_over: false,
             was_used: false,
             bytes_sent: 0,
         };
         Outbox {
             state: Mutex::new(state),
             link,
+            pulse: Condvar::new(),
         }
     }
 
@@ -85,20 +98,24 @@ impl Outbox {
         }
     }
 
-    /// Sends the waiting frames, or leaves them to a thread that is sending already. May block while the peer does not
-    /// read.
+    /// Sends the waiting frames, or leaves them to another thread. May block while the peer does not read.
     /// A failure closes the link, which ends the session in the thread that reads.
     pub(crate) fn kick(&self) {
         let mut state = self.state.lock();
         let Some(mut sender) = state.sender.take() else {
             return;
         };
-        loop {
+        for batches in 0.. {
             state.encode_acks();
             // Checked under the lock: the thread that moves the link calls `kick` afterwards.
             if state.pending.is_empty() && !sender.must_follow() {
                 state.sender = Some(sender);
                 return;
+            }
+            if batches == BATCHES_MAX {
+                state.sender = Some(sender);
+                drop(state);
+                return self.wake_pulse();
             }
             let spare = std::mem::take(&mut state.spare);
             let batch = std::mem::replace(&mut state.pending, spare);
@@ -127,9 +144,38 @@ impl Outbox {
         }
     }
 
-    /// True when anything was sent since the last call.
-    pub(crate) fn take_was_used(&self) -> bool {
-        std::mem::take(&mut self.state.lock().was_used)
+    /// The work of the pulse thread, until [`Outbox::end_pulse`]: sends what others have left, and `sign_of_life` when nothing
+    /// was sent for a while.
+    pub(crate) fn run_pulse(&self, sign_of_life: &Message<'_>) {
+        let mut state = self.state.lock();
+        loop {
+            let is_idle = |state: &mut OutboxState| !state.is_pulse_due && !state.is_over;
+            self.pulse
+                .wait_while_for(&mut state, is_idle, until_tick(PING_AFTER));
+            if state.is_over {
+                return;
+            }
+            state.is_pulse_due = false;
+            let was_used = std::mem::take(&mut state.was_used);
+            MutexGuard::unlocked(&mut state, || {
+                if !was_used {
+                    self.append(0, sign_of_life);
+                }
+                self.kick();
+            });
+        }
+    }
+
+    /// Makes the pulse thread send what is queued, so that the caller does not block.
+    pub(crate) fn wake_pulse(&self) {
+        self.state.lock().is_pulse_due = true;
+        self.pulse.notify_one();
+    }
+
+    /// Ends the pulse thread, because the session is over.
+    pub(crate) fn end_pulse(&self) {
+        self.state.lock().is_over = true;
+        self.pulse.notify_one();
     }
 
     /// The time at which the batch that is being sent began.

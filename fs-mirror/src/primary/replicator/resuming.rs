@@ -21,7 +21,7 @@ impl<C: Completion> Replicator<C> {
         let resumed = move_session(&session, link, hello);
         self.shared.state.lock().is_attaching = false;
         // The pulse thread sends the lost bytes again, because sending may block.
-        session.wake_pulse();
+        session.outbox.wake_pulse();
         resumed
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use crate::Epoch;
 use crate::primary::replicator::{
@@ -14,7 +14,6 @@ use crate::primary::replicator::{
     ReplicatorShared, Verdict,
 };
 use crate::primary::resync::ResyncListener;
-use crate::stream::PING_AFTER;
 use crate::stream::link::{Link, LinkError, LinkHandle, LinkReceiver, Received};
 use crate::stream::outbox::Outbox;
 use crate::stream::wire::{self, Acks, Hello, Message};
@@ -33,14 +32,12 @@ pub(super) struct Session {
     /// Nothing was heard for `QUIET_AFTER`.
     is_quiet: AtomicBool,
     ending: Mutex<SessionEnding>,
-    ended: Condvar,
 }
 
 #[derive(Default)]
 struct SessionEnding {
     /// The first reason given is the one that is reported.
     cause: Option<LossCause>,
-    is_over: bool,
     threads: Vec<std::thread::JoinHandle<()>>,
 }
 
@@ -59,7 +56,6 @@ impl Session {
             epoch: hello.epoch,
             is_quiet: AtomicBool::new(false),
             ending: Mutex::default(),
-            ended: Condvar::new(),
         };
         (session, receiver)
     }
@@ -75,7 +71,7 @@ impl Session {
         let (session, pulse) = (self.clone(), self.clone());
         let pulse = builder()
             .name("mirror-pulse".into())
-            .spawn(move || pulse.keep_alive())?;
+            .spawn(move || pulse.outbox.run_pulse(&Message::Ping))?;
         self.ending.lock().threads.push(pulse);
         let shared = shared.clone();
         let reader = builder()
@@ -92,11 +88,8 @@ impl Session {
 
     /// Ends the session. The reading thread notices that and reports it.
     pub(super) fn end(&self, cause: LossCause) {
-        let mut ending = self.ending.lock();
-        ending.cause.get_or_insert(cause);
-        ending.is_over = true;
-        drop(ending);
-        self.ended.notify_all();
+        self.ending.lock().cause.get_or_insert(cause);
+        self.outbox.end_pulse();
         self.link.close();
     }
 
@@ -111,29 +104,6 @@ impl Session {
             // A thread that panicked has already taken the process down or left its message.
             let _ = thread.join();
         }
-    }
-
-    fn keep_alive(&self) {
-        let mut ending = self.ending.lock();
-        while !ending.is_over {
-            self.ended
-                .wait_for(&mut ending, crate::tick::until_tick(PING_AFTER));
-            if ending.is_over {
-                return;
-            }
-            parking_lot::MutexGuard::unlocked(&mut ending, || {
-                if !self.outbox.take_was_used() {
-                    self.outbox.append(0, &Message::Ping);
-                }
-                // May block while the peer does not read; the reading thread then ends the session.
-                self.outbox.kick();
-            });
-        }
-    }
-
-    /// Wakes the pulse thread to send what is queued, so that the caller does not block.
-    pub(super) fn wake_pulse(&self) {
-        self.ended.notify_all();
     }
 
     fn read<C: Completion>(&self, shared: &ReplicatorShared<C>, receiver: LinkReceiver) {

@@ -265,9 +265,7 @@ impl<C: Completion> ResyncWork<'_, C> {
 
     fn list(&mut self, directory: FileId) {
         if let Some(held) = self.held.get(&directory) {
-            self.source
-                .fs
-                .pace(crate::primary::resync::BLOCK_BYTES as usize);
+            self.source.fs.pace();
             self.source.fs.list(&held.inode, self.source.session);
             self.source.fs.flush();
         }
@@ -344,7 +342,7 @@ impl<C: Completion> ResyncWork<'_, C> {
         let Some(open) = &held.open else {
             return Ok(BlockShipment::Nothing);
         };
-        fs.pace(crate::primary::resync::BLOCK_BYTES as usize);
+        // Blocks do not wait for room in flight, which smaller writes would always take first. The plan limits them.
         let BlockRange {
             file,
             offset,

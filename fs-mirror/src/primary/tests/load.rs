@@ -45,12 +45,19 @@ impl Load {
         self.done.load(Ordering::Relaxed)
     }
 
-    pub(super) fn stop(self) -> u64 {
+    pub(super) fn stop(mut self) -> u64 {
         self.is_stopped.store(true, Ordering::Relaxed);
-        for thread in self.threads {
+        for thread in self.threads.drain(..) {
             thread.join().unwrap();
         }
         self.done.load(Ordering::Relaxed)
+    }
+}
+
+/// A test that fails must not leave threads that write while its directories are removed.
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
     }
 }
 

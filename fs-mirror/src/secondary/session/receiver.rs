@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use crate::Copy;
 use crate::Epoch;
@@ -15,11 +15,11 @@ use crate::secondary::session::object::Object;
 use crate::secondary::session::pool::{Job, JobHandler, Owed, Pool};
 use crate::secondary::session::tree::ObjectTree;
 use crate::secondary::session::{EndCause, OnReceipt, PRIMARY_SILENCE_MAX, SessionOptions};
+use crate::stream::IN_FLIGHT_BYTES_MAX;
 use crate::stream::change::Change;
 use crate::stream::link::{LinkError, LinkHandle, LinkReceiver, LinkSender, Received};
 use crate::stream::outbox::Outbox;
 use crate::stream::wire::{self, FRAME_BYTES_MAX, Message, WireError};
-use crate::stream::{IN_FLIGHT_BYTES_MAX, PING_AFTER};
 
 /// A change with fewer bytes of data is applied at once: handing it over would cost more.
 const INLINE_BYTES_MAX: usize = 16 << 10;
@@ -42,7 +42,6 @@ pub(super) struct SessionState {
     has_failed: AtomicBool,
     failure: Mutex<Option<(u64, ApplyError)>>,
     is_over: Mutex<bool>,
-    over: Condvar,
 }
 
 impl SessionState {
@@ -61,7 +60,6 @@ impl SessionState {
             has_failed: AtomicBool::new(false),
             failure: Mutex::new(None),
             is_over: Mutex::new(false),
-            over: Condvar::new(),
         }
     }
 
@@ -118,35 +116,13 @@ impl SessionState {
         }
     }
 
-    /// Shows the primary that we live while a change takes its time.
-    pub(super) fn keep_alive(&self) {
-        let mut is_over = self.is_over.lock();
-        while !*is_over {
-            self.over
-                .wait_for(&mut is_over, crate::tick::until_tick(PING_AFTER));
-            if !*is_over {
-                parking_lot::MutexGuard::unlocked(&mut is_over, || {
-                    if !self.outbox.take_was_used() {
-                        self.outbox.append(0, &Message::Pong);
-                    }
-                    self.outbox.kick();
-                });
-            }
-        }
-    }
-
-    /// Wakes the pulse thread to send what is queued, so that the caller does not block.
-    pub(super) fn wake_pulse(&self) {
-        self.over.notify_all();
-    }
-
     pub(super) fn is_over(&self) -> bool {
         *self.is_over.lock()
     }
 
     fn set_over(&self) {
         *self.is_over.lock() = true;
-        self.over.notify_all();
+        self.outbox.end_pulse();
     }
 }
 

@@ -52,3 +52,21 @@ fn each_time_limit_ends_the_session() {
     let cause = loss_with(true, |values| values.send_max = Some(LIMIT));
     assert!(matches!(cause, LossCause::NotReading { .. }), "{cause}");
 }
+
+/// Goal: a thread that sends, such as that of a resync, gets back to its own work although writers never let the queue run empty.
+/// Method: one more change is shipped for each that the peer reads, and the backlog is larger than the buffers of the sockets.
+#[test]
+fn regression_a_steady_writer_does_not_keep_another_thread_sending() {
+    const BACKLOG: usize = 16;
+    let fixture = Fixture::new(false);
+    let mut peer = fixture.attach(1);
+    ship_mebibytes(&fixture, BACKLOG);
+    let replicator = Arc::clone(&fixture.replicator);
+    let sending = std::thread::spawn(move || replicator.flush());
+    for _ in 0..6 * BACKLOG {
+        ship_mebibytes(&fixture, 1);
+        let (seq, _) = peer.next();
+        peer.ack(&[seq]);
+    }
+    assert!(sending.is_finished());
+}
