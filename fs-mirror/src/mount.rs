@@ -236,8 +236,8 @@ impl Mount {
     }
 
     /// Makes the kernel forget the content of open files, because it would show that to whoever has them open although another server leads.
-    /// After the abort this waits for no request.
-    fn forget_pages(&self) {
+    /// Before the abort this may wait for requests, so the gate must be fenced; after it, newer kernels refuse.
+    pub(crate) fn forget_pages(&self) {
         let (nodes, notifier) = (self.fs.open_files(), self.notifier.clone());
         let (done, forgotten) = mpsc::channel();
         thread::spawn(move || {

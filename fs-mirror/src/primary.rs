@@ -510,6 +510,7 @@ impl Primary {
     /// Nothing may be acknowledged on the way down, and no thread of the mount may be left waiting.
     fn abort(&self, mount: Mount) -> Result<(), UnmountError> {
         self.fence();
+        mount.forget_pages();
         mount
             .stop(mount::MountEnd::Abort)
             .map_err(|(error, _)| error)
