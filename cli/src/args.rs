@@ -2,12 +2,14 @@
 
 pub(crate) mod cluster;
 pub(crate) mod errd;
+pub(crate) mod farm;
 pub(crate) mod import;
 pub(crate) mod module;
 pub(crate) mod values;
 
 use clap::{Parser, Subcommand};
 use cluster::ClusterVerb;
+use farm::{FarmVerb, NodeVerb};
 use module::ModuleVerb;
 use std::path::PathBuf;
 
@@ -19,7 +21,7 @@ Exit codes:
   3  the daemon cannot be reached
   4  refused: the cluster's rules or its present state do not allow it
   5  no answer: no majority, or not in time; what was asked may still happen (see: skcli cluster events)
-  module state -q: STOP 0, WAIT 1, ALONE 2, PRIM 3, SECOND 4; 255 when the state is not known
+  module state -q: STOP 0, WAIT 1, ALONE 2, UP 2, PRIM 3, SECOND 4; 255 when the state is not known
   module get -r: up 0, otherwise 1
 
 Environment: SIDEKICK_ROOT as --root, NO_COLOR for plain text. In scripts SK_MODULE names the module for get, set and note.";
@@ -71,6 +73,16 @@ pub(crate) enum Verb {
     Module {
         #[command(subcommand)]
         verb: ModuleVerb,
+    },
+    /// Farm modules: how their servers share the clients
+    Farm {
+        #[command(subcommand)]
+        verb: FarmVerb,
+    },
+    /// One server, with all its modules
+    Node {
+        #[command(subcommand)]
+        verb: NodeVerb,
     },
     /// Run a command of SafeKit, as its users and its scripts type it
     Safekit(Safekit),

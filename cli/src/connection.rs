@@ -2,6 +2,7 @@
 
 use crate::failure::Failure;
 use api::v1::cluster_client::ClusterClient;
+use api::v1::farm_client::FarmClient;
 use api::v1::module_client::ModuleClient;
 use hyper_util::rt::TokioIo;
 use std::io;
@@ -31,6 +32,10 @@ impl DaemonClient {
 
     pub(crate) async fn cluster(&self) -> Result<ClusterClient<Channel>, Failure> {
         Ok(ClusterClient::new(connect(&self.socket).await?))
+    }
+
+    pub(crate) async fn farm(&self) -> Result<FarmClient<Channel>, Failure> {
+        Ok(FarmClient::new(connect(&self.socket).await?))
     }
 
     pub(crate) async fn module(&self) -> Result<ModuleClient<Channel>, Failure> {

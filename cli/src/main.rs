@@ -22,6 +22,7 @@ mod safekit;
 mod template;
 mod verbs;
 
+use args::farm::NodeVerb;
 use args::module::calling_module;
 use args::{Args, Safekit, Verb};
 use clap::{CommandFactory, Parser};
@@ -46,6 +47,10 @@ fn run(args: &Args, output: &Output) -> Result<u8, Failure> {
         Verb::Completions { shell } => output.bytes(&completions(*shell)).map(|()| 0),
         Verb::Cluster { verb } => block_on(verbs::cluster::run(verb, &daemon, output)),
         Verb::Module { verb } => block_on(verbs::module::run(verb, &daemon, output)),
+        Verb::Farm { verb } => block_on(verbs::farm::run(verb, &daemon, output)),
+        Verb::Node {
+            verb: NodeVerb::Drain(drain),
+        } => block_on(verbs::farm::drain(drain, &daemon, output)),
         Verb::Safekit(old) => run_safekit(old, args, output),
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod check;
 pub(crate) mod cluster;
 pub(crate) mod configuration;
 pub(crate) mod errd;
+pub(crate) mod farm;
 pub(crate) mod json;
 pub(crate) mod module;
 mod table;

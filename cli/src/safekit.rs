@@ -54,7 +54,7 @@ pub(crate) fn translate(words: &[String], calling: Option<&str>) -> Result<Vec<S
 /// Finds the verb at the beginning of `words`. Returns it with its own words and its arguments.
 fn find(words: &[String]) -> Option<(&'static Verb, &'static str, &[String])> {
     // "cluster state" comes before "state", and "boot webon" before "boot".
-    [2, 1].into_iter().find_map(|count| {
+    (1..=words.len()).rev().find_map(|count| {
         let (own, given) = words.split_at_checked(count)?;
         let own = own.join(" ");
         let mut names = TABLE

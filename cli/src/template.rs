@@ -3,11 +3,11 @@
 //! A template is a module. Its words are the macros of its configuration, one a line:
 //! `<macro name="WORD" value="DEFAULT"/> <!-- MEANING -->`. A word without a default is needed, and its meaning ends with
 //! `such as EXAMPLE`. In a default, `@NAME@` is the name of the module. The first comment says what the template is for, and behind
-//! `On both servers:` what to type there first.
+//! `On each server:` what to type there first.
 
 /// Where a template says what its words are.
 pub(crate) const CONFIGURATION: &str = "conf/userconfig.xml";
-const PREPARATION: &str = "On both servers:";
+const PREPARATION: &str = "On each server:";
 
 pub(crate) struct Template {
     pub(crate) name: &'static str,

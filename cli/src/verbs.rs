@@ -3,6 +3,7 @@
 pub(crate) mod cluster;
 mod configuration;
 mod errd;
+pub(crate) mod farm;
 mod import;
 mod local;
 pub(crate) mod module;

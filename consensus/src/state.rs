@@ -10,10 +10,12 @@ mod apply;
 pub mod command;
 mod directories;
 mod events;
+mod farm;
 mod hearts;
 mod ids;
 mod members;
 mod mirror;
+mod outline;
 mod rejection;
 mod uncounted;
 mod validate;
@@ -26,7 +28,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use serde::{Deserialize, Serialize};
 
 pub use command::{Accepted, Command, Proposal, REASON_MAX, StepDownReason};
-pub use events::{EVENTS_MAX, EVIDENCE_MAX, Event, EventKind};
+pub use events::{EVENTS_MAX, EVIDENCE_MAX, Event, EventKind, FarmEvent};
+pub use farm::{
+    BucketBits, Deal, FARM_GROUPS_MAX, FARM_SERVERS_MAX, FarmRecord, FarmServer, FarmSettings,
+    Farms, Presence, Share,
+};
 pub use ids::{
     Epoch, EventId, Incarnation, MemberName, ModuleName, NAME_LENGTH_MAX, NameError, PackageHash,
     PackageHashError, ServerId, Who,
@@ -38,6 +44,7 @@ pub use members::{
 pub use mirror::{
     ADDRESSES_MAX, AckMode, DIRECTORIES_MAX, MODULES_MAX, MirrorRecord, Standing, VACANT, Wanted,
 };
+pub use outline::Outline;
 pub use rejection::{DirectoryProblem, Rejection, RunningConflict};
 pub use validate::Violation;
 
@@ -56,7 +63,7 @@ pub struct ClusterState {
     pub removed: BTreeSet<ServerId>,
     /// Join tokens, by the SHA-256 of their secret.
     pub tokens: BTreeMap<[u8; 32], Token>,
-    /// The modules.
+    /// The mirror modules.
     pub modules: BTreeMap<ModuleName, MirrorRecord>,
     /// The highest epoch of any module that was uninstalled. New modules begin above it, because a copy refuses older epochs for ever, even
     /// when a module of the same name comes back.
@@ -75,6 +82,9 @@ pub struct ClusterState {
     pub events: VecDeque<Event>,
     /// The number of the newest event.
     pub last_event: EventId,
+    /// The farm and light modules. A snapshot has them behind the rest, so that the first release can read one without farms.
+    #[serde(skip)]
+    pub farms: Farms,
 }
 
 impl ClusterState {

@@ -1,12 +1,14 @@
 //! The configuration of a module, read from `userconfig.xml`.
 //!
 //! One file per section of the language. A section reads itself from its element; the shared tools (`reading`) refuse
-//! unknown words, expand macros and keep the notices. Sections that come later are refused by name here.
+//! unknown words, expand macros and keep the notices.
 
+mod balancing;
 mod check;
 mod cluster;
 mod errd;
 mod failover;
+mod farm;
 mod gathering;
 mod heart;
 mod mending;
@@ -20,6 +22,7 @@ mod vhost;
 mod vip;
 mod watching;
 
+pub use balancing::{Balancing, BalancingRule, Delivery, Group, Protocol, Spread};
 pub use cluster::{Cluster, Server};
 pub use gathering::is_program_name;
 pub use heart::{Heart, Heartbeat};
@@ -42,12 +45,6 @@ use reading::Reading;
 use serde::Serialize;
 use std::net::IpAddr;
 
-/// Sections of `<service>` that Sidekick does not do yet, with the reason told.
-const LATER_SECTIONS: &[(&str, &str)] = &[(
-    "farm",
-    "farm modules come in a later version; a mirror module serves from one server at a time",
-)];
-
 /// Attributes of `<safe>` that tell an editor where the words are described, such as `docs/userconfig.xsd`.
 const OF_EDITORS: &[&str] = &["xmlns", "xmlns:xsi", "xsi:nonamespaceschemalocation"];
 
@@ -60,9 +57,11 @@ pub struct Configuration {
     pub service: Service,
     /// `<heart>`: the LANs that the module names.
     pub heart: Heart,
-    /// `<vip>`: addresses that follow the primary, in the order of the file.
+    /// `<vip>`: addresses that follow the primary, or that all servers of a farm have, in the order of the file.
     pub virtual_addresses: Vec<VirtualAddress>,
-    /// `<rfs>`: the replicated directories, and when a write is acknowledged.
+    /// `<vip>` of a farm: how its servers share the clients.
+    pub balancing: Option<Balancing>,
+    /// `<rfs>`: the replicated directories, and when a write is acknowledged. Only a mirror has directories.
     pub rfs: Replication,
     /// `<user>`: the scripts; without it none is run.
     pub user: Option<User>,
@@ -125,20 +124,27 @@ impl Configuration {
     }
 
     fn of_service(element: &Element, reading: &mut Reading) -> Result<Configuration, ConfigError> {
-        // The mode first, so that the error for a farm says that farms come later, not that <farm> is unknown.
         let (mode, service) = Service::read(element, reading)?;
         let known = [
-            "heart", "vip", "rfs", "user", "vhost", "errd", "check", "failover",
+            "heart", "farm", "vip", "rfs", "user", "vhost", "errd", "check", "failover",
         ];
-        reading.children(element, &known, LATER_SECTIONS)?;
-        let heart = match reading.optional(element, "heart")? {
-            Some(heart) => Heart::read(heart, reading)?,
-            None => Heart::default(),
+        reading.children(element, &known, &[])?;
+        farm::refuse_other_modes(element, mode)?;
+        let heart = match (
+            reading.optional(element, "heart")?,
+            reading.optional(element, "farm")?,
+        ) {
+            (Some(heart), _) => Heart::read(heart, reading)?,
+            (None, Some(farm)) => farm::read(farm, reading)?,
+            (None, None) => Heart::default(),
         };
         let (virtual_addresses, brought) = match reading.optional(element, "vip")? {
-            Some(vip) => vip::read(vip, reading)?,
+            Some(vip) => vip::read(vip, mode, reading)?,
             None => Default::default(),
         };
+        let balancing = (mode == Mode::Farm)
+            .then(|| Balancing::read(element, &virtual_addresses, reading))
+            .transpose()?;
         let user = match reading.optional(element, "user")? {
             Some(user) => Some(User::read(user, reading)?),
             None => None,
@@ -155,26 +161,43 @@ impl Configuration {
             reading,
         )?;
         // Last, because a missing section cannot be mended to find the mistakes in the others.
-        let rfs = reading.required(element, "rfs")?;
-        let (mut rfs, to_check) = Replication::read(rfs, reading)?;
-        gathering::wait_for_paths(to_check, &mut watching);
-        if !service.failover && rfs.ack == AckMode::Disk {
-            // The cluster state then keeps the copy of a lost primary in the in-sync set, so that it can lead again.
-            rfs.ack = AckMode::Receipt;
-            let works = "failover=\"off\" of <service> works with async=\"second\" alone: a write is answered when the secondary has received it, a sync when both disks have it; a primary that lost power leads again with what was synced";
-            reading.notice(element.at, works);
-        }
+        let rfs = match mode {
+            Mode::Mirror => read_replication(element, &service, &mut watching, reading)?,
+            Mode::Farm | Mode::Light => {
+                farm::note_words_of_mirrors(element, &watching, reading);
+                Replication::default()
+            }
+        };
         Ok(Configuration {
             mode,
             service,
             heart,
             virtual_addresses,
+            balancing,
             rfs,
             user,
             virtual_host,
             watching,
         })
     }
+}
+
+fn read_replication(
+    element: &Element,
+    service: &Service,
+    watching: &mut Watching,
+    reading: &mut Reading,
+) -> Result<Replication, ConfigError> {
+    let rfs = reading.required(element, "rfs")?;
+    let (mut rfs, to_check) = Replication::read(rfs, reading)?;
+    gathering::wait_for_paths(to_check, watching);
+    if !service.failover && rfs.ack == AckMode::Disk {
+        // The cluster state then keeps the copy of a lost primary in the in-sync set, so that it can lead again.
+        rfs.ack = AckMode::Receipt;
+        let works = "failover=\"off\" of <service> works with async=\"second\" alone: a write is answered when the secondary has received it, a sync when both disks have it; a primary that lost power leads again with what was synced";
+        reading.notice(element.at, works);
+    }
+    Ok(rfs)
 }
 
 #[cfg(test)]

@@ -313,6 +313,29 @@ pub enum Problem {
         /// The macro that was probably meant.
         nearest: Option<String>,
     },
+    /// A word of another kind of module.
+    #[error("<{name}> does not belong into a {mode} module: {instead}")]
+    OtherMode {
+        /// The element.
+        name: String,
+        /// The kind of this module.
+        mode: &'static str,
+        /// What to do.
+        instead: &'static str,
+    },
+    /// Two rules of a farm match the same packet.
+    #[error(
+        "this <rule> overlaps the one in line {first_line}: both match the same address, port and protocol; remove one, or give them different ports"
+    )]
+    RulesOverlap {
+        /// The line of the other rule.
+        first_line: u32,
+    },
+    /// A group of a farm gives no server a share.
+    #[error(
+        "no <host> of this <cluster> has a power above 0, so nobody would answer; give one of them power=\"1\""
+    )]
+    NoPower,
 }
 
 /// The ways in which a file is not XML.

@@ -22,10 +22,10 @@ mod text;
 mod xml;
 
 pub use configuration::{
-    AckMode, Action, Announcements, Boot, Checker, Cluster, Condition, Configuration,
-    DIRECTORIES_MAX, Heart, Heartbeat, Mode, Operand, Origin, Probe, ProcessProbe, Replication,
-    ResourceName, ResourceState, Routes, Rule, Server, Service, User, VirtualAddress, VirtualHost,
-    Watching, When, Which, is_program_name,
+    AckMode, Action, Announcements, Balancing, BalancingRule, Boot, Checker, Cluster, Condition,
+    Configuration, DIRECTORIES_MAX, Delivery, Group, Heart, Heartbeat, Mode, Operand, Origin,
+    Probe, ProcessProbe, Protocol, Replication, ResourceName, ResourceState, Routes, Rule, Server,
+    Service, Spread, User, VirtualAddress, VirtualHost, Watching, When, Which, is_program_name,
 };
 pub use configuration::{NotReplicated, ReplicationTuning};
 pub use error::{ConfigError, ConfigErrors, ERRORS_MAX, Malformed, Problem, RuleProblem};

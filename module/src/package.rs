@@ -14,7 +14,7 @@ mod scripts;
 
 pub use error::{EntryProblem, PackageError};
 
-use crate::configuration::Configuration;
+use crate::configuration::{Configuration, Mode};
 use crate::notice::Notice;
 use entry::PackageEntry;
 use std::path::Path;
@@ -50,7 +50,11 @@ impl Package {
         let text = file(CONFIGURATION).ok_or(PackageError::NoConfiguration)?;
         let (configuration, mut notices) = Configuration::read(text)?;
         if configuration.user.is_some() {
-            for name in ["bin/start_prim", "bin/stop_prim"] {
+            let needed = match configuration.mode {
+                Mode::Mirror => ["bin/start_prim", "bin/stop_prim"],
+                Mode::Farm | Mode::Light => ["bin/start_both", "bin/stop_both"],
+            };
+            for name in needed {
                 if file(name).is_none() {
                     return Err(PackageError::NoScript { name });
                 }

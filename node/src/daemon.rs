@@ -24,11 +24,12 @@ use fs_mirror::stream::link::LinkError;
 use fs_mirror::{Link, RefusalReason, StreamName};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
+use tonic::service::Routes;
 
-use self::leftovers::{end_processes, take_lock};
+use self::leftovers::{end_processes, remove_filters, take_lock};
 use self::participation::check_run;
 use crate::agent::open_addition::replace_durably;
-use crate::agent::{self, AgentHandle, Request};
+use crate::agent::{self, AgentHandle, AskServer, Request};
 use crate::leaving;
 use crate::listener::{ControlSocket, Listener, ListenerError, MemberDialer, MirrorConnection};
 use crate::member::Member;
@@ -36,7 +37,6 @@ use crate::paths::{self, Paths};
 use crate::recall::{Recalled, recall};
 use crate::renewal::{keep_renewed, renew_alone};
 use crate::security::{Identity, Security};
-use crate::services::{self, ClusterService, ModuleService, PeerService};
 use crate::shell::addresses::remove_leftovers;
 use crate::shell::cgroup::Cgroup;
 use crate::shell::scripts::write_safekit;
@@ -58,12 +58,23 @@ const LEAVE_AT_ONCE_DEADLINE: Duration = Duration::from_secs(50);
 /// How long answers to operators may take when everything else has ended.
 const LAST_ANSWERS_MAX: Duration = Duration::from_millis(500);
 
+/// The calls that a daemon answers and makes. It gets them from outside, because they use the daemon.
+pub struct Services {
+    /// The routes of the control socket.
+    pub for_operators: fn(&Arc<Daemon>) -> Routes,
+    /// The routes of the port between members.
+    pub for_members: fn(&Arc<Daemon>, &Arc<Member>, &Arc<Security>) -> Routes,
+    /// How agents ask another server about their module.
+    pub ask_server: fn() -> AskServer,
+}
+
 /// One daemon.
 pub struct Daemon {
     /// Where things are on disk.
     pub paths: Paths,
     /// Started as a witness: joins with a witness token only, runs no module.
     pub is_witness: bool,
+    services: Services,
     watchdog: Watchdog,
     member: ArcSwapOption<Member>,
     agents: Mutex<BTreeMap<ModuleName, AgentHandle>>,
@@ -133,6 +144,7 @@ impl Daemon {
         paths: Paths,
         is_witness: bool,
         watchdog: Option<PathBuf>,
+        services: Services,
     ) -> anyhow::Result<Arc<Self>> {
         if !rustix::process::geteuid().is_root() {
             return Err(StartError::NotRoot.into());
@@ -151,6 +163,7 @@ impl Daemon {
         Ok(Arc::new(Self {
             paths,
             is_witness,
+            services,
             watchdog,
             member: ArcSwapOption::empty(),
             agents: Mutex::new(BTreeMap::new()),
@@ -183,9 +196,8 @@ impl Daemon {
             make_state_dirs(&self.paths)?;
             tracing::info!("in no cluster yet: skcli cluster init, or skcli cluster join");
         }
-        let router = tonic::transport::Server::builder()
-            .add_service(ClusterService::new(Arc::clone(&self)).server())
-            .add_service(ModuleService::new(Arc::clone(&self)).server());
+        let router =
+            tonic::transport::Server::builder().add_routes((self.services.for_operators)(&self));
         if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
             tracing::debug!(%error, "nobody waits for this daemon to be ready");
         }
@@ -398,7 +410,7 @@ impl Daemon {
             .flat_map(|module| module.addresses.clone())
             .collect();
         remove_leftovers(&addresses)?;
-        Ok(())
+        remove_filters(&self.paths)
     }
 
     /// The text for the event that records this start. Disarms a watchdog that an earlier daemon left armed, because nothing of that daemon
@@ -452,9 +464,7 @@ impl Daemon {
                 bound.remove(address);
             }
         }
-        let routes = member.consensus.routes().add_service(
-            PeerService::new(Arc::clone(self), Arc::clone(member), Arc::clone(security)).server(),
-        );
+        let routes = (self.services.for_members)(self, member, security);
         let daemon = Arc::clone(self);
         let on_mirror = move |connection: MirrorConnection| daemon.on_mirror(connection);
         let (ended, out) = (self.ended.subscribe(), self.out.subscribe());
@@ -504,12 +514,12 @@ impl Daemon {
         }
     }
 
-    /// Runs one agent for each installation of a module that has a copy here. An agent stays listed until its task has ended, because a
+    /// Runs one agent for each installation of a module on this server. An agent stays listed until its task has ended, because a
     /// module that is installed again must not be prepared while its former installation is being removed.
     async fn run_agents(self: Arc<Self>, member: Arc<Member>) {
         let mut applied = member.consensus.watch();
         let (ended, mut an_end) = mpsc::channel::<()>(1);
-        let ask = services::ask_server();
+        let ask = (self.services.ask_server)();
         loop {
             let state = Arc::clone(&applied.borrow_and_update().state);
             {
@@ -520,11 +530,7 @@ impl Daemon {
                     return;
                 }
                 agents.retain(|_, agent| !agent.has_ended());
-                for record in state
-                    .modules
-                    .values()
-                    .filter(|record| record.servers.contains(&member.id()))
-                {
+                for record in state.outlines().filter(|record| record.is_on(member.id())) {
                     agents.entry(record.name.clone()).or_insert_with(|| {
                         let (member, module) = (Arc::clone(&member), record.name.clone());
                         agent::start(member, module, Arc::clone(&ask), ended.clone())

@@ -1,5 +1,6 @@
 //! `sknode`: the Sidekick daemon.
 
+use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use anyhow::{Context as _, bail};
 use clap::{Parser, ValueEnum};
 use node::daemon::{Daemon, End};
 use node::paths::Paths;
+use node::services;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tracing_subscriber::filter::Targets;
@@ -33,6 +35,12 @@ struct Arguments {
     /// The hardware watchdog that resets this server when nothing softer helps, e.g. /dev/watchdog; `none` for no watchdog.
     #[arg(long, default_value = "none", value_name = "DEVICE")]
     watchdog: PathBuf,
+    /// Where a server answers the health probes of outside balancers, in plain HTTP.
+    #[arg(long, default_value = "[::]:9010", value_name = "ADDRESS:PORT")]
+    health: SocketAddr,
+    /// Answer no health probes.
+    #[arg(long, conflicts_with = "health")]
+    no_health: bool,
     /// How to write the log (to standard error).
     #[arg(long, value_enum, default_value = "text")]
     log_format: LogFormat,
@@ -60,7 +68,14 @@ fn main() -> anyhow::Result<()> {
     let daemons = arguments
         .root
         .iter()
-        .map(|root| Daemon::new(Paths::new(root), arguments.witness, watchdog.clone()))
+        .map(|root| {
+            Daemon::new(
+                Paths::new(root),
+                arguments.witness,
+                watchdog.clone(),
+                services::ALL,
+            )
+        })
         .collect::<anyhow::Result<Vec<_>>>()?;
     let workers = if arguments.witness { 1 } else { 2 };
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -69,6 +84,12 @@ fn main() -> anyhow::Result<()> {
         .build()?;
     let end = runtime.block_on(async {
         stop_on_signal(daemons.clone())?;
+        if let [server] = daemons.as_slice()
+            && !arguments.witness
+            && !arguments.no_health
+        {
+            tokio::spawn(services::serve_health(Arc::clone(server), arguments.health));
+        }
         run_all(daemons).await
     });
     // A thread that waits for a hung disk must not keep the process alive.

@@ -15,7 +15,12 @@ mod discarding;
 mod diverged;
 mod errd;
 mod explain;
+mod farm;
+mod farm_commands;
+mod farm_risks;
 mod force;
+mod health;
+mod installing;
 mod joining;
 mod log;
 mod lookup;
@@ -39,5 +44,25 @@ mod watched;
 pub use self::cluster::ClusterService;
 pub use self::module::ModuleService;
 pub use self::peer::PeerService;
+pub use health::serve_health;
 pub use refusal::Refusal;
-pub(crate) use state::ask_server;
+
+use std::sync::Arc;
+
+use tonic::service::Routes;
+
+use crate::daemon::Services;
+
+/// All services, for the daemon to offer.
+pub const ALL: Services = Services {
+    for_operators: |daemon| {
+        Routes::new(ClusterService::new(Arc::clone(daemon)).server())
+            .add_service(ModuleService::new(Arc::clone(daemon)).server())
+            .add_service(farm::FarmService::server(Arc::clone(daemon)))
+    },
+    for_members: |daemon, member, security| {
+        let peer = PeerService::new(Arc::clone(daemon), Arc::clone(member), Arc::clone(security));
+        member.consensus.routes().add_service(peer.server())
+    },
+    ask_server: state::ask_server,
+};

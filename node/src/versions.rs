@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use consensus::state::{ClusterState, EventKind, MirrorRecord, PackageHash};
+use consensus::state::{ClusterState, EventKind, FarmEvent, Outline, PackageHash};
 use serde::{Deserialize, Serialize};
 
 use crate::agent::open_addition::replace_durably;
@@ -29,12 +29,14 @@ pub struct Version {
 
 impl Version {
     /// The version that is in force by `record`, a part of `state`.
-    pub fn in_force(state: &ClusterState, record: &MirrorRecord) -> Version {
+    pub fn in_force(state: &ClusterState, record: &Outline) -> Version {
         let event = state.events.iter().rev().find(|event| {
             event.module.as_ref() == Some(&record.name)
                 && matches!(
                     event.kind,
-                    EventKind::ModuleReconfigured { .. } | EventKind::ModuleInstalled { .. }
+                    EventKind::ModuleReconfigured { .. }
+                        | EventKind::ModuleInstalled { .. }
+                        | EventKind::Farm(FarmEvent::Installed(_))
                 )
         });
         Version {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ModuleVerb {
-    /// Install a package, or a directory that is packed first, on two servers
+    /// Install a package, or a directory that is packed first, on its servers
     Install(Install),
     /// Show the configuration of an installed module, or change it while the module runs
     Config(Config),
@@ -19,7 +19,7 @@ pub(crate) enum ModuleVerb {
     Start(Placed),
     /// Stop the module, on this server or on those that you name
     Stop(Placed),
-    /// Stop and start the application where it runs, without failover
+    /// Stop and start the application where it runs, without failover; of a farm or light module, on this server
     Restart(Waited),
     /// Exchange primary and secondary
     Swap(Waited),
@@ -28,7 +28,7 @@ pub(crate) enum ModuleVerb {
     Prim(Prim),
     /// First start: the files of this server are brought up to date from the primary
     Second(Placed),
-    /// Make a second copy, on a server, for a module that lost one for good, or whose disk there is new
+    /// Make a second copy, on a server, for a module that lost one for good, or whose disk there is new; add a server to a farm
     Place(Placed),
     /// States of one module, or of all
     State(State),
@@ -68,7 +68,7 @@ pub(crate) struct Install {
     /// Name of the module [default: the name of the file]
     #[arg(short = 'm', long = "module", value_name = "NAME", value_parser = module_name)]
     pub(crate) module: Option<String>,
-    /// The two servers [default: those of the cluster, when they are two]
+    /// Its servers, two for a mirror [default: all servers of the cluster]
     #[arg(long, value_name = "A,B", value_delimiter = ',', value_parser = member_name)]
     pub(crate) servers: Vec<String>,
     /// Say what would be done, do nothing

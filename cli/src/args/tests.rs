@@ -14,6 +14,8 @@ fn the_command_line_is_consistent() {
 const READ_ONLY: &[&str] = &[
     "cluster state",
     "cluster events",
+    "farm state",
+    "farm explain",
     "module list",
     "module state",
     "module resources",

@@ -2,7 +2,7 @@
 
 mod watching;
 
-use module::{AckMode, Configuration, Mode, Notice, VirtualAddress};
+use module::{AckMode, Configuration, Group, Mode, Notice, VirtualAddress};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -27,17 +27,19 @@ pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
     let configuration = &checked.configuration;
     let mut text = format!("{} is good\n", file.display());
     let mut line = |name: &str, value: String| text.push_str(&format!("  {name:<13}{value}\n"));
-    line("mode", mode_word(configuration.mode).to_owned());
+    line("mode", configuration.mode.word().to_owned());
     for directory in &configuration.rfs.directories {
         line("replicated", directory.display().to_string());
         if let Some(local) = configuration.rfs.not_replicated.get(directory) {
             line("  except", local.words().join("  "));
         }
     }
-    line(
-        "acknowledges",
-        acknowledgement(configuration.rfs.ack).to_owned(),
-    );
+    if configuration.mode == Mode::Mirror {
+        line(
+            "acknowledges",
+            acknowledgement(configuration.rfs.ack).to_owned(),
+        );
+    }
     if let Some(server) = &configuration.service.default_primary {
         line(
             "leads",
@@ -68,6 +70,14 @@ pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
     }
     for address in &configuration.virtual_addresses {
         line("address", virtual_address(address));
+    }
+    if let Some(balancing) = &configuration.balancing {
+        line("delivery", balancing.delivery.to_string());
+        for group in &balancing.groups {
+            for rule in &group.rules {
+                line("shares", format!("{rule}, {}", weights(group)));
+            }
+        }
     }
     match &configuration.user {
         Some(user) => {
@@ -106,10 +116,15 @@ pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
     text
 }
 
-fn mode_word(mode: Mode) -> &'static str {
-    match mode {
-        Mode::Mirror => "mirror",
+fn weights(group: &Group) -> String {
+    if group.powers.is_empty() {
+        return "equal weights".to_owned();
     }
+    let powers = group
+        .powers
+        .iter()
+        .map(|(server, power)| format!("{server} {power}"));
+    format!("weights {}", powers.collect::<Vec<_>>().join(", "))
 }
 
 fn acknowledgement(ack: AckMode) -> &'static str {

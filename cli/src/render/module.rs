@@ -16,6 +16,7 @@ pub(crate) fn state_word(state: ModuleState) -> &'static str {
         ModuleState::Alone => "ALONE",
         ModuleState::Prim => "PRIM",
         ModuleState::Second => "SECOND",
+        ModuleState::Up => "UP",
         ModuleState::Unknown => "UNKNOWN",
     }
 }
@@ -25,7 +26,7 @@ pub(crate) fn state_number(state: ModuleState) -> u8 {
     match state {
         ModuleState::Stop => 0,
         ModuleState::Wait => 1,
-        ModuleState::Alone => 2,
+        ModuleState::Alone | ModuleState::Up => 2,
         ModuleState::Prim => 3,
         ModuleState::Second => 4,
         ModuleState::Unknown => 255,
@@ -41,13 +42,14 @@ pub(crate) fn quality_word(quality: Quality) -> &'static str {
 }
 
 /// "PRIM (Ready)", or "UNKNOWN" alone, because an unknown state has no quality.
-fn status(server: &ServerModuleReply) -> String {
+pub(super) fn status(server: &ServerModuleReply) -> String {
     match server.state() {
         ModuleState::Unknown => "UNKNOWN".to_owned(),
         state @ (ModuleState::Stop
         | ModuleState::Wait
         | ModuleState::Alone
         | ModuleState::Prim
+        | ModuleState::Up
         | ModuleState::Second) => {
             format!("{} ({})", state_word(state), quality_word(server.quality()))
         }
@@ -62,6 +64,11 @@ fn or_none(names: &[String]) -> String {
     }
 }
 
+/// False for modules without a primary. An earlier daemon may not name the mode of a mirror.
+fn has_roles(mode: &str) -> bool {
+    !matches!(mode, "farm" | "light")
+}
+
 fn primary(reply: &ModuleStateReply) -> &str {
     if reply.primary.is_empty() {
         "none"
@@ -72,15 +79,20 @@ fn primary(reply: &ModuleStateReply) -> &str {
 
 pub(crate) fn state(reply: &ModuleStateReply) -> String {
     let mut text = format!(
-        "module {}, {}, epoch {} ({})\nprimary {}, in sync: {}, acknowledges after {}\n",
+        "module {}, {}, epoch {} ({})\n",
         reply.module,
         reply.mode,
         reply.epoch,
         old(reply.applied_age_ms),
-        primary(reply),
-        or_none(&reply.in_sync),
-        acknowledgement(&reply.ack)
     );
+    if has_roles(&reply.mode) {
+        text += &format!(
+            "primary {}, in sync: {}, acknowledges after {}\n",
+            primary(reply),
+            or_none(&reply.in_sync),
+            acknowledgement(&reply.ack)
+        );
+    }
     if !reply.last_cause.is_empty() {
         text.push_str(&format!(
             "last change: {}\n",
@@ -146,11 +158,18 @@ pub(crate) fn list(modules: &[ModuleStateReply]) -> String {
             .servers
             .iter()
             .map(|server| format!("{} {}", server.server, status(server)));
+        let role = |text: String| {
+            if has_roles(&module.mode) {
+                text
+            } else {
+                "-".to_owned()
+            }
+        };
         vec![
             module.module.clone(),
             module.mode.clone(),
-            primary(module).to_owned(),
-            or_none(&module.in_sync),
+            role(primary(module).to_owned()),
+            role(or_none(&module.in_sync)),
             servers.collect::<Vec<_>>().join(", "),
             duration(module.applied_age_ms),
         ]
@@ -174,7 +193,11 @@ pub(crate) fn install(name: &str, is_dry_run: bool, reply: &InstallReply) -> Str
     for line in &reply.plan {
         text.push_str(&format!("{line}\n"));
     }
-    if !is_dry_run {
+    if !is_dry_run && !has_roles(&reply.mode) {
+        text.push_str(&format!(
+            "next: skcli module start {name} --all --wait 60\n"
+        ));
+    } else if !is_dry_run {
         text.push_str(&format!(
             "next: skcli module prim {name}    # on the server whose files you want to keep\n\
              then: skcli module second {name}  (on the other one, which gets a copy)\n"

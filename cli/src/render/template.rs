@@ -34,7 +34,7 @@ pub(crate) fn plan(directory: &Path, files: &[&str]) -> Vec<String> {
 pub(crate) fn made(directory: &Path, files: &[&str], next: &[String; 2]) -> String {
     let [prepare, install] = next;
     format!(
-        "{} is a module: {}\nnext, on both servers: {prepare}\nnext, on one of them:  {install}\n",
+        "{} is a module: {}\nnext, on each server:  {prepare}\nnext, on one of them:  {install}\n",
         directory.display(),
         files.join(" ")
     )

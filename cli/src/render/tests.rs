@@ -193,6 +193,7 @@ fn changes_say_what_was_done() {
     );
     assert_eq!(module::change(false, &ChangeReply::default()), "done\n");
     let reply = InstallReply {
+        mode: "mirror".into(),
         package_hash: "ab12".into(),
         notices: vec!["line 1, column 2: x".into()],
         plan: Vec::new(),

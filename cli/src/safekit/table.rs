@@ -402,6 +402,15 @@ pub(super) const TABLE: &[Verb] = &[
         &["-p"],
         Needless("scripts find their variables in the environment"),
     ),
+    verb(&["-r vip_if_ctrl -l"], Runs("farm state", &[Module])),
+    verb(
+        &["-r saferpc_send vipd SETGROUPS all all all"],
+        Runs("farm traffic open", &[Module]),
+    ),
+    verb(
+        &["-r saferpc_send vipd SETGROUPS none none none"],
+        Runs("farm traffic close", &[Module]),
+    ),
     verb(
         &["-r"],
         Needless("its helpers are parts of SafeKit's own programs"),

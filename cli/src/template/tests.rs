@@ -30,9 +30,16 @@ fn every_template_makes_a_good_module() {
             template.name
         );
         let configuration = package.configuration();
-        assert_eq!(configuration.addresses().len(), 1, "{}", template.name);
-        let directory = configuration.rfs.directories[0].to_str().unwrap();
-        assert_eq!(directory, "/srv/app", "{}", template.name);
+        let addresses = usize::from(configuration.mode != module::Mode::Light);
+        assert_eq!(
+            configuration.addresses().len(),
+            addresses,
+            "{}",
+            template.name
+        );
+        for directory in &configuration.rfs.directories {
+            assert_eq!(directory.to_str(), Some("/srv/app"), "{}", template.name);
+        }
     }
 }
 
@@ -47,8 +54,11 @@ fn every_template_says_what_it_is_for_and_what_its_words_mean() {
             template.about()
         );
         let preparation = template.preparation(sample);
-        assert!(
+        let has_directory = template.words().iter().any(|word| word.name == "DIR");
+        assert!(!preparation.is_empty(), "{name}");
+        assert_eq!(
             preparation.contains("mkdir -p /srv/app"),
+            has_directory,
             "{name}: {preparation}"
         );
         assert!(!preparation.contains('%'), "{name}: {preparation}");

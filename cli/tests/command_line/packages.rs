@@ -129,7 +129,7 @@ fn bad_configurations_are_found_before_anything_is_sent() {
     );
     let file = format!("{directory}/conf/userconfig.xml");
     let expected = format!(
-        "error: {file}:2:25: unknown element <vipp> within <service>; allowed: heart, vip, rfs, user, vhost, errd, check, failover; did \
+        "error: {file}:2:25: unknown element <vipp> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover; did \
          you mean \"vip\"?\nerror: {file}:3:6: async=\"sync\" of <rfs>; allowed: none, second\n  next: skcli module check {file}\n"
     );
     for command in [
@@ -221,7 +221,7 @@ fn a_new_module_asks_for_what_it_needs_and_replaces_nothing() {
     let good = ["-t", "mirror", "--set", "ADDRESS=10.0.0.9"];
     let made = new(&good);
     assert_eq!(made.status.code(), Some(0), "{}", stderr(&made));
-    assert!(stdout(&made).contains("next, on both servers: mkdir -p /srv/web\n"));
+    assert!(stdout(&made).contains("next, on each server:  mkdir -p /srv/web\n"));
     let again = new(&good);
     assert_eq!(again.status.code(), Some(2));
     assert!(stderr(&again).contains("exists, and is left as it is"));

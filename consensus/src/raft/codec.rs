@@ -7,8 +7,12 @@ use serde::de::DeserializeOwned;
 use store::{Batch, Tree, VALUE_BYTES_MAX};
 use thiserror::Error;
 
+use crate::state::ClusterState;
+
 /// Version of the encoding. History: 1 = first; 2 = a module may ask for shorter leases.
 const VERSION: u8 = 2;
+/// Version of a cluster state that has its farms behind the rest.
+const VERSION_WITH_FARMS: u8 = 3;
 
 /// Why bytes could not be decoded.
 #[derive(Debug, Error)]
@@ -47,6 +51,22 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError
     }
 }
 
+/// Encodes a state without farms as the first release does, so that its members can read the snapshot.
+pub(crate) fn encode_state(state: &ClusterState) -> Result<Vec<u8>, postcard::Error> {
+    if !state.farms.were_used {
+        return encode(state);
+    }
+    postcard::to_extend(&(state, &state.farms), vec![VERSION_WITH_FARMS])
+}
+
+pub(crate) fn decode_state(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
+    let Some((&VERSION_WITH_FARMS, body)) = bytes.split_first() else {
+        return decode(bytes);
+    };
+    let (rest, farms) = postcard::from_bytes(body)?;
+    Ok(ClusterState { farms, ..rest })
+}
+
 /// Adds `bytes` to `batch` as records `prefix || number` of `tree`. Records left there by a longer value must be removed first
 /// ([`delete_chunks`]).
 pub(crate) fn put_chunks(batch: &mut Batch, tree: &Tree, prefix: &[u8], bytes: &[u8]) {
@@ -81,4 +101,36 @@ pub(crate) fn get_chunks(tree: &Tree, prefix: &[u8]) -> io::Result<Option<Vec<u8
 
 pub(crate) fn chunk_key(prefix: &[u8], number: u32) -> Vec<u8> {
     [prefix, &number.to_be_bytes()].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::tests::script::Script;
+
+    fn cluster() -> Script {
+        let mut script = Script::new();
+        script.set_up("cluster s1 s2 w3");
+        script.set_up("module db s1 s2");
+        script
+    }
+
+    #[test]
+    fn a_state_without_farms_keeps_the_version_of_the_first_release() {
+        let state = cluster().state;
+        let bytes = encode_state(&state).unwrap();
+        assert_eq!(decode::<ClusterState>(&bytes).unwrap(), state);
+    }
+
+    #[test]
+    fn the_stored_state_with_a_farm_opens() {
+        let mut script = cluster();
+        script.set_up("serving web s1 s2");
+        script.must("drain s2");
+        script.must("confirm web s2 stragglers=5");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/state-3.bin");
+        let stored = std::fs::read(path).unwrap();
+        assert_eq!(decode_state(&stored).unwrap(), script.state);
+        assert_eq!(encode_state(&script.state).unwrap(), stored);
+    }
 }

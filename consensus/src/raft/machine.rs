@@ -9,7 +9,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::codec::{decode, encode};
+use super::codec::{decode_state, encode_state};
 use super::log::SnapshotStore;
 use super::recent::Recent;
 use super::types::{
@@ -148,7 +148,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         meta: &SnapshotMeta,
         snapshot: SnapshotData,
     ) -> io::Result<()> {
-        let state = decode(&snapshot)?;
+        let state = decode_state(&snapshot)?;
         let stored = Stored {
             meta: meta.clone(),
             data: snapshot,
@@ -183,7 +183,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let data = encode(&*self.state).map_err(io::Error::other)?;
+        let data = encode_state(&self.state).map_err(io::Error::other)?;
         let stored = Stored {
             meta: self.meta.clone(),
             data,

@@ -3,6 +3,7 @@
 //! Every arm checks first and changes after, so that a refused command leaves no trace. Roles change through one
 //! door, [`ClusterState::change_roles`], which alone makes an epoch grow together with its event.
 
+mod farms;
 mod force;
 mod lost;
 mod membership;
@@ -95,6 +96,11 @@ impl ClusterState {
             Command::PlaceCopy(place) => self.place_copy(entry, place),
             Command::ChangeMember(change) => self.change_member(entry, change),
             Command::SettleVoters(settle) => Ok(self.settle_voters(entry, settle)),
+            Command::InstallFarm(install) => self.install_farm(entry, install),
+            Command::ReconfigureFarm(change) => self.reconfigure_farm(entry, change),
+            Command::SetPresence(set) => self.set_presence(entry, set),
+            Command::ConfirmRevoked(confirm) => self.confirm_revoked(confirm),
+            Command::SetDrained(set) => self.set_drained(entry, set),
         }
     }
 

@@ -1,10 +1,12 @@
 //! Members propose commands: facts and wishes. [`super::ClusterState::apply`] decides about each.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
+use super::farm::{BucketBits, FarmSettings, Presence};
 use super::ids::{Epoch, Incarnation, MemberName, ModuleName, PackageHash, ServerId};
 use super::members::{ClusterInfo, NewMember, Round};
 use super::mirror::{AckMode, Wanted};
@@ -101,6 +103,16 @@ pub enum Command {
     ChangeMember(ChangeMember),
     /// See [`SettleVoters`].
     SettleVoters(SettleVoters),
+    /// See [`InstallFarm`].
+    InstallFarm(InstallFarm),
+    /// See [`ReconfigureFarm`].
+    ReconfigureFarm(ReconfigureFarm),
+    /// See [`SetPresence`].
+    SetPresence(SetPresence),
+    /// See [`ConfirmRevoked`].
+    ConfirmRevoked(ConfirmRevoked),
+    /// See [`SetDrained`].
+    SetDrained(SetDrained),
 }
 
 /// The first entry of a cluster.
@@ -397,6 +409,73 @@ pub struct ChangeMember {
 pub struct SettleVoters {
     /// The newest replacement that was waited for.
     pub replaced_at: u64,
+}
+
+/// A new farm or light module.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InstallFarm {
+    /// Its name.
+    pub name: ModuleName,
+    /// As [`super::FarmRecord::is_light`].
+    pub is_light: bool,
+    /// Random bytes for [`super::FarmRecord::key`].
+    pub key: [u8; 16],
+    /// Its configuration.
+    pub settings: FarmSettings,
+    /// Its servers, with their weight in each group.
+    pub powers: BTreeMap<ServerId, Vec<u32>>,
+}
+
+/// A new configuration, other weights or one more server for a farm or light module.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReconfigureFarm {
+    /// Its name.
+    pub name: ModuleName,
+    /// The epoch seen.
+    pub epoch: Epoch,
+    /// Its configuration from now on.
+    pub settings: FarmSettings,
+    /// The filter would sort packets differently. That is possible only while the module is stopped.
+    pub changes_layout: bool,
+    /// The weights of its servers. A server that the module lacks is added.
+    pub powers: BTreeMap<ServerId, Vec<u32>>,
+}
+
+/// A server says what it offers to the clients of a farm.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetPresence {
+    /// The module.
+    pub module: ModuleName,
+    /// The epoch seen.
+    pub epoch: Epoch,
+    /// The server, who proposes.
+    pub server: ServerId,
+    /// Its offer from now on.
+    pub presence: Presence,
+    /// The hardware address of the interface with its filter.
+    pub mac: Option<[u8; 6]>,
+}
+
+/// The filter of a server takes no new clients in the buckets that an epoch revokes (R15).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfirmRevoked {
+    /// The module.
+    pub module: ModuleName,
+    /// The epoch whose table the filter has.
+    pub epoch: Epoch,
+    /// The server, who proposes.
+    pub server: ServerId,
+    /// As [`super::FarmServer::stragglers`].
+    pub stragglers: Vec<BucketBits>,
+}
+
+/// An operator keeps new clients of all farms away from a server, or lets them come again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetDrained {
+    /// The server.
+    pub server: ServerId,
+    /// It takes no new clients from now on.
+    pub is_drained: bool,
 }
 
 /// The effect of a command that was accepted.

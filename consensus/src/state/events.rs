@@ -1,5 +1,7 @@
 //! The history of the cluster: events as facts, with their authors and the evidence.
 
+mod farm;
+
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -9,6 +11,7 @@ use super::command::StepDownReason;
 use super::ids::{Epoch, EventId, Incarnation, MemberName, ModuleName, Who, listed};
 use super::members::MemberKind;
 use super::mirror::Wanted;
+pub use farm::FarmEvent;
 
 /// Number of events that are kept; each new one replaces the oldest.
 pub const EVENTS_MAX: usize = 1000;
@@ -269,6 +272,8 @@ pub enum EventKind {
         /// Milliseconds since that server learned of its role.
         after_ms: u64,
     },
+    /// An event of a farm or light module.
+    Farm(FarmEvent),
 }
 
 impl EventKind {
@@ -308,6 +313,7 @@ impl EventKind {
             | Self::CopyGivenUp { .. }
             | Self::CopyPlaced { .. }
             | Self::DivergedDiscarded { .. }
+            | Self::Farm(_)
             | Self::ApplicationStarted { .. } => None,
         }
     }
@@ -348,6 +354,7 @@ impl EventKind {
             | Self::CopyGivenUp { .. }
             | Self::CopyPlaced { .. }
             | Self::DivergedDiscarded { .. }
+            | Self::Farm(_)
             | Self::ApplicationStarted { .. } => false,
         }
     }
@@ -356,6 +363,7 @@ impl EventKind {
 impl fmt::Display for EventKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Farm(event) => event.fmt(f),
             Self::ClusterCreated { name } => write!(f, "cluster {name} created"),
             Self::TokenCreated { kind } => write!(f, "token created for one {kind}"),
             Self::MemberAdded { member, kind } => write!(f, "{kind} {member} joined the cluster"),

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::command::REASON_MAX;
+use super::farm::{FARM_GROUPS_MAX, FARM_SERVERS_MAX};
 use super::ids::{Epoch, Incarnation, MemberName, ModuleName, ServerId, Who, listed};
 use super::members::{LANS_MAX, MEMBERS_MAX, MemberKind, TOKENS_MAX};
 use super::mirror::{ADDRESSES_MAX, DIRECTORIES_MAX, MODULES_MAX};
@@ -319,7 +320,7 @@ pub enum Rejection {
     },
     /// The module must be stopped first.
     #[error(
-        "{module} is not stopped everywhere, and {why}; stop it first with `skcli module stop {module}`"
+        "{module} is not stopped everywhere, and {why}; stop it first with `skcli module stop {module} --all`"
     )]
     ModuleRunning {
         /// The module.
@@ -447,6 +448,39 @@ pub enum Rejection {
         /// The servers whose copies are whole.
         holders: Vec<Who>,
     },
+    /// A farm has no server, or too many servers or groups.
+    #[error(
+        "a farm or light module has 1 to {FARM_SERVERS_MAX} servers and fewer than {FARM_GROUPS_MAX} groups; name the servers with --servers"
+    )]
+    FarmSize,
+    /// The server is not one of the farm.
+    #[error(
+        "{module} is not installed on {server}; add that server with `skcli module place {module} --server {server}`"
+    )]
+    NotOfFarm {
+        /// The module.
+        module: ModuleName,
+        /// The server.
+        server: Who,
+    },
+    /// A server that wants to leave the cluster may have clients.
+    #[error(
+        "{server} serves {module}; stop it there first with `skcli module stop {module} --server {server} --wait 60`"
+    )]
+    ServesFarm {
+        /// The module.
+        module: ModuleName,
+        /// The server.
+        server: Who,
+    },
+    /// A server that is to be drained has no farm.
+    #[error(
+        "{server} has no farm module, so it has no clients to give away; move a mirror module with `skcli module swap`"
+    )]
+    NoFarm {
+        /// The server.
+        server: Who,
+    },
 }
 
 /// The reason why a directory cannot be replicated.
@@ -478,4 +512,12 @@ pub enum RunningConflict {
     /// Its directories are mounted.
     #[error("its directories cannot change under the application")]
     Directories,
+    /// A farm or light module is to be uninstalled.
+    #[error("uninstalling it would cut off its clients")]
+    Clients,
+    /// Addresses or rules of a farm are to change.
+    #[error(
+        "of <vip> only the weights can change while it runs, because all servers must sort packets alike"
+    )]
+    Layout,
 }

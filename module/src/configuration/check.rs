@@ -50,7 +50,9 @@ pub(super) fn read(
         gathering.add(element.at, checker, rule)
     };
     for tcp in reading.all(element, "tcp") {
-        add(tcp, read_tcp(tcp, reading)?)?;
+        if let Some(read) = read_tcp(tcp, reading)? {
+            add(tcp, read)?;
+        }
     }
     for ping in reading.all(element, "ping") {
         add(ping, read_ping(ping, reading)?)?;
@@ -77,7 +79,8 @@ pub(super) fn read(
 /// A checker, and the prefix of its rule's label with the action.
 type Read = (Checker, Option<(&'static str, Action)>);
 
-fn read_tcp(element: &Element, reading: &Reading) -> Result<Read, ConfigError> {
+/// `None` while its target is empty, as in the modules that SafeKit publishes.
+fn read_tcp(element: &Element, reading: &mut Reading) -> Result<Option<Read>, ConfigError> {
     reading.attributes(element, &["ident", "when", "action"])?;
     reading.children(element, &["to"], &[])?;
     let resource = ident("tcp", element, reading)?;
@@ -89,12 +92,19 @@ fn read_tcp(element: &Element, reading: &Reading) -> Result<Read, ConfigError> {
     let action = action(element, when, reading)?.unwrap_or(Some(default));
     let to = reading.required(element, "to")?;
     reading.attributes(to, &["addr", "port", "interval", "timeout"])?;
+    if reading.needed(to, "addr")?.text.is_empty() {
+        reading.notice(
+            to.at,
+            format!("addr of <to> is empty, so nobody watches {resource}"),
+        );
+        return Ok(None);
+    }
     let probe = Probe::Tcp {
         host: host(&reading.needed(to, "addr")?)?,
         port: port(&reading.needed(to, "port")?)?,
     };
     let checker = timed(resource, when, probe, to, reading)?;
-    Ok((checker, action.map(|action| ("t", action))))
+    Ok(Some((checker, action.map(|action| ("t", action)))))
 }
 
 fn read_ping(element: &Element, reading: &Reading) -> Result<Read, ConfigError> {

@@ -114,7 +114,8 @@ impl Taken {
         }
         let attributes = &element.attributes;
         if let Some(index) = attributes.iter().position(|each| each.at == error.at) {
-            return self.mend_attribute(element, index, &error.problem);
+            self.mend_attribute(element, index, &error.problem);
+            return true;
         }
         element
             .children
@@ -135,10 +136,12 @@ impl Taken {
                 attribute: "mode", ..
             } => {
                 let child = &mut element.children[index];
+                let has = |name: &str| child.children.iter().any(|each| each.name == name);
+                let mode = if has("farm") { "farm" } else { "mirror" };
                 child.attributes.push(Attribute {
                     name: "mode".to_owned(),
                     written: "mode".to_owned(),
-                    value: "mirror".to_owned(),
+                    value: mode.to_owned(),
                     at: child.at,
                 });
             }
@@ -156,7 +159,7 @@ impl Taken {
         }
     }
 
-    fn mend_attribute(&mut self, element: &mut Element, index: usize, problem: &Problem) -> bool {
+    fn mend_attribute(&mut self, element: &mut Element, index: usize, problem: &Problem) {
         let is_free = |word: &str| element.attributes.iter().all(|each| each.name != word);
         match problem {
             Problem::UnknownAttribute {
@@ -171,13 +174,10 @@ impl Taken {
             } => {
                 element.attributes[index].value = (*word).to_owned();
             }
-            // A module of another kind has other sections.
-            Problem::NotYet { .. } if element.attributes[index].name == "mode" => return false,
             _ => {
                 let attribute = element.attributes.remove(index);
                 self.words.insert((element.at, attribute.name));
             }
         }
-        true
     }
 }

@@ -17,6 +17,22 @@ const RESTARTS_WITHIN: Duration = Duration::from_secs(24 * 3600);
 pub enum Mode {
     /// One primary, one secondary, replicated directories.
     Mirror,
+    /// The application runs on all servers, which share the clients of one address.
+    Farm,
+    /// The application runs on one server or more, without replication and without an address.
+    Light,
+}
+
+impl Mode {
+    /// The value of `mode`.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            Mode::Mirror => "mirror",
+            Mode::Farm => "farm",
+            Mode::Light => "light",
+        }
+    }
 }
 
 /// What a boot of the machine does to the module on that server.
@@ -98,8 +114,8 @@ impl Service {
 fn read_mode(element: &Element, reading: &Reading) -> Result<Mode, ConfigError> {
     let mode = reading.needed(element, "mode")?;
     match mode.word(&["mirror", "farm", "light"])? {
-        "farm" => Err(mode.later("farm modules come in a later version; a mirror module serves from one server at a time")),
-        "light" => Err(mode.later("light modules come in a later version; a mirror module with a small directory starts and moves an application as well")),
+        "farm" => Ok(Mode::Farm),
+        "light" => Ok(Mode::Light),
         _mirror => Ok(Mode::Mirror),
     }
 }

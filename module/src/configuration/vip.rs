@@ -1,8 +1,9 @@
-//! `<vip>`: the addresses that follow the primary, and the checkers that watch them and their interfaces.
+//! `<vip>`: the virtual addresses, and the checkers that watch them and their interfaces.
 
 use super::gathering::{INTERVAL, TIMEOUT};
 use super::reading::Reading;
 use super::routes::Routes;
+use super::service::Mode;
 use super::value::Value;
 use super::watching::{Checker, Probe, ResourceName, When};
 use crate::error::{ConfigError, Problem};
@@ -40,29 +41,26 @@ const ADDRESSES_MAX: usize = 64;
 /// Longest interface name that Linux knows.
 const INTERFACE_BYTES_MAX: usize = 15;
 
-const FARM: &str = "load sharing belongs to farm modules, which come in a later version; a mirror module serves from one server at a time";
-
 /// Reads all addresses of `<vip>`, and the checkers that they and their interfaces bring along.
 pub(super) fn read(
     element: &Element,
+    mode: Mode,
     reading: &mut Reading,
 ) -> Result<(Vec<VirtualAddress>, Vec<Checker>), ConfigError> {
     reading.attributes(element, &["tcpreset", "scriptcontrol"])?;
-    reading.children(
-        element,
-        &["interface_list"],
-        &[("loadbalancing_list", FARM)],
-    )?;
+    reading.children(element, &["interface_list", "loadbalancing_list"], &[])?;
     let reset = reading.value(element, "tcpreset")?;
     let resets_connections = reset.map_or(Ok(true), |reset| reset.on_off())?;
     if let Some(control) = reading.value(element, "scriptcontrol")?
         && control.on_off()?
+        && mode == Mode::Mirror
     {
         let because = "only farm modules have traffic that scripts open and close";
         reading.without_effect(element, "scriptcontrol", because);
     }
     let mut found = Found {
         resets_connections,
+        is_farm: mode == Mode::Farm,
         ..Found::default()
     };
     for list in reading.all(element, "interface_list") {
@@ -82,9 +80,24 @@ struct Found {
     lines: Vec<u32>,
     checkers: Vec<Checker>,
     resets_connections: bool,
+    is_farm: bool,
 }
 
 impl Found {
+    /// The values of `where`.
+    fn places(&self) -> &'static [&'static str] {
+        if self.is_farm {
+            &["alias"]
+        } else {
+            &["one_side_alias", "one_side"]
+        }
+    }
+
+    /// The states in which this server has the addresses.
+    fn when(&self) -> When {
+        if self.is_farm { When::Both } else { When::Prim }
+    }
+
     fn add(&mut self, address: VirtualAddress, value: &Value) -> Result<(), ConfigError> {
         let fail = |problem| {
             Err(ConfigError {
@@ -137,7 +150,7 @@ fn read_interface(
         element,
         &["check", "arpreroute", "arpinterval", "arpelapse", "name"],
     )?;
-    reading.children(element, &["real_interface"], &[("virtual_interface", FARM)])?;
+    reading.children(element, &["real_interface", "virtual_interface"], &[])?;
     let is_checked = is_checked(element, reading)?;
     let announcements = read_announcements(element, reading)?;
     let interface = reading
@@ -145,10 +158,15 @@ fn read_interface(
         .map(|name| interface_name(&name))
         .transpose()?;
     let known = found.addresses.len();
-    for real in reading.all(element, "real_interface") {
-        reading.attributes(real, &[])?;
-        reading.children(real, &["virtual_addr"], &[])?;
-        for address in reading.all(real, "virtual_addr") {
+    let attributes: &[&str] = if found.is_farm {
+        &["type", "addr"]
+    } else {
+        &[]
+    };
+    for inner in &element.children {
+        reading.attributes(inner, attributes)?;
+        reading.children(inner, &["virtual_addr"], &[])?;
+        for address in reading.all(inner, "virtual_addr") {
             read_address(address, reading, interface.as_ref(), announcements, found)?;
         }
     }
@@ -216,18 +234,28 @@ fn read_address(
     } else {
         Some(literal(&value)?)
     };
-    if let Some(place) = reading.value(element, "where")?
-        && place.word(&["one_side_alias", "one_side", "alias"])? == "alias"
-    {
-        return Err(place.later(FARM));
+    if let Some(place) = reading.value(element, "where")? {
+        place.word(found.places())?;
     }
     let is_checked = is_checked(element, reading)?;
     let is_counted = reading.value(element, "connections")?;
     let is_counted = is_counted.map_or(Ok(false), |value| value.on_off())?;
     let routes = Routes::read(element, addr, reading)?;
+    if found.is_farm && routes.prefix_length.is_some() {
+        reading.without_effect(
+            element,
+            "netmask",
+            "a farm has its addresses on the loopback interface, and adds no route",
+        );
+    }
     let Some(addr) = addr else {
         // The modules that SafeKit publishes are installed first, and get their address later.
-        reading.notice(value.at, NO_ADDRESS);
+        let text = if found.is_farm {
+            NO_FARM_ADDRESS
+        } else {
+            NO_ADDRESS
+        };
+        reading.notice(value.at, text);
         return Ok(());
     };
     let address = VirtualAddress {
@@ -240,15 +268,16 @@ fn read_address(
     found.add(address, &value)?;
     if is_counted {
         let probe = Probe::Connections { address: addr };
-        found.watch("connections", addr.to_string(), When::Prim, probe);
+        found.watch("connections", addr.to_string(), found.when(), probe);
     }
     if is_checked {
         let probe = Probe::Address { address: addr };
-        found.watch("ip", addr.to_string(), When::Prim, probe);
+        found.watch("ip", addr.to_string(), found.when(), probe);
     }
     Ok(())
 }
 
+const NO_FARM_ADDRESS: &str = "addr of <virtual_addr> is empty: the servers share no address; write one that no machine has, or put a balancer in front of them";
 const NO_ADDRESS: &str = "addr of <virtual_addr> is empty: no address follows the primary; write one that no machine has, or clients must know which server leads";
 
 /// Names are refused, because a takeover must not depend on a name service that may be down.

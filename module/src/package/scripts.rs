@@ -1,7 +1,7 @@
 //! Notices on the files in `bin/`: scripts of SafeKit that Sidekick never runs, and traps for other scripts.
 
 use super::entry::PackageEntry;
-use crate::configuration::Configuration;
+use crate::configuration::{Configuration, Mode};
 use crate::notice::Notice;
 use crate::position::Position;
 
@@ -34,7 +34,7 @@ pub(super) fn notices(entries: &[PackageEntry], configuration: &Configuration) -
         let Some(name) = entry.name.strip_prefix("bin/") else {
             continue;
         };
-        if let Some(because) = why_never(name) {
+        if let Some(because) = why_never(name, configuration.mode) {
             texts.push(format!("bin/{name} is never run: {because}"));
         }
         if entry.is_made_runnable() {
@@ -48,14 +48,25 @@ pub(super) fn notices(entries: &[PackageEntry], configuration: &Configuration) -
             ));
         }
     }
-    let has_start = entries.iter().any(|entry| entry.name == "bin/start_prim");
+    let has_start = entries
+        .iter()
+        .any(|entry| matches!(entry.name.as_str(), "bin/start_prim" | "bin/start_both"));
     if configuration.user.is_none() && has_start {
         texts.push("the scripts in bin/ are not run, because the configuration has no <user/> within <service>".to_owned());
     }
     texts.into_iter().map(|text| Notice { at, text }).collect()
 }
 
-fn why_never(name: &str) -> Option<&'static str> {
+fn why_never(name: &str, mode: Mode) -> Option<&'static str> {
+    let is_of_role = matches!(
+        name.split_once('_'),
+        Some(("start" | "stop", "prim" | "second" | "sec"))
+    );
+    if is_of_role && mode != Mode::Mirror {
+        return Some(
+            "only a mirror module has a primary and a secondary; this one runs bin/start_both and bin/stop_both",
+        );
+    }
     if name.starts_with(REPLICATION) {
         return Some(REPLICATION_SILENT);
     }

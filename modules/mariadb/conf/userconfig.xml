@@ -1,5 +1,5 @@
 <!-- A MariaDB database. The user admin has the password in DIR/password.
-     On both servers: apt-get install mariadb-server; systemctl stop mariadb.socket mariadb;
+     On each server: apt-get install mariadb-server; systemctl stop mariadb.socket mariadb;
      systemctl disable mariadb.socket mariadb; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->

@@ -1,5 +1,5 @@
 <!-- A directory on both servers and an address; you write how your application starts and stops.
-     On both servers: mkdir -p %DIR% -->
+     On each server: mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with the files of the application -->

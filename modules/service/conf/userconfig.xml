@@ -1,5 +1,5 @@
 <!-- Any unit of systemd, with its directory on both servers and an address.
-     On both servers: mkdir -p %DIR%; systemctl stop %UNIT%; systemctl disable %UNIT% -->
+     On each server: mkdir -p %DIR%; systemctl stop %UNIT%; systemctl disable %UNIT% -->
 <safe>
   <macro name="UNIT" value=""/> <!-- unit of systemd that runs the application, such as nginx -->
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->

@@ -80,7 +80,7 @@ async fn decide(
     let mut fresh = member.fresh();
     let _ = timeout(PROPOSAL_DEADLINE, fresh.wait_for(|is_fresh| *is_fresh)).await;
     let state = member.state();
-    let Some(record) = state.modules.get(module) else {
+    let Some(record) = state.outline(module) else {
         return Ok(());
     };
     if record.package != package {
@@ -92,7 +92,8 @@ async fn decide(
     }
     let ask = |server| ask(Arc::clone(member), module.clone(), server);
     if wanted == Wanted::Stopped
-        && let Some(primary) = awaited_primary(record, me, ask).await
+        && let Some(mirror) = state.modules.get(module)
+        && let Some(primary) = awaited_primary(mirror, me, ask).await
     {
         return Err(AtBootError::Needed(member.name_of(primary)));
     }

@@ -48,7 +48,7 @@ impl Agent {
     fn could_hand_over(&mut self, record: Option<&MirrorRecord>, named: ServerId) -> bool {
         let is_in_sync = record.is_some_and(|record| record.in_sync.contains(&named));
         let is_busy = self.swap.is_some()
-            || self.restart.is_some()
+            || self.supervisor.restart.is_some()
             || self.leaving.is_some()
             || self.installed.application.is_busy()
             || !matches!(self.local, Local::Leading(_));

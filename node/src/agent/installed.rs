@@ -82,7 +82,7 @@ impl Installed {
             config.local_files = local.map(|local| LocalFiles::new(local.matcher()));
         }
         let scripts = member.paths.scripts(module);
-        let version = Version::in_force(&state, record);
+        let version = Version::in_force(&state, &record.outline());
         let addresses = configuration.addresses();
         // Opening blocks while a mount does not answer, so it gets a thread of its own.
         let opening = blocking(move || {

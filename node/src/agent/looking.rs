@@ -44,11 +44,11 @@ impl Agent {
             scripts: application.scripts_under_way(),
             asked: AgentRequests {
                 swap_at: self.swap.as_ref().map(|(epoch, _)| *epoch),
-                is_leaving: self.leaving.is_some() || self.reboot.is_wanted(),
+                is_leaving: self.leaving.is_some() || self.supervisor.reboot.is_wanted(),
                 is_leave_overdue: self.is_leave_overdue,
                 may_lead: self.may_lead(),
                 keeps_role: self.keeps_role(),
-                has_given_up: self.given_up.is_unrecorded(),
+                has_given_up: self.supervisor.given_up.is_unrecorded(),
             },
             failures,
             is_prepared: self.is_directory_checked && application.state() != ScriptState::Stop,

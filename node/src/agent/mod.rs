@@ -13,6 +13,7 @@ mod copy_trouble;
 mod deaths;
 mod disk_failure;
 mod displaced;
+mod farm;
 mod fencing;
 mod freezing;
 mod giving_way;
@@ -39,11 +40,13 @@ mod rule_actions;
 mod script_states;
 mod scripts;
 mod stopping_last;
+mod supervisor;
 mod tuning;
 mod warden;
 mod watching;
 
 pub(crate) use checker_switch::CheckerSwitch;
+pub use farm::FarmReport;
 pub use handle::AgentHandle;
 pub(crate) use installed::copy_configs;
 pub use other_server::{AskServer, OwnWord};
@@ -58,12 +61,10 @@ use std::time::Duration;
 use consensus::state::{Epoch, MirrorRecord, ModuleName, Wanted};
 use fs_mirror::{SecondaryEvent, SecondaryGroup};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::core::address_times::wait_before_adding;
 use crate::core::default_primary::Homecoming;
-use crate::core::given_up::GivenUp;
 use crate::core::goal::Goal;
 use crate::core::hand_over::Ending;
 use crate::core::module_agent::{ModuleAgent, STEP_RETRY};
@@ -73,7 +74,6 @@ use crate::core::wait_rules::WaitingRole;
 use crate::member::Member;
 use configured::Configured;
 use copy_trouble::CopyTrouble;
-use deaths::DeathNotes;
 use disk_failure::DiskFailure;
 use displaced::Displaced;
 use giving_way::GivingWay;
@@ -83,9 +83,9 @@ use led_last::LedLast;
 use other_server::OtherServer;
 use preparing::until_ready;
 use prestart::PrestartLook;
-use rebooting::Reboot;
 use reconfiguring::Reconfiguring;
 use requests::{EarlySession, answer};
+use supervisor::Supervisor;
 
 /// Pause between two checks whether the new scripts of an application have arrived.
 const SCRIPTS_LOOK: Duration = Duration::from_millis(50);
@@ -107,7 +107,11 @@ pub fn start(
     let (requests, incoming) = mpsc::channel(REQUESTS_MAX);
     let (report, reported) = watch::channel(Report::default());
     tokio::spawn(async move {
-        run(member, module, ask, incoming, report).await;
+        if member.state().farm(&module).is_some() {
+            farm::run(member, module, ask, incoming, report).await;
+        } else {
+            run(member, module, ask, incoming, report).await;
+        }
         // A full queue is fine: its reader is about to look anyway.
         let _ = ended.try_send(());
     });
@@ -188,29 +192,19 @@ struct Agent {
     fresh: watch::Receiver<bool>,
     out: watch::Receiver<bool>,
     swap: Option<(Epoch, oneshot::Sender<Result<Epoch, SwapRefused>>)>,
-    restart: Option<oneshot::Sender<Result<(), RestartRefused>>>,
     leaving: Option<oneshot::Sender<()>>,
     is_leave_overdue: bool,
-    start_failures: u32,
-    /// How often the application died here, and why it was given up.
-    deaths: DeathNotes,
     /// Whether this server led last; kept while `failover` is off.
     led_last: LedLast,
     /// A primary has opened its stream since the module started here, so this copy has what that one had.
     was_led: bool,
     /// What the `wait` rules mean for the role of this server.
     waiting_role: WaitingRole,
-    /// The module was there at the last look.
-    has_seen_record: bool,
     /// No process used the directory before it was last mounted over, and it has been covered since.
     is_directory_checked: bool,
     prestart_look: PrestartLook,
     /// The module was a secondary here until a moment ago, so its mount covered the directory.
     was_covered: bool,
-    /// Whether the module was given up here; the agent says so when it steps down.
-    given_up: GivenUp,
-    /// The proposal to stop the module here; its answer is true when that is on record and applied.
-    stop_proposed: Option<JoinHandle<bool>>,
     /// Decides the next step.
     brain: ModuleAgent,
     /// The start of the brain's clock.
@@ -231,7 +225,7 @@ struct Agent {
     reconfiguring: Reconfiguring,
     /// How long the server that `defaultprim` names has been ready to lead.
     homecoming: Homecoming,
-    reboot: Reboot,
+    supervisor: Supervisor,
 }
 
 impl Agent {
@@ -243,7 +237,6 @@ impl Agent {
         kept: Displaced,
     ) -> Self {
         let module_dir = member.paths.module(&module);
-        let deaths = DeathNotes::load(&module_dir);
         let mut brain = kept.next_brain(member.lease_length_max());
         brain.set_stop_last(StopLastNote::of(&module_dir).read());
         installed
@@ -253,6 +246,7 @@ impl Agent {
         let configured = Configured::watch(Arc::clone(&member), module.clone());
         Self {
             configured,
+            supervisor: Supervisor::load(&member, &module, kept.report.clone()),
             fresh: member.fresh(),
             out: member.out(),
             member,
@@ -263,20 +257,14 @@ impl Agent {
             report: kept.report,
             local: Local::Nothing,
             swap: None,
-            restart: None,
             leaving: None,
             is_leave_overdue: false,
-            start_failures: 0,
-            given_up: deaths.state(),
-            deaths,
             led_last: LedLast::load(&module_dir),
             was_led: false,
             waiting_role: WaitingRole::default(),
-            has_seen_record: false,
             is_directory_checked: false,
             prestart_look: PrestartLook::default(),
             was_covered: false,
-            stop_proposed: None,
             brain,
             born_at: Instant::now(),
             disk_failure: DiskFailure::default(),
@@ -286,7 +274,6 @@ impl Agent {
             is_displaced: false,
             reconfiguring: Reconfiguring::default(),
             homecoming: Homecoming::default(),
-            reboot: Reboot::default(),
         }
     }
 
@@ -305,9 +292,12 @@ impl Agent {
             self.end_setting_aside(record.as_ref());
             self.tell_what_counts(record.as_ref());
             self.end_failed_session(record.as_ref());
-            self.watch_wanted(record.as_ref());
+            let wanted = record
+                .as_ref()
+                .map(|record| record.wanted_on(self.member.id()));
+            self.supervision().watch_wanted(wanted);
             self.end_wishes(record.as_ref());
-            self.take_configuration(record.as_ref()).await;
+            self.take_configuration(record.as_ref());
             self.note_choice(record.as_ref());
             self.look_at_resources(record.as_ref());
             let failures = self.failures();
@@ -318,7 +308,7 @@ impl Agent {
                 return None;
             }
             if record.is_none() && matches!(self.local, Local::Nothing) && self.is_at_rest() {
-                self.remove().await;
+                removal::remove(&self.member, &self.module, &self.installed.application).await;
                 return None;
             }
             if self.is_displaced && self.leaving.is_none() {
@@ -370,7 +360,8 @@ impl Agent {
     /// Ends a switchover request whose epoch is over, and a restart request whose tenure is over.
     fn end_wishes(&mut self, record: Option<&MirrorRecord>) {
         if !matches!(self.local, Local::Leading(_)) {
-            self.answer_restart(Err(RestartRefused::Failed));
+            self.supervision()
+                .answer_restart(Err(RestartRefused::Failed));
         }
         let epoch = record.map(|record| record.epoch);
         if let Some((at, done)) = self.swap.take_if(|(at, _)| Some(*at) != epoch) {
@@ -523,20 +514,6 @@ impl Agent {
             unmounted?;
         }
         Ok(())
-    }
-
-    /// Removes the state of an uninstalled module. The data stay, and the files that a force set aside.
-    async fn remove(&self) {
-        self.installed.application.deconfigure().await;
-        let dir = self.member.paths.module(&self.module);
-        let removed = {
-            let dir = dir.clone();
-            blocking(move || removal::remove_all_but_aside(&dir)).await
-        };
-        if let Err(error) = removed {
-            tracing::warn!(module = %self.module, %error, "failed to remove {}", dir.display());
-        }
-        tracing::info!(module = %self.module, "module removed from this server");
     }
 
     fn publish(&self, record: Option<&MirrorRecord>, goal: Goal) {

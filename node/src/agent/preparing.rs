@@ -10,7 +10,7 @@ use super::STEP_RETRY;
 use super::requests::{Request, RestartRefused, SwapRefused, answer};
 
 /// A request to leave, because the daemon stops.
-struct Leaving {
+pub(super) struct Leaving {
     done: oneshot::Sender<()>,
     is_overdue: bool,
 }
@@ -63,7 +63,7 @@ where
 }
 
 /// Refuses every request except leaving, because nothing of the module runs here.
-fn refuse(request: Request) -> Option<Leaving> {
+pub(super) fn refuse(request: Request) -> Option<Leaving> {
     match request {
         Request::Leave { done } => Some(Leaving {
             done,
@@ -82,7 +82,7 @@ fn refuse(request: Request) -> Option<Leaving> {
             None
         }
         // This server is no secondary. The caller learns that, and the primary drops this copy.
-        Request::StopLast { .. } | Request::Note { .. } => None,
+        Request::StopLast { .. } | Request::Note { .. } | Request::Traffic { .. } => None,
         // The caller says that the module is not ready.
         Request::CountFailures { .. } => None,
         // The agent reads the file that says so.

@@ -40,7 +40,7 @@ impl Agent {
                 module,
                 epoch,
                 server: me,
-                reason: if self.given_up.is_given_up() {
+                reason: if self.supervisor.given_up.is_given_up() {
                     StepDownReason::ApplicationFailed
                 } else {
                     StepDownReason::Stopped

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::state::{MirrorRecord, ModuleName, PackageHash};
+use consensus::state::{MirrorRecord, ModuleName, Outline, PackageHash};
+use futures_util::FutureExt as _;
 use module::Package;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -40,45 +41,56 @@ impl Reconfiguring {
         let is_soon = |since: Instant| since.elapsed() < AWAITED_MAX;
         self.under_way.is_some() && self.since.is_some_and(is_soon)
     }
+
+    /// Returns the package of `record` once it is unpacked here, or why it is not. Begins to fetch it if need be.
+    pub(super) fn fetched(
+        &mut self,
+        member: &Arc<Member>,
+        record: &Outline,
+    ) -> Option<anyhow::Result<(Package, PathBuf)>> {
+        let ended = self.under_way.take_if(|(_, task)| task.is_finished());
+        if let Some((_, task)) = ended.filter(|(package, _)| *package == record.package) {
+            let unpacked = task.now_or_never()?.map_err(anyhow::Error::new);
+            return Some(unpacked.and_then(|unpacked| Ok(unpacked?)));
+        }
+        if self.under_way.is_none() && self.not_before.is_none_or(|at| Instant::now() >= at) {
+            let version = Version::in_force(&member.state(), record);
+            let task = tokio::spawn(unpack(
+                Arc::clone(member),
+                record.name.clone(),
+                record.package,
+                version,
+            ));
+            self.under_way = Some((record.package, task));
+            self.since = Some(Instant::now());
+        }
+        None
+    }
+
+    /// Notes whether the fetched package came into force.
+    pub(super) fn note(&mut self, module: &ModuleName, outcome: anyhow::Result<()>) {
+        match outcome {
+            Ok(()) => tracing::info!(%module, "a new configuration is in force here"),
+            Err(error) => {
+                let error = format!("{error:#}");
+                tracing::warn!(%module, error, "could not take the new configuration: the former one stays in force");
+                self.not_before = Some(Instant::now() + FETCH_AGAIN);
+            }
+        }
+    }
 }
 
 impl Agent {
     /// Takes the configuration on record as soon as its package is here; until then the former one counts. New time-outs, variables and
     /// scripts apply from the next run of a script, new addresses at once.
-    pub(super) async fn take_configuration(&mut self, record: Option<&MirrorRecord>) {
+    pub(super) fn take_configuration(&mut self, record: Option<&MirrorRecord>) {
         let Some(record) = record.filter(|record| record.package != self.installed.package) else {
             return;
         };
-        let ended = self
-            .reconfiguring
-            .under_way
-            .take_if(|(_, task)| task.is_finished());
-        if let Some((_, task)) = ended.filter(|(package, _)| *package == record.package) {
-            let unpacked = task.await.map_err(anyhow::Error::new);
-            let unpacked = unpacked.and_then(|unpacked| Ok(unpacked?));
-            match unpacked.and_then(|(package, directory)| self.put_in_force(&package, &directory))
-            {
-                Ok(()) => {
-                    tracing::info!(module = %self.module, "a new configuration is in force here")
-                }
-                Err(error) => {
-                    let error = format!("{error:#}");
-                    tracing::warn!(module = %self.module, error, "could not take the new configuration: the former one stays in force");
-                    self.reconfiguring.not_before = Some(Instant::now() + FETCH_AGAIN);
-                }
-            }
-            return;
-        }
-        let may_begin = self
-            .reconfiguring
-            .not_before
-            .is_none_or(|at| Instant::now() >= at);
-        if self.reconfiguring.under_way.is_none() && may_begin {
-            let version = Version::in_force(&self.member.state(), record);
-            let (member, module) = (Arc::clone(&self.member), self.module.clone());
-            let task = tokio::spawn(unpack(member, module, record.package, version));
-            self.reconfiguring.under_way = Some((record.package, task));
-            self.reconfiguring.since = Some(Instant::now());
+        if let Some(fetched) = self.reconfiguring.fetched(&self.member, &record.outline()) {
+            let outcome =
+                fetched.and_then(|(package, directory)| self.put_in_force(&package, &directory));
+            self.reconfiguring.note(&self.module, outcome);
         }
     }
 
@@ -99,7 +111,8 @@ impl Agent {
     }
 }
 
-async fn unpack(
+/// Fetches and unpacks a package, and notes it as `version`.
+pub(super) async fn unpack(
     member: Arc<Member>,
     module: ModuleName,
     package: PackageHash,

@@ -5,9 +5,25 @@ use std::{fs, io};
 
 use fs_mirror::{ASIDE_BELOW_STATE, is_state_of_directory};
 
+use consensus::state::ModuleName;
+
+use super::scripts::Application;
+use crate::member::Member;
+use crate::shell::blocking::blocking;
+
+/// Removes the state of an uninstalled module. The data stay, and the files that a force set aside.
+pub(super) async fn remove(member: &Member, module: &ModuleName, application: &Application) {
+    application.deconfigure().await;
+    let dir = member.paths.module(module);
+    if let Err(error) = blocking(move || remove_all_but_aside(&dir)).await {
+        tracing::warn!(%module, %error, "failed to remove {}", member.paths.module(module).display());
+    }
+    tracing::info!(%module, "module removed from this server");
+}
+
 /// Empties the module's directory, and removes it unless a force has set files aside there: they may be all that is left of
 /// acknowledged writes, and only an operator gives them up.
-pub(super) fn remove_all_but_aside(directory: &Path) -> io::Result<()> {
+fn remove_all_but_aside(directory: &Path) -> io::Result<()> {
     let mut keeps_aside = false;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use api::v1::{ModuleState, Quality};
 
-use super::RuleReport;
+use super::{FarmReport, RuleReport};
 use crate::core::failed_copy::Failures;
 use crate::core::plan::{Running, Stage};
 use crate::shell::addresses::{AddressTrouble, Urgency};
@@ -71,6 +71,8 @@ pub struct Report {
     pub are_checkers_off: bool,
     /// The running or last reintegration of the peer, on a primary.
     pub resync: Option<Progress>,
+    /// The state of a farm or light module.
+    pub farm: Option<FarmReport>,
     /// The epoch the agent has seen.
     pub epoch: Option<Epoch>,
     /// When this was written.
@@ -101,6 +103,7 @@ impl Default for Report {
             rules: Vec::new(),
             are_checkers_off: false,
             resync: None,
+            farm: None,
             epoch: None,
             at: Instant::now(),
         }
@@ -110,7 +113,7 @@ impl Default for Report {
 /// The state as operators see it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShownState {
-    /// STOP, WAIT, ALONE, PRIM, SECOND.
+    /// STOP, WAIT, ALONE, PRIM, SECOND, UP.
     pub state: ModuleState,
     /// Green, orange, red.
     pub quality: Quality,
@@ -164,6 +167,20 @@ impl Report {
                 }
             },
         };
+        self.with_troubles(state, quality, detail)
+    }
+
+    /// The state that operators see of a farm or light module that is `wanted` here.
+    pub fn shown_of_farm(&self, wanted: Wanted) -> ShownState {
+        let (state, quality, detail) = match (&self.farm, wanted) {
+            (Some(farm), _) => (farm.state, farm.quality, farm.detail.as_str()),
+            (None, Wanted::Started) => (ModuleState::Wait, Quality::Transient, "starting"),
+            (None, Wanted::Stopped) => (ModuleState::Stop, Quality::NotReady, "stopped"),
+        };
+        self.with_troubles(state, quality, detail.to_owned())
+    }
+
+    fn with_troubles(&self, state: ModuleState, quality: Quality, detail: String) -> ShownState {
         match self.trouble.as_ref().or(self.application_trouble.as_ref()) {
             None if quality == Quality::Ready
                 && let Some(trouble) = &self.address_trouble =>

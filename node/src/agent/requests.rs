@@ -59,6 +59,11 @@ pub enum Request {
         /// Receives the count after it.
         done: oneshot::Sender<FailuresReply>,
     },
+    /// A script of a farm lets new clients come, or not.
+    Traffic {
+        /// They may come from now on.
+        is_open: bool,
+    },
     /// Put a line into the log of the module.
     Note {
         /// The line.
@@ -123,8 +128,10 @@ impl Agent {
                 self.installed.watching.switch(is_off, now);
             }
             Request::CountFailures { counting, done } => {
-                answer(done, self.deaths.count(counting, self.limit()))
+                answer(done, self.supervision().count(counting))
             }
+            // The service refuses it for a mirror.
+            Request::Traffic { .. } => {}
             Request::Note { text } => self.installed.application.note(&text),
             Request::Session { link, hello } => self.on_session(link, hello),
         }
@@ -140,7 +147,10 @@ impl Agent {
             Some(record) if record.primary != Some(me) => SwapRefused::NotPrimary,
             Some(record) if record.in_sync.len() < 2 => SwapRefused::NoSecondary,
             Some(record) => {
-                if self.counts(script, "the other server takes over") {
+                if self
+                    .supervision()
+                    .counts(script, "the other server takes over")
+                {
                     self.swap = Some((record.epoch, done));
                     return;
                 }
@@ -149,17 +159,6 @@ impl Agent {
             None => SwapRefused::NotPrimary,
         };
         answer(done, Err(refused));
-    }
-
-    /// Counts the request of a script for `maxloop`; false when it was one too many. The request of a person begins the count anew.
-    fn counts(&mut self, script: Option<String>, consequence: &str) -> bool {
-        match script {
-            Some(script) => self.count_failure(&format!("the script {script} asks"), consequence),
-            None => {
-                self.deaths.forget();
-                true
-            }
-        }
     }
 
     fn on_restart(
@@ -171,8 +170,11 @@ impl Agent {
             Local::Leading(leading)
                 if leading.stage() == Stage::Serving && !self.installed.application.is_busy() =>
             {
-                self.restart = Some(done);
-                if self.counts(script, "the application is started again") {
+                self.supervisor.restart = Some(done);
+                if self
+                    .supervision()
+                    .counts(script, "the application is started again")
+                {
                     self.installed.application.stop();
                 }
             }

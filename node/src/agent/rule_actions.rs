@@ -1,12 +1,12 @@
 //! Takes the actions that failover rules name.
 
-use checkers::{Moment, Reason};
+use checkers::Moment;
 use consensus::state::MirrorRecord;
-use module::{Action, ResourceState};
+use module::ResourceState;
 use tokio::sync::oneshot;
 
-use super::rebooting::Reboot;
-use super::watching::{Handler, Watching};
+use super::supervisor::Remedy;
+use super::watching::Watching;
 use super::{Agent, Local};
 use crate::core::goal::Goal;
 use crate::core::module_agent::View;
@@ -32,7 +32,8 @@ impl Agent {
         });
         // The successor may find the same as soon as it leads, and the role must not go to and fro for ever.
         if begins && let Some(because) = self.installed.watching.waits_as_primary() {
-            self.count_failure(&because, "the other server takes over");
+            self.supervision()
+                .count_failure(&because, "the other server takes over");
         }
     }
 
@@ -60,125 +61,56 @@ impl Agent {
             Goal::Follow => watching.moment() == Moment::Second,
             Goal::Down | Goal::HandOver { .. } | Goal::Fence => false,
         };
-        let is_busy = self.swap.is_some() || self.restart.is_some() || self.given_up.is_given_up();
-        if !is_settled || is_busy || watching.is_off() {
+        if !is_settled || self.swap.is_some() {
             return false;
         }
-        if let Some((action, reason)) = self.take_handled() {
-            return self.take_action(record, &action, &reason);
-        }
         let now = self.now();
-        match self.installed.watching.take_due(now) {
-            Some((action, reason)) => self.take_action(record, &action, &reason),
-            None => false,
-        }
-    }
-
-    /// The consequence of a program that has failed to mend something.
-    fn take_handled(&mut self) -> Option<(Action, Reason)> {
-        let Handler { reason, task } = self.installed.watching.take_ended_handler()?;
-        match futures_util::FutureExt::now_or_never(task)? {
-            Ok(Ok(())) => {
-                self.say_of_application(None);
-                None
-            }
-            Ok(Err(why)) => {
-                let text = format!("{}; {why}", reason.text);
-                Some((Action::StopStart, Reason { text, ..reason }))
-            }
-            Err(error) => {
-                tracing::error!(module = %self.module, %error, "the program of a failover rule could not run");
-                None
-            }
-        }
+        let due = self.supervision().follow_rule(now);
+        due.is_some_and(|(remedy, because)| self.take_action(record, remedy, &because))
     }
 
     fn take_action(
         &mut self,
         record: Option<&MirrorRecord>,
-        action: &Action,
-        reason: &Reason,
+        remedy: Remedy,
+        because: &str,
     ) -> bool {
-        let because = format!("{}: {}", reason.label, reason.text);
         let is_leading = matches!(self.local, Local::Leading(_));
-        // With `failover="off"` only a rule that names it moves the role.
-        let may_move = *action == Action::Swap || !self.keeps_role();
         // A server that must wait would give the role back.
-        let is_welcome =
-            *action == Action::Swap || self.other.word().is_none_or(|word| !word.must_wait);
-        let reboots =
-            self.installed.configuration.service.reboots && self.deaths.may_reboot(self.limit());
-        let successor = record
-            .filter(|record| is_leading && may_move && is_welcome && record.in_sync.len() >= 2);
-        match (action, successor) {
-            (Action::Wait, _) | (Action::Swap, None) => false,
-            (Action::Stop, _) => {
-                self.give_up(&because);
-                false
-            }
-            (Action::Handler(program), _) => {
-                let resource = reason.resources.first().map(ToString::to_string);
-                let application = &mut self.installed.application;
-                let task = application.handle(program, resource.unwrap_or_default());
-                let reason = reason.clone();
-                self.installed
-                    .watching
-                    .set_handler(Handler { reason, task });
-                false
-            }
-            (Action::RestartServices(names), _) => {
-                self.restart_services(names, reason, &because);
-                true
-            }
-            (Action::StopStart, _) if reboots => {
-                if self.count_failure(&because, "this server reboots") {
-                    self.reboot = Reboot::Stopping(self.deaths.on_reboot(self.limit()));
-                }
-                true
-            }
-            (Action::StopStart | Action::Swap, Some(record)) => {
-                if self.count_failure(&because, "the other server takes over") {
+        let is_welcome = self.other.word().is_none_or(|word| !word.must_wait);
+        // With `failover="off"` only a rule that names it moves the role.
+        let may_move = matches!(remedy, Remedy::Swap) || !self.keeps_role() && is_welcome;
+        let successor = record.filter(|record| is_leading && may_move && record.in_sync.len() >= 2);
+        match (remedy, successor) {
+            (Remedy::Done, _) => {}
+            (Remedy::Swap, None) => return false,
+            (Remedy::StopStart | Remedy::Swap, Some(record)) => {
+                if self
+                    .supervision()
+                    .count_failure(because, "the other server takes over")
+                {
                     self.swap = Some((record.epoch, oneshot::channel().0));
                 }
-                true
             }
-            (Action::Restart, _) | (Action::StopStart, None) => {
-                if self.count_failure(&because, "the application is started again") {
+            (Remedy::Restart, _) | (Remedy::StopStart, None) => {
+                if self
+                    .supervision()
+                    .count_failure(because, "the application is started again")
+                {
                     self.restart_scripts();
                 }
-                true
             }
         }
-    }
-
-    fn restart_services(&mut self, names: &[String], reason: &Reason, because: &str) {
-        let services = names.join(", ");
-        if self.count_failure(because, &format!("the scripts restart {services}")) {
-            let task = self.installed.application.restart_services(services);
-            let reason = reason.clone();
-            self.installed
-                .watching
-                .set_handler(Handler { reason, task });
-        }
+        true
     }
 
     /// Asks for the reboot that a rule wants, once the module has left this server; true when the module starts again instead.
     pub(super) fn reboot_once_left(&mut self, view: &View<'_>) -> bool {
-        if !self.reboot.is_wanted() || !self.brain.has_left(view) || !self.is_at_rest() {
-            return false;
-        }
-        let Some(why) = self.reboot.on_stopped(self.member.paths.root()) else {
-            self.say_of_application(Some(
-                "this server reboots, as automatic_reboot says".to_owned(),
-            ));
-            return false;
-        };
-        let said = format!("this server does not reboot, and the module starts again: {why}");
-        tracing::error!(module = %self.module, "{said}");
-        self.installed.application.note(&said);
-        self.say_of_application(None);
-        self.is_directory_checked = false;
-        true
+        let has_left =
+            self.supervisor.reboot.is_wanted() && self.brain.has_left(view) && self.is_at_rest();
+        let starts_again = has_left && self.supervision().reboot();
+        self.is_directory_checked &= !starts_again;
+        starts_again
     }
 
     fn restart_scripts(&mut self) {

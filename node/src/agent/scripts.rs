@@ -132,7 +132,9 @@ impl Application {
     ) -> Result<Self, CgroupError> {
         let (environment, log_bytes_max) = environment_of(member, module, configuration, unpacked);
         let me = member.state().name_of(member.id());
-        if let Err(error) = write_wrappers(&environment, &configuration.virtual_addresses, &me) {
+        if configuration.mode == module::Mode::Mirror
+            && let Err(error) = write_wrappers(&environment, &configuration.virtual_addresses, &me)
+        {
             tracing::warn!(%module, %error, "there are no scripts for maintenance");
         }
         let cgroup = Cgroup::of_root(member.paths.root())?.child(module.as_ref())?;

@@ -4,7 +4,8 @@ mod handling;
 mod programs;
 mod restarts;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -253,6 +254,18 @@ impl Watching {
         } else {
             self.restarts.end();
         }
+    }
+
+    /// Looks for a module without roles. `owners` are the other machines that have one of its addresses.
+    pub(super) fn look_alone(
+        &mut self,
+        now: Duration,
+        moment: Moment,
+        owners: BTreeMap<IpAddr, String>,
+    ) {
+        self.programs.note_owners(owners);
+        self.judge.set_may_swap(false);
+        self.look(now, moment, None);
     }
 
     /// The state of the module at the last look.

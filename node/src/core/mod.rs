@@ -21,6 +21,8 @@ pub mod deaths;
 pub mod default_primary;
 pub mod failed_copy;
 pub mod failover_off;
+pub mod farm_plan;
+pub mod farm_table;
 pub mod given_up;
 pub mod giving_way;
 pub mod goal;

@@ -16,6 +16,8 @@ pub enum ScriptState {
     Prim,
     /// Secondary.
     Second,
+    /// The application of a farm or light module runs.
+    Up,
 }
 
 impl ScriptState {
@@ -27,6 +29,18 @@ impl ScriptState {
             ScriptState::Alone => "ALONE",
             ScriptState::Prim => "PRIM",
             ScriptState::Second => "SECOND",
+            ScriptState::Up => "UP",
+        }
+    }
+
+    /// The scripts of the application of a module in this state, and the state that they get. That is PRIM in a mirror, whatever the
+    /// secondary does.
+    pub fn application(self) -> (Pair, ScriptState) {
+        let [both, .., prim] = PAIRS;
+        if self == ScriptState::Up {
+            (both, self)
+        } else {
+            (prim, ScriptState::Prim)
         }
     }
 }
@@ -46,7 +60,12 @@ const PAIRS: [Pair; 4] = [
     Pair {
         start: "start_both",
         stop: "stop_both",
-        states: &[ScriptState::Alone, ScriptState::Prim, ScriptState::Second],
+        states: &[
+            ScriptState::Alone,
+            ScriptState::Prim,
+            ScriptState::Second,
+            ScriptState::Up,
+        ],
     },
     Pair {
         start: "start_sec",

@@ -47,6 +47,14 @@ pub(super) fn end_processes(root: &Path, deadline: Duration) {
     }
 }
 
+/// Removes the filters and addresses of farms. It goes by the directories of the modules, because the log may not be applied yet.
+pub(super) fn remove_filters(paths: &Paths) -> anyhow::Result<()> {
+    for module in std::fs::read_dir(paths.modules())? {
+        farm_filter::remove_leftovers(&module?.file_name().to_string_lossy(), &paths.run())?;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -79,7 +87,7 @@ mod tests {
             .unwrap();
         let id = application.id().to_string();
         fs::write(cgroup.path().join("cgroup.procs"), id).unwrap();
-        assert!(Daemon::new(paths, false, None).is_err());
+        assert!(Daemon::new(paths, false, None, crate::services::ALL).is_err());
         let ended = application.try_wait().unwrap();
         if ended.is_none() {
             application.kill().unwrap();

@@ -17,6 +17,7 @@ use consensus::state::{
 use consensus::{Applied, ProposeError};
 
 use super::diverged::risk_of_filling;
+use super::farm_risks::farm_risks;
 use super::lookup::{APPLIED_HERE_MAX, CHANGE_DEADLINE};
 use super::refusal::{NO_MAJORITY, Refusal, not_proposed};
 use crate::daemon::Daemon;
@@ -188,7 +189,7 @@ impl<'a> VerbChange<'a> {
             Some(_) => Some(&self.before),
             None => self.applied.as_ref(),
         };
-        let record = state.and_then(|state| state.modules.get(module));
+        let record = state.and_then(|state| state.outline(module));
         record.map_or(0, |record| record.epoch.0)
     }
 
@@ -328,6 +329,11 @@ fn risk_of(command: &Command, name: impl Fn(ServerId) -> String) -> Option<Strin
         | Command::PlaceCopy(_)
         | Command::ChangeMember(_)
         | Command::SettleVoters(_)
+        | Command::InstallFarm(_)
+        | Command::ReconfigureFarm(_)
+        | Command::SetPresence(_)
+        | Command::ConfirmRevoked(_)
+        | Command::SetDrained(_)
         | Command::ApplicationStarted(_) => None,
     }
 }
@@ -343,6 +349,7 @@ fn risks(before: &ClusterState, after: &ClusterState) -> Vec<String> {
             fewer.len()
         ));
     }
+    risks.extend(farm_risks(before, after));
     for (name, earlier) in &before.modules {
         match after.modules.get(name) {
             Some(later) => module_risks(before, earlier, later, &mut risks),

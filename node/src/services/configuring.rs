@@ -4,23 +4,21 @@ use consensus::state::command::ReconfigureModule;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api::peer::v1::relay_reply::Outcome;
-use api::peer::v1::relay_request::Call;
 use api::peer::v1::{CheckModuleRequest, CheckedAddress};
 use api::v1::{
     ChangeReply, ConfigurationReply, ConfigurationRequest, ConfigurationVersion, ConfigureRequest,
 };
 use bytes::Bytes;
 use consensus::state::{
-    AckMode, ClusterState, Command, MirrorRecord, ModuleName, PackageHash, ServerId,
+    AckMode, ClusterState, Command, MirrorRecord, ModuleName, Outline, PackageHash, ServerId,
 };
 use module::{Configuration, Package};
 
 use super::change::VerbChange;
 use super::difference::{changed_files, difference};
-use super::lookup::{newest_module, require_member, require_module_in_state};
+use super::lookup::{newest_outline, require_member, require_outline};
 use super::refusal::{Refusal, chain};
-use super::{module_leases, preflight, reach};
+use super::{farm_commands, module_leases, preflight};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::packages;
@@ -33,7 +31,7 @@ pub(super) async fn show(
 ) -> Result<ConfigurationReply, Refusal> {
     const WHAT: &str = "there is no configuration to show";
     let member = require_member(daemon, WHAT)?;
-    let (state, record) = require_module_in_state(&member, WHAT, &request.module).await?;
+    let (state, record) = require_outline(&member, WHAT, &request.module).await?;
     let versions = kept(&member, &state, &record);
     let hash = match request.version {
         0 => record.package,
@@ -60,7 +58,7 @@ pub(super) async fn change(
 ) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = "the configuration was not changed";
     let member = require_member(daemon, WHAT)?;
-    let (state, record) = newest_module(&member, WHAT, &request.module).await?;
+    let (state, record) = newest_outline(&member, WHAT, &request.module).await?;
     let bytes = match request.version {
         0 => request.package,
         version => {
@@ -70,9 +68,11 @@ pub(super) async fn change(
         }
     };
     let new = Package::read(&bytes).map_err(|error| Refusal::invalid(WHAT, chain(error)))?;
-    let old = bytes_of(&member, WHAT, &record.package).await?;
-    let old = Package::read(&old).map_err(|error| Refusal::failed(WHAT, chain(error)))?;
-    refuse_other_directories(WHAT, &record, new.configuration())?;
+    let old = read_package(&member, WHAT, &record.package).await?;
+    refuse_other_mode(WHAT, &record.name, &old, &new)?;
+    if let Some(mirror) = state.modules.get(&record.name) {
+        refuse_other_directories(WHAT, mirror, new.configuration())?;
+    }
     refuse_other_local_files(WHAT, &record.name, &old, &new)?;
 
     let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run).awaited();
@@ -84,9 +84,11 @@ pub(super) async fn change(
     }
     let given = (!change.is_dry_run()).then_some(hash);
     let (absent, notices) = prepare(&member, WHAT, &state, &record, &new, given).await?;
-    change
-        .make(command(record.name.clone(), hash, new.configuration()))
-        .await?;
+    let command = match state.farm(&record.name) {
+        Some(farm) => farm_commands::reconfigure(WHAT, &state, farm, &old, &new)?,
+        None => command(record.name.clone(), hash, new.configuration()),
+    };
+    change.make(command).await?;
 
     let mut lines = difference(&old, &new);
     let stray = unknown_default_primary(&state, record.hosts(), new.configuration());
@@ -102,7 +104,7 @@ pub(super) async fn change(
         format!("module {}: the new configuration is in force", record.name)
     };
     lines.extend(change.lines_or(vec![done]));
-    if record.primary.is_some() {
+    if !record.active.is_empty() {
         lines.extend(left_to_do(&record.name, &old, &new));
     }
     lines.extend(
@@ -158,6 +160,23 @@ pub(super) fn directories_of(configuration: &Configuration) -> Vec<String> {
     directories.map(|each| each.display().to_string()).collect()
 }
 
+fn refuse_other_mode(
+    what: &str,
+    name: &ModuleName,
+    old: &Package,
+    new: &Package,
+) -> Result<(), Refusal> {
+    let mode = old.configuration().mode;
+    if mode == new.configuration().mode {
+        return Ok(());
+    }
+    let why = format!(
+        "{name} stays a {} module while it is installed",
+        mode.word()
+    );
+    Err(Refusal::not_now(what, why).next(installing_anew(name)))
+}
+
 /// Refuses other directories, because they hold other files: a person would have to say whose copy is the good one, as at the
 /// first start.
 fn refuse_other_directories(
@@ -196,7 +215,7 @@ fn installing_anew(name: &ModuleName) -> String {
 }
 
 /// The versions that this server knows, newest first. The first one is in force.
-fn kept(member: &Member, state: &ClusterState, record: &MirrorRecord) -> Vec<Version> {
+fn kept(member: &Member, state: &ClusterState, record: &Outline) -> Vec<Version> {
     let directory = member.paths.module(&record.name);
     let mut versions = versions::load(&directory).unwrap_or_else(|error| {
         tracing::warn!(%error, "cannot read the list of earlier configurations in {}", directory.display());
@@ -224,6 +243,16 @@ fn package_of(
     })
 }
 
+/// The package with this hash, from this server or another member.
+pub(super) async fn read_package(
+    member: &Arc<Member>,
+    what: &str,
+    hash: &PackageHash,
+) -> Result<Package, Refusal> {
+    let bytes = bytes_of(member, what, hash).await?;
+    Package::read(&bytes).map_err(|error| Refusal::failed(what, chain(error)))
+}
+
 async fn bytes_of(member: &Arc<Member>, what: &str, hash: &PackageHash) -> Result<Bytes, Refusal> {
     let bytes = packages::bytes(member, hash).await;
     bytes.map_err(|error| Refusal::unavailable(what, chain(error)).next("skcli cluster state"))
@@ -235,7 +264,7 @@ async fn prepare(
     member: &Arc<Member>,
     what: &str,
     state: &ClusterState,
-    record: &MirrorRecord,
+    record: &Outline,
     new: &Package,
     given: Option<PackageHash>,
 ) -> Result<(Vec<String>, BTreeSet<String>), Refusal> {
@@ -250,6 +279,7 @@ async fn prepare(
             })
             .collect(),
         package_hash: given.map_or_else(Bytes::new, |hash| hash.0.to_vec().into()),
+        ..preflight::request_of(new.configuration())
     };
     let is_down = |server: &ServerId| state.members.get(server).is_some_and(|each| each.is_down);
     let (absent, present): (Vec<_>, Vec<_>) = record.hosts().partition(is_down);
@@ -259,23 +289,15 @@ async fn prepare(
             notices.extend(preflight::check_here(member, what, &request).await?);
             continue;
         }
-        let name = state.name_of(server);
-        match reach::ask(member, server, Call::CheckModule(request.clone()), what).await? {
-            Outcome::Checked(reply) if reply.reconfigures => notices.extend(reply.notices),
-            Outcome::Checked(_) => {
-                let why = format!(
-                    "{name} runs an earlier release, which cannot change the configuration of an installed module"
-                );
-                return Err(Refusal::not_now(what, why).next(format!(
-                    "install the new release on {name}, then: systemctl restart sidekick"
-                )));
-            }
-            Outcome::NotReached(_)
-            | Outcome::Refused(_)
-            | Outcome::Changed(_)
-            | Outcome::Report(_)
-            | Outcome::Diverged(_) => return Err(reach::nonsense(what, &name)),
+        let reply = preflight::check_there(member, what, &request, server).await?;
+        if !reply.reconfigures {
+            return Err(preflight::too_old(
+                what,
+                &state.name_of(server),
+                "change the configuration of an installed module",
+            ));
         }
+        notices.extend(reply.notices);
     }
     let absent = absent.into_iter().map(|server| state.name_of(server));
     Ok((absent.collect(), notices))

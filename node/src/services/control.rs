@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use super::agents::ask_agent;
 use super::change::VerbChange;
-use super::lookup::{newest_module_heard_of, require_member, require_module};
+use super::lookup::{newest_mirror_heard_of, require_member, require_module, require_outline};
 use super::refusal::Refusal;
 use super::waiting::{Until, WaitGoal, wait_until};
 use super::{once_only, reach};
@@ -25,7 +25,7 @@ const CONTROL_DEADLINE: Duration = Duration::from_secs(900);
 /// The shortest wait for the application to start, even if stopping took all the time that the caller allowed.
 const START_WAIT_MIN: Duration = Duration::from_secs(1);
 
-/// Makes the primary of the module run `verb`.
+/// Makes the primary of the module run `verb`. A farm or light module has none, and restarts on this server.
 pub(super) async fn at_primary(
     daemon: &Arc<Daemon>,
     request: ModuleRequest,
@@ -33,20 +33,16 @@ pub(super) async fn at_primary(
     what: &str,
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, what)?;
-    let (state, record) = newest_module_heard_of(&member, what, &request.module).await?;
+    let (state, module) = require_outline(&member, what, &request.module).await?;
+    if verb == Verb::Restart && state.farm(&module.name).is_some() {
+        return restart_here(daemon, &errand(&request, verb)).await;
+    }
+    let (state, record) = newest_mirror_heard_of(&member, what, &request.module).await?;
     let Some(primary) = record.primary else {
         return Err(Refusal::not_now(what, "the module has no primary")
             .next(format!("skcli module state -m {}", record.name)));
     };
-    let asked = ControlRequest {
-        verb: verb.into(),
-        module: request.module,
-        author: request.author,
-        wait_s: request.wait_s,
-        dry_run: request.dry_run,
-        errand: once_only::new_number(),
-        from_script: request.from_script,
-    };
+    let asked = errand(&request, verb);
     let began = Instant::now();
     let mut reply = if primary == member.id() {
         control_here(daemon, &asked).await?
@@ -76,6 +72,18 @@ pub(super) async fn at_primary(
     Ok(reply)
 }
 
+fn errand(request: &ModuleRequest, verb: Verb) -> ControlRequest {
+    ControlRequest {
+        verb: verb.into(),
+        module: request.module.clone(),
+        author: request.author.clone(),
+        wait_s: request.wait_s,
+        dry_run: request.dry_run,
+        errand: once_only::new_number(),
+        from_script: request.from_script,
+    }
+}
+
 /// Runs the verb on this server.
 pub(super) async fn control_here(
     daemon: &Arc<Daemon>,
@@ -98,7 +106,7 @@ pub(super) async fn control_here(
 async fn swap_here(daemon: &Arc<Daemon>, request: &ControlRequest) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = "the roles were not exchanged";
     let member = require_member(daemon, WHAT)?;
-    let (_, record) = newest_module_heard_of(&member, WHAT, &request.module).await?;
+    let (_, record) = newest_mirror_heard_of(&member, WHAT, &request.module).await?;
     let state_command = format!("skcli module state -m {}", record.name);
     if record.in_sync.len() < 2 {
         return Err(

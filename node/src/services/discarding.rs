@@ -11,7 +11,7 @@ use consensus::state::{Command, Epoch, MirrorRecord, ServerId};
 
 use super::change::VerbChange;
 use super::diverged::{aside_of, ask, here};
-use super::lookup::{require_member, require_module_in_state, servers_named};
+use super::lookup::{require_member, require_mirror_in_state, servers_named};
 use super::reach;
 use super::refusal::{Refusal, chain};
 use crate::daemon::Daemon;
@@ -27,9 +27,15 @@ pub(super) async fn discard(
 ) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = "nothing was discarded";
     let member = require_member(daemon, WHAT)?;
-    let (state, record) = require_module_in_state(&member, WHAT, &request.module).await?;
+    let (state, record) = require_mirror_in_state(&member, WHAT, &request.module).await?;
     let list = format!("skcli module diverged -m {}", record.name);
-    let named = servers_named(member.id(), &state, WHAT, &record, &request.server)?;
+    let named = servers_named(
+        member.id(),
+        &state,
+        WHAT,
+        &record.outline(),
+        &request.server,
+    )?;
     let server = match named.as_slice() {
         &[server] => server,
         _ => return Err(Refusal::invalid(WHAT, "name one server").next("--server NAME")),

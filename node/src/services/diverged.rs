@@ -12,7 +12,7 @@ use api::v1::{
 use consensus::state::{ClusterState, Epoch, EventKind, MirrorRecord, ServerId};
 use fs_mirror::{Amount, AsideFile, AsideGroup, AsideSet};
 
-use super::lookup::{require_member, require_module, require_module_in_state};
+use super::lookup::{require_member, require_mirror, require_mirror_in_state};
 use super::reach;
 use super::refusal::{Refusal, chain};
 use crate::daemon::Daemon;
@@ -30,7 +30,7 @@ pub(super) async fn everywhere(
 ) -> Result<DivergedReply, Refusal> {
     const WHAT: &str = "there is nothing to list";
     let member = require_member(daemon, WHAT)?;
-    let (state, record) = require_module_in_state(&member, WHAT, &request.module).await?;
+    let (state, record) = require_mirror_in_state(&member, WHAT, &request.module).await?;
     let mut servers = Vec::new();
     for server in record.hosts() {
         servers.push(if server == member.id() {
@@ -135,7 +135,7 @@ pub(super) async fn keep_all_here(
 ) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = "the files of this copy are not set aside yet";
     let member = require_member(daemon, WHAT)?;
-    let record = require_module(&member, WHAT, &request.module).await?;
+    let record = require_mirror(&member, WHAT, &request.module).await?;
     let Some(aside) = aside_of(daemon, &record) else {
         return Err(Refusal::not_now(WHAT, "the copy is not open"));
     };

@@ -8,7 +8,7 @@ use consensus::ReadError;
 use consensus::state::{ClusterState, Command, Epoch, MirrorRecord, ServerId};
 
 use super::change::VerbChange;
-use super::lookup::{CHANGE_DEADLINE, require_member, require_module, servers_named};
+use super::lookup::{CHANGE_DEADLINE, require_member, require_mirror, servers_named};
 use super::refusal::{Refusal, not_read};
 use super::waiting::{Until, WaitGoal, settled};
 use crate::daemon::Daemon;
@@ -22,7 +22,7 @@ pub(super) async fn force(
     request: &ForceRequest,
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, WHAT)?;
-    let record = require_module(&member, WHAT, &request.module).await?;
+    let record = require_mirror(&member, WHAT, &request.module).await?;
     // Read the epoch from the majority: the record here may be old, and the operator types back the epoch that the plan shows.
     let newest = member.consensus.read_index(CHANGE_DEADLINE).await;
     let state = newest.map_err(|error| match error {
@@ -30,7 +30,13 @@ pub(super) async fn force(
         error @ (ReadError::Stopped | ReadError::Removed { .. }) => not_read(WHAT, &error),
     })?;
     let record = state.modules.get(&record.name).cloned().unwrap_or(record);
-    let servers = servers_named(member.id(), &state, WHAT, &record, &request.server)?;
+    let servers = servers_named(
+        member.id(),
+        &state,
+        WHAT,
+        &record.outline(),
+        &request.server,
+    )?;
     let &[server] = servers.as_slice() else {
         let why = "only one server can be primary: name it";
         return Err(Refusal::invalid(WHAT, why).next("--server NAME"));

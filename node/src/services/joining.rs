@@ -125,6 +125,7 @@ pub(super) async fn join(daemon: &Arc<Daemon>, request: JoinRequest) -> Result<J
         addresses: addresses.iter().map(ToString::to_string).collect(),
         certificate_request_pem: String::new(),
         witness: daemon.is_witness,
+        knows_farms: true,
         replaces: request.replaces,
         accept_loss: request.accept_loss,
         author: author.clone(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::state::{ClusterState, MirrorRecord, ModuleName, ServerId};
+use consensus::state::{ClusterState, MirrorRecord, ModuleName, Outline, ServerId};
 use consensus::{ProposeError, ReadError};
 
 use super::refusal::{NO_MAJORITY, REJOIN, Refusal, not_proposed, not_read};
@@ -54,24 +54,44 @@ pub(super) fn member_named(
     })
 }
 
-/// The committed record of the module that the caller named.
+/// The module that the caller named, whatever its kind.
 pub(super) async fn require_module(
     member: &Member,
     what: &str,
     name: &str,
+) -> Result<Outline, Refusal> {
+    let (_, outline) = require_outline(member, what, name).await?;
+    Ok(outline)
+}
+
+/// The committed record of the mirror module that the caller named.
+pub(super) async fn require_mirror(
+    member: &Member,
+    what: &str,
+    name: &str,
 ) -> Result<MirrorRecord, Refusal> {
-    let (_, record) = require_module_in_state(member, what, name).await?;
+    let (_, record) = require_mirror_in_state(member, what, name).await?;
     Ok(record)
 }
 
-/// The committed record of the module that the caller named, and the state that it is a part of, so that names shown beside it
-/// are of the same moment. This server asks the majority before it calls a module unknown, because somebody may have installed
-/// it on another server a moment ago (R13).
-pub(super) async fn require_module_in_state(
+/// Like [`require_outline`], for verbs that only a mirror module has.
+pub(super) async fn require_mirror_in_state(
     member: &Member,
     what: &str,
     name: &str,
 ) -> Result<(Arc<ClusterState>, MirrorRecord), Refusal> {
+    let (state, outline) = require_outline(member, what, name).await?;
+    mirror_in(state, what, &outline.name)
+}
+
+/// The module that the caller named, and the state that it is a part of, so that names shown beside it
+/// are of the same moment. This server asks the majority before it calls a module unknown, because somebody may have installed
+/// it on another server a moment ago (R13).
+pub(super) async fn require_outline(
+    member: &Member,
+    what: &str,
+    name: &str,
+) -> Result<(Arc<ClusterState>, Outline), Refusal> {
     let Ok(parsed) = name.parse::<ModuleName>() else {
         return Err(no_module(what, name));
     };
@@ -89,15 +109,25 @@ pub(super) async fn require_module_in_state(
     }
 }
 
-/// Like [`require_module_in_state`], but from a state that contains everything that was committed before this call. Decisions
-/// need that, because only the leader applies a change before it answers: this server may not have applied the last command
-/// that was typed on it (R13).
-pub(super) async fn newest_module(
+/// Like [`newest_outline`], for verbs that only a mirror module has.
+pub(super) async fn newest_mirror(
     member: &Member,
     what: &str,
     name: &str,
 ) -> Result<(Arc<ClusterState>, MirrorRecord), Refusal> {
-    let (_, known) = require_module_in_state(member, what, name).await?;
+    let (state, outline) = newest_outline(member, what, name).await?;
+    mirror_in(state, what, &outline.name)
+}
+
+/// Like [`require_outline`], but from a state that contains everything that was committed before this call. Decisions
+/// need that, because only the leader applies a change before it answers: this server may not have applied the last command
+/// that was typed on it (R13).
+pub(super) async fn newest_outline(
+    member: &Member,
+    what: &str,
+    name: &str,
+) -> Result<(Arc<ClusterState>, Outline), Refusal> {
+    let (_, known) = require_outline(member, what, name).await?;
     match member.consensus.read_index(CHANGE_DEADLINE).await {
         Ok(newest) => module_in(newest, what, &known.name),
         Err(ReadError::NoLeader { waited }) if member.lease_remaining().is_none() => {
@@ -112,19 +142,19 @@ pub(super) async fn newest_module(
     }
 }
 
-/// Like [`newest_module`], but returns the record known here when no majority answers. For verbs that the primary decides by
+/// Like [`newest_mirror`], but returns the record known here when no majority answers. For verbs that the primary decides by
 /// itself, because a primary with the only copy needs nobody else (R6).
-pub(super) async fn newest_module_heard_of(
+pub(super) async fn newest_mirror_heard_of(
     member: &Member,
     what: &str,
     name: &str,
 ) -> Result<(Arc<ClusterState>, MirrorRecord), Refusal> {
-    let known = require_module_in_state(member, what, name).await?;
+    let known = require_mirror_in_state(member, what, name).await?;
     if member.lease_remaining().is_none() {
         return Ok(known);
     }
     match member.consensus.read_index(CATCH_UP_MAX).await {
-        Ok(newest) => module_in(newest, what, &known.1.name),
+        Ok(newest) => mirror_in(newest, what, &known.1.name),
         Err(_) => Ok(known),
     }
 }
@@ -133,7 +163,28 @@ fn module_in(
     state: Arc<ClusterState>,
     what: &str,
     name: &ModuleName,
+) -> Result<(Arc<ClusterState>, Outline), Refusal> {
+    let outline = state
+        .outline(name)
+        .ok_or_else(|| no_module(what, name.as_ref()))?;
+    Ok((state, outline))
+}
+
+fn mirror_in(
+    state: Arc<ClusterState>,
+    what: &str,
+    name: &ModuleName,
 ) -> Result<(Arc<ClusterState>, MirrorRecord), Refusal> {
+    if let Some(farm) = state.farm(name) {
+        let why = format!(
+            "{name} is a {} module, which has no primary and no copies",
+            farm.mode()
+        );
+        let next = format!(
+            "skcli module start {name} --all    or    skcli module stop {name} --server NAME"
+        );
+        return Err(Refusal::not_now(what, why).next(next));
+    }
     let record = state.modules.get(name).cloned();
     record
         .map(|record| (state, record))
@@ -150,28 +201,33 @@ pub(super) fn servers_named(
     me: ServerId,
     state: &ClusterState,
     what: &str,
-    record: &MirrorRecord,
+    record: &Outline,
     name: &str,
 ) -> Result<Vec<ServerId>, Refusal> {
+    let lacks = if state.farm(&record.name).is_some() {
+        "is not installed"
+    } else {
+        "has no copy"
+    };
     match name {
         "*" => Ok(record.hosts().collect()),
-        "" if record.servers.contains(&me) => Ok(vec![me]),
+        "" if record.is_on(me) => Ok(vec![me]),
         "" => {
-            let why = format!("module {} has no copy on this server", record.name);
+            let why = format!("module {} {lacks} on this server", record.name);
             Err(Refusal::invalid(what, why).next(servers_of(state, record)))
         }
         name => {
             let found = record.hosts().find(|server| state.name_of(*server) == name);
             found.map(|server| vec![server]).ok_or_else(|| {
-                let why = format!("module {} has no copy on \"{name}\"", record.name);
+                let why = format!("module {} {lacks} on \"{name}\"", record.name);
                 Refusal::unknown(what, why).next(servers_of(state, record))
             })
         }
     }
 }
 
-/// The options that name the servers with a copy.
-fn servers_of(state: &ClusterState, record: &MirrorRecord) -> String {
+/// The options that name the servers of the module.
+fn servers_of(state: &ClusterState, record: &Outline) -> String {
     let names: Vec<String> = record.hosts().map(|server| state.name_of(server)).collect();
     format!("--server {}", names.join("    or    --server "))
 }
@@ -189,7 +245,8 @@ mod tests {
         story.rename(S1, "other");
         for (state, known, unknown) in [(&before, "s1", "other"), (&story.state, "other", "s1")] {
             let record = state.modules.values().next().expect("a module");
-            let named = |name| servers_named(S2, state, "nothing was done", record, name);
+            let named =
+                |name| servers_named(S2, state, "nothing was done", &record.outline(), name);
             assert_eq!(named(known).expect("a server"), [S1]);
             assert!(named(unknown).is_err());
             assert_eq!(named("").expect("this one"), [S2]);

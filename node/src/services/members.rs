@@ -14,7 +14,7 @@ use consensus::state::{
 
 use super::arguments::{address_of_member, parse};
 use super::change::{NO_RISK, VerbChange};
-use super::lookup::{CHANGE_DEADLINE, member_named, newest_state, require_member, require_module};
+use super::lookup::{CHANGE_DEADLINE, member_named, newest_state, require_member, require_mirror};
 use super::refusal::{Refusal, chain, not_proposed};
 use super::waiting::{Until, WaitGoal, wait_until};
 use crate::daemon::Daemon;
@@ -148,7 +148,7 @@ pub(super) async fn place(
 ) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = "no copy was placed";
     let member = require_member(daemon, WHAT)?;
-    let record = require_module(&member, WHAT, &request.module).await?;
+    let record = require_mirror(&member, WHAT, &request.module).await?;
     let state = newest_state(&member, WHAT).await?;
     let server = match request.server.as_str() {
         "" => member.id(),
@@ -305,6 +305,12 @@ fn alone_plan(member: &Member) -> ChangeReply {
         .modules
         .values()
         .filter(|module| module.servers.contains(&member.id()));
+    let farms = state
+        .farms
+        .records
+        .values()
+        .filter(|farm| farm.is_served_by(member.id()));
+    lines.extend(farms.map(|farm| format!("risk: {} stops here", farm.name)));
     lines.extend(led.map(|module| {
         format!(
             "risk: {} stops here, and its files here are no longer a copy",

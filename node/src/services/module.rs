@@ -1,6 +1,6 @@
 //! The `Module` service: the verbs of `skcli module`.
 
-use consensus::state::command::{ClaimFirst, InstallModule, SetWanted, UninstallModule};
+use consensus::state::command::{ClaimFirst, SetWanted, UninstallModule};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -12,24 +12,21 @@ use api::v1::{
     ModuleRequest, ModuleStateReply, ModuleStateRequest, NoteRequest, ServerModuleReply,
     SetResourceRequest, SwitchCheckersRequest,
 };
-use consensus::state::{Command, MemberKind, ModuleName, ServerId, Wanted};
+use consensus::state::{Command, Wanted};
 use futures_util::Stream;
-use module::Package;
 use tonic::{Request, Response, Status};
 
-use super::arguments::parse;
 use super::change::VerbChange;
 use super::lookup::{
-    newest_module, require_member, require_module, require_module_in_state, servers_named,
+    newest_mirror, require_member, require_module, require_outline, servers_named,
 };
 use super::refusal::{Refusal, chain};
 use super::waiting::{Until, WaitGoal, settled};
 use super::{
-    configuring, control, discarding, diverged, explain, force, log, module_leases, preflight,
-    state, stopping, switching, watched,
+    configuring, control, discarding, diverged, explain, force, installing, log, state, stopping,
+    switching, watched,
 };
 use crate::daemon::Daemon;
-use crate::member::Member;
 use crate::packages;
 
 /// The `Module` service of the administration API.
@@ -58,21 +55,22 @@ impl ModuleService {
         what: &str,
     ) -> Result<ChangeReply, Refusal> {
         let member = require_member(&self.daemon, what)?;
-        let (state, record) = require_module_in_state(&member, what, &request.module).await?;
+        let (state, record) = require_outline(&member, what, &request.module).await?;
         let mut servers = servers_named(member.id(), &state, what, &record, &request.server)?;
         let mut change = VerbChange::new(&member, what, &request.author, request.dry_run).awaited();
         if request.from_script {
             change = change.because(stopping::BY_SCRIPT);
         }
         let mut done = Vec::new();
+        let mirror = state.modules.get(&record.name);
         let last = match wanted {
             Wanted::Started => None,
-            Wanted::Stopped => stopping::stops_last(&record, &servers),
+            Wanted::Stopped => mirror.and_then(|mirror| stopping::stops_last(mirror, &servers)),
         };
-        let stops_last = match last {
-            Some(secondary) if !change.is_dry_run() => {
-                let (daemon, record) = (&self.daemon, &record);
-                stopping::tell_to_stop_last(daemon, &member, record, secondary, &request).await
+        let stops_last = match last.zip(mirror) {
+            Some((secondary, mirror)) if !change.is_dry_run() => {
+                stopping::tell_to_stop_last(&self.daemon, &member, mirror, secondary, &request)
+                    .await
             }
             Some(_) | None => false,
         };
@@ -81,8 +79,11 @@ impl ModuleService {
             stopping::put_in_order(&mut servers, last, stops_last || change.is_dry_run());
         }
         for server in &servers {
-            if wanted == Wanted::Started && !change.is_dry_run() {
-                stopping::tell_to_stay_started(&self.daemon, &member, &record, *server, &request)
+            if wanted == Wanted::Started
+                && !change.is_dry_run()
+                && let Some(mirror) = mirror
+            {
+                stopping::tell_to_stay_started(&self.daemon, &member, mirror, *server, &request)
                     .await;
             }
             if stops_last && last == Some(*server) {
@@ -118,8 +119,14 @@ impl ModuleService {
         what: &str,
     ) -> Result<ChangeReply, Refusal> {
         let member = require_member(&self.daemon, what)?;
-        let (state, record) = newest_module(&member, what, &request.module).await?;
-        let servers = servers_named(member.id(), &state, what, &record, &request.server)?;
+        let (state, record) = newest_mirror(&member, what, &request.module).await?;
+        let servers = servers_named(
+            member.id(),
+            &state,
+            what,
+            &record.outline(),
+            &request.server,
+        )?;
         let &[server] = servers.as_slice() else {
             return Err(Refusal::invalid(
                 what,
@@ -129,7 +136,8 @@ impl ModuleService {
         };
         let name = state.name_of(server);
         if record.primary.is_none() {
-            let there = state::of_server(&self.daemon, &member, &state, &record, server).await;
+            let there =
+                state::of_server(&self.daemon, &member, &state, &record.outline(), server).await;
             check_in_place(&there, what)?;
         }
         let claim = Command::ClaimFirst(ClaimFirst {
@@ -175,61 +183,16 @@ impl Module for ModuleService {
         &self,
         request: Request<InstallRequest>,
     ) -> Result<Response<InstallReply>, Status> {
-        const WHAT: &str = "the module was not installed";
-        let request = request.into_inner();
-        let member = require_member(&self.daemon, WHAT)?;
-        let name: ModuleName = parse(WHAT, "module name", &request.module)?;
-        let package = Package::read(&request.package)
-            .map_err(|error| Refusal::invalid(WHAT, chain(error)))?;
-        let servers = pair_of(&member, WHAT, &request.servers)?;
-        let configuration = package.configuration();
-        let in_use = preflight::check_everywhere(&member, WHAT, configuration, &servers).await?;
-        let notices = package.notices().iter().map(ToString::to_string);
-        let notices = notices
-            .chain(module_leases::notice(
-                &member,
-                &configuration.heart,
-                &servers,
-            ))
-            .chain(configuring::unknown_default_primary(
-                &member.state(),
-                servers,
-                configuration,
-            ))
-            .chain(in_use)
-            .collect();
-        let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run);
-        if !change.is_dry_run() {
-            packages::keep(&member, request.package)
-                .await
-                .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
-        }
-        let hash = consensus::state::PackageHash(package.hash());
-        change
-            .make(Command::InstallModule(InstallModule {
-                name,
-                servers,
-                package: hash,
-                ack: configuring::ack_of(configuration),
-                directories: configuring::directories_of(configuration),
-                addresses: configuration.addresses(),
-                heart_timeout_ms: module_leases::asked_ms(&configuration.heart),
-            }))
-            .await?;
-        Ok(Response::new(InstallReply {
-            package_hash: hash.to_string(),
-            notices,
-            plan: change.lines(),
-        }))
+        let reply = installing::install(&self.daemon, request.into_inner()).await?;
+        Ok(Response::new(reply))
     }
 
     async fn place(
         &self,
         request: Request<ModuleRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
-        Ok(Response::new(
-            super::members::place(&self.daemon, request.into_inner()).await?,
-        ))
+        let reply = installing::place(&self.daemon, request.into_inner()).await?;
+        Ok(Response::new(reply))
     }
 
     async fn uninstall(
@@ -241,13 +204,18 @@ impl Module for ModuleService {
         let member = require_member(&self.daemon, WHAT)?;
         let record = require_module(&member, WHAT, &request.module).await?;
         let name = record.name;
+        let files = if member.state().modules.contains_key(&name) {
+            "; the replicated files stay"
+        } else {
+            ""
+        };
         let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run);
         change
             .make(Command::UninstallModule(UninstallModule {
                 name: name.clone(),
             }))
             .await?;
-        let done = format!("module {name} removed; the replicated files stay");
+        let done = format!("module {name} removed{files}");
         Ok(Response::new(ChangeReply {
             lines: change.lines_or(vec![done]),
             epoch: record.epoch.0,
@@ -277,7 +245,7 @@ impl Module for ModuleService {
         let member = require_member(&self.daemon, "there are no modules to show")?;
         let mut modules = Vec::new();
         let state = member.state();
-        for record in state.modules.values() {
+        for record in &state.outlines().collect::<Vec<_>>() {
             modules.push(state::of_module(&self.daemon, &member, &state, record).await);
         }
         Ok(Response::new(ModuleListReply { modules }))
@@ -290,7 +258,7 @@ impl Module for ModuleService {
         const WHAT: &str = "there is no state to show";
         let request = request.into_inner();
         let member = require_member(&self.daemon, WHAT)?;
-        let (state, record) = require_module_in_state(&member, WHAT, &request.module).await?;
+        let (state, record) = require_outline(&member, WHAT, &request.module).await?;
         Ok(Response::new(
             state::of_module(&self.daemon, &member, &state, &record).await,
         ))
@@ -373,8 +341,14 @@ impl Module for ModuleService {
         const WHAT: &str = "no secondary was made";
         let request = request.into_inner();
         let member = require_member(&self.daemon, WHAT)?;
-        let (state, record) = newest_module(&member, WHAT, &request.module).await?;
-        let servers = servers_named(member.id(), &state, WHAT, &record, &request.server)?;
+        let (state, record) = newest_mirror(&member, WHAT, &request.module).await?;
+        let servers = servers_named(
+            member.id(),
+            &state,
+            WHAT,
+            &record.outline(),
+            &request.server,
+        )?;
         if record.primary.is_none() {
             let why = "the module has no primary to copy from";
             return Err(Refusal::not_now(WHAT, why)
@@ -455,56 +429,12 @@ impl Module for ModuleService {
         const WHAT: &str = "there is nothing to explain";
         let member = require_member(&self.daemon, WHAT)?;
         let module = request.into_inner().module;
-        let (state, record) = require_module_in_state(&member, WHAT, &module).await?;
+        let (state, record) = require_outline(&member, WHAT, &module).await?;
         let directory = member.paths.scripts(&record.name);
         Ok(Response::new(ExplainReply {
             notes: log::notes(&directory, explain::NOTES_MAX).unwrap_or_default(),
             steps: explain::steps(&state, &record.name),
             now: explain::now(&state::of_module(&self.daemon, &member, &state, &record).await),
         }))
-    }
-}
-
-/// The two servers of a new module: the named ones, or all servers of the cluster when they are two.
-fn pair_of(member: &Member, what: &str, names: &[String]) -> Result<[ServerId; 2], Refusal> {
-    let state = member.state();
-    let servers = || {
-        state
-            .members
-            .values()
-            .filter(|each| each.kind == MemberKind::Server)
-    };
-    let known: Vec<String> = servers().map(|each| each.name.to_string()).collect();
-    let hint = format!(
-        "--servers {}",
-        known.iter().take(2).cloned().collect::<Vec<_>>().join(",")
-    );
-    let mut pair = Vec::new();
-    for name in if names.is_empty() { &known } else { names } {
-        let found = servers().find(|each| each.name.to_string() == *name);
-        let found = found.ok_or_else(|| {
-            let is_witness = state
-                .members
-                .values()
-                .any(|each| each.name.to_string() == *name);
-            let trouble = if is_witness {
-                "is a witness: it holds no files"
-            } else {
-                "is no server of this cluster"
-            };
-            Refusal::unknown(
-                what,
-                format!("\"{name}\" {trouble}; servers: {}", known.join(", ")),
-            )
-            .next(&hint)
-        })?;
-        pair.push(found.id);
-    }
-    match pair.as_slice() {
-        &[first, second] if first != second => Ok([first, second]),
-        _ => {
-            let why = format!("a mirror module has two servers, here are {}", pair.len());
-            Err(Refusal::invalid(what, why).next(hint))
-        }
     }
 }

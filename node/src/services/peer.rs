@@ -23,7 +23,8 @@ use super::arguments::parse;
 use super::caller::{CallerStanding, PeerCaller};
 use super::change::VerbChange;
 use super::lookup::{
-    CATCH_UP_MAX, CHANGE_DEADLINE, member_named, newest_state, require_module_in_state,
+    CATCH_UP_MAX, CHANGE_DEADLINE, member_named, newest_state, require_mirror_in_state,
+    require_outline,
 };
 use super::once_only::OnceOnly;
 use super::refusal::{Refusal, chain, not_proposed};
@@ -278,6 +279,12 @@ impl Peer for PeerService {
                 .next("skcli cluster join ADDRESS-OF-A-SERVER TOKEN ...")
                 .into());
         }
+        if !request.knows_farms && self.member.state().farms.were_used {
+            let why = "the log of this cluster names a farm or light module, which the release of the new member cannot read";
+            return Err(Refusal::not_now("the server was not added", why)
+                .next("install the new release there, then join again")
+                .into());
+        }
         Ok(Response::new(self.add_member(&request).await?))
     }
 
@@ -349,14 +356,17 @@ impl Peer for PeerService {
     ) -> Result<Response<ServerModuleReply>, Status> {
         const WHAT: &str = "there is no report";
         self.require_peer(PeerCaller::of(&request)).await?;
-        let module = request.into_inner().module;
-        let (state, record) = require_module_in_state(&self.member, WHAT, &module).await?;
-        Ok(Response::new(super::state::own(
-            &self.daemon,
-            &self.member,
-            &state,
-            &record,
-        )))
+        let ReportRequest {
+            module,
+            with_filter,
+        } = request.into_inner();
+        let (daemon, member) = (&self.daemon, &self.member);
+        let (state, record) = require_outline(member, WHAT, &module).await?;
+        let mut reply = super::state::own(daemon, member, &state, &record);
+        if with_filter {
+            reply.filter = super::state::filter_of(daemon, member, &record, member.id()).await;
+        }
+        Ok(Response::new(reply))
     }
 
     async fn diverged(
@@ -366,7 +376,7 @@ impl Peer for PeerService {
         const WHAT: &str = "there is nothing to list";
         self.require_peer(PeerCaller::of(&request)).await?;
         let request = request.into_inner();
-        let (state, record) = require_module_in_state(&self.member, WHAT, &request.module).await?;
+        let (state, record) = require_mirror_in_state(&self.member, WHAT, &request.module).await?;
         let me = self.member.id();
         let mut reply = super::diverged::here(&self.daemon, me, &state, &record).await?;
         if request.counts_foreign {
@@ -384,7 +394,7 @@ impl Peer for PeerService {
         const WHAT: &str = "nothing was discarded";
         self.require_peer(PeerCaller::of(&request)).await?;
         let request = request.into_inner();
-        let (state, record) = require_module_in_state(&self.member, WHAT, &request.module).await?;
+        let (state, record) = require_mirror_in_state(&self.member, WHAT, &request.module).await?;
         let name = state.name_of(self.member.id());
         let reply =
             super::discarding::discard_here(&self.daemon, &name, &record, request.id).await?;
@@ -414,6 +424,7 @@ impl Peer for PeerService {
         Ok(Response::new(CheckModuleReply {
             notices,
             reconfigures: true,
+            knows_farms: true,
         }))
     }
 

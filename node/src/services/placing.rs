@@ -12,7 +12,7 @@ use consensus::state::{ClusterState, MirrorRecord, ServerId};
 use fs_mirror::{Copy, CopyConfig, OpenError};
 
 use super::change::NO_RISK;
-use super::lookup::{newest_module, require_member};
+use super::lookup::{newest_mirror, require_member};
 use super::refusal::{Refusal, chain};
 use super::{once_only, reach};
 use crate::agent::copy_configs;
@@ -67,7 +67,7 @@ pub(super) async fn here(
     {
         tracing::debug!("the start of this daemon is not applied yet");
     }
-    let (state, record) = newest_module(&member, WHAT, &request.module).await?;
+    let (state, record) = newest_mirror(&member, WHAT, &request.module).await?;
     let configs =
         copy_configs(&member, &record).map_err(|error| Refusal::failed(WHAT, chain(error)))?;
     let counted = why_counted(&state, &record, member.id());

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
-use api::peer::v1::{CheckModuleRequest, CheckedAddress};
+use api::peer::v1::{CheckModuleReply, CheckModuleRequest, CheckedAddress};
 use consensus::state::{MemberName, ServerId};
-use module::Configuration;
+use module::{Configuration, Mode};
 
 use super::arguments::parse;
 use super::reach;
@@ -26,31 +26,49 @@ use crate::shell::addresses::{AddressError, PROBE_WAIT, VirtualAddress, find_int
 pub(super) async fn check_everywhere(
     member: &Arc<Member>,
     what: &str,
-    configuration: &Configuration,
+    request: &CheckModuleRequest,
     servers: &[ServerId],
 ) -> Result<BTreeSet<String>, Refusal> {
-    let request = request_of(configuration);
     let mut notices = BTreeSet::new();
     if servers.contains(&member.id()) {
-        notices.extend(check_here(member, what, &request).await?);
+        notices.extend(check_here(member, what, request).await?);
     }
     for server in servers.iter().filter(|server| **server != member.id()) {
-        let call = Call::CheckModule(request.clone());
-        match reach::ask(member, *server, call, what).await? {
-            Outcome::Checked(reply) => notices.extend(reply.notices),
-            Outcome::NotReached(_)
-            | Outcome::Refused(_)
-            | Outcome::Changed(_)
-            | Outcome::Report(_)
-            | Outcome::Diverged(_) => {
-                return Err(reach::nonsense(what, &member.name_of(*server)));
-            }
-        }
+        notices.extend(check_there(member, what, request, *server).await?.notices);
     }
     Ok(notices)
 }
 
-fn request_of(configuration: &Configuration) -> CheckModuleRequest {
+/// Makes another member check itself.
+pub(super) async fn check_there(
+    member: &Arc<Member>,
+    what: &str,
+    request: &CheckModuleRequest,
+    server: ServerId,
+) -> Result<CheckModuleReply, Refusal> {
+    match reach::ask(member, server, Call::CheckModule(request.clone()), what).await? {
+        Outcome::Checked(reply) => Ok(reply),
+        Outcome::NotReached(_)
+        | Outcome::Refused(_)
+        | Outcome::Changed(_)
+        | Outcome::Report(_)
+        | Outcome::Diverged(_) => Err(reach::nonsense(what, &member.name_of(server))),
+    }
+}
+
+/// The refusal for a member whose release `cannot` do something.
+pub(super) fn too_old(what: &str, name: &str, cannot: &str) -> Refusal {
+    Refusal::not_now(
+        what,
+        format!("{name} runs an earlier release, which cannot {cannot}"),
+    )
+    .next(format!(
+        "install the new release on {name}, then: systemctl restart sidekick"
+    ))
+}
+
+/// What a module with this configuration needs of a server.
+pub(super) fn request_of(configuration: &Configuration) -> CheckModuleRequest {
     CheckModuleRequest {
         directories: configuration
             .rfs
@@ -67,6 +85,8 @@ fn request_of(configuration: &Configuration) -> CheckModuleRequest {
             })
             .collect(),
         package_hash: bytes::Bytes::new(),
+        is_farm: configuration.mode != Mode::Mirror,
+        has_addresses: false,
     }
 }
 
@@ -80,7 +100,7 @@ pub(super) async fn check_here(
     request: &CheckModuleRequest,
 ) -> Result<Vec<String>, Refusal> {
     let name = member.name();
-    if !Path::new("/dev/fuse").exists() {
+    if !request.is_farm && !Path::new("/dev/fuse").exists() {
         let why = "this kernel has no FUSE: /dev/fuse is missing";
         return Err(Refusal::not_now(what, why).next(format!("modprobe fuse    # on {name}")));
     }
@@ -95,9 +115,13 @@ pub(super) async fn check_here(
         })
         .collect::<Result<Vec<_>, Refusal>>()?;
     check_directories(&name, what, directories_to_look_at(member, request)).await?;
+    let (is_farm, has_addresses) = (request.is_farm, request.has_addresses);
     let probe_all = move || {
+        if is_farm {
+            return check_farm(&wanted, has_addresses).map(|()| Vec::new());
+        }
         let notices = wanted.iter().filter_map(|each| probe_one(each).transpose());
-        notices.collect::<Result<Vec<_>, _>>()
+        Ok(notices.collect::<Result<Vec<_>, _>>()?)
     };
     match tokio::task::spawn_blocking(probe_all).await {
         Ok(Ok(notices)) => Ok(notices),
@@ -142,6 +166,27 @@ fn directories_to_look_at(member: &Member, request: &CheckModuleRequest) -> Vec<
     };
     let asked = request.directories.iter().map(PathBuf::from);
     asked.filter(|directory| !is_ours(directory)).collect()
+}
+
+/// Checks that one interface can carry the filter for all addresses, and that nobody answers for them yet.
+fn check_farm(wanted: &[VirtualAddress], has_addresses: bool) -> anyhow::Result<()> {
+    let Some(first) = wanted.first() else {
+        return Ok(());
+    };
+    let interface = find_interface(first)?;
+    farm_filter::check_support(&interface.name)?;
+    for address in wanted {
+        anyhow::ensure!(
+            find_interface(address)?.index == interface.index,
+            "{} and {} are in networks of different interfaces; make one farm module for each network",
+            first.ip,
+            address.ip
+        );
+        if !has_addresses {
+            probe(&interface, address.ip, PROBE_WAIT)?;
+        }
+    }
+    Ok(())
 }
 
 fn probe_one(wanted: &VirtualAddress) -> Result<Option<String>, AddressError> {

@@ -6,8 +6,10 @@ use std::time::Duration;
 use api::peer::v1::ReportRequest;
 use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
-use api::v1::{CopyPlace, ModuleState, ModuleStateReply, Quality, RuleReply, ServerModuleReply};
-use consensus::state::{ClusterState, MirrorRecord, ServerId};
+use api::v1::{
+    CopyPlace, FilterReply, ModuleState, ModuleStateReply, Quality, RuleReply, ServerModuleReply,
+};
+use consensus::state::{ClusterState, Outline, ServerId};
 
 use super::arguments::millis;
 use super::{reach, watched};
@@ -15,6 +17,7 @@ use crate::agent::{AskServer, CopyReport, OwnWord};
 use crate::core::giving_way::OtherCopy;
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::shell::blocking::blocking;
 
 /// How long another server may take to report.
 const REPORT_DEADLINE: Duration = Duration::from_millis(800);
@@ -24,7 +27,7 @@ pub(super) async fn of_module(
     daemon: &Daemon,
     member: &Arc<Member>,
     state: &ClusterState,
-    record: &MirrorRecord,
+    record: &Outline,
 ) -> ModuleStateReply {
     let asked = record
         .hosts()
@@ -37,15 +40,28 @@ pub(super) async fn of_module(
     reply
 }
 
-fn of_record(state: &ClusterState, record: &MirrorRecord) -> ModuleStateReply {
+fn of_record(state: &ClusterState, record: &Outline) -> ModuleStateReply {
     let cause = state
         .events
         .iter()
         .rev()
         .find(|event| event.id == record.last_cause);
-    ModuleStateReply {
+    let common = ModuleStateReply {
         module: record.name.to_string(),
         epoch: record.epoch.0,
+        mode: state
+            .farm(&record.name)
+            .map_or("mirror", |farm| farm.mode())
+            .to_owned(),
+        last_cause: cause
+            .map(|event| event.kind.to_string())
+            .unwrap_or_default(),
+        ..ModuleStateReply::default()
+    };
+    let Some(record) = state.modules.get(&record.name) else {
+        return common;
+    };
+    ModuleStateReply {
         primary: record
             .primary
             .map(|primary| state.name_of(primary))
@@ -57,12 +73,8 @@ fn of_record(state: &ClusterState, record: &MirrorRecord) -> ModuleStateReply {
             .map(|server| state.name_of(*server))
             .collect(),
         in_sync_ids: record.in_sync.iter().map(|server| server.0).collect(),
-        mode: "mirror".to_owned(),
         ack: record.ack.to_string(),
-        last_cause: cause
-            .map(|event| event.kind.to_string())
-            .unwrap_or_default(),
-        ..ModuleStateReply::default()
+        ..common
     }
 }
 
@@ -97,13 +109,13 @@ pub(super) async fn of_server(
     daemon: &Daemon,
     member: &Arc<Member>,
     state: &ClusterState,
-    record: &MirrorRecord,
+    record: &Outline,
     server: ServerId,
 ) -> ServerModuleReply {
     if server == member.id() {
         return own(daemon, member, state, record);
     }
-    match tokio::time::timeout(REPORT_DEADLINE, ask(member, record, server)).await {
+    match tokio::time::timeout(REPORT_DEADLINE, ask(member, record, server, false)).await {
         Ok(Some(reply)) => reply,
         Ok(None) | Err(_) => ServerModuleReply {
             server: state.name_of(server),
@@ -117,12 +129,35 @@ pub(super) async fn of_server(
     }
 }
 
+/// The figures of the filter that `server` has for a farm; `None` when it has none, or does not answer.
+pub(super) async fn filter_of(
+    daemon: &Daemon,
+    member: &Arc<Member>,
+    record: &Outline,
+    server: ServerId,
+) -> Option<FilterReply> {
+    if server != member.id() {
+        let asked = ask(member, record, server, true);
+        return tokio::time::timeout(REPORT_DEADLINE, asked)
+            .await
+            .ok()??
+            .filter;
+    }
+    let report = daemon.agent(&record.name)?.report().borrow().farm.clone()?;
+    let figures = blocking(move || report.figures()).await?;
+    figures
+        .inspect_err(
+            |error| tracing::info!(module = %record.name, %error, "could not read the filter"),
+        )
+        .ok()
+}
+
 /// How agents learn what another server says of their module.
 pub(crate) fn ask_server() -> AskServer {
     Arc::new(|member, module, server| {
         Box::pin(async move {
-            let record = member.state().modules.get(&module)?.clone();
-            let asked = ask(&member, &record, server);
+            let record = member.state().outline(&module)?;
+            let asked = ask(&member, &record, server, false);
             let reply = tokio::time::timeout(REPORT_DEADLINE, asked).await.ok()??;
             Some(word_of(&reply))
         })
@@ -157,10 +192,12 @@ fn word_of(reply: &ServerModuleReply) -> OwnWord {
 
 async fn ask(
     member: &Arc<Member>,
-    record: &MirrorRecord,
+    record: &Outline,
     server: ServerId,
+    with_filter: bool,
 ) -> Option<ServerModuleReply> {
     let request = ReportRequest {
+        with_filter,
         module: record.name.to_string(),
     };
     let asked = reach::ask(member, server, Call::Report(request), "there is no report").await;
@@ -179,19 +216,17 @@ pub(super) fn own(
     daemon: &Daemon,
     member: &Member,
     state: &ClusterState,
-    record: &MirrorRecord,
+    record: &Outline,
 ) -> ServerModuleReply {
     let report = daemon
         .agent(&record.name)
         .map(|agent| agent.report().borrow().clone())
         .unwrap_or_default();
     let is_down = |server| state.members.get(&server).is_some_and(|each| each.is_down);
-    let shown = report.shown(
-        Some(record),
-        member.id(),
-        |server| state.name_of(server),
-        is_down,
-    );
+    let shown = match state.modules.get(&record.name) {
+        None => report.shown_of_farm(record.wanted_on(member.id())),
+        mirror => report.shown(mirror, member.id(), |server| state.name_of(server), is_down),
+    };
     let resync = report.resync.unwrap_or_default();
     ServerModuleReply {
         server: state.name_of(member.id()),
@@ -217,6 +252,7 @@ pub(super) fn own(
         started_unix_ms: member.starts.of(record.name.as_ref()).unwrap_or(0),
         checkers_off: report.are_checkers_off,
         follows: report.follows(),
+        filter: None,
         copy: match report.copy {
             CopyReport::Unknown => CopyPlace::Unknown,
             CopyReport::Missing => CopyPlace::Missing,
@@ -235,6 +271,7 @@ pub(super) fn word(state: ModuleState) -> &'static str {
         ModuleState::Alone => "ALONE",
         ModuleState::Prim => "PRIM",
         ModuleState::Second => "SECOND",
+        ModuleState::Up => "UP",
         ModuleState::Unknown => "UNKNOWN",
     }
 }
@@ -303,7 +340,7 @@ mod tests {
         story.rename(S1, "other");
         for (state, name) in [(&before, "s1"), (&story.state, "other")] {
             let record = state.modules.values().next().expect("a module");
-            let reply = of_record(state, record);
+            let reply = of_record(state, &record.outline());
             assert_eq!((reply.primary.as_str(), reply.primary_id), (name, S1.0));
             assert_eq!(reply.in_sync, [name, "s2"]);
             assert_eq!(reply.in_sync_ids, [S1.0, S2.0]);

@@ -10,7 +10,7 @@ use consensus::state::{ClusterState, EventKind, MirrorRecord, ModuleName, Server
 use tokio::sync::oneshot;
 
 use super::agents::ask_agent;
-use super::lookup::{require_member, require_module};
+use super::lookup::{require_member, require_mirror};
 use super::refusal::{Refusal, chain};
 use super::{once_only, reach};
 use crate::agent::{self, StopLastNote};
@@ -130,7 +130,7 @@ pub(super) async fn here(
     request: &ControlRequest,
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, WHAT)?;
-    let record = require_module(&member, WHAT, &request.module).await?;
+    let record = require_mirror(&member, WHAT, &request.module).await?;
     let rests = request.verb() == Verb::StopLast;
     if rests {
         let note = StopLastNote::of(&member.paths.module(&record.name));

@@ -111,7 +111,7 @@ impl Story {
     }
 }
 
-fn member(number: u8, name: &str, kind: MemberKind) -> NewMember {
+pub(crate) fn member(number: u8, name: &str, kind: MemberKind) -> NewMember {
     NewMember {
         name: name.parse().expect("a name"),
         kind,

@@ -10,7 +10,7 @@ use api::peer::v1::{ControlRequest, Verb};
 use api::v1::{ChangeReply, SwitchCheckersRequest};
 use consensus::state::ServerId;
 
-use super::lookup::{require_member, require_module, require_module_in_state};
+use super::lookup::{require_member, require_module};
 use super::refusal::{Refusal, chain};
 use super::{once_only, reach};
 use crate::agent::{CheckerSwitch, Request};
@@ -19,13 +19,13 @@ use crate::member::Member;
 
 const WHAT: &str = "the checkers were not switched on every server";
 
-/// Switches the rules on both servers of the module.
+/// Switches the rules on all servers of the module.
 pub(super) async fn everywhere(
     daemon: &Arc<Daemon>,
     request: SwitchCheckersRequest,
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, WHAT)?;
-    let (_, record) = require_module_in_state(&member, WHAT, &request.module).await?;
+    let record = require_module(&member, WHAT, &request.module).await?;
     let (verb, word) = match request.on {
         true => (Verb::CheckersOn, "on"),
         false => (Verb::CheckersOff, "off"),

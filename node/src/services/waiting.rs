@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::v1::{ChangeReply, ModuleRequest, ModuleState, Quality, ServerModuleReply};
-use consensus::state::{MirrorRecord, ModuleName, ServerId, Wanted};
+use consensus::state::{ModuleName, Outline, ServerId, Wanted};
 
 use super::change::VerbChange;
 use super::refusal::Refusal;
@@ -35,17 +35,17 @@ impl Until {
         }
     }
 
-    fn is_reached(
-        self,
-        record: &MirrorRecord,
-        server: ServerId,
-        reply: &ServerModuleReply,
-    ) -> bool {
+    fn is_reached(self, record: &Outline, server: ServerId, reply: &ServerModuleReply) -> bool {
         let is_ready = reply.quality() == Quality::Ready;
         match (self, reply.state()) {
             // A former primary has stopped only when the record says so, because the other server cannot go on before.
-            (Until::Stopped, state) => state == ModuleState::Stop && record.primary != Some(server),
-            (Until::TakesPart | Until::Leads, ModuleState::Alone | ModuleState::Prim)
+            (Until::Stopped, state) => {
+                state == ModuleState::Stop && !record.active.contains(&server)
+            }
+            (
+                Until::TakesPart | Until::Leads,
+                ModuleState::Alone | ModuleState::Prim | ModuleState::Up,
+            )
             | (Until::TakesPart, ModuleState::Second) => is_ready,
             (
                 Until::TakesPart | Until::Leads,
@@ -55,12 +55,12 @@ impl Until {
     }
 
     /// True while the record still asks for it. The cluster withdraws it when an application does not start.
-    fn is_asked_for(self, record: &MirrorRecord, server: ServerId) -> bool {
+    fn is_asked_for(self, record: &Outline, server: ServerId) -> bool {
         match self {
             Until::Stopped => true,
             Until::TakesPart => record.wanted_on(server) == Wanted::Started,
             Until::Leads => {
-                record.wanted_on(server) == Wanted::Started && record.primary == Some(server)
+                record.wanted_on(server) == Wanted::Started && record.active.contains(&server)
             }
         }
     }
@@ -96,7 +96,7 @@ pub(super) async fn settled(
         lines.extend(wait_until(daemon, member, goal, deadline).await?);
         // The roles may have changed again while this waited.
         let now = member.state();
-        let now = now.modules.get(goal.module);
+        let now = now.outline(goal.module);
         epoch = if epoch == 0 {
             0
         } else {
@@ -120,7 +120,7 @@ pub(super) async fn wait_until(
     let settled = async {
         loop {
             let state = member.state();
-            let Some(record) = state.modules.get(goal.module) else {
+            let Some(record) = &state.outline(goal.module) else {
                 return Ok(Vec::new());
             };
             looks.begin();
@@ -181,7 +181,7 @@ impl Looks {
         self.given_up.clear();
     }
 
-    fn see(&mut self, record: &MirrorRecord, server: ServerId, reply: &ServerModuleReply) {
+    fn see(&mut self, record: &Outline, server: ServerId, reply: &ServerModuleReply) {
         let line = format!(
             "{}: {} ({})",
             reply.server,
@@ -236,7 +236,7 @@ mod tests {
         seen: &ServerModuleReply,
     ) -> Option<Result<Vec<String>, String>> {
         looks.begin();
-        looks.see(story.record(), S2, seen);
+        looks.see(&story.record().outline(), S2, seen);
         looks.end()
     }
 

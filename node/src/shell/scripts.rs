@@ -92,7 +92,7 @@ impl ScriptEnvironment {
     fn host_in(&self, state: &str) -> Option<String> {
         let host = self.virtual_host.as_ref()?;
         let is_meant = match state {
-            "ALONE" | "PRIM" => matches!(host.when, When::Prim | When::Both),
+            "ALONE" | "PRIM" | "UP" => matches!(host.when, When::Prim | When::Both),
             "SECOND" => matches!(host.when, When::Second | When::Both),
             _ => false,
         };

@@ -176,6 +176,7 @@ impl FuzzTarget {
 
 fn control() -> Vec<(&'static str, Vec<u8>)> {
     let enrol = api::peer::v1::EnrolRequest {
+        knows_farms: false,
         token: "sk1-abcdefgh".to_owned(),
         server: "s2".to_owned(),
         addresses: vec!["10.0.1.2:9453".to_owned(), "10.0.2.2:9453".to_owned()],
@@ -190,6 +191,7 @@ fn control() -> Vec<(&'static str, Vec<u8>)> {
         hash: vec![7; 32].into(),
     };
     let report = api::peer::v1::ReportRequest {
+        with_filter: false,
         module: "app".to_owned(),
     };
     let verb = api::peer::v1::ControlRequest {
@@ -200,6 +202,8 @@ fn control() -> Vec<(&'static str, Vec<u8>)> {
         ..api::peer::v1::ControlRequest::default()
     };
     let check = api::peer::v1::CheckModuleRequest {
+        is_farm: false,
+        has_addresses: false,
         directories: vec!["/srv/data".to_owned()],
         addresses: vec![api::peer::v1::CheckedAddress {
             ip: "10.0.1.9".to_owned(),

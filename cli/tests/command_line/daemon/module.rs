@@ -96,6 +96,7 @@ impl Module for Calls {
             request.author
         )];
         Ok(Response::new(InstallReply {
+            mode: "mirror".into(),
             package_hash,
             notices,
             plan: Vec::new(),

@@ -28,6 +28,7 @@ impl ClusterState {
         }
         let voters = self.voters();
         let removed = self.take_out(entry, server);
+        self.vacate_farms(entry, server, None);
         self.on_voters_changed(entry, voters);
         self.conclude(entry, Some(removed));
         Ok(Accepted::Done)
@@ -72,6 +73,7 @@ impl ClusterState {
         let voters = self.voters();
         let removed = self.take_out(entry, replaces);
         let server = self.admit(entry, token, member, Some(removed));
+        self.vacate_farms(entry, replaces, Some(server));
         self.on_voters_changed(entry, voters);
         for (module, wanted) in modules.iter().zip(wanted) {
             self.fill_place(entry, module, server, wanted);

@@ -356,6 +356,7 @@ impl ClusterState {
                 modules: needed,
             });
         }
+        self.check_serves_no_farm(server)?;
         self.check_not_last_server(server)?;
         self.check_voters_may_change()?;
         for module in hosted {
@@ -363,6 +364,7 @@ impl ClusterState {
         }
         let voters = self.voters();
         let removed = self.take_out(entry, server);
+        self.vacate_farms(entry, server, None);
         self.on_voters_changed(entry, voters);
         self.conclude(entry, Some(removed));
         Ok(Accepted::Done)

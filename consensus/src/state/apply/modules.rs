@@ -30,14 +30,7 @@ impl ClusterState {
             ref addresses,
             heart_timeout_ms,
         } = command;
-        if self.modules.contains_key(name) {
-            return Err(Rejection::ModuleExists {
-                module: name.clone(),
-            });
-        }
-        if self.modules.len() >= MODULES_MAX {
-            return Err(Rejection::ModulesFull);
-        }
+        self.check_new_module(name)?;
         let [first, second] = servers;
         let servers_named = [self.server(first)?.who(), self.server(second)?.who()];
         if first == second {
@@ -73,6 +66,18 @@ impl ClusterState {
         };
         self.modules.insert(name.clone(), record);
         Ok(Accepted::Done)
+    }
+
+    pub(super) fn check_new_module(&self, name: &ModuleName) -> Result<(), Rejection> {
+        if self.outline(name).is_some() {
+            return Err(Rejection::ModuleExists {
+                module: name.clone(),
+            });
+        }
+        if self.modules.len() + self.farms.records.len() >= MODULES_MAX {
+            return Err(Rejection::ModulesFull);
+        }
+        Ok(())
     }
 
     pub(super) fn reconfigure_module(
@@ -152,6 +157,9 @@ impl ClusterState {
         command: &UninstallModule,
     ) -> Result<Accepted, Rejection> {
         let UninstallModule { name } = command;
+        if let Some(farm) = self.farm(name).cloned() {
+            return self.uninstall_farm(entry, &farm);
+        }
         let record = self.module(name)?;
         if is_running(record) {
             return Err(Rejection::ModuleRunning {
@@ -183,6 +191,9 @@ impl ClusterState {
             server,
             wanted,
         } = command;
+        if let Some(farm) = self.farm(module).cloned() {
+            return self.set_wanted_of_farm(entry, farm, command);
+        }
         let record = self.module(module)?;
         self.check_of_module(record, server)?;
         if record.wanted_on(server) == wanted {
@@ -258,7 +269,11 @@ impl ClusterState {
         Ok(given)
     }
 
-    fn check_addresses(&self, name: &ModuleName, given: &[IpAddr]) -> Result<(), Rejection> {
+    pub(super) fn check_addresses(
+        &self,
+        name: &ModuleName,
+        given: &[IpAddr],
+    ) -> Result<(), Rejection> {
         if given.len() > ADDRESSES_MAX {
             return Err(Rejection::AddressesMany { given: given.len() });
         }
@@ -277,7 +292,7 @@ impl ClusterState {
         if earlier.contains(&address) {
             return Some("this module already, it was given twice".to_owned());
         }
-        let others = self.modules.values().filter(|other| other.name != *name);
+        let others = self.outlines().filter(|other| other.name != *name);
         let module = others
             .filter(|other| other.addresses.contains(&address))
             .map(|m| format!("module {}", m.name));

@@ -158,6 +158,7 @@ impl ClusterState {
             self.on_started(entry, &module, server, started);
             self.reconsider(entry, &module, started);
         }
+        self.lose_farm_server(entry, server, started);
         Ok(Accepted::Done)
     }
 
@@ -201,6 +202,7 @@ impl ClusterState {
             self.on_member_down(entry, &module, server, down);
             self.reconsider(entry, &module, down);
         }
+        self.lose_farm_server(entry, server, down);
     }
 
     fn on_up(&mut self, entry: EntryContext<'_>, server: ServerId, cause: Option<EventId>) {

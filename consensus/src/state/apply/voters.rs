@@ -29,7 +29,7 @@ impl ClusterState {
         before: BTreeSet<ServerId>,
     ) {
         // Without a module no server has a role that a lease protects.
-        if before == self.voters() || before.is_empty() || self.modules.is_empty() {
+        if before == self.voters() || before.is_empty() || self.outlines().next().is_none() {
             return;
         }
         self.former_voters.push(FormerVoters {

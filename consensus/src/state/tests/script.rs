@@ -4,9 +4,12 @@
 //! cluster s1 s2 w3              members; a name with `w` is the witness
 //! module db s1 s2 ack=receipt   installed, not started
 //! running db s1 s2              the first leads, both are in sync
+//! serving web s1 s2             a farm in which these servers have their buckets
 //! > COMMAND                     applied; the lines below it show the outcome
 //! ```
 //! Commands are those of [`Script::command`]; without an epoch, a run or a round they use the one in force.
+
+mod farms;
 
 use crate::state::command::{
     AddMember, AddSecondary, ApplicationStarted, ChangeMember, ClaimFirst, CreateToken, Declare,
@@ -38,6 +41,7 @@ impl Script {
         match words.at(0) {
             "cluster" => self.set_up_cluster(&words),
             "module" => self.must(&line.replacen("module", "install", 1)),
+            "serving" => self.set_up_farm(&words),
             "running" => {
                 let (module, first, second) = (words.at(1), words.at(2), words.at(3));
                 self.must(&format!("want {module} {second} started"));
@@ -150,6 +154,9 @@ impl Script {
             "install" | "reconfigure" | "uninstall" => self.module_command(words),
             "want" | "claim" | "drop" | "add" | "swap" | "stepdown" | "takeover" | "force"
             | "discard" | "serves" => self.role_command(words),
+            "farm" | "refarm" | "offer" | "confirm" | "drain" | "undrain" => {
+                self.farm_command(words)
+            }
             other => panic!("unknown command {other:?}"),
         }
     }
@@ -377,6 +384,7 @@ impl Script {
                 writeln!(text, "{name}: {}", self.shown_roles(record)).unwrap();
             }
         }
+        text += &self.changes_of_farms(before);
         for server in self.state.members.keys() {
             let hearts = |state: &ClusterState| {
                 let shortest = state.shortest_hearts.get(server).copied();

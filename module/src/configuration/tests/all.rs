@@ -35,7 +35,7 @@ fn every_mistake_is_reported_in_the_order_of_the_file() {
         r#"line 6, column 15: addr="db" of <virtual_addr>: expected an IPv4 or IPv6 address (names are not resolved)"#,
         r#"line 7, column 31: unknown attribute "chek" of <virtual_addr>; allowed: addr, where, check, connections, netmask; did you mean "check"?"#,
         r#"line 9, column 7: polltimer="often" of <errd>: expected a duration, a number with unit d, h, m, s, ms or us (without: s)"#,
-        r#"line 10, column 1: unknown element <banana> within <service>; allowed: heart, vip, rfs, user, vhost, errd, check, failover"#,
+        r#"line 10, column 1: unknown element <banana> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover"#,
         r#"line 11, column 6: async="sync" of <rfs>; allowed: none, second"#,
         r#"line 11, column 19: unexpected text "text" within <rfs>"#,
         r#"line 11, column 64: unknown attribute "pth" of <notreplicated>; allowed: path, regexpath; did you mean "path"?"#,
@@ -50,9 +50,7 @@ fn what_follows_from_a_mistake_is_not_reported() {
     let cases: [(&str, &[&str]); 6] = [
         (
             r#"<safe><service mode="farm"><farm/><vip scriptcontrol="maybe"/></service></safe>"#,
-            &[
-                "line 1, column 16: not yet: mode=\"farm\" of <service> (farm modules come in a later version; a mirror module serves from one server at a time)",
-            ],
+            &["line 1, column 40: scriptcontrol=\"maybe\" of <vip>; allowed: on, off"],
         ),
         (
             "<safe><service/></safe>",

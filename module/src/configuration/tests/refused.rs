@@ -208,11 +208,11 @@ fn unknown_words_are_named_with_the_nearest() {
         ),
         (
             service("<hearth/>"),
-            "line 2, column 1: unknown element <hearth> within <service>; allowed: heart, vip, rfs, user, vhost, errd, check, failover; did you mean \"heart\"?",
+            "line 2, column 1: unknown element <hearth> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover; did you mean \"heart\"?",
         ),
         (
             service("<Banana/>"),
-            "line 2, column 1: unknown element <Banana> within <service>; allowed: heart, vip, rfs, user, vhost, errd, check, failover",
+            "line 2, column 1: unknown element <Banana> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover",
         ),
         (
             service("<heart><heartbeat nam=\"a\"/></heart>"),
@@ -245,16 +245,16 @@ fn unknown_words_are_named_with_the_nearest() {
 fn what_comes_later_is_refused_by_name() {
     check(&[
         (
-            "<safe>\n<service mode=\"farm\"><farm/></service></safe>".into(),
-            "line 2, column 10: not yet: mode=\"farm\" of <service> (farm modules come in a later version; a mirror module serves from one server at a time)",
+            "<safe>\n<service mode=\"farm\"><rfs/></service></safe>".into(),
+            "line 2, column 22: <rfs> does not belong into a farm module: put the files into a mirror module, which may run on the same servers",
         ),
         (
-            "<safe>\n<service mode=\"light\"/></safe>".into(),
-            "line 2, column 10: not yet: mode=\"light\" of <service> (light modules come in a later version; a mirror module with a small directory starts and moves an application as well)",
+            "<safe>\n<service mode=\"light\"><vip/></service></safe>".into(),
+            "line 2, column 23: <vip> does not belong into a light module: remove it, or write mode=\"farm\"",
         ),
         (
             service("<farm/>"),
-            "line 2, column 1: not yet: <farm> (farm modules come in a later version; a mirror module serves from one server at a time)",
+            "line 2, column 1: <farm> does not belong into a mirror module: remove it, or write mode=\"farm\"",
         ),
         (
             service("<vhost><virtualhostname name=\"a b\"/></vhost>"),
@@ -262,7 +262,7 @@ fn what_comes_later_is_refused_by_name() {
         ),
         (
             service("<vip><loadbalancing_list/></vip>"),
-            "line 2, column 6: not yet: <loadbalancing_list> (load sharing belongs to farm modules, which come in a later version; a mirror module serves from one server at a time)",
+            "line 2, column 6: <loadbalancing_list> does not belong into a mirror module: remove it, or write mode=\"farm\"",
         ),
         (
             rfs("<rfs syncat=\"0 1 * * *\"/>"),
@@ -396,7 +396,7 @@ fn virtual_addresses() {
         ),
         (
             vip("\n<interface><virtual_interface/></interface>"),
-            "line 3, column 12: not yet: <virtual_interface> (load sharing belongs to farm modules, which come in a later version; a mirror module serves from one server at a time)",
+            "line 3, column 12: <virtual_interface> does not belong into a mirror module: write <real_interface>",
         ),
         (
             vip("\n<interface check=\"1\"/>"),

@@ -24,7 +24,9 @@ fn try_value(path: &str, attribute: &str, value: &str) -> (bool, Vec<&'static st
     let mut is_accepted = false;
     let mut words = Vec::new();
     for index in 0..count(path) {
-        match read(|root| set(elements(root, path).remove(index), attribute, value)) {
+        match read(path, |root| {
+            set(elements(root, path).remove(index), attribute, value)
+        }) {
             Ok(_) => is_accepted = true,
             Err(error) => words.extend(error.problem.allowed()),
         }
@@ -64,7 +66,7 @@ pub(super) fn form(path: &str, attribute: &str) -> Form {
 /// Whether the reader misses the attribute when it is not there.
 pub(super) fn is_required(path: &str, name: &str) -> bool {
     (0..count(path)).all(|index| {
-        let without = read(|root| {
+        let without = read(path, |root| {
             let element = elements(root, path).remove(index);
             element.attributes.retain(|each| each.name != name);
         });
@@ -76,6 +78,6 @@ pub(super) fn is_required(path: &str, name: &str) -> bool {
 /// How many elements the configuration of the trials has at `path`.
 fn count(path: &str) -> usize {
     let mut count = 0;
-    let _ = read(|root| count = elements(root, path).len());
+    let _ = read(path, |root| count = elements(root, path).len());
     count
 }

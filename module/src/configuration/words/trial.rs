@@ -37,6 +37,18 @@ const NEEDS: &[(&str, &str, &str)] = &[
     ("restart_services", "service", "yes"),
     ("restart_services", "action", "restart"),
 ];
+/// The same for the words of farms.
+const FARM: &str = r#"<safe><service mode="farm">
+  <farm><lan name="lan"/></farm>
+  <vip>
+    <interface_list><interface><virtual_interface><virtual_addr addr="10.0.0.9"/></virtual_interface></interface></interface_list>
+    <loadbalancing_list><group name="a">
+      <cluster><host name="a"/></cluster><rule port="1" proto="udp" filter="on_port"/>
+    </group></loadbalancing_list>
+  </vip>
+</service></safe>"#;
+/// Every mode but `mirror` fits it.
+const BARE: &str = r#"<safe><service mode="mirror"/></safe>"#;
 
 /// No word of the language.
 pub(super) const STRANGER: &str = "zzzzzzzz";
@@ -55,9 +67,20 @@ pub(super) enum Trial {
 
 type Read = Result<(Configuration, Vec<Notice>), ConfigError>;
 
-/// Reads `BASE` after a change to its root.
-pub(super) fn read(change: impl FnOnce(&mut Element)) -> Read {
-    let mut document = xml::parse(BASE).unwrap();
+/// Reads the configuration that fits the word at `path`, after a change to its root.
+pub(super) fn read(path: &str, change: impl FnOnce(&mut Element)) -> Read {
+    let of_farms = [
+        "farm",
+        "virtual_interface",
+        "loadbalancing_list",
+        "scriptcontrol=on",
+    ];
+    let text = match path {
+        "service/mode=farm" | "service/mode=light" => BARE,
+        _ if path.split('/').any(|word| of_farms.contains(&word)) => FARM,
+        _ => BASE,
+    };
+    let mut document = xml::parse(text).unwrap();
     change(&mut document.root);
     Configuration::of(&document)
 }
@@ -110,17 +133,18 @@ impl Row {
         if self.attribute.is_empty() {
             return self.trial_of_element();
         }
+        let word = format!("{}/{}={}", self.path, self.attribute, self.value);
         let prepare = |root: &mut Element| {
             for (_, name, value) in NEEDS.iter().filter(|(word, ..)| *word == self.attribute) {
                 set(elements(root, self.path).remove(0), name, value);
             }
         };
-        let with = read(|root| {
+        let with = read(&word, |root| {
             prepare(root);
             let element = elements(root, self.path).remove(0);
             set(element, self.attribute, self.value);
         });
-        match compare(read(prepare), with) {
+        match compare(read(&word, prepare), with) {
             // Whatever stands within an element without effect has none.
             Trial::Same => match self.trial_of_element() {
                 Trial::Notice(why) => Trial::Notice(why),
@@ -132,8 +156,10 @@ impl Row {
 
     fn trial_of_element(&self) -> Trial {
         let mut at = None;
-        let mut with = read(|root| at = elements(root, self.path).first().map(|each| each.at));
-        let mut without = read(|root| remove(root, self.path));
+        let mut with = read(self.path, |root| {
+            at = elements(root, self.path).first().map(|each| each.at)
+        });
+        let mut without = read(self.path, |root| remove(root, self.path));
         // Notices on words within it belong to the rows of those.
         for (_, notices) in [&mut with, &mut without].into_iter().flatten() {
             notices.retain(|notice| Some(notice.at) == at);
@@ -174,7 +200,9 @@ fn compare(without: Read, with: Read) -> Trial {
 
 /// The attributes that the reader names when it refuses a stranger.
 pub(super) fn allowed_attributes(path: &str) -> Vec<&'static str> {
-    match read(|root| set(elements(root, path).remove(0), STRANGER, "")) {
+    match read(path, |root| {
+        set(elements(root, path).remove(0), STRANGER, "")
+    }) {
         Err(error) => error.problem.allowed().to_vec(),
         Ok(_) => panic!("{path} takes any attribute"),
     }
@@ -182,7 +210,9 @@ pub(super) fn allowed_attributes(path: &str) -> Vec<&'static str> {
 
 /// The elements that the reader names when it refuses a stranger.
 pub(super) fn allowed_children(path: &str) -> Vec<&'static str> {
-    match read(|root| drop(elements(root, &format!("{path}/{STRANGER}")))) {
+    match read(path, |root| {
+        drop(elements(root, &format!("{path}/{STRANGER}")))
+    }) {
         Err(error) => error.problem.allowed().to_vec(),
         Ok(_) => panic!("{path} takes any element"),
     }

@@ -17,8 +17,6 @@ use crate::shell::scripts::{Run, ScriptOutcome, Scripts};
 const TRANSITION_DEADLINE: Duration = Duration::from_secs(10);
 /// How long processes may take to end after a stop script has ended them.
 const STOP_SETTLES: Duration = Duration::from_secs(1);
-/// The start script of the application; the other start scripts may fail.
-const APPLICATION: &str = "start_prim";
 /// Prepare a server for a new package, for example by switching off a service that starts at boot.
 const PREPARES: [&str; 2] = ["config", "postconfig"];
 
@@ -63,11 +61,11 @@ impl Runner {
         self.optional("transition", ScriptState::Wait, state).await;
         self.enter(ScriptState::Wait, state).await;
         let limit = user.start_timeout;
-        self.note_begin(APPLICATION);
-        // The application always gets the state PRIM, whatever the secondary does.
+        let (application, shown) = state.application();
+        self.note_begin(application.start);
         let run = self
             .scripts
-            .run(APPLICATION, &["WAIT", "PRIM", "start"], limit)
+            .run(application.start, &["WAIT", shown.word(), "start"], limit)
             .await;
         let why = match run {
             Ok(run) => match run.outcome {
@@ -85,7 +83,7 @@ impl Runner {
 
     /// Runs the start scripts of a change, except that of the application.
     pub(super) async fn enter(&self, from: ScriptState, to: ScriptState) {
-        for pair in entered(from, to).filter(|pair| pair.start != APPLICATION) {
+        for pair in entered(from, to).filter(|pair| *pair != to.application().0) {
             self.optional(pair.start, from, to).await;
         }
     }
@@ -141,9 +139,11 @@ impl Runner {
         let (action, limit) = match to {
             ScriptState::Stop => ("stop", user.nice_stop_timeout),
             ScriptState::Wait if from != ScriptState::Stop => ("stop", user.nice_stop_timeout),
-            ScriptState::Wait | ScriptState::Alone | ScriptState::Prim | ScriptState::Second => {
-                ("start", user.start_timeout)
-            }
+            ScriptState::Wait
+            | ScriptState::Alone
+            | ScriptState::Prim
+            | ScriptState::Up
+            | ScriptState::Second => ("start", user.start_timeout),
         };
         let limit = match name {
             "transition" | "deconfig" => limit.min(TRANSITION_DEADLINE),
@@ -167,8 +167,9 @@ impl Runner {
 
     async fn stop(&self, pair: Pair, from: ScriptState, to: ScriptState, limits: [Duration; 2]) {
         let name = pair.stop;
-        let arguments = if pair.start == APPLICATION {
-            ["force", "PRIM", "STOP", "stop"]
+        let (application, shown) = from.application();
+        let arguments = if pair == application {
+            ["force", shown.word(), "STOP", "stop"]
         } else {
             ["force", from.word(), to.word(), "stop"]
         };

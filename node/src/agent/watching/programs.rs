@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use consensus::state::{Member, MirrorRecord, ModuleName, ServerId};
+use consensus::state::{Member, ModuleName, Outline, Presence, ServerId};
 use module::Configuration;
 use parking_lot::Mutex;
 
@@ -84,7 +84,7 @@ impl ModulePrograms {
         let record = state.modules.get(&module.parse::<ModuleName>().ok()?)?;
         let leader = state.members.get(&record.primary?);
         let leader = leader
-            .filter(|leader| is_place(place, record, leader, me))?
+            .filter(|leader| is_place(place, &record.outline(), leader, me))?
             .id;
         if leader == me {
             return self.member.starts.of(module);
@@ -108,7 +108,7 @@ fn cgroup_of_run(module: &Cgroup) -> Result<Cgroup, CgroupError> {
 
 /// True when `place` means the server `leader` of the module `record`: `addr` of a checker may be a name, an address of the server, or a
 /// virtual address of the module, which is wherever it leads.
-fn is_place(place: &str, record: &MirrorRecord, leader: &Member, me: ServerId) -> bool {
+fn is_place(place: &str, record: &Outline, leader: &Member, me: ServerId) -> bool {
     if let Ok(address) = place.parse::<IpAddr>() {
         return record.addresses.contains(&address)
             || leader.addresses.iter().any(|each| each.ip() == address)
@@ -152,21 +152,19 @@ impl checkers::Programs for ModulePrograms {
 
     async fn is_module_up(&self, module: &str, server: Option<&str>) -> Result<bool, String> {
         let state = self.member.state();
-        let mut records = state.modules.values();
-        let record = records
-            .find(|record| record.name.as_ref() == module)
-            .ok_or_else(|| format!("the cluster has no module {module}"))?;
-        let primary = record.primary.filter(|primary| {
-            let member = state.members.get(primary);
-            member.is_some_and(|member| !member.is_down)
+        let record = module.parse().ok().and_then(|name| state.outline(&name));
+        let record = record.ok_or_else(|| format!("the cluster has no module {module}"))?;
+        let (farm, me) = (state.farm(&record.name), self.member.id());
+        if farm.is_some() && server.is_none() {
+            // A light module runs without a majority too, so the record may not know of it.
+            return Ok(self.member.starts.of(module).is_some());
+        }
+        let active = record.active.iter().filter_map(|id| state.members.get(id));
+        let mut serving = active.filter(|each| {
+            !each.is_down && farm.is_none_or(|farm| farm.presence_of(each.id) == Presence::Taking)
         });
-        Ok(match server {
-            None => primary == Some(self.member.id()),
-            Some(place) => {
-                let leads = primary.and_then(|primary| state.members.get(&primary));
-                leads.is_some_and(|leader| is_place(place, record, leader, self.member.id()))
-            }
-        })
+        Ok(serving
+            .any(|each| server.map_or(each.id == me, |place| is_place(place, &record, each, me))))
     }
 
     fn other_owner(&self, address: IpAddr) -> Option<String> {
@@ -208,10 +206,15 @@ mod tests {
             ("127.0.0.1", true),
         ];
         for (place, expected) in table {
-            let found = is_place(place, &record, &leader, ServerId(1));
+            let found = is_place(place, &record.outline(), &leader, ServerId(1));
             assert_eq!(found, expected, "{place}");
         }
-        assert!(!is_place("127.0.0.1", &record, &leader, ServerId(2)));
+        assert!(!is_place(
+            "127.0.0.1",
+            &record.outline(),
+            &leader,
+            ServerId(2)
+        ));
     }
 
     /// Goal: the end of a former custom checker does not kill the new one. Method: the cgroups of two runs of one module, as two

@@ -30,7 +30,7 @@ type SocketId = [u8; ID_BYTES];
 ///
 /// # Errors
 /// The kernel has no support for it (`CONFIG_INET_DIAG_DESTROY`).
-pub(super) fn reset(ip: IpAddr) -> io::Result<usize> {
+pub(crate) fn reset(ip: IpAddr) -> io::Result<usize> {
     let deadline = Instant::now() + PATIENCE;
     let mut socket = Socket::new(NETLINK_SOCK_DIAG)?;
     socket.bind_auto()?;

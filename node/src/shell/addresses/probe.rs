@@ -18,6 +18,19 @@ const PROBE_EVERY: Duration = Duration::from_millis(60);
 /// # Errors
 /// `InUse` with the hardware address that answered; `System`.
 pub fn probe(interface: &Interface, address: IpAddr, wait: Duration) -> Result<(), AddressError> {
+    probe_for_strangers(interface, address, wait, |_| true)
+}
+
+/// As [`probe`], for an address that several servers share.
+///
+/// # Errors
+/// As [`probe`], but `InUse` only with a hardware address that `is_stranger`.
+pub fn probe_for_strangers(
+    interface: &Interface,
+    address: IpAddr,
+    wait: Duration,
+    is_stranger: impl Fn([u8; 6]) -> bool,
+) -> Result<(), AddressError> {
     let Some(mut lan) = Lan::open(interface, address)? else {
         return Ok(());
     };
@@ -35,7 +48,9 @@ pub fn probe(interface: &Interface, address: IpAddr, wait: Duration) -> Result<(
         let heard = lan
             .hear(ask_at.min(end).saturating_duration_since(now))
             .map_err(AddressError::during("wait for an answer to a probe"))?;
-        if let Some(LanMessage::Claim(mac)) = heard {
+        if let Some(LanMessage::Claim(mac)) = heard
+            && is_stranger(mac.0)
+        {
             return Err(AddressError::InUse {
                 address,
                 interface: interface.name.clone(),

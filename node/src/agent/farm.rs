@@ -1,0 +1,306 @@
+//! The agent of a farm or light module. It shares scripts, checkers, rules and the count of failures with the agent of a mirror.
+//!
+//! `core/farm_plan.rs` decides the steps. `farm/traffic.rs` keeps the filter in step with the record, whatever this task waits for.
+
+mod attached;
+mod reactions;
+mod shown;
+mod traffic;
+
+pub use shown::FarmReport;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use checkers::Moment;
+use consensus::state::{FarmRecord, ModuleName, PackageHash, Wanted};
+use module::{Configuration, Package};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
+
+use super::preparing::until_ready;
+use super::reconfiguring::{Reconfiguring, unpack};
+use super::requests::answer;
+use super::scripts::Application;
+use super::supervisor::Supervisor;
+use super::watching::Watching;
+use super::{
+    AskServer, CheckerSwitch, Report, Request, RestartRefused, SCRIPTS_LOOK, at_boot, removal,
+};
+use crate::core::farm_plan::{FarmGoal, FarmPlan, FarmStep, FarmView, Liveliness};
+use crate::core::script_order::ScriptState;
+use crate::core::wait_rules::WaitRules;
+use crate::member::Member;
+use crate::shell::blocking::blocking;
+use crate::versions::Version;
+use traffic::Traffic;
+
+/// The agent looks again after this time at the latest.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Pause after the filter could not be attached.
+const ATTACH_RETRY: Duration = Duration::from_secs(2);
+
+pub(super) async fn run(
+    member: Arc<Member>,
+    module: ModuleName,
+    ask: AskServer,
+    mut requests: mpsc::Receiver<Request>,
+    report: watch::Sender<Report>,
+) {
+    let Some(installation) = member.state().farm(&module).map(|farm| farm.installation) else {
+        return;
+    };
+    let attempt = || FarmAgent::prepare(&member, &module, installation, &ask, &report);
+    let on_failure = |error| show_trouble(&report, &module, Some(error));
+    if let Some(agent) = until_ready(&mut requests, attempt, on_failure).await {
+        show_trouble(&report, &module, None);
+        agent.run(requests).await;
+    }
+}
+
+/// Shows why the module cannot run here, and logs each new reason once.
+fn show_trouble(report: &watch::Sender<Report>, module: &ModuleName, error: Option<anyhow::Error>) {
+    let trouble = error.map(|error| format!("{error:#}"));
+    report.send_modify(|report| {
+        if let Some(error) = trouble.as_ref().filter(|_| report.trouble != trouble) {
+            tracing::warn!(%module, error, "the module cannot run on this server yet");
+        }
+        report.trouble = trouble;
+    });
+}
+
+struct FarmAgent {
+    member: Arc<Member>,
+    module: ModuleName,
+    /// The package that `configuration` and the scripts are from.
+    package: PackageHash,
+    configuration: Configuration,
+    reconfiguring: Reconfiguring,
+    application: Application,
+    liveliness: Liveliness,
+    watching: Watching,
+    supervisor: Supervisor,
+    traffic: Traffic,
+    plan: FarmPlan,
+    /// The start of the plan's clock.
+    born_at: Instant,
+    report: watch::Sender<Report>,
+    leaving: Option<oneshot::Sender<()>>,
+    /// A rule asks for `stopstart`, and the module has not reached STOP yet.
+    stops_first: bool,
+    /// A script has opened the traffic since the application last stopped.
+    is_opened: bool,
+}
+
+impl FarmAgent {
+    /// `None` when this installation of the module is gone.
+    async fn prepare(
+        member: &Arc<Member>,
+        module: &ModuleName,
+        installation: u64,
+        ask: &AskServer,
+        report: &watch::Sender<Report>,
+    ) -> anyhow::Result<Option<FarmAgent>> {
+        let state = member.state();
+        let Some(record) = state
+            .outline(module)
+            .filter(|record| record.installation == installation)
+        else {
+            return Ok(None);
+        };
+        let (module_dir, scripts) = (member.module_dir(module)?, member.paths.scripts(module));
+        blocking(move || std::fs::create_dir_all(scripts)).await?;
+        let version = Version::in_force(&state, &record);
+        let (package, unpacked) =
+            unpack(Arc::clone(member), module.clone(), record.package, version).await?;
+        let configuration = package.configuration().clone();
+        let application = Application::new(member, module, &configuration, &unpacked)?;
+        application.end_leftovers().await?;
+        at_boot::follow(member, module, record.package, &configuration.service, ask).await?;
+        let mut watching = Watching::new(member, module, &configuration, &unpacked)?;
+        watching.switch(CheckerSwitch::of(&module_dir).is_off(), Duration::ZERO);
+        watching.ask_with(Arc::clone(ask));
+        Ok(Some(FarmAgent {
+            member: Arc::clone(member),
+            module: module.clone(),
+            package: record.package,
+            configuration,
+            reconfiguring: Reconfiguring::default(),
+            application,
+            liveliness: Liveliness::Down,
+            watching,
+            supervisor: Supervisor::load(member, module, report.clone()),
+            traffic: Traffic::start(member, module, installation),
+            plan: FarmPlan::default(),
+            born_at: Instant::now(),
+            report: report.clone(),
+            leaving: None,
+            stops_first: false,
+            is_opened: false,
+        }))
+    }
+
+    /// Looks, does one step and looks again until the module is uninstalled or the daemon stops.
+    async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
+        let mut applied = self.member.consensus.watch();
+        loop {
+            applied.borrow_and_update();
+            let record = self.traffic.record();
+            let view = self.look(record.as_ref());
+            self.traffic.offer(view.presence());
+            self.publish(record.as_ref(), &view);
+            if let Some(step) = self.plan.next(&view) {
+                self.perform(step, record.as_ref()).await;
+                continue;
+            }
+            if self.is_at_rest() && (record.is_none() || self.leaving.is_some()) {
+                return self.end().await;
+            }
+            if view.stays_up() && self.follow_rules() || self.reboot_once_stopped() {
+                continue;
+            }
+            let wake_at = self.wake_at();
+            tokio::select! {
+                changed = applied.changed() => if changed.is_err() { return },
+                request = requests.recv() => match request {
+                    Some(request) => self.on_request(request),
+                    None => return,
+                },
+                end = self.application.ended() => self.on_script_end(&end),
+                () = self.watching.changed() => {}
+                () = tokio::time::sleep_until(wake_at) => {}
+            }
+        }
+    }
+
+    fn look(&mut self, record: Option<&FarmRecord>) -> FarmView {
+        let (me, now) = (self.member.id(), self.born_at.elapsed());
+        let wanted = record.and_then(|farm| Some(farm.servers.get(&me)?.wanted));
+        self.supervision().watch_wanted(wanted);
+        self.take_configuration(record);
+        self.watching
+            .look_alone(now, self.moment(), self.traffic.strangers());
+        self.stops_first &= !self.is_at_rest();
+        let goal = self.goal(wanted);
+        if goal != FarmGoal::Up {
+            self.supervision()
+                .answer_restart(Err(RestartRefused::Failed));
+            show_trouble(&self.report, &self.module, None);
+        }
+        let balancing = self.configuration.balancing.as_ref();
+        FarmView {
+            now,
+            goal,
+            state: self.application.state(),
+            scripts: self.application.scripts_under_way(),
+            application: self.liveliness,
+            filter: self.traffic.attachment(record),
+            has_buckets: record
+                .is_some_and(|farm| farm.granted.contains_key(&me) || farm.next.contains_key(&me)),
+            is_configured: record.is_some_and(|farm| farm.settings.package == self.package),
+            is_open: self.is_opened || !balancing.is_some_and(|each| each.is_script_controlled),
+        }
+    }
+
+    fn goal(&self, wanted: Option<Wanted>) -> FarmGoal {
+        let must_stop = self.leaving.is_some()
+            || self.stops_first
+            || self.supervisor.given_up.is_given_up()
+            || self.supervisor.reboot.is_wanted()
+            || *self.member.out().borrow();
+        if must_stop || wanted != Some(Wanted::Started) {
+            return FarmGoal::Stop;
+        }
+        match self.watching.wait_rules() {
+            WaitRules::Free => FarmGoal::Up,
+            // A checker of a new configuration has not looked yet; that stops nothing.
+            WaitRules::Deciding if self.application.state() == ScriptState::Up => FarmGoal::Up,
+            WaitRules::Deciding | WaitRules::Hold | WaitRules::PathMissing => FarmGoal::Wait,
+        }
+    }
+
+    /// For checkers, a server whose application runs is a primary: those of `prim` and of `both` look.
+    fn moment(&self) -> Moment {
+        let (state, is_busy) = (self.application.state(), self.application.is_busy());
+        let is_in_prestart = is_busy && self.watching.moment() == Moment::Stopped;
+        if state == ScriptState::Stop || is_in_prestart {
+            Moment::Stopped
+        } else if state == ScriptState::Up && self.liveliness == Liveliness::Running {
+            Moment::Prim
+        } else {
+            Moment::Waiting
+        }
+    }
+
+    async fn perform(&mut self, step: FarmStep, record: Option<&FarmRecord>) {
+        tracing::info!(module = %self.module, ?step, "next step");
+        match step {
+            FarmStep::Prestart => _ = self.application.prestart(),
+            FarmStep::Attach => self.attach(record).await,
+            FarmStep::StartApplication => self.application.start(ScriptState::Up),
+            FarmStep::StopApplication => self.application.stop(),
+            FarmStep::Detach => self.traffic.detach().await,
+            FarmStep::Poststop => _ = self.application.poststop(),
+        }
+    }
+
+    async fn attach(&mut self, record: Option<&FarmRecord>) {
+        let Some(farm) = record else { return };
+        let error = self.traffic.attach(farm, &self.configuration).await.err();
+        if error.is_some() {
+            self.plan.pause(self.born_at.elapsed(), ATTACH_RETRY);
+        }
+        show_trouble(&self.report, &self.module, error);
+    }
+
+    fn take_configuration(&mut self, record: Option<&FarmRecord>) {
+        if let Some(farm) = record.filter(|farm| farm.settings.package != self.package)
+            && let Some(fetched) = self.reconfiguring.fetched(&self.member, &farm.outline())
+        {
+            let outcome =
+                fetched.and_then(|(package, directory)| self.put_in_force(&package, &directory));
+            self.reconfiguring.note(&self.module, outcome);
+        }
+    }
+
+    fn put_in_force(&mut self, package: &Package, unpacked: &Path) -> anyhow::Result<()> {
+        let (member, module, configuration) = (&self.member, &self.module, package.configuration());
+        let application = Application::new(member, module, configuration, unpacked)?;
+        self.watching
+            .replace(Watching::new(member, module, configuration, unpacked)?);
+        self.application.take_scripts(application);
+        self.configuration = configuration.clone();
+        self.package = PackageHash(package.hash());
+        Ok(())
+    }
+
+    fn is_at_rest(&self) -> bool {
+        self.application.state() == ScriptState::Stop && !self.application.is_busy()
+    }
+
+    /// Ends an agent whose module is at rest.
+    async fn end(mut self) {
+        match self.leaving.take() {
+            Some(done) => {
+                self.traffic.say_goodbye().await;
+                answer(done, ());
+            }
+            None => removal::remove(&self.member, &self.module, &self.application).await,
+        }
+    }
+
+    fn wake_at(&self) -> Instant {
+        let now = Instant::now();
+        let pause = if self.reconfiguring.awaits_scripts() {
+            SCRIPTS_LOOK
+        } else {
+            LOOK_EVERY
+        };
+        let planned = self.plan.wake_at().chain(self.watching.look_again_at());
+        planned
+            .map(|at| self.born_at + at)
+            .filter(|at| *at > now)
+            .fold(now + pause, Instant::min)
+    }
+}

@@ -1,0 +1,102 @@
+//! What the agent of a farm or light module does about requests, rules, and the end of a script.
+
+use tokio::sync::oneshot;
+
+use super::super::preparing::refuse;
+use super::super::requests::{Request, RestartRefused, answer};
+use super::super::scripts::ScriptEnd;
+use super::super::supervisor::{Remedy, Supervision};
+use super::FarmAgent;
+use crate::core::farm_plan::Liveliness;
+use crate::core::module_agent::STEP_RETRY;
+
+const RESTARTS: &str = "the application is started again";
+
+impl FarmAgent {
+    pub(super) fn supervision(&mut self) -> Supervision<'_> {
+        Supervision {
+            kept: &mut self.supervisor,
+            application: &mut self.application,
+            watching: &mut self.watching,
+            service: &self.configuration.service,
+        }
+    }
+
+    pub(super) fn on_request(&mut self, request: Request) {
+        match request {
+            Request::Restart { done, script } => self.on_restart(done, script),
+            Request::Leave { done } => self.leaving = Some(done),
+            Request::LeaveAtOnce { done } => {
+                tracing::warn!(module = %self.module, "the application did not end in time: ending it by force");
+                self.leaving = Some(done);
+                self.liveliness = Liveliness::Down;
+                self.application.leave_at_once();
+            }
+            Request::Traffic { is_open } => self.is_opened = is_open,
+            Request::SwitchCheckers { is_off } => {
+                self.watching.switch(is_off, self.born_at.elapsed())
+            }
+            Request::CountFailures { counting, done } => {
+                answer(done, self.supervision().count(counting))
+            }
+            Request::Note { text } => self.application.note(&text),
+            Request::Swap { .. } | Request::StopLast { .. } | Request::Session { .. } => {
+                drop(refuse(request))
+            }
+        }
+    }
+
+    fn on_restart(
+        &mut self,
+        done: oneshot::Sender<Result<(), RestartRefused>>,
+        script: Option<String>,
+    ) {
+        if self.liveliness != Liveliness::Running || self.application.is_busy() {
+            return answer(done, Err(RestartRefused::NotServing));
+        }
+        self.supervisor.restart = Some(done);
+        self.supervision().counts(script, RESTARTS);
+        self.liveliness = Liveliness::Doomed;
+    }
+
+    pub(super) fn on_script_end(&mut self, end: &ScriptEnd) {
+        if self.supervision().on_script_end(end) {
+            self.plan.pause(self.born_at.elapsed(), STEP_RETRY);
+        }
+        match end {
+            ScriptEnd::Started => self.liveliness = Liveliness::Running,
+            ScriptEnd::Stopped | ScriptEnd::Died | ScriptEnd::StartFailed(_) => {
+                self.liveliness = Liveliness::Down;
+                self.is_opened = false;
+            }
+            ScriptEnd::Changed | ScriptEnd::Elsewhere(_) => {}
+        }
+    }
+
+    /// Does what the first rule says that is due; true when the situation should be looked at again at once.
+    pub(super) fn follow_rules(&mut self) -> bool {
+        let now = self.born_at.elapsed();
+        let Some((remedy, because)) = self.supervision().follow_rule(now) else {
+            return false;
+        };
+        match remedy {
+            Remedy::Done => {}
+            Remedy::Swap => return false,
+            Remedy::Restart => {
+                self.supervision().count_failure(&because, RESTARTS);
+                self.liveliness = Liveliness::Doomed;
+            }
+            Remedy::StopStart => {
+                self.supervision()
+                    .count_failure(&because, "the module stops and starts again");
+                self.stops_first = true;
+            }
+        }
+        true
+    }
+
+    /// Asks for the reboot that a rule wants; true when the module starts again instead.
+    pub(super) fn reboot_once_stopped(&mut self) -> bool {
+        self.supervisor.reboot.is_wanted() && self.is_at_rest() && self.supervision().reboot()
+    }
+}

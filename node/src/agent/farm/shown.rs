@@ -1,0 +1,129 @@
+//! The state of a farm or light module on this server, as operators see it.
+
+use std::sync::Weak;
+
+use api::v1::{FilterReply, ModuleState, Quality};
+use consensus::state::FarmRecord;
+use tokio::time::Instant;
+
+use super::FarmAgent;
+use super::attached::Attached;
+use crate::core::farm_plan::{Attachment, FarmGoal, FarmView};
+use crate::core::script_order::ScriptState;
+
+/// The part of a report that only farm and light modules have.
+#[derive(Clone)]
+pub struct FarmReport {
+    /// STOP, WAIT or UP.
+    pub state: ModuleState,
+    /// Green, orange, red.
+    pub quality: Quality,
+    /// The second label.
+    pub detail: String,
+    /// An outside balancer may send new clients here.
+    pub takes_clients: bool,
+    filter: Weak<Attached>,
+}
+
+impl FarmReport {
+    /// Asks the kernel for counters and connections, which blocks. `None` when no filter is attached.
+    pub fn figures(&self) -> Option<std::io::Result<FilterReply>> {
+        Some(self.filter.upgrade()?.figures())
+    }
+}
+
+impl FarmAgent {
+    pub(super) fn publish(&self, record: Option<&FarmRecord>, view: &FarmView) {
+        let is_drained = record.is_some_and(|farm| !farm.is_light)
+            && self
+                .member
+                .state()
+                .farms
+                .drained
+                .contains(&self.member.id());
+        let (state, (quality, detail)) = match record.filter(|_| view.stays_up()) {
+            Some(farm) => (ModuleState::Up, self.while_up(farm, view, is_drained)),
+            None => self.while_changing(view),
+        };
+        let farm = FarmReport {
+            takes_clients: quality == Quality::Ready && view.is_open && !is_drained,
+            state,
+            quality,
+            detail,
+            filter: self.traffic.filter(),
+        };
+        self.report.send_modify(|report| {
+            report.farm = Some(farm);
+            report.resources = Some(self.watching.resources());
+            report.rules = self.watching.rules(view.now);
+            report.are_checkers_off = self.watching.is_off();
+            report.epoch = record.map(|farm| farm.epoch);
+            report.at = Instant::now();
+        });
+    }
+
+    fn while_up(&self, farm: &FarmRecord, view: &FarmView, is_drained: bool) -> (Quality, String) {
+        let has_filter = view.filter == Attachment::Current;
+        if has_filter && self.member.lease_remaining().is_none() {
+            return (
+                Quality::NotReady,
+                "no lease from a majority: answers no client until it returns".to_owned(),
+            );
+        }
+        if let Some(trouble) = self.traffic.trouble() {
+            return (Quality::NotReady, trouble);
+        }
+        if is_drained {
+            return (
+                Quality::Ready,
+                format!(
+                    "drained; to end that: skcli node drain {} --undo",
+                    self.member.name()
+                ),
+            );
+        }
+        if !view.is_open {
+            return (
+                Quality::Ready,
+                format!(
+                    "takes no clients until a script says: skcli farm traffic open -m {}",
+                    farm.name
+                ),
+            );
+        }
+        if has_filter && !farm.granted.contains_key(&self.member.id()) {
+            return (
+                Quality::Transient,
+                "waits for its share of the clients".to_owned(),
+            );
+        }
+        (Quality::Ready, "serves".to_owned())
+    }
+
+    fn while_changing(&self, view: &FarmView) -> (ModuleState, (Quality, String)) {
+        let state = if view.state == ScriptState::Up {
+            ModuleState::Up
+        } else {
+            ModuleState::Wait
+        };
+        let passing = |detail: &str| (state, (Quality::Transient, detail.to_owned()));
+        match view.goal {
+            FarmGoal::Stop if self.is_at_rest() => {
+                (ModuleState::Stop, (Quality::NotReady, "stopped".to_owned()))
+            }
+            FarmGoal::Stop => passing("stopping"),
+            FarmGoal::Wait => match self.watching.waits_noticeably() {
+                Some(rule) => (
+                    state,
+                    (Quality::NotReady, format!("waits by the rule {rule}")),
+                ),
+                None => passing("waits for the first answers of its checkers"),
+            },
+            FarmGoal::Up if !view.is_configured => passing("fetching the new configuration"),
+            FarmGoal::Up => {
+                let slow = self.application.slow_start(Instant::now().into_std());
+                passing(slow.as_deref().unwrap_or("starting the application"))
+            }
+        }
+    }
+}

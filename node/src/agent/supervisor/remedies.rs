@@ -1,0 +1,102 @@
+//! The actions of failover rules that are the same for every kind of module.
+
+use std::time::Duration;
+
+use checkers::Reason;
+use module::Action;
+
+use super::super::rebooting::Reboot;
+use super::super::watching::Handler;
+use super::Supervision;
+
+/// The part of a rule's action that is left to the agent.
+pub(in crate::agent) enum Remedy {
+    /// Nothing; the supervisor has done it.
+    Done,
+    /// Stop and start the application here.
+    Restart,
+    /// Stop and start the module, so that another server may take over.
+    StopStart,
+    /// Give the role to the other server.
+    Swap,
+}
+
+impl Supervision<'_> {
+    /// Follows the first rule that is due. Returns what is left to do, and the reason in words.
+    pub(in crate::agent) fn follow_rule(&mut self, now: Duration) -> Option<(Remedy, String)> {
+        if self.kept.restart.is_some() || self.kept.given_up.is_given_up() || self.watching.is_off()
+        {
+            return None;
+        }
+        let (action, reason) = self
+            .take_handled()
+            .or_else(|| self.watching.take_due(now))?;
+        let because = format!("{}: {}", reason.label, reason.text);
+        match action {
+            Action::Wait => return None,
+            Action::StopStart
+                if self.service.reboots && self.kept.deaths.may_reboot(self.limit()) =>
+            {
+                if self.count_failure(&because, "this server reboots") {
+                    self.kept.reboot = Reboot::Stopping(self.kept.deaths.on_reboot(self.limit()));
+                }
+            }
+            Action::StopStart => return Some((Remedy::StopStart, because)),
+            Action::Restart => return Some((Remedy::Restart, because)),
+            Action::Swap => return Some((Remedy::Swap, because)),
+            Action::Stop => self.give_up(&because),
+            Action::Handler(program) => {
+                let resource = reason.resources.first().map(ToString::to_string);
+                let task = self
+                    .application
+                    .handle(&program, resource.unwrap_or_default());
+                self.watching.set_handler(Handler { reason, task });
+            }
+            Action::RestartServices(names) => self.restart_services(&names, &reason, &because),
+        }
+        Some((Remedy::Done, because))
+    }
+
+    /// The consequence of a program that has failed to mend something.
+    fn take_handled(&mut self) -> Option<(Action, Reason)> {
+        let Handler { reason, task } = self.watching.take_ended_handler()?;
+        match futures_util::FutureExt::now_or_never(task)? {
+            Ok(Ok(())) => {
+                self.say_of_application(None);
+                None
+            }
+            Ok(Err(why)) => {
+                let text = format!("{}; {why}", reason.text);
+                Some((Action::StopStart, Reason { text, ..reason }))
+            }
+            Err(error) => {
+                tracing::error!(module = %self.kept.module, %error, "the program of a failover rule could not run");
+                None
+            }
+        }
+    }
+
+    fn restart_services(&mut self, names: &[String], reason: &Reason, because: &str) {
+        let services = names.join(", ");
+        if self.count_failure(because, &format!("the scripts restart {services}")) {
+            let task = self.application.restart_services(services);
+            let reason = reason.clone();
+            self.watching.set_handler(Handler { reason, task });
+        }
+    }
+
+    /// Asks for the reboot that a rule wants, once the module has left this server; true when the module starts again instead.
+    pub(in crate::agent) fn reboot(&mut self) -> bool {
+        let Some(why) = self.kept.reboot.on_stopped(self.kept.member.paths.root()) else {
+            self.say_of_application(Some(
+                "this server reboots, as automatic_reboot says".to_owned(),
+            ));
+            return false;
+        };
+        let said = format!("this server does not reboot, and the module starts again: {why}");
+        tracing::error!(module = %self.kept.module, "{said}");
+        self.application.note(&said);
+        self.say_of_application(None);
+        true
+    }
+}
