@@ -19,6 +19,7 @@ mod directories;
 mod dry_runs;
 pub(crate) mod excuse;
 mod failover;
+mod farm;
 mod fencing;
 pub mod figures;
 mod force;
@@ -53,20 +54,24 @@ pub enum Start {
     MirroredAmongSeven,
     /// A mirrored module under load that asks for a lease as short as there is.
     MirroredWithShortHeart,
+    /// A formed cluster of three servers, in which the scenario installs its own modules.
+    ThreeServers,
 }
 
 impl Start {
     fn is_mirrored(self) -> bool {
         match self {
             Start::Mirrored | Start::MirroredAmongSeven | Start::MirroredWithShortHeart => true,
-            Start::Formed => false,
+            Start::ThreeServers | Start::Formed => false,
         }
     }
 
     /// The attributes of the module's `<heart>`.
     fn heart(self) -> Option<&'static str> {
         match self {
-            Start::Mirrored | Start::Formed | Start::MirroredAmongSeven => None,
+            Start::Mirrored | Start::Formed | Start::ThreeServers | Start::MirroredAmongSeven => {
+                None
+            }
             Start::MirroredWithShortHeart => Some(SHORT_HEART),
         }
     }
@@ -75,6 +80,7 @@ impl Start {
         match self {
             Start::Mirrored | Start::Formed | Start::MirroredWithShortHeart => Topology::mirror(),
             Start::MirroredAmongSeven => Topology::seven(),
+            Start::ThreeServers => Topology::farm(),
         }
     }
 }
@@ -160,8 +166,8 @@ const BRIEF_GAP: Limit = Limit {
     max: |_profile| 4800.0,
 };
 
-/// All scenarios.
-pub const ALL: &[Scenario] = &[
+/// The scenarios of mirror modules and of the cluster itself.
+const OF_MIRRORS: &[Scenario] = &[
     Scenario {
         name: "primary_power_cut",
         about: "the primary loses power: the other server takes over, no acknowledged write is lost, the first server returns",
@@ -668,7 +674,12 @@ pub const ALL: &[Scenario] = &[
     },
 ];
 
+/// All scenarios.
+pub fn all() -> impl Iterator<Item = &'static Scenario> {
+    OF_MIRRORS.iter().chain(farm::SCENARIOS)
+}
+
 /// A scenario by its name.
 pub fn named(name: &str) -> Option<&'static Scenario> {
-    ALL.iter().find(|scenario| scenario.name == name)
+    all().find(|scenario| scenario.name == name)
 }

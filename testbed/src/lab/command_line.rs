@@ -21,7 +21,7 @@ const DOWN_DEADLINE: Duration = Duration::from_secs(60);
 pub enum LabCommand {
     /// Start a cluster in namespaces and stay until Ctrl-C (or leave it in the background)
     Up {
-        /// mirror (two servers and a witness) or pair
+        /// mirror (two servers and a witness), pair, seven or farm (three servers)
         topology: String,
         /// Namespaces, LANs and directories only: no daemon is started
         #[arg(long)]

@@ -49,14 +49,15 @@ pub struct Topology {
 
 impl Topology {
     /// The topologies that exist.
-    pub const NAMES: [&'static str; 3] = ["mirror", "pair", "seven"];
+    pub const NAMES: [&'static str; 4] = ["mirror", "pair", "seven", "farm"];
 
-    /// `mirror`: two servers and a witness. `pair`: two servers alone. `seven`: six servers and a witness.
+    /// `mirror`: two servers and a witness. `pair`: two servers alone. `seven`: six servers and a witness. `farm`: three servers.
     pub fn named(name: &str) -> Option<Topology> {
         let (servers, has_witness) = match name {
             "mirror" => (2, true),
             "pair" => (2, false),
             "seven" => (6, true),
+            "farm" => (3, false),
             _unknown => return None,
         };
         let mut nodes: Vec<Node> = (1..=servers)
@@ -74,6 +75,11 @@ impl Topology {
     /// Two servers and a witness.
     pub fn mirror() -> Topology {
         Topology::named("mirror").expect("`mirror` is in the table above")
+    }
+
+    /// Three servers.
+    pub fn farm() -> Topology {
+        Topology::named("farm").expect("`farm` is in the table above")
     }
 
     /// More members than vote: six servers and a witness.

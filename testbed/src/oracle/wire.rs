@@ -147,7 +147,7 @@ fn verify(tenures: &[ClaimPeriod], primaries: &[u8]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn open(v4: Ipv4Addr, v6: Ipv6Addr) -> anyhow::Result<Socket> {
+pub(super) fn open(v4: Ipv4Addr, v6: Ipv6Addr) -> anyhow::Result<Socket> {
     let protocol = Protocol::from(i32::from(ALL_FRAMES.to_be()));
     let socket = Socket::new(Domain::PACKET, Type::RAW, Some(protocol)).context("open capture")?;
     socket
@@ -211,7 +211,7 @@ fn capture(socket: &mut Socket, v4: Ipv4Addr, v6: Ipv6Addr, seen: &Mutex<Vec<Cla
     unsafe_code,
     reason = "no safe crate here knows PACKET_STATISTICS; the kernel writes at most the size it is given"
 )]
-fn newly_missed(socket: &Socket) -> u64 {
+pub(super) fn newly_missed(socket: &Socket) -> u64 {
     let mut statistics = libc::tpacket_stats {
         tp_packets: 0,
         tp_drops: 0,

@@ -2,7 +2,7 @@
 
 use super::excuse::{self, Excuses};
 use super::figures::{Percentile, Rounds};
-use super::{ALL, Arena, Scenario, named};
+use super::{Arena, Scenario, all, named};
 use crate::cluster::package::Acknowledgement;
 use crate::cluster::profile::Profile;
 use crate::oracle::Application;
@@ -65,7 +65,7 @@ pub fn run(command: ScenarioCommand) -> anyhow::Result<ExitCode> {
     match command {
         ScenarioCommand::List => {
             let mut out = std::io::stdout();
-            for scenario in ALL {
+            for scenario in all() {
                 writeln!(out, "{:26} {}", scenario.name, scenario.about)?;
             }
             Ok(ExitCode::SUCCESS)

@@ -57,6 +57,46 @@ fn primary_power_cut() {
 }
 
 #[test]
+fn farm_shares() {
+    one_round("farm_shares");
+}
+
+#[test]
+fn farm_server_power_cut_directed() {
+    one_round("farm_server_power_cut_directed");
+}
+
+#[test]
+fn farm_server_cut_off() {
+    one_round("farm_server_cut_off");
+}
+
+#[test]
+fn farm_daemon_frozen() {
+    one_round("farm_daemon_frozen");
+}
+
+#[test]
+fn farm_server_joins_directed() {
+    one_round("farm_server_joins_directed");
+}
+
+#[test]
+fn farm_server_drained() {
+    one_round("farm_server_drained");
+}
+
+#[test]
+fn farm_bad_input() {
+    one_round("farm_bad_input");
+}
+
+#[test]
+fn farm_beside_others() {
+    one_round("farm_beside_others");
+}
+
+#[test]
 fn secondary_power_cut() {
     one_round("secondary_power_cut");
 }
