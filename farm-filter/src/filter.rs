@@ -31,6 +31,17 @@ pub struct Filter {
     socket_table: Netlink,
 }
 
+/// The state of an attached filter, which other programs and cables can change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Health {
+    /// It works.
+    Intact,
+    /// Its interface is down, or has no link.
+    NoCarrier,
+    /// Somebody has removed the filter or an address, or replaced the interface. It must be attached anew.
+    Removed,
+}
+
 impl Filter {
     /// Attaches a closed filter, which has no lease and no buckets. It replaces the leftovers of a filter with the same name.
     ///
@@ -102,6 +113,31 @@ impl Filter {
     /// Where the packets of other servers are dropped.
     pub fn hook(&self) -> Hook {
         self.hook
+    }
+
+    /// Asks the kernel whether everything is still in place.
+    ///
+    /// # Errors
+    /// The kernel did not answer.
+    pub fn health(&self) -> Result<Health, SystemError> {
+        let link = match find_link(&self.host.route, &self.settings.interface) {
+            Ok(link) if link.mac == self.mac() => link,
+            Err(AttachError::System(error)) => return Err(error),
+            Ok(_) | Err(_) => return Ok(Health::Removed),
+        };
+        let is_installed = self
+            .host
+            .is_installed(link.index, &self.settings.rules.addresses);
+        Ok(
+            match (
+                is_installed.during("list filters and addresses")?,
+                link.has_carrier,
+            ) {
+                (false, _) => Health::Removed,
+                (true, false) => Health::NoCarrier,
+                (true, true) => Health::Intact,
+            },
+        )
     }
 
     /// The packets so far.

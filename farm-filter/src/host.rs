@@ -140,6 +140,13 @@ impl Host {
         Ok(())
     }
 
+    /// True while the filters and the addresses of [`Host::install`] are there.
+    pub(crate) fn is_installed(&self, interface: u32, addresses: &[IpAddr]) -> io::Result<bool> {
+        let present = links::addresses(&self.route)?;
+        Ok(addresses.iter().all(|address| present.contains(address))
+            && tc::has_filters(&self.route, interface, &self.farm)?)
+    }
+
     /// Undoes [`Host::install`], once.
     pub(crate) fn undo(&mut self) -> Result<(), SystemError> {
         let changes = std::mem::take(&mut self.changes);

@@ -30,7 +30,7 @@ pub use bucket_set::BucketSet;
 pub use counters::Counters;
 pub use deal::deal;
 pub use error::{AttachError, SettingsError, SystemError};
-pub use filter::{Filter, check_support, remove_leftovers};
+pub use filter::{Filter, Health, check_support, remove_leftovers};
 pub use hook::{Hook, HookChoice, WhyTc};
 pub use host::flows::Flows;
 pub use lan::SelfTest;

@@ -21,6 +21,7 @@ pub(crate) struct Link {
     pub(crate) mac: Mac,
     pub(crate) is_virtual: bool,
     pub(crate) has_xdp: bool,
+    pub(crate) has_carrier: bool,
 }
 
 pub(crate) fn find_link(route: &Netlink, name: &str) -> Result<Link, AttachError> {
@@ -50,6 +51,7 @@ fn read_link(message: &[u8], name: &str) -> Option<Result<Link, AttachError>> {
     }
     Some(Ok(Link {
         index: u32_at(message, 4)?,
+        has_carrier: u32_at(message, 8)? & libc::IFF_RUNNING as u32 != 0,
         mac: Mac(bytes_at(get(&[libc::IFLA_ADDRESS])?, 0)?),
         is_virtual: get(&[libc::IFLA_LINKINFO, libc::IFLA_INFO_KIND]).is_some(),
         has_xdp: get(&[libc::IFLA_XDP, IFLA_XDP_PROG_ID]).is_some(),

@@ -165,6 +165,16 @@ pub(super) fn add_filter(
     route.change(libc::RTM_NEWTFILTER, CREATE, &message)
 }
 
+/// True when the farm has its filter on both sides of the interface.
+pub(super) fn has_filters(route: &Netlink, interface: u32, farm: &str) -> io::Result<bool> {
+    let all = all_filters(route, interface)?;
+    Ok(all
+        .iter()
+        .filter(|(_, name)| *name == filter_name(farm))
+        .count()
+        == 2)
+}
+
 pub(super) fn remove_filters(route: &Netlink, interface: u32, farm: &str) -> io::Result<()> {
     for (header, name) in all_filters(route, interface)? {
         if name == filter_name(farm) {

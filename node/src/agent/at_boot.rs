@@ -103,7 +103,10 @@ async fn decide(
         wanted,
     });
     let proposal = member.proposal(command, &format!("boot=\"{word}\" of the configuration"));
-    let noted = member.consensus.propose(proposal, PROPOSAL_DEADLINE).await;
+    let noted = member
+        .consensus
+        .propose_and_apply(proposal, PROPOSAL_DEADLINE, PROPOSAL_DEADLINE)
+        .await;
     noted
         .map(drop)
         .map_err(|error| AtBootError::NotNoted(word, error))

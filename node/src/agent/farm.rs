@@ -38,6 +38,8 @@ use traffic::Traffic;
 
 /// The agent looks again after this time at the latest.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How long a daemon that has just started waits for the newest record, because somebody may have stopped the module meanwhile.
+const CATCH_UP_MAX: Duration = Duration::from_secs(10);
 /// Pause after the filter could not be attached.
 const ATTACH_RETRY: Duration = Duration::from_secs(2);
 
@@ -48,6 +50,13 @@ pub(super) async fn run(
     mut requests: mpsc::Receiver<Request>,
     report: watch::Sender<Report>,
 ) {
+    let mut fresh = member.fresh();
+    if tokio::time::timeout(CATCH_UP_MAX, fresh.wait_for(|is_fresh| *is_fresh))
+        .await
+        .is_err()
+    {
+        tracing::info!(%module, "no majority answers: the module follows the last record that this server knows");
+    }
     let Some(installation) = member.state().farm(&module).map(|farm| farm.installation) else {
         return;
     };
@@ -183,12 +192,14 @@ impl FarmAgent {
             .look_alone(now, self.moment(), self.traffic.strangers());
         self.stops_first &= !self.is_at_rest();
         let goal = self.goal(wanted);
+        if goal == FarmGoal::Wait {
+            self.count_passing_wait();
+        }
         if goal != FarmGoal::Up {
             self.supervision()
                 .answer_restart(Err(RestartRefused::Failed));
             show_trouble(&self.report, &self.module, None);
         }
-        let balancing = self.configuration.balancing.as_ref();
         FarmView {
             now,
             goal,
@@ -199,7 +210,24 @@ impl FarmAgent {
             has_buckets: record
                 .is_some_and(|farm| farm.granted.contains_key(&me) || farm.next.contains_key(&me)),
             is_configured: record.is_some_and(|farm| farm.settings.package == self.package),
-            is_open: self.is_opened || !balancing.is_some_and(|each| each.is_script_controlled),
+            is_open: !self.is_closed_by_script() && !self.traffic.is_deaf(),
+        }
+    }
+
+    fn is_closed_by_script(&self) -> bool {
+        let balancing = self.configuration.balancing.as_ref();
+        !self.is_opened && balancing.is_some_and(|each| each.is_script_controlled)
+    }
+
+    /// Counts a `wait` rule about something that is watched only while the application runs. The stop ends that rule, and the application
+    /// must not stop and start for ever.
+    fn count_passing_wait(&mut self) {
+        if self.liveliness == Liveliness::Running
+            && let Some(because) = self.watching.waits_while_running()
+        {
+            self.supervision()
+                .count_failure(&because, "the application stops");
+            self.liveliness = Liveliness::Doomed;
         }
     }
 
@@ -270,6 +298,9 @@ impl FarmAgent {
         self.watching
             .replace(Watching::new(member, module, configuration, unpacked)?);
         self.application.take_scripts(application);
+        // A new `scriptcontrol` must not close a server whose start script has run already.
+        self.is_opened |=
+            self.application.state() == ScriptState::Up && !self.is_closed_by_script();
         self.configuration = configuration.clone();
         self.package = PackageHash(package.hash());
         Ok(())

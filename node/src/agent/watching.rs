@@ -187,6 +187,15 @@ impl Watching {
         self.waits()
     }
 
+    /// The same if the reason is something that nobody watches once the application has stopped.
+    pub(super) fn waits_while_running(&self) -> Option<String> {
+        let named = &self.verdict.waits.as_ref()?.resources;
+        self.checkers
+            .iter()
+            .find(|checker| checker.when != When::Pre && named.contains(&checker.resource))?;
+        self.waits()
+    }
+
     /// The same for operators, who need not know of the first looks unless these take long.
     pub(super) fn waits_noticeably(&self) -> Option<String> {
         let is_new = self.settled_at.elapsed() < DECIDES_SOON;

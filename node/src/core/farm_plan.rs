@@ -53,7 +53,7 @@ pub enum Attachment {
     Missing,
     /// It is attached with the addresses and rules on record.
     Current,
-    /// Addresses or rules have changed while this server was cut off.
+    /// Somebody has removed it, or addresses or rules have changed while this server was cut off.
     Outdated,
 }
 
@@ -76,7 +76,7 @@ pub struct FarmView {
     pub has_buckets: bool,
     /// The configuration on record is in force here.
     pub is_configured: bool,
-    /// No script keeps the clients away.
+    /// Clients can reach this server, and no script keeps them away.
     pub is_open: bool,
 }
 

@@ -17,7 +17,9 @@ use super::arguments::parse;
 use super::reach;
 use super::refusal::{Refusal, chain};
 use crate::member::Member;
-use crate::shell::addresses::{AddressError, PROBE_WAIT, VirtualAddress, find_interface, probe};
+use crate::shell::addresses::{
+    AddressError, PROBE_WAIT, VirtualAddress, common_interface, find_interface, probe,
+};
 
 /// Checks all `servers`, this one first. Returns notices, which do not prevent the installation.
 ///
@@ -170,21 +172,13 @@ fn directories_to_look_at(member: &Member, request: &CheckModuleRequest) -> Vec<
 
 /// Checks that one interface can carry the filter for all addresses, and that nobody answers for them yet.
 fn check_farm(wanted: &[VirtualAddress], has_addresses: bool) -> anyhow::Result<()> {
-    let Some(first) = wanted.first() else {
+    if wanted.is_empty() {
         return Ok(());
-    };
-    let interface = find_interface(first)?;
+    }
+    let interface = common_interface(wanted)?;
     farm_filter::check_support(&interface.name)?;
-    for address in wanted {
-        anyhow::ensure!(
-            find_interface(address)?.index == interface.index,
-            "{} and {} are in networks of different interfaces; make one farm module for each network",
-            first.ip,
-            address.ip
-        );
-        if !has_addresses {
-            probe(&interface, address.ip, PROBE_WAIT)?;
-        }
+    for address in wanted.iter().filter(|_| !has_addresses) {
+        probe(&interface, address.ip, PROBE_WAIT)?;
     }
     Ok(())
 }

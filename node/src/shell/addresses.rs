@@ -24,7 +24,7 @@ mod tests;
 
 pub(crate) use connections::reset as reset_connections;
 pub use holder::{AddressHolder, AddressTrouble, Urgency};
-pub use interfaces::{Interface, find_interface};
+pub use interfaces::{Interface, common_interface, find_interface};
 pub use keeper::{AddressKeeper, RENEW_EVERY};
 pub use netlink::{Removed, remove_all, remove_configured, remove_leftovers};
 pub use probe::{PROBE_WAIT, ask_for_announcement, probe, probe_for_strangers};

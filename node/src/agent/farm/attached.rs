@@ -10,14 +10,16 @@ use anyhow::{Context as _, bail, ensure};
 use api::v1::FilterReply;
 use consensus::liveness::BootTime;
 use consensus::state::{FarmRecord, ModuleName};
-use farm_filter::{BUCKETS, BucketSet, Delivery, Filter, GROUPS_MAX, Mac, SelfTest, Settings};
+use farm_filter::{
+    BUCKETS, BucketSet, Delivery, Filter, GROUPS_MAX, Health, Mac, SelfTest, Settings,
+};
 use module::Configuration;
 use parking_lot::{Mutex, RwLock};
 
 use crate::core::farm_table::{rules_of, table_of};
 use crate::member::Member;
 use crate::shell::addresses::{
-    AddressError, Interface, PROBE_WAIT, VirtualAddress, find_interface, probe_for_strangers,
+    AddressError, Interface, PROBE_WAIT, VirtualAddress, common_interface, probe_for_strangers,
     reset_connections,
 };
 
@@ -58,6 +60,7 @@ struct Findings {
     announced_at: Instant,
     self_test: SelfTest,
     strangers: BTreeMap<IpAddr, String>,
+    health: Health,
 }
 
 impl Attached {
@@ -110,13 +113,14 @@ impl Attached {
                 announced_at: now,
                 self_test,
                 strangers: BTreeMap::new(),
+                health: Health::Intact,
             }),
         })
     }
 
-    /// True when this filter sorts packets as those of the other servers do.
+    /// True when this filter is in place, and sorts packets as those of the other servers do.
     pub(super) fn fits(&self, farm: &FarmRecord) -> bool {
-        self.layout == farm.layout
+        self.layout == farm.layout && self.known.lock().health != Health::Removed
     }
 
     /// Gives the filter the table of `record`, and only then the lease.
@@ -142,9 +146,10 @@ impl Attached {
         });
     }
 
-    /// Repeats announcements, and now and then asks for other owners of the addresses and tests the switch.
+    /// Looks whether the filter is in place, repeats announcements, and now and then asks for other owners of the addresses and tests the switch.
     pub(super) fn patrol(&self, round: u64) {
         self.with(|filter| {
+            self.look_at_health(filter);
             let mut known = self.known.lock();
             let (dealt, announced) = (known.dealt_at.elapsed(), known.announced_at.elapsed());
             let mut asked = self
@@ -162,6 +167,19 @@ impl Attached {
             && let Err(error) = self.ask_lan()
         {
             tracing::debug!(module = %self.lan.module, error = format!("{error:#}"), "could not ask the LAN");
+        }
+    }
+
+    fn look_at_health(&self, filter: &Filter) {
+        let module = &self.lan.module;
+        match filter.health() {
+            Ok(health) => {
+                let before = std::mem::replace(&mut self.known.lock().health, health);
+                if health == Health::Removed && before != health {
+                    tracing::warn!(%module, "somebody has removed the filter, an address or the interface: the module starts anew");
+                }
+            }
+            Err(error) => tracing::debug!(%module, %error, "could not look at the filter"),
         }
     }
 
@@ -202,9 +220,27 @@ impl Attached {
     }
 
     pub(super) fn trouble(&self) -> Option<String> {
+        self.strangers()
+            .into_values()
+            .next()
+            .or_else(|| self.why_deaf())
+    }
+
+    /// Why the packets of clients do not reach this server.
+    pub(super) fn why_deaf(&self) -> Option<String> {
         let known = self.known.lock();
-        let deaf = (!reaches(self.delivery, known.self_test)).then(|| NO_FLOODING.to_owned());
-        known.strangers.values().next().cloned().or(deaf)
+        if known.health == Health::NoCarrier {
+            return Some(format!(
+                "{} has no link, so this server takes no clients",
+                self.lan.interface.name
+            ));
+        }
+        (!reaches(self.delivery, known.self_test)).then(|| NO_FLOODING.to_owned())
+    }
+
+    /// True when the switch must flood, and no other server is there to test that.
+    pub(super) fn is_untested(&self) -> bool {
+        (self.delivery, self.known.lock().self_test) == (Delivery::Flooded, SelfTest::NoPeer)
     }
 
     pub(super) fn figures(&self) -> io::Result<FilterReply> {
@@ -268,16 +304,20 @@ impl FarmLan {
         mac: Option<[u8; 6]>,
     ) -> anyhow::Result<FarmLan> {
         let addresses = configuration.virtual_addresses.clone();
+        let wanted: Vec<VirtualAddress> = addresses
+            .iter()
+            .map(|each| VirtualAddress {
+                ip: each.addr,
+                interface: each.interface.clone(),
+            })
+            .collect();
         let first = addresses
             .first()
             .context("the module has no virtual address")?;
         Ok(FarmLan {
             member,
             module: farm.name.clone(),
-            interface: find_interface(&VirtualAddress {
-                ip: first.addr,
-                interface: first.interface.clone(),
-            })?,
+            interface: common_interface(&wanted)?,
             virtual_mac: mac.map_or_else(|| Mac::virtual_for(first.addr), Mac),
             addresses,
         })

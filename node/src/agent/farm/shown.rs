@@ -97,6 +97,18 @@ impl FarmAgent {
                 "waits for its share of the clients".to_owned(),
             );
         }
+        if self
+            .traffic
+            .filter()
+            .upgrade()
+            .is_some_and(|attached| attached.is_untested())
+        {
+            return (
+                Quality::Ready,
+                "serves, if the switch floods: no other server has helped to test that yet"
+                    .to_owned(),
+            );
+        }
         (Quality::Ready, "serves".to_owned())
     }
 

@@ -147,6 +147,13 @@ impl Traffic {
             .unwrap_or_default()
     }
 
+    /// True when the packets of clients do not reach this server.
+    pub(super) fn is_deaf(&self) -> bool {
+        self.steering
+            .attached()
+            .is_some_and(|attached| attached.why_deaf().is_some())
+    }
+
     /// Why clients may not reach this server.
     pub(super) fn trouble(&self) -> Option<String> {
         self.steering.attached()?.trouble()

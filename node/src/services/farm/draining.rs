@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::v1::{ChangeReply, DrainRequest};
 use consensus::state::command::SetDrained;
-use consensus::state::{ClusterState, Command, Rejection, ServerId};
+use consensus::state::{ClusterState, Command, FarmRecord, Rejection, ServerId};
 
 use super::super::change::VerbChange;
 use super::super::farm_risks::farm_risks;
@@ -50,6 +50,11 @@ pub(super) async fn drain(daemon: &Daemon, request: &DrainRequest) -> Result<Cha
         wait_for_last_connection(&member, server, request.wait_s).await?;
         done.push(format!("{name} has no connection to a farm address left"));
     }
+    let is_outside = |farm: &&FarmRecord| {
+        !farm.is_light && farm.settings.addresses.is_empty() && farm.is_served_by(server)
+    };
+    let outside = state.farms.records.values().filter(is_outside);
+    done.extend(outside.map(|farm| format!("the health URL of {} says 404 now; only your balancer knows when its connections to {name} have ended", farm.name)));
     let led = state
         .modules
         .values()

@@ -69,7 +69,7 @@ impl Sharing {
     /// Why some clients get no answer.
     pub(super) fn alarms(&self, has_majority: bool) -> Vec<String> {
         let mut alarms = Vec::new();
-        if !has_majority {
+        if !has_majority && !self.farm.settings.addresses.is_empty() {
             alarms.push("this server hears no majority: the last table stays, and a server without a lease answers no client; see: skcli cluster state".to_owned());
         }
         if !self.farm.unconfirmed.is_empty() {

@@ -40,6 +40,26 @@ pub fn find_interface(wanted: &VirtualAddress) -> Result<Interface, AddressError
     choose(wanted, &interfaces, &addresses)
 }
 
+/// The one interface for all addresses of a farm.
+///
+/// # Errors
+/// Those of [`find_interface`], or the addresses do not share an interface.
+pub fn common_interface(wanted: &[VirtualAddress]) -> anyhow::Result<Interface> {
+    let Some((first, others)) = wanted.split_first() else {
+        anyhow::bail!("the module has no virtual address")
+    };
+    let interface = find_interface(first)?;
+    for other in others {
+        anyhow::ensure!(
+            find_interface(other)?.index == interface.index,
+            "{} and {} are in networks of different interfaces; make one farm module for each network",
+            first.ip,
+            other.ip
+        );
+    }
+    Ok(interface)
+}
+
 fn choose(
     wanted: &VirtualAddress,
     interfaces: &BTreeMap<u32, Interface>,

@@ -73,6 +73,7 @@ pub(super) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figures> {
     skcli(arena, "module start web --all --wait 30")?;
     residents(arena, &SERVERS)?;
     capture.verify()?;
+    survives_network_changes(arena)?;
     shell(
         arena,
         "client",
@@ -84,6 +85,27 @@ pub(super) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figures> {
     let after = shell(arena, "s3", FOOTPRINT)?;
     ensure!(before == after, "before:\n{before}\nafter:\n{after}");
     Ok(Figures::default())
+}
+
+/// A server without its cable gives its clients away, and one without its filter attaches it again.
+fn survives_network_changes(arena: &Arena) -> anyhow::Result<()> {
+    shell(arena, "switch", "ip link set s3-1 down")?;
+    wait_says(
+        arena,
+        "s3",
+        "module state web",
+        "lan1 has no link, so this server",
+    )?;
+    wait_shared_by(arena, &SERVERS[..2])?;
+    shell(arena, "switch", "ip link set s3-1 up")?;
+    shell(
+        arena,
+        "s2",
+        "tc qdisc delete dev lan1 clsact; until tc filter show dev lan1 ingress | grep -q web; do sleep 0.1; done",
+    )?;
+    skcli(arena, "module start web --all --wait 30")?;
+    wait_shared_by(arena, &SERVERS)?;
+    residents(arena, &SERVERS).map(drop)
 }
 
 pub(super) fn beside_others(arena: &mut Arena) -> anyhow::Result<Figures> {
