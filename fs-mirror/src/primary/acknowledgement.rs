@@ -131,6 +131,11 @@ impl Core {
         !self.is_fenced && self.session.is_none() && self.may_begin_in_sync()
     }
 
+    /// True while a session brings the peer up to date.
+    pub fn is_resyncing(&self) -> bool {
+        self.session.is_some_and(|session| !session.is_in_sync)
+    }
+
     /// True when requests wait for the peer.
     pub fn waits_for_peer(&self) -> bool {
         match self.record {

@@ -40,6 +40,9 @@ use crate::stream::wire::{Hello, HelloReply, Message, Start, WireError};
 use crate::stream::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_FRAMES_MAX};
 use crate::{Gate, Tuning};
 
+/// Bytes in flight during a resync. Writers wait for no acknowledgement then, so fast ones use all of it, and each round trip
+/// of the resync waits behind them. Its own content, 2 MiB at a time, thus keeps a fifth of a link that is full.
+const IN_FLIGHT_RESYNC_BYTES_MAX: usize = 8 << 20;
 /// A peer of whom nothing was heard for so long is lost.
 pub const PEER_SILENCE_MAX: Duration = Duration::from_secs(1);
 /// A peer may take at least so long for a sync or a barrier, which may have much to write.
@@ -543,9 +546,13 @@ impl<C> ReplicationState<C> {
         if self.core.holds_changes() {
             return false;
         }
+        let bytes_max = match self.core.is_resyncing() {
+            true => IN_FLIGHT_RESYNC_BYTES_MAX,
+            false => IN_FLIGHT_BYTES_MAX,
+        };
         self.running.is_none()
             || self.window.frames() == 0
-            || (self.window.bytes_in_flight() + bytes <= IN_FLIGHT_BYTES_MAX
+            || (self.window.bytes_in_flight() + bytes <= bytes_max
                 && self.window.frames() < IN_FLIGHT_FRAMES_MAX)
     }
 

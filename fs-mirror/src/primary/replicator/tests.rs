@@ -524,8 +524,7 @@ fn after_a_switchover_changes_wait_for_the_first_session() {
 
 #[test]
 fn reserve_bounds_what_is_in_flight() {
-    let fixture = Fixture::new(false);
-    let mut peer = fixture.attach(1);
+    let (fixture, mut peer) = Fixture::lock_step();
     let data = vec![0; wire::DATA_BYTES_MAX];
     let change = Change::Write {
         file: FileId(2),

@@ -70,3 +70,14 @@ fn regression_a_steady_writer_does_not_keep_another_thread_sending() {
     }
     assert!(sending.is_finished());
 }
+
+#[test]
+fn regression_writers_keep_a_short_queue_in_front_of_a_resync() {
+    let fixture = Fixture::new(false);
+    let _peer = fixture.attach(1);
+    ship_mebibytes(&fixture, 8);
+    let has_room = || fixture.replicator.shared.state.lock().has_room_for(1);
+    assert!(!has_room());
+    fixture.replicator.set_resynced(1);
+    assert!(has_room());
+}
