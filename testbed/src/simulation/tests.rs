@@ -3,7 +3,7 @@ use super::command_line::told;
 use super::{Options, simulate};
 
 /// Seeds of a test run; more by `testbed simulate`.
-const SEEDS: u64 = 2000;
+const SEEDS: u64 = 2100;
 /// Seeds that are run twice.
 const TWICE: u64 = 40;
 
