@@ -157,11 +157,38 @@ INLINE enum verdict on_frame(const struct frame *frame)
 	return is_taken(outcome.verdict) && !has_lease() ? CLOSED : outcome.verdict;
 }
 
+// The short way, for nearly all traffic: finds the bucket of a whole TCP or UDP packet with a rule. It reads no pages, so it
+// needs no helper for that and the headers stay in registers.
+INLINE bool bucket_of_plain_packet(void *data, void *end, union bucket *bucket)
+{
+	struct frame frame = { .data = data, .end = end };
+	struct ip ip;
+	struct flow flow;
+	if (!parse_ethernet(&frame) || frame.to != advertised_mac() || !parse_ip(&frame, frame.network, &ip))
+		return false;
+	if (!ip.is_valid || ip.piece != WHOLE || !has_ports(ip.protocol) || !parse_transport(&frame, &ip, &flow))
+		return false;
+	int index = address_index(ip.destination, ip.is_v6);
+	return index >= 0 && bucket_of_flow(&ip, index, &flow, bucket);
+}
+
+INLINE enum verdict on_skb(struct __sk_buff *skb)
+{
+	struct frame frame;
+	union bucket bucket;
+	if (bucket_of_plain_packet((void *)(long)skb->data, (void *)(long)skb->data_end, &bucket)) {
+		if (bucket.flags & SETTLED)
+			return has_lease() ? TAKEN : CLOSED;
+		if (!bucket.flags && !settings.is_directed)
+			return LEFT;
+	}
+	return parse_skb(skb, &frame) ? on_frame(&frame) : NOT_OURS;
+}
+
 SEC("classifier")
 int farm_ingress(struct __sk_buff *skb)
 {
-	struct frame frame;
-	enum verdict verdict = parse_skb(skb, &frame) ? on_frame(&frame) : NOT_OURS;
+	enum verdict verdict = on_skb(skb);
 	if (verdict == NOT_OURS)
 		return TC_CONTINUE;
 	count(verdict);
@@ -177,16 +204,8 @@ int farm_ingress(struct __sk_buff *skb)
 SEC("xdp.frags")
 int farm_early(struct xdp_md *context)
 {
-	struct frame frame = { .data = (void *)(long)context->data, .end = (void *)(long)context->data_end };
-	struct ip ip;
-	struct flow flow;
 	union bucket bucket;
-	if (!parse_ethernet(&frame) || frame.to != settings.virtual_mac || !parse_ip(&frame, frame.network, &ip))
-		return XDP_PASS;
-	if (!ip.is_valid || ip.piece != WHOLE || !has_ports(ip.protocol) || !parse_transport(&frame, &ip, &flow))
-		return XDP_PASS;
-	int index = address_index(ip.destination, ip.is_v6);
-	if (index < 0 || !bucket_of_flow(&ip, index, &flow, &bucket) || bucket.flags)
+	if (!bucket_of_plain_packet((void *)(long)context->data, (void *)(long)context->data_end, &bucket) || bucket.flags)
 		return XDP_PASS;
 	count(LEFT);
 	return XDP_DROP;

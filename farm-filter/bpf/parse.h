@@ -18,7 +18,7 @@ enum protocol { HOP_BY_HOP = 0, ICMP = 1, TCP = 6, UDP = 17, ROUTING = 43, FRAGM
 #define OPAQUE(value) asm volatile("" : "+r"(value))
 
 struct frame {
-	struct __sk_buff *skb; // none under XDP
+	struct __sk_buff *skb; // none when only `data` is read
 	void *data, *end;
 	__u64 length;
 	mac_t to, from;

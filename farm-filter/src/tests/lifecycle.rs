@@ -188,7 +188,7 @@ fn a_killed_daemon_falls_silent_and_its_leftovers_go() {
     let before = snapshot(server);
     let mut command = Command::new("unshare");
     command
-        .args(["--time", "--boottime", "86400"])
+        .args(["--kill-child", "--time", "--boottime", "86400"])
         .arg(std::env::current_exe().unwrap())
         .args(["a_killed_daemon", "--nocapture"])
         .env(DAEMON_RUN_DIR, server.run_dir.path())
@@ -206,8 +206,11 @@ fn a_killed_daemon_falls_silent_and_its_leftovers_go() {
     std::io::Write::write_all(daemon.stdin.as_mut().unwrap(), b"\n").unwrap();
     leases.next().unwrap();
     let end = boot_ns() + 100_000_000;
+    // `wait` would close the input, and the daemon might then end in good order.
+    let _input = daemon.stdin.take();
     daemon.kill().unwrap();
     daemon.wait().unwrap();
+    until(|| !server.sh("ip maddress").contains("ff02::1:ff00:64"));
     until(|| boot_ns() >= end);
     assert_eq!(network.ask(FARM, mac(1)), Answers::default());
     assert_ne!(snapshot(server), before);
