@@ -20,7 +20,8 @@ demo: build
 test: build
 	$(CARGO) nextest run --locked --workspace
 
-bench: setup
+bench:
+	@tools/setup bench
 	$(CARGO) build --locked --release --bins
 	$(FAST)/testbed bench
 

@@ -1,10 +1,11 @@
 //! `testbed bench`: the cost of the mirror, as ratios against baselines measured in the same run: the plain directory, a
 //! do-nothing FUSE pass-through, and the round trip of a message over the same wire.
 //!
-//! Last comes what a hundred quiet modules cost.
+//! Then comes what a hundred quiet modules cost, and last the filter of a farm.
 //!
 //! Machines are shared and noisy: each line is measured several times, the targets in turn, and the middle value counts.
 
+mod farm;
 pub mod load;
 mod many;
 pub mod pass_through;
@@ -127,8 +128,32 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
         let part = options.only.as_deref();
         part.is_none_or(|part| name.contains(part))
     };
-    let stand = Stand::new(options.ack)?;
     let mut report = BenchReport::default();
+    if !options
+        .only
+        .as_deref()
+        .is_some_and(|part| part.starts_with("farm"))
+    {
+        measure_mirror(options, is_wanted, &mut report)?;
+    }
+    if is_wanted(AT_REST) {
+        report.at_rest(many::measure()?);
+    }
+    report.farm(farm::measure(options, is_wanted)?);
+    report.print(options.json)?;
+    Ok(if report.all_goals_met() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
+}
+
+fn measure_mirror(
+    options: &Options,
+    is_wanted: impl Fn(&str) -> bool,
+    report: &mut BenchReport,
+) -> anyhow::Result<()> {
+    let stand = Stand::new(options.ack)?;
     let seconds = options.seconds.to_string();
     for trip in [Trip::Small, Trip::Large] {
         let pings = repeat(options.repeat, || stand.ping(trip, &seconds))?;
@@ -164,16 +189,7 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
         );
     }
     report.memory(&stand.daemon_memory_mib());
-    drop(stand);
-    if is_wanted(AT_REST) {
-        report.at_rest(many::measure()?);
-    }
-    report.print(options.json)?;
-    Ok(if report.all_goals_met() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    Ok(())
 }
 
 fn repeat<T>(count: u32, one: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<Vec<T>> {

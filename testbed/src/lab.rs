@@ -24,6 +24,7 @@ pub mod topology;
 
 pub use clocks::WallClock;
 pub use files::Site;
+pub(crate) use network::port;
 pub use network::{Direction, LANS};
 pub use server::{Daemon, Server};
 pub use topology::{Node, NodeKind, Topology};

@@ -1,5 +1,6 @@
 //! The table of the benches.
 
+use super::farm::FarmLine;
 use super::load::Measurement;
 use super::many::{AtRest, MODULES};
 use super::stand::Trip;
@@ -19,6 +20,7 @@ pub(super) struct BenchReport {
     rows: Vec<FigureRow>,
     memory: Vec<(String, f64)>,
     at_rest: Vec<AtRest>,
+    farm: Vec<FarmLine>,
 }
 
 #[derive(Debug)]
@@ -48,6 +50,10 @@ impl BenchReport {
 
     pub(super) fn at_rest(&mut self, servers: Vec<AtRest>) {
         self.at_rest = servers;
+    }
+
+    pub(super) fn farm(&mut self, lines: Vec<FarmLine>) {
+        self.farm = lines;
     }
 
     pub(super) fn line(
@@ -102,11 +108,26 @@ impl BenchReport {
 
     pub(super) fn all_goals_met(&self) -> bool {
         let lines = self.rows.iter().all(|row| row.is_met || !row.is_goal);
-        lines && self.at_rest.iter().all(AtRest::is_within_goals)
+        lines
+            && self.farm.iter().all(|line| line.met)
+            && self.at_rest.iter().all(AtRest::is_within_goals)
     }
 
     pub(super) fn print(&self, is_json: bool) -> anyhow::Result<()> {
         let mut out = std::io::stdout();
+        if !self.memory.is_empty() {
+            self.print_mirror(&mut out)?;
+        }
+        for line in &self.farm {
+            writeln!(out, "{line}")?;
+        }
+        if is_json {
+            writeln!(out, "{}", self.json())?;
+        }
+        Ok(())
+    }
+
+    fn print_mirror(&self, out: &mut std::io::Stdout) -> anyhow::Result<()> {
         let mut table = comfy_table::Table::new();
         table.load_style(comfy_table::presets::UTF8_FULL_CONDENSED);
         table.set_header(vec![
@@ -158,9 +179,6 @@ impl BenchReport {
                 AtRest::goals()
             )?;
         }
-        if is_json {
-            writeln!(out, "{}", self.json())?;
-        }
         Ok(())
     }
 
@@ -182,6 +200,7 @@ impl BenchReport {
             "passed": self.all_goals_met(),
             "lines": lines,
             "at_rest": self.at_rest,
+            "farm": self.farm,
             "memory_mib": self.memory.iter().cloned().collect::<std::collections::BTreeMap<_, _>>(),
         })
     }
