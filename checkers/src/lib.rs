@@ -8,6 +8,7 @@ mod blocking;
 mod condition;
 mod judge;
 mod look;
+mod moment;
 mod probe;
 mod programs;
 mod resources;
@@ -20,6 +21,7 @@ mod words;
 
 pub use condition::set_by_programs;
 pub use judge::{Judge, Reason, RuleState, Verdict};
+pub use moment::Moment;
 pub use programs::Programs;
 pub use resources::{Change, Class, Resource, Resources, States, UnknownResource};
-pub use runner::{Moment, Runner};
+pub use runner::Runner;

@@ -3,7 +3,7 @@
 use crate::look::{Fault, Look, once};
 use crate::probe::{Source, Surroundings, source_of};
 use crate::resources::Permit;
-use crate::{Programs, Resources, words};
+use crate::{Moment, Programs, Resources, words};
 use module::{Checker, Probe, ResourceState, When};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,33 +20,6 @@ const INTERVAL_OF_MODULES_MAX: Duration = Duration::from_secs(1);
 
 /// So many looks in a row that leave the state open are worth a word.
 const UNCLEAR_MAX: u64 = 3;
-
-/// The state of the module, as far as checkers care.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Moment {
-    /// Before `prestart`, and from `poststop` on.
-    Stopped,
-    /// The module has started and has no role yet.
-    Waiting,
-    /// A secondary whose start scripts have ended.
-    Second,
-    /// A primary without a secondary, whose start scripts have ended.
-    Alone,
-    /// A primary with a secondary, whose start scripts have ended.
-    Prim,
-}
-
-impl Moment {
-    pub(crate) fn calls_for(self, when: When) -> bool {
-        match when {
-            When::Pre => self != Moment::Stopped,
-            When::Prim => matches!(self, Moment::Alone | Moment::Prim),
-            When::Second => self == Moment::Second,
-            When::Both => matches!(self, Moment::Second | Moment::Alone | Moment::Prim),
-            When::Sec => matches!(self, Moment::Second | Moment::Alone),
-        }
-    }
-}
 
 /// Runs the checkers of one module beside the agent. Dropping it ends them all, and leaves the resources as they are, so that the runner of
 /// another configuration goes on from there. `arm(Moment::Stopped)` resets them as well.

@@ -1,5 +1,6 @@
 //! The command line. The comments on verbs and options are their help texts.
 
+pub(crate) mod calling;
 pub(crate) mod cluster;
 pub(crate) mod errd;
 pub(crate) mod farm;

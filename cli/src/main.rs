@@ -22,8 +22,8 @@ mod safekit;
 mod template;
 mod verbs;
 
+use args::calling::calling_module;
 use args::farm::NodeVerb;
-use args::module::calling_module;
 use args::{Args, Safekit, Verb};
 use clap::{CommandFactory, Parser};
 use connection::DaemonClient;

@@ -1,6 +1,6 @@
 //! `skcli module errd` and `skcli module failures`
 
-use super::module::Calling;
+use super::calling::Calling;
 use super::values::author_name;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;

@@ -1,6 +1,7 @@
 //! `skcli farm ...` and `skcli node ...`
 
-use super::module::{Calling, MaybeNamed};
+use super::calling::Calling;
+use super::module::MaybeNamed;
 use super::values::{member_name, module_name, seconds};
 use clap::{Args, Subcommand};
 

@@ -1,5 +1,6 @@
 //! `skcli module ...`
 
+use super::calling::Calling;
 use super::errd::{Errd, Failures};
 use super::values::{author_name, member_name, module_name, resource_name, seconds, word};
 use clap::{Args, Subcommand};
@@ -153,20 +154,6 @@ pub(crate) struct Note {
     /// The line
     #[arg(required = true)]
     pub(crate) text: Vec<String>,
-}
-
-/// A module that scripts of its package need not name.
-#[derive(Debug, Args)]
-pub(crate) struct Calling {
-    /// Name of the module [default: the one whose script calls, from SK_MODULE]
-    #[arg(short = 'm', long = "module", value_name = "MODULE", value_parser = module_name)]
-    pub(crate) module: Option<String>,
-}
-
-/// The module whose script calls. The daemon gives its name to every script.
-pub(crate) fn calling_module() -> Option<String> {
-    let name = std::env::var("SK_MODULE").ok();
-    name.filter(|name| !name.is_empty())
 }
 
 #[derive(Debug, Args)]

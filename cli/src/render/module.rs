@@ -2,7 +2,6 @@
 
 use super::table::table;
 use super::time::{age, bytes, duration, moment, old};
-use super::watching::switched_off;
 use api::v1::{
     ChangeReply, DivergedReply, DivergedServer, DivergedSet, ExplainReply, ExplainStep,
     InstallReply, LogLine, ModuleState, ModuleStateReply, Quality, ServerModuleReply,
@@ -345,4 +344,18 @@ fn step(step: &ExplainStep) -> String {
         ));
     }
     text
+}
+
+/// Says where an operator has switched the rules off; empty when that is nowhere.
+pub(crate) fn switched_off(reply: &ModuleStateReply) -> String {
+    let off = reply.servers.iter().filter(|server| server.checkers_off);
+    let names: Vec<&str> = off.map(|server| server.server.as_str()).collect();
+    if names.is_empty() {
+        return String::new();
+    }
+    format!(
+        "checkers are off on {}, no failover rule acts there: skcli module checkers on -m {}\n",
+        names.join(" and "),
+        reply.module
+    )
 }

@@ -1,7 +1,7 @@
 //! Resources and failover rules, as text and as JSON.
 
 use super::json::{number_or_null, text_or_null};
-use super::module::NO_MODULES;
+use super::module::{NO_MODULES, switched_off};
 use super::table::table;
 use super::time::moment;
 use api::v1::{
@@ -105,20 +105,6 @@ pub(crate) fn rules(reply: &ModuleStateReply) -> String {
         format!("no failover rule is in force for module {}\n", reply.module)
     });
     table + &switched_off(reply)
-}
-
-/// Says where an operator has switched the rules off; empty when that is nowhere.
-pub(crate) fn switched_off(reply: &ModuleStateReply) -> String {
-    let off = reply.servers.iter().filter(|server| server.checkers_off);
-    let names: Vec<&str> = off.map(|server| server.server.as_str()).collect();
-    if names.is_empty() {
-        return String::new();
-    }
-    format!(
-        "checkers are off on {}, no failover rule acts there: skcli module checkers on -m {}\n",
-        names.join(" and "),
-        reply.module
-    )
 }
 
 fn rule_row(server: &str, rule: &RuleReply) -> Vec<String> {

@@ -1,7 +1,8 @@
 //! The verbs of `skcli farm`, and `skcli node drain`.
 
+use crate::args::calling::calling_module;
 use crate::args::farm::{Drain, Explain, FarmVerb, TrafficSwitch};
-use crate::args::module::{MaybeNamed, calling_module};
+use crate::args::module::MaybeNamed;
 use crate::author::author;
 use crate::connection::{DaemonClient, answer};
 use crate::failure::Failure;

@@ -1,7 +1,8 @@
 //! Resources and failover rules of modules, and what their scripts say.
 
 use super::state::answering_server;
-use crate::args::module::{Calling, Checkers, MaybeNamed, Note, Resources, Set, calling_module};
+use crate::args::calling::{Calling, calling_module};
+use crate::args::module::{Checkers, MaybeNamed, Note, Resources, Set};
 use crate::author::author;
 use crate::connection::{DaemonClient, answer};
 use crate::failure::{FAILED, Failure};

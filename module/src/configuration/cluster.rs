@@ -4,8 +4,8 @@
 //! cluster is made.
 
 use super::mending;
-use super::reading::{Reading, not_yet};
-use super::value::Value;
+use super::reading::Reading;
+use super::value::{Value, not_yet};
 use crate::error::{ConfigError, ConfigErrors, Problem};
 use crate::notice::Notice;
 use crate::position::Position;

@@ -4,7 +4,8 @@ mod lexer;
 mod lua;
 mod parser;
 
-use super::reading::{Reading, not_yet};
+use super::reading::Reading;
+use super::value::not_yet;
 use super::watching::{
     Action, Checker, Condition, Operand, Origin, Probe, ResourceName, ResourceState, Rule, Which,
 };

@@ -3,7 +3,8 @@
 //! In Sidekick all modules share the heartbeats of their servers. A timeout asks for a shorter lease of the module's servers,
 //! and a pulse has no effect.
 
-use super::reading::{Reading, not_yet};
+use super::reading::Reading;
+use super::value::not_yet;
 use crate::error::{ConfigError, Problem};
 use crate::xml::Element;
 use serde::Serialize;

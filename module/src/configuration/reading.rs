@@ -1,6 +1,6 @@
 //! The tools with which every section reads itself: strict about words, with macros expanded and notices kept.
 
-use super::value::Value;
+use super::value::{Value, not_yet};
 use crate::error::{ConfigError, Problem};
 use crate::nearest::nearest;
 use crate::notice::Notice;
@@ -313,14 +313,6 @@ impl Reading {
     pub(super) fn notices(mut self) -> Vec<Notice> {
         self.notices.sort_by_key(|notice| notice.at);
         self.notices
-    }
-}
-
-/// The refusal of a word that Sidekick knows but does not serve yet.
-pub(super) fn not_yet(at: Position, what: String, because: &'static str) -> ConfigError {
-    ConfigError {
-        at,
-        problem: Problem::NotYet { what, because },
     }
 }
 

@@ -7,8 +7,8 @@ pub use not_replicated::NotReplicated;
 pub use tuning::ReplicationTuning;
 
 use super::gathering::is_program_name;
-use super::reading::{Reading, not_yet};
-use super::value::Value;
+use super::reading::Reading;
+use super::value::{Value, not_yet};
 use crate::error::{ConfigError, Problem};
 use crate::position::Position;
 use crate::xml::Element;

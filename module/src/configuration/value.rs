@@ -1,6 +1,5 @@
 //! One attribute value and the types it may be read as.
 
-use super::reading::not_yet;
 use crate::error::{ConfigError, Problem};
 use crate::nearest::nearest;
 use crate::position::Position;
@@ -137,4 +136,12 @@ fn micros_of(unit: &str) -> Option<u64> {
 
 fn forms(native: &str) -> String {
     format!("a number with unit d, h, m, s, ms or us (without: {native})")
+}
+
+/// The refusal of a word that Sidekick knows but does not serve yet.
+pub(super) fn not_yet(at: Position, what: String, because: &'static str) -> ConfigError {
+    ConfigError {
+        at,
+        problem: Problem::NotYet { what, because },
+    }
 }
