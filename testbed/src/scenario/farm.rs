@@ -4,6 +4,7 @@ mod clients;
 mod losses;
 mod operating;
 mod sharing;
+mod timing;
 mod web;
 
 use super::{Limit, Scenario, Start};
@@ -111,5 +112,12 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         start: Start::ThreeServers,
         bounds: &[],
         round: operating::beside_others,
+    },
+    Scenario {
+        name: "rules_in_time",
+        about: "a process, a port, a gateway, a custom checker and a cable fail: each rule acts in time, and the module wakes up again",
+        start: Start::ThreeServers,
+        bounds: &[],
+        round: timing::rules_in_time,
     },
 ];
