@@ -66,6 +66,11 @@ impl Freezer {
         }
     }
 
+    /// True while a part of the application may be frozen.
+    pub(super) fn is_frozen(&self) -> bool {
+        self.is_frozen
+    }
+
     /// Returns when [`follow`](Freezer::follow) has something to do although neither lease nor record has changed.
     pub(super) async fn is_due(&self, gate: &Gate) {
         match (gate.remaining(), self.is_frozen) {

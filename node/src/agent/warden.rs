@@ -58,7 +58,7 @@ impl Warden {
             let is_open = self.gate.is_open();
             freezer.follow(is_open).await;
             let ended = tokio::select! {
-                changed = lease_changed.changed(), if !is_open => changed.is_err(),
+                changed = lease_changed.changed(), if !is_open || freezer.is_frozen() => changed.is_err(),
                 changed = applied.changed() => changed.is_err(),
                 changed = fresh.changed() => changed.is_err(),
                 changed = out.changed() => changed.is_err(),
