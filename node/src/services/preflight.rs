@@ -36,7 +36,12 @@ pub(super) async fn check_everywhere(
         notices.extend(check_here(member, what, request).await?);
     }
     for server in servers.iter().filter(|server| **server != member.id()) {
-        notices.extend(check_there(member, what, request, *server).await?.notices);
+        let reply = check_there(member, what, request, *server).await?;
+        notices.extend(reply.notices);
+        if !reply.reconfigures {
+            let name = member.name_of(*server);
+            notices.insert(format!("{name} runs the first release, which may not know every word of this package; if `skcli module state` says so, the module does not start there until you update {name}"));
+        }
     }
     Ok(notices)
 }
