@@ -11,7 +11,7 @@ use api::v1::FilterReply;
 use consensus::liveness::BootTime;
 use consensus::state::{FarmRecord, ModuleName};
 use farm_filter::{
-    BUCKETS, BucketSet, Delivery, Filter, GROUPS_MAX, Health, Mac, SelfTest, Settings,
+    BUCKETS, BucketSet, Delivery, Filter, GROUPS_MAX, Health, HookChoice, Mac, SelfTest, Settings,
 };
 use module::Configuration;
 use parking_lot::{Mutex, RwLock};
@@ -86,7 +86,7 @@ impl Attached {
             module::Delivery::Directed => Delivery::Directed,
             module::Delivery::Flooded => Delivery::Flooded,
         };
-        let filter = Filter::attach(Settings {
+        let (filter, self_test) = attach_tested(Settings {
             name: farm.name.to_string(),
             interface: lan.interface.name.clone(),
             virtual_mac: lan.virtual_mac,
@@ -95,10 +95,7 @@ impl Attached {
             rules: rules_of(farm, balancing),
             run_dir: lan.member.paths.run(),
         })?;
-        let self_test = filter
-            .self_test(SELF_TEST_WAIT)
-            .context("test the switch")?;
-        ensure!(reaches(delivery, self_test), NO_FLOODING);
+
         tracing::info!(module = %farm.name, interface = lan.interface.name, hook = %filter.hook(), "the filter is attached");
         let now = Instant::now();
         Ok(Attached {
@@ -347,6 +344,15 @@ impl FarmLan {
             .flat_map(|farm| farm.servers.values());
         mac != self.virtual_mac.0 && servers.all(|server| server.mac != Some(mac))
     }
+}
+
+/// Tests the switch before it turns to XDP, because some drivers reset the link for XDP, and a failed test is repeated every few seconds.
+fn attach_tested(settings: Settings) -> anyhow::Result<(Filter, SelfTest)> {
+    let trial = Filter::attach_with(settings.clone(), HookChoice::Tc)?;
+    let self_test = trial.self_test(SELF_TEST_WAIT).context("test the switch")?;
+    trial.detach()?;
+    ensure!(reaches(settings.delivery, self_test), NO_FLOODING);
+    Ok((Filter::attach(settings)?, self_test))
 }
 
 /// True unless the self-test has shown that packets do not reach this server in this way.
