@@ -20,6 +20,9 @@ const SOON: Duration = Duration::from_secs(30);
 const PATH: &str =
     "PATH=/usr/sbin:/usr/bin:/sbin:/bin:$(echo /usr/lib/postgresql/*/bin | tr ' ' :)";
 
+/// Gives a server an `/etc` of its own, because the template of Samba adds a user.
+const OWN_USERS: &str = "E=$DIR.etc; mkdir $E && mount -t tmpfs none $E && mkdir $E/upper $E/work && mount -t overlay -o lowerdir=/etc,upperdir=$E/upper,workdir=$E/work none /etc";
+
 /// How somebody uses the application. The commands see `$ADDRESS`, `$DIR` and `$PASSWORD`.
 struct Story {
     template: &'static str,
@@ -36,8 +39,7 @@ struct Story {
 }
 
 /// Templates without a story, and why.
-const LEFT_OUT: [(&str, &str); 3] = [
-    ("samba", "it adds a user to this machine"),
+const LEFT_OUT: [(&str, &str); 2] = [
     ("service", "it needs systemd"),
     ("compose", "it needs a daemon that fetches images"),
 ];
@@ -77,6 +79,14 @@ const STORIES: &[Story] = &[
         read: "REDISCLI_AUTH=$PASSWORD redis-cli -h $ADDRESS GET a",
     },
     Story {
+        template: "samba",
+        words: &[],
+        program: "smbd smbclient",
+        start: "",
+        write: "echo kept | smbclient //$ADDRESS/files -U share%$PASSWORD -c 'put - kept'",
+        read: "smbclient //$ADDRESS/files -U share%$PASSWORD -E -c 'get kept -'",
+    },
+    Story {
         template: "nginx",
         words: &[],
         program: "nginx",
@@ -110,12 +120,23 @@ pub(super) fn templates(arena: &mut Arena) -> anyhow::Result<Figures> {
             );
             continue;
         }
+        if story.template == "samba" {
+            give_own_users(arena)?;
+        }
         let swapped = play(arena, story).with_context(|| format!("template {}", story.template))?;
         figures.set("swap_ms", swapped);
         played += 1.0;
     }
     figures.set("templates", played);
     Ok(figures)
+}
+
+fn give_own_users(arena: &Arena) -> anyhow::Result<()> {
+    for server in arena.cluster().server_names() {
+        let (is_mounted, said) = shell(arena, &server, "", OWN_USERS)?;
+        ensure!(is_mounted, "{server} has no /etc of its own: {said}");
+    }
+    Ok(())
 }
 
 /// Returns how long the exchange of the roles took, in milliseconds.
