@@ -12,7 +12,10 @@
       <virtual_addr addr="%ADDRESS%"/>
     </real_interface></interface></interface_list></vip>
     <rfs><replicated dir="%DIR%"/></rfs>
-    <user nicestoptimeout="60s"><var name="CLIENTS" value="%CLIENTS%"/><var name="SIZE" value="%SIZE%"/><var name="GRACE" value="%GRACE%"/></user>
+    <user nicestoptimeout="60s">
+      <var name="ADDRESS" value="%ADDRESS%"/><var name="CLIENTS" value="%CLIENTS%"/>
+      <var name="SIZE" value="%SIZE%"/><var name="GRACE" value="%GRACE%"/>
+    </user>
     <check><tcp ident="nfs" when="prim" action="restart"><to addr="%ADDRESS%" port="2049"/></tcp></check>
   </service>
 </safe>
