@@ -69,7 +69,7 @@ fn read_process(
         Probe::Process(processes(element, &name, reading)?)
     };
     let class_name = reading.needed(element, "class")?;
-    let when = class(&class_name)?;
+    let when = class(&class_name, reading)?;
     if when.is_none() {
         let class = gathering.classes.entry(class_name.text).or_default();
         class.push(resource.clone());
@@ -220,8 +220,18 @@ fn small(number: u64) -> u32 {
 }
 
 /// `None`: a class of the module's own, which its scripts enable.
-fn class(value: &Value) -> Result<Option<When>, ConfigError> {
-    if !CLASSES.contains(&value.text.as_str()) && nearest(&value.text, CLASSES).is_none() {
+fn class(value: &Value, reading: &mut Reading) -> Result<Option<When>, ConfigError> {
+    let (name, near) = (&value.text, nearest(&value.text, CLASSES));
+    // Many short names are one letter away from the other classes.
+    let is_built_in = near
+        .is_some_and(|near| near.eq_ignore_ascii_case(name) || matches!(near, "prim" | "second"));
+    if !is_built_in {
+        if let Some(near) = near {
+            let text = format!(
+                "class=\"{name}\" of <proc> is a class of your own, which looks only after a script has enabled it; did you mean \"{near}\"?"
+            );
+            reading.notice(value.at, text);
+        }
         return resource_name("proc", value).map(|_| None);
     }
     Ok(Some(match value.word(CLASSES)? {
@@ -253,4 +263,22 @@ fn is_slip(word: &str) -> bool {
         .chars()
         .all(|character| character.is_ascii_alphabetic());
     OTHER_ACTIONS.contains(&word) || is_plain && is_near
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Configuration;
+
+    #[test]
+    fn regression_a_class_near_a_short_word_gets_a_notice() {
+        for class in ["svc", "rec", "bot"] {
+            let text = format!(
+                r#"<safe><service mode="mirror"><rfs><replicated dir="/data/app"/></rfs><user/>
+                <errd><proc name="a" class="{class}"/></errd></service></safe>"#
+            );
+            let (configuration, notices) = Configuration::parse(&text).unwrap();
+            assert!(configuration.watching.classes.contains_key(class));
+            assert!(format!("{notices:?}").contains("a class of your own"));
+        }
+    }
 }
