@@ -1,10 +1,10 @@
 //! A primary hands its role to the server that `defaultprim` names, once that server is ready.
 
-use consensus::state::{MirrorRecord, ServerId};
+use consensus::state::{Event, MirrorRecord, ServerId};
 use tokio::sync::oneshot;
 
 use super::{Agent, Local};
-use crate::core::default_primary::{last_primary, stays};
+use crate::core::default_primary::{EVENTS_WITHOUT_PAST, last_primary, stays};
 use crate::core::goal::Goal;
 use crate::member::unix_ms;
 
@@ -17,12 +17,16 @@ impl Agent {
             .peer_of(me)?;
         if service.last_primary_returns {
             let state = self.member.state();
-            let events = state
+            let is_ours = |event: &&Event| event.module.as_ref() == Some(&self.module);
+            let with_past = state
                 .events
                 .iter()
-                .rev()
-                .filter(|event| event.module.as_ref() == Some(&self.module));
-            return last_primary(events.map(|event| &event.kind)).filter(|last| *last == peer);
+                .skip(EVENTS_WITHOUT_PAST)
+                .filter(is_ours)
+                .count();
+            let events = state.events.iter().rev().filter(is_ours);
+            return last_primary(events.map(|event| &event.kind), with_past)
+                .filter(|last| *last == peer);
         }
         (*service.default_primary.as_ref()? == self.member.name_of(peer)).then_some(peer)
     }

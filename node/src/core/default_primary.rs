@@ -12,6 +12,9 @@ pub const STAYS_FOR: Duration = Duration::from_secs(600);
 /// The beginning of the evidence when a failover rule makes a primary step down. The record has no other word for it.
 pub const GIVEN_AWAY: &str = "a failover rule forbids this server to lead: ";
 
+/// The history may have dropped what led to so many of its oldest events.
+pub const EVENTS_WITHOUT_PAST: usize = 100;
+
 /// The view of a primary on the server that should have its role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Homecoming {
@@ -38,24 +41,33 @@ impl Homecoming {
 }
 
 /// The server that led before the present primary, unless a switchover or a person has moved the role since (`defaultprim="lastprim"`).
-pub fn last_primary<'a>(newest_first: impl IntoIterator<Item = &'a EventKind>) -> Option<ServerId> {
+/// The first `with_past` events have a long history before them. A server that lost its role in one of those has led, even when the history
+/// has dropped its start.
+pub fn last_primary<'a>(
+    newest_first: impl IntoIterator<Item = &'a EventKind>,
+    with_past: usize,
+) -> Option<ServerId> {
     // A server that gave the role back before its application ran has not led.
     let mut lost_role = None;
-    for kind in newest_first {
+    let mut has_past = false;
+    for (index, kind) in newest_first.into_iter().enumerate() {
         match kind {
             EventKind::SwitchedOver { .. }
             | EventKind::PrimaryClaimed { .. }
             | EventKind::PrimaryForced { .. } => return None,
             EventKind::FailedOver { from, .. }
             | EventKind::HandedOver { from, .. }
-            | EventKind::SteppedDown { server: from, .. } => lost_role = Some(from.id),
+            | EventKind::SteppedDown { server: from, .. } => {
+                lost_role = Some(from.id);
+                has_past = index < with_past;
+            }
             EventKind::ApplicationStarted { server, .. } if lost_role == Some(server.id) => {
                 return lost_role;
             }
             _ => {}
         }
     }
-    None
+    lost_role.filter(|_| has_past)
 }
 
 /// True when one of a module's `events` keeps the role from moving back to the server `named`.
@@ -193,17 +205,23 @@ mod tests {
             server: who(id),
             after_ms: 1,
         });
-        assert_eq!(last_primary([&added, &other_ran, &lost, &ran]), Some(NAMED));
+        // The history has dropped the start of the former primary.
+        assert_eq!(last_primary([&added, &other_ran, &lost], 3), Some(NAMED));
+        assert_eq!(last_primary([&ran, &took, &stopped], 2), None);
         assert_eq!(
-            last_primary([&ran, &returned, &other_ran, &lost, &ran]),
+            last_primary([&added, &other_ran, &lost, &ran], 0),
+            Some(NAMED)
+        );
+        assert_eq!(
+            last_primary([&ran, &returned, &other_ran, &lost, &ran], 0),
             None
         );
         assert_eq!(
-            last_primary([&ran, &took, &stopped, &other_ran, &lost, &ran]),
+            last_primary([&ran, &took, &stopped, &other_ran, &lost, &ran], 0),
             Some(OTHER)
         );
         assert_eq!(
-            last_primary([&ran, &took, &stopped, &lost, &ran]),
+            last_primary([&ran, &took, &stopped, &lost, &ran], 0),
             Some(NAMED)
         );
     }
