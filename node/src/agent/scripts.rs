@@ -5,6 +5,7 @@ mod runner;
 mod services;
 #[cfg(test)]
 mod tests;
+mod updates;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 use consensus::state::ModuleName;
 use module::{Configuration, User};
 use tokio::runtime::Handle;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinHandle;
 
 use crate::core::module_agent::ScriptActivity;
 use crate::core::script_order::ScriptState;
@@ -24,6 +25,7 @@ use crate::shell::cgroup::{Cgroup, CgroupError};
 use crate::shell::scripts::{ScriptEnvironment, ScriptOutcome, Scripts, write_wrappers};
 use life::{Elsewhere, Life, Watched};
 use runner::{Runner, left_running};
+use updates::Updates;
 
 /// How long killed processes may take to go.
 const KILL_DEADLINE: Duration = Duration::from_secs(10);
@@ -108,7 +110,7 @@ pub(super) struct Application {
     /// Scripts that nobody waits for: those of a secondary, and those of a primary whose secondary joins or leaves.
     beside: Option<JoinHandle<()>>,
     /// The script `update`, which changes no state.
-    updating: JoinSet<bool>,
+    updating: Updates,
     /// Notices the end of the application.
     watched: Watched,
     /// When the start script of the application began last.
@@ -158,7 +160,7 @@ impl Application {
             state: ScriptState::Stop,
             under_way: None,
             beside: None,
-            updating: JoinSet::new(),
+            updating: Updates::default(),
             watched: Watched::new(Life::Unwatched),
             started_at: Instant::now(),
             has_died: false,
@@ -175,8 +177,7 @@ impl Application {
         };
         let (runner, state) = (self.runner.clone(), self.state);
         if !self.is_busy() && !matches!(state, ScriptState::Stop | ScriptState::Wait) {
-            self.updating =
-                JoinSet::from_iter([async move { runner.optional("update", state, state).await }]);
+            self.updating.push(runner, state);
         }
     }
 
@@ -382,7 +383,7 @@ impl Application {
 
     /// Stops waiting for scripts. Each script is killed; the cgroup ends the processes that it started.
     fn abandon(&mut self) {
-        self.updating.abort_all();
+        self.updating = Updates::default();
         self.watched = Watched::new(Life::Unwatched);
         if let Some(under_way) = self.under_way.take() {
             under_way.task.abort();

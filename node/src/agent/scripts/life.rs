@@ -20,6 +20,8 @@ const MISSES: u32 = 2;
 const ROUNDING: Duration = Duration::from_millis(100);
 /// After a rule's program has failed, the rule acts within this time.
 const RULE_ACTS_WITHIN: Duration = Duration::from_secs(3);
+/// What so many earlier programs of rules have left running stays watched.
+const EARLIER_MAX: usize = 32;
 
 /// What shows that the application lives.
 pub(super) enum Life {
@@ -46,6 +48,8 @@ pub(super) struct Watched {
     search: Option<JoinHandle<Option<Holder>>>,
     /// A program of a rule, which may start the application again, will say here what it has left running.
     mending: Option<oneshot::Receiver<Option<Watch>>>,
+    /// What earlier programs have left running, oldest first.
+    earlier: Vec<Watch>,
 }
 
 impl Watched {
@@ -54,13 +58,21 @@ impl Watched {
             life,
             search: None,
             mending: None,
+            earlier: Vec::new(),
         }
     }
 
     /// Postpones the judgement until a program of a rule has ended.
     pub(super) fn postpone(&mut self) -> Mending {
         let (told, mending) = oneshot::channel();
-        self.mending = Some(mending);
+        if let Some(mut former) = self.mending.replace(mending)
+            && let Ok(Some(watch)) = former.try_recv()
+        {
+            if self.earlier.len() == EARLIER_MAX {
+                self.earlier.remove(0);
+            }
+            self.earlier.push(watch);
+        }
         Mending(told)
     }
 
@@ -74,6 +86,10 @@ impl Watched {
                     task.join_next().await;
                 }
                 Life::Ended => {}
+            }
+            if let Some(watch) = self.earlier.pop() {
+                self.life = Life::Processes(watch);
+                continue;
             }
             self.life = Life::Ended;
             let Some(mending) = &mut self.mending else {

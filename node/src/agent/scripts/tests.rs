@@ -338,11 +338,55 @@ async fn scripts_hear_of_a_first_a_changed_and_a_removed_configuration() {
     application.start(ScriptState::Prim);
     end_of(&mut application).await;
     application.take_scripts(configured());
-    application.updating.join_next().await;
+    application.updating.tasks.join_next().await;
     application.deconfigure().await;
     let ran = fs::read_to_string(module.folder().join("ran")).unwrap();
     assert_eq!(
         ran,
         "config STOP\npostconfig STOP\nupdate PRIM\ndeconfig STOP\n"
     );
+}
+
+#[tokio::test]
+async fn regression_an_update_waits_for_the_one_before() {
+    let Some((module, mut application)) = application("", "") else {
+        return;
+    };
+    module.script("update", "echo begins >>$SAFE/ran; until [ -e $SAFE/go ]; do sleep 0.01; done; echo ends >>$SAFE/ran");
+    let configured = || Application::with(Arc::clone(&module.scripts), Some(user()));
+    let ran = || fs::read_to_string(module.folder().join("ran")).unwrap_or_default();
+    application.start(ScriptState::Prim);
+    end_of(&mut application).await;
+    application.take_scripts(configured());
+    eventually("update begins", async || !ran().is_empty()).await;
+    application.take_scripts(configured());
+    application.take_scripts(configured());
+    fs::write(module.folder().join("go"), "").unwrap();
+    while application.updating.tasks.join_next().await.is_some() {}
+    assert_eq!(ran(), "begins\nends\nbegins\nends\n");
+}
+
+#[tokio::test]
+async fn regression_what_an_earlier_program_started_stays_watched() {
+    let Some((module, mut application)) = application("sleep 1000 & echo $! >$SAFE/pid", "") else {
+        return;
+    };
+    application.start(ScriptState::Prim);
+    end_of(&mut application).await;
+    for (name, body) in [
+        ("starts", "sleep 1000 &"),
+        ("ends", "kill $(cat $SAFE/pid)"),
+    ] {
+        module.script(name, body);
+        assert_eq!(
+            application.handle(name, String::new()).await.unwrap(),
+            Ok(())
+        );
+    }
+    let early = timeout(Duration::from_millis(500), application.ended()).await;
+    assert!(early.is_err(), "{early:?}");
+    for process in module.members() {
+        kill_process(Pid::from_raw(process).unwrap(), Signal::KILL).unwrap();
+    }
+    assert_eq!(end_of(&mut application).await, ScriptEnd::Died);
 }
