@@ -58,6 +58,15 @@ impl Resources {
         }
     }
 
+    /// Disables the classes that `prestart` has not enabled. A start that is cut short enables classes, but never reaches a role.
+    pub fn disable_classes_of_role(&self) {
+        for class in self.table.classes.lock().values_mut() {
+            if class.is_enabled && !class.outlives_role {
+                self.disable(class);
+            }
+        }
+    }
+
     /// A permit for the checker of this resource; `None` while its class is disabled.
     pub(crate) fn permit(&self, name: &ResourceName) -> Option<Permit> {
         let (permit, mut classes) = (Permit::new(), self.table.classes.lock());
@@ -81,5 +90,26 @@ impl Resources {
         for name in &class.resources {
             self.forget(name);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn regression_a_class_ends_with_a_start_that_is_cut_short() {
+        let resources = Resources::new([]);
+        resources.set_classes(
+            &["early", "late"]
+                .map(|name| (name.to_owned(), Vec::new()))
+                .into(),
+        );
+        resources.switch_class("early", true);
+        resources.follow_classes(Moment::Stopped, Moment::Waiting);
+        resources.switch_class("late", true);
+        resources.disable_classes_of_role();
+        let classes = resources.classes();
+        assert!(classes["early"].is_enabled && !classes["late"].is_enabled);
     }
 }

@@ -26,6 +26,7 @@ impl Agent {
         leading.fence();
         leading.drop_addresses();
         let was_killed = self.installed.application.kill().await;
+        self.installed.watching.end_role();
         let aborted = tokio::time::timeout(ABORT_DEADLINE, leading.abort()).await;
         let aborted = aborted.unwrap_or_else(|_| Err(anyhow::anyhow!("aborting the mount hangs")));
         let rungs = Rungs {

@@ -56,6 +56,9 @@ impl Agent {
         let forbidden = forbidden.filter(|_| self.may_lead() == MayLead::No);
         let evidence = match forbidden {
             Some(rule) => format!("{GIVEN_AWAY}{rule}; {ended}"),
+            None if self.supervisor.reboot.is_wanted() => {
+                format!("{GIVEN_AWAY}automatic_reboot; {ended}")
+            }
             None => ended.to_owned(),
         };
         self.propose(command, &evidence).await

@@ -20,6 +20,8 @@ pub(super) enum Reboot {
     Unwanted,
     /// The module stops. The task says whether the count of reboots is durable.
     Stopping(JoinHandle<bool>),
+    /// The module ends its stop, but no reboot follows, for this reason.
+    CalledOff(&'static str),
     /// The task ends only when the server does not reboot, and says why.
     Asked(JoinSet<String>),
 }
@@ -30,10 +32,18 @@ impl Reboot {
         !matches!(self, Reboot::Unwanted)
     }
 
+    /// Calls the reboot off, unless the system has been asked already.
+    pub(super) fn call_off(&mut self, why: &'static str) {
+        if matches!(self, Reboot::Stopping(_)) {
+            *self = Reboot::CalledOff(why);
+        }
+    }
+
     /// Call it at each look while nothing of the module runs. Returns the reason when the server will not reboot.
     pub(super) fn on_stopped(&mut self, root: &Path) -> Option<String> {
         let mut task = match std::mem::take(self) {
             Reboot::Unwanted => return None,
+            Reboot::CalledOff(why) => return Some(why.to_owned()),
             Reboot::Stopping(counted) => JoinSet::from_iter([reboot(root.to_owned(), counted)]),
             Reboot::Asked(task) => task,
         };
@@ -114,5 +124,15 @@ mod tests {
             };
             assert!(why.ends_with(expected) && !reboot.is_wanted(), "{why}");
         }
+    }
+
+    #[tokio::test]
+    async fn regression_a_reboot_is_called_off_while_the_module_stops() {
+        let root = tempfile::tempdir().unwrap();
+        let mut reboot = Reboot::Stopping(tokio::spawn(async { true }));
+        reboot.call_off("off");
+        assert_eq!(reboot.on_stopped(root.path()).as_deref(), Some("off"));
+        reboot.call_off("off");
+        assert!(!reboot.is_wanted());
     }
 }

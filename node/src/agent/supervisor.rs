@@ -45,6 +45,8 @@ pub(super) struct Supervisor {
     deaths: DeathNotes,
     /// The module was there at the last look.
     has_seen_record: bool,
+    /// Operators wanted the module to run here at the last look.
+    is_started: bool,
     /// The proposal to stop the module here; its answer is true when that is on record and applied.
     stop_proposed: Option<JoinHandle<bool>>,
 }
@@ -75,6 +77,7 @@ impl Supervisor {
             start_failures: 0,
             deaths,
             has_seen_record: false,
+            is_started: false,
             stop_proposed: None,
         }
     }
@@ -94,7 +97,7 @@ impl Supervision<'_> {
                 return true;
             }
             ScriptEnd::Died => return self.on_death(),
-            ScriptEnd::Stopped | ScriptEnd::Changed => {}
+            ScriptEnd::Stopped | ScriptEnd::Changed => self.watching.end_role(),
             ScriptEnd::Elsewhere(said) => {
                 tracing::info!(module = %self.kept.module, "{said}");
                 self.application.note(said);
@@ -184,6 +187,8 @@ impl Supervision<'_> {
 
     /// Follows what operators want here. A module that was given up stays so, with its reason, until somebody starts it again.
     pub(super) fn watch_wanted(&mut self, wanted: Option<Wanted>) {
+        self.kept.is_started = wanted == Some(Wanted::Started);
+        self.review_reboot();
         let ended = self.kept.stop_proposed.take_if(|task| task.is_finished());
         if ended
             .and_then(FutureExt::now_or_never)

@@ -147,9 +147,18 @@ impl Watching {
     pub(super) fn switch(&mut self, is_off: bool, now: Duration) {
         if self.is_off && !is_off {
             self.judge.resume(now);
+            // A program that has failed meanwhile has no consequence.
+            self.handling.take_ended();
             self.settled_at = Instant::now();
         }
         self.is_off = is_off;
+    }
+
+    /// Disables the classes of a role whose processes have ended. The end of `prestart` ends no role.
+    pub(super) fn end_role(&self) {
+        if self.moment != Moment::Stopped {
+            self.resources.disable_classes_of_role();
+        }
     }
 
     /// True when an operator has switched the rules off.

@@ -24,13 +24,14 @@ pub(in crate::agent) enum Remedy {
 impl Supervision<'_> {
     /// Follows the first rule that is due. Returns what is left to do, and the reason in words.
     pub(in crate::agent) fn follow_rule(&mut self, now: Duration) -> Option<(Remedy, String)> {
-        if self.kept.restart.is_some() || self.kept.given_up.is_given_up() || self.watching.is_off()
-        {
+        if self.kept.restart.is_some() || self.kept.given_up.is_given_up() {
             return None;
         }
-        let (action, reason) = self
-            .take_handled()
-            .or_else(|| self.watching.take_due(now))?;
+        let handled = self.take_handled();
+        if self.watching.is_off() {
+            return None;
+        }
+        let (action, reason) = handled.or_else(|| self.watching.take_due(now))?;
         let because = format!("{}: {}", reason.label, reason.text);
         match action {
             Action::Wait => return None,
@@ -85,15 +86,31 @@ impl Supervision<'_> {
         }
     }
 
+    /// Calls a pending reboot off when an operator has stepped in.
+    pub(super) fn review_reboot(&mut self) {
+        if !self.kept.is_started {
+            self.kept.reboot.call_off("the module was stopped");
+        } else if self.watching.is_off() {
+            self.kept.reboot.call_off("the checkers were switched off");
+        } else if !self.service.reboots {
+            self.kept.reboot.call_off("automatic_reboot is off now");
+        }
+    }
+
     /// Asks for the reboot that a rule wants, once the module has left this server; true when the module starts again instead.
     pub(in crate::agent) fn reboot(&mut self) -> bool {
+        self.review_reboot();
         let Some(why) = self.kept.reboot.on_stopped(self.kept.member.paths.root()) else {
             self.say_of_application(Some(
                 "this server reboots, as automatic_reboot says".to_owned(),
             ));
             return false;
         };
-        let said = format!("this server does not reboot, and the module starts again: {why}");
+        let said = if self.kept.is_started {
+            format!("this server does not reboot, and the module starts again: {why}")
+        } else {
+            format!("this server does not reboot: {why}")
+        };
         tracing::error!(module = %self.kept.module, "{said}");
         self.application.note(&said);
         self.say_of_application(None);
