@@ -94,11 +94,14 @@ async fn wait_for_last_connection(
 }
 
 fn may_have_connections(state: &ClusterState, server: ServerId) -> bool {
-    state.farms.records.values().any(|farm| {
-        farm.granted.contains_key(&server)
-            || farm
-                .servers
-                .get(&server)
-                .is_some_and(|each| !each.stragglers.is_empty())
-    })
+    let farms = state.farms.records.values();
+    farms
+        .filter(|farm| !farm.settings.addresses.is_empty())
+        .any(|farm| {
+            farm.granted.contains_key(&server)
+                || farm
+                    .servers
+                    .get(&server)
+                    .is_some_and(|each| !each.stragglers.is_empty())
+        })
 }

@@ -127,6 +127,10 @@ pub(super) fn beside_others(arena: &mut Arena) -> anyhow::Result<Figures> {
         wait_says(arena, server, open, ": open")?;
     }
     wait_healthy(arena, "web", [true; 3])?;
+    // A light module has no connections that a drain could wait for.
+    skcli(arena, "node drain s2 --wait 10")?;
+    wait_healthy(arena, "web", [true, false, true])?;
+    skcli(arena, "node drain s2 --undo")?;
     // The light module comes back once, and is given up the second time. The farm waits for it there.
     kill_light_module(arena)?;
     wait_says(arena, "s3", "module log cache", "failure 1 of 1")?;
