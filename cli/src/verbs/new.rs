@@ -79,7 +79,11 @@ impl Request<'_> {
             return Err(Failure::Usage {
                 what: format!(
                     "the template {name} has no word {unknown}; it has {}",
-                    known.join(", ")
+                    if known.is_empty() {
+                        "none".to_owned()
+                    } else {
+                        known.join(", ")
+                    }
                 ),
                 next: "skcli module new --list".to_owned(),
             });

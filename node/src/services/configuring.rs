@@ -105,7 +105,10 @@ pub(super) async fn change(
     };
     lines.extend(change.lines_or(vec![done]));
     if !record.active.is_empty() {
-        lines.extend(left_to_do(&record.name, &old, &new));
+        let place = state
+            .farm(&record.name)
+            .map_or("", |_| "    # on each server, one after the other");
+        lines.extend(left_to_do(&record.name, &old, &new).map(|advice| advice + place));
     }
     lines.extend(
         absent

@@ -213,7 +213,11 @@ async fn restart_here(
             record.name,
             member.name()
         ))),
-        Ok(Ok(Err(refused @ (RestartRefused::NotServing | RestartRefused::Failed)))) => {
+        Ok(Ok(Err(refused @ RestartRefused::NotServing))) => {
+            Err(Refusal::not_now(WHAT, refused.to_string())
+                .next(format!("skcli module start -m {} --wait 60", record.name)))
+        }
+        Ok(Ok(Err(refused @ RestartRefused::Failed))) => {
             Err(Refusal::not_now(WHAT, refused.to_string()).next(log_command))
         }
         Ok(Err(_)) | Err(_) => {
