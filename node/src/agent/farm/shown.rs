@@ -109,6 +109,9 @@ impl FarmAgent {
                     .to_owned(),
             );
         }
+        if self.configuration.user.is_some() && !self.application.is_watched() {
+            return (Quality::Ready, "start_both has left no process running, so only checkers can tell whether the application runs".to_owned());
+        }
         (Quality::Ready, "serves".to_owned())
     }
 

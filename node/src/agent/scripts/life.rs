@@ -124,6 +124,11 @@ impl Mending {
 }
 
 impl Application {
+    /// False when the start script has left nothing running whose end could be noticed.
+    pub(in crate::agent) fn is_watched(&self) -> bool {
+        !matches!(self.watched.life, Life::Unwatched)
+    }
+
     /// Returns when every process that the start script left running has ended. A unit of systemd that the script has started may be the
     /// application, and those processes short helpers.
     pub(super) async fn life_ended(&mut self) -> ScriptEnd {
