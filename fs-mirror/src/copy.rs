@@ -185,20 +185,8 @@ impl Copy {
     /// # Errors
     /// See [`OpenError`]; nothing was changed except for a detached dead mount.
     pub fn open(config: CopyConfig) -> Result<Arc<Copy>, OpenError> {
-        if !config.directory.is_absolute() {
-            return Err(OpenError::Relative(config.directory));
-        }
-        detach_dead_mounts(&config.directory)?;
-        let directory = canonical(&config.directory)?;
-        let root = open_root(&directory)?;
-        check_proc()?;
-        create_state_dir(&config.state_dir, &directory)?;
-        create_state_dir(&config.run_dir, &directory)?;
-        let epoch = EpochFile::open(&config.state_dir).map_err(OpenError::Epoch)?;
+        let (directory, root, epoch) = identify(&config)?;
         let was_used = epoch.epoch() > Epoch(0);
-        if let Err(found) = CopyIdentity::check(root.as_fd(), &config.state_dir, was_used)? {
-            return Err(another_directory(found, directory, config.module));
-        }
         let disk =
             Disk::open(&root, &config.run_dir, &directory).map_err(|errno| OpenError::Io {
                 action: "open",
@@ -247,12 +235,13 @@ impl Copy {
         Ok(is_elsewhere)
     }
 
-    /// True when [`Copy::place`] would change something.
+    /// True when [`Copy::place`] would change something. The copy does not count as opened by this, see
+    /// [`Copy::epoch_before_boot`].
     ///
     /// # Errors
     /// See [`OpenError`].
     pub fn is_elsewhere(config: &CopyConfig) -> Result<bool, OpenError> {
-        match Copy::open(config.clone()) {
+        match identify(config) {
             Ok(_) | Err(OpenError::AlreadyMounted(_)) => Ok(false),
             Err(error) if error.is_another_directory() => Ok(true),
             Err(error) => Err(error),
@@ -434,6 +423,25 @@ impl Copy {
     pub fn persist_epoch(&self, epoch: Epoch) -> Result<(), EpochError> {
         self.epoch.lock().advance(epoch)
     }
+}
+
+/// Checks that the directory is the copy of this server, and returns its real path, its descriptor and its epoch.
+fn identify(config: &CopyConfig) -> Result<(PathBuf, OwnedFd, EpochFile), OpenError> {
+    if !config.directory.is_absolute() {
+        return Err(OpenError::Relative(config.directory.clone()));
+    }
+    detach_dead_mounts(&config.directory)?;
+    let directory = canonical(&config.directory)?;
+    let root = open_root(&directory)?;
+    check_proc()?;
+    create_state_dir(&config.state_dir, &directory)?;
+    create_state_dir(&config.run_dir, &directory)?;
+    let epoch = EpochFile::open(&config.state_dir).map_err(OpenError::Epoch)?;
+    let was_used = epoch.epoch() > Epoch(0);
+    if let Err(found) = CopyIdentity::check(root.as_fd(), &config.state_dir, was_used)? {
+        return Err(another_directory(found, directory, config.module.clone()));
+    }
+    Ok((directory, root, epoch))
 }
 
 /// Mounts of a daemon that was killed answer ENOTCONN for ever; several may lie on top of each other.

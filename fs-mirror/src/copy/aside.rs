@@ -14,6 +14,8 @@
 //!                                            suspected/since.RUN.SESSION   since when notes may be missing, where a power loss may take them
 //! ```
 //!
+//! A local file that loses its place joins the set of the current epoch, also while the copy is in sync.
+//!
 //! A file is kept whole, and durably, before it is touched. Without room for that the session ends instead: the copy
 //! stays out of date until somebody makes room or gives up the files.
 
@@ -29,6 +31,8 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::SystemTime;
+
+use parking_lot::Mutex;
 
 use crate::Epoch;
 use crate::copy::mount_table;
@@ -59,6 +63,8 @@ pub struct Aside {
     custody: Arc<Custody>,
     /// The copy's directory, as long as it is open.
     root: Weak<OwnedFd>,
+    /// Keeps a local file from joining a set while that is removed for being empty.
+    pub(super) tidying: Arc<Mutex<()>>,
 }
 
 /// How much there is.
@@ -122,6 +128,7 @@ impl Aside {
             place,
             custody,
             root: Arc::downgrade(root),
+            tidying: Arc::default(),
         }
     }
 
@@ -335,7 +342,9 @@ impl Aside {
         foreign: Foreign,
         is_diverged: bool,
     ) -> io::Result<Keeper> {
-        Keeper::open(self.directory_of(since), root, foreign, is_diverged)
+        let mut keeper = Keeper::open(self.directory_of(since), root, foreign, is_diverged)?;
+        keeper.tidying = Arc::clone(&self.tidying);
+        Ok(keeper)
     }
 }
 
@@ -353,7 +362,8 @@ fn make_set(set: &Path, is_foreign: bool) -> io::Result<()> {
 }
 
 /// Removes the directories that hold no file of the copy, and the set when nothing is left.
-fn tidy(set: &Path) {
+fn tidy(set: &Path, tidying: &Mutex<()>) {
+    let _tidying = tidying.lock();
     let removed = [PARTIAL, KEPT, SUSPECTED].map(|kind| fs::remove_dir_all(set.join(kind)));
     tracing::debug!(?removed, "the copy is whole");
     let emptied = [REMOVED, OVERWRITTEN].map(|kind| fs::remove_dir(set.join(kind)).is_ok());

@@ -10,9 +10,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, fs, io};
 
-use rustix::fs::{AtFlags, FileType, RenameFlags, statat};
+use rustix::fs::{AtFlags, FileType, RenameFlags, Stat, statat};
 use rustix::io::Errno;
 
+use crate::Copy;
+use crate::copy::apply_error::{ApplyError, during};
+use crate::copy::aside::Keeper;
 use crate::copy::proc_path::ProcPath;
 
 type IsLocal = dyn Fn(&Path, bool) -> bool + Send + Sync;
@@ -113,11 +116,37 @@ impl Border {
     }
 
     /// The kernel knows the path of every open directory, also after renames.
-    fn path_of(&self, (directory, name): NameAt<'_>) -> Result<PathBuf, Errno> {
+    pub(crate) fn path_of(&self, (directory, name): NameAt<'_>) -> Result<PathBuf, Errno> {
         let root = fs::read_link(by_descriptor(&self.root)).map_err(errno_of)?;
         let directory = fs::read_link(by_descriptor(directory)).map_err(errno_of)?;
         let below = directory.strip_prefix(root).map_err(|_| Errno::STALE)?;
         Ok(below.join(OsStr::from_bytes(name)))
+    }
+}
+
+impl Copy {
+    /// Takes a local file into the set of the current epoch. `is_shared`: see [`Keeper::take`].
+    ///
+    /// Each file opens the set anew, because a person may discard it while the session runs.
+    pub(crate) fn set_local_file_aside(
+        &self,
+        (directory, name): NameAt<'_>,
+        stat: &Stat,
+        is_shared: bool,
+    ) -> Result<(), ApplyError> {
+        let set = self.aside.directory_of(self.epoch());
+        let _tidying = self.aside.tidying.lock();
+        Keeper::for_local_file(set.clone(), self.root())
+            .map_err(errno_of)
+            .map_err(during("make a directory for what is set aside"))?
+            .take_local(directory, name, stat, is_shared)?;
+        tracing::info!(
+            module = self.module,
+            name = ?OsStr::from_bytes(name),
+            set = %set.display(),
+            "set a local file aside, because the primary has no place for it; `skcli module diverged` lists it"
+        );
+        Ok(())
     }
 }
 

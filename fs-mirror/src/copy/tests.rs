@@ -67,11 +67,16 @@ fn regression_only_a_reboot_ends_the_use_of_a_copy() {
     copy.persist_epoch(Epoch(7)).unwrap();
     drop(copy);
     std::fs::rename(&data, dir.path().join("elsewhere")).unwrap();
-    assert!(Copy::open(config).is_err(), "its disk is missing");
+    assert!(Copy::open(config.clone()).is_err(), "its disk is missing");
     let before_boot = || Copy::epoch_before_boot(&state, &run).unwrap();
     assert_eq!(before_boot(), None);
     std::fs::remove_dir_all(&run).unwrap();
     assert_eq!(before_boot(), Some(Epoch(7)));
+
+    std::fs::rename(dir.path().join("elsewhere"), &data).unwrap();
+    assert!(!Copy::is_elsewhere(&config).unwrap());
+    assert!(!Copy::place(&config).unwrap());
+    assert_eq!(before_boot(), Some(Epoch(7)), "asking opens nothing");
 }
 
 /// Goal: a copy whose disk failed stays doubted over a restart of the daemon, syncs nothing until its comparison begins, and is trusted

@@ -4,6 +4,8 @@
 //! what is right already, and removes names that the primary does not have. Then it compares blocks by digest, and asks
 //! for those that differ.
 
+pub(crate) mod local;
+
 use std::collections::HashSet;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -232,28 +234,6 @@ fn is_local(tree: &ObjectTree, directory: Parent<'_>, name: &[u8]) -> Result<boo
         .map_err(during("find the path"))
 }
 
-/// Removes the local files of this server from a directory that the primary has removed or replaced.
-pub(crate) fn remove_local_files(
-    tree: &ObjectTree,
-    place: NameInDirectory<'_>,
-) -> Result<(), ApplyError> {
-    if tree.border.is_none() {
-        return Ok(());
-    }
-    let found = tree.look_up(place)?;
-    if found.is_none_or(|(_, stat)| FileType::from_raw_mode(stat.st_mode) != FileType::Directory) {
-        return Ok(());
-    }
-    let parent = tree.directory(place.parent)?;
-    let mut level = Level::open(tree, Parent::of(parent, &*parent.fd()?), place.name)?;
-    while let Some(name) = level.next()? {
-        if is_local(tree, level.parent(), &name)? {
-            remove(tree, level.parent(), &name)?;
-        }
-    }
-    Ok(())
-}
-
 /// Removes whatever has the name, a whole tree included, without following a link or leaving the file system. Content
 /// that only this copy has is set aside.
 fn remove(tree: &ObjectTree, directory: Parent<'_>, name: &[u8]) -> Result<(), ApplyError> {
@@ -288,6 +268,9 @@ fn remove(tree: &ObjectTree, directory: Parent<'_>, name: &[u8]) -> Result<(), A
 
 /// Removes a name that is not a directory; false when it is one.
 fn is_unlinked(tree: &ObjectTree, directory: Parent<'_>, name: &[u8]) -> Result<bool, ApplyError> {
+    if local::is_set_aside(tree, directory, name)? {
+        return Ok(true);
+    }
     if let Some(keeper) = tree.keeper()
         && let Some(is_taken) = is_taken(tree, keeper, directory, name)?
     {
@@ -318,10 +301,18 @@ fn is_taken(
     if !keeper.is_own(&stat, directory.moved_in) {
         return Ok(None);
     }
-    let is_shared = stat.st_nlink > 1 || tree.is_bound(InodeKey::of(&stat));
     keeper
-        .take(directory.fd, name, directory.moved_in, is_shared)
+        .take(
+            directory.fd,
+            name,
+            directory.moved_in,
+            is_shared(tree, &stat),
+        )
         .map(|()| Some(true))
+}
+
+fn is_shared(tree: &ObjectTree, stat: &Stat) -> bool {
+    stat.st_nlink > 1 || tree.is_bound(InodeKey::of(stat))
 }
 
 /// One directory on the way down.

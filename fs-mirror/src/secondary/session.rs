@@ -230,13 +230,8 @@ impl ApplySession {
                 return Err(error);
             }
         };
-        let tree = ObjectTree::new(
-            root,
-            keeper.clone(),
-            copy.is_doubted().then(|| copy.clone()),
-            copy.border(),
-        )
-        .map_err(AcceptError::Directory)?;
+        let tree =
+            ObjectTree::new(root, keeper.clone(), copy.clone()).map_err(AcceptError::Directory)?;
         let room = Room::of(&copy, ReserveKeeper::Secondary).map_err(during("open the directory"));
         let room = room.map_err(AcceptError::Directory)?;
         link.send_message(hello.epoch, &Message::HelloReply(HelloReply::Accepted))?;

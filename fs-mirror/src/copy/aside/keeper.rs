@@ -1,13 +1,15 @@
 //! Sets files aside for one session.
 
+mod local;
+
 use std::collections::HashMap;
 use std::ffi::OsStr;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -54,6 +56,8 @@ pub(crate) struct Keeper {
     is_over: AtomicBool,
     /// The session ends: a copy under way is given up, and goes on in the next session.
     is_stopped: AtomicBool,
+    /// The lock of the same name in [`super::Aside`].
+    pub(super) tidying: Arc<Mutex<()>>,
 }
 
 /// Only now has every thread of the session made its last note.
@@ -87,10 +91,24 @@ impl Keeper {
                 suspected.insert(inode, MovedIn::noted_by(&note));
             }
         }
+        let keeper = Keeper::new(place, root, foreign, is_diverged)?;
+        *keeper.suspected.lock() = suspected;
+        if is_diverged {
+            keeper.make_set()?;
+        }
+        Ok(keeper)
+    }
+
+    fn new(
+        place: PathBuf,
+        root: BorrowedFd<'_>,
+        foreign: Foreign,
+        is_diverged: bool,
+    ) -> io::Result<Keeper> {
         static SESSIONS: AtomicU64 = AtomicU64::new(0);
         let session = SESSIONS.fetch_add(1, Ordering::Relaxed);
-        let keeper = Keeper {
-            suspected: Mutex::new(suspected),
+        Ok(Keeper {
+            suspected: Mutex::default(),
             place,
             set: OnceLock::new(),
             foreign,
@@ -101,17 +119,18 @@ impl Keeper {
             root: name_of(root)?,
             is_over: AtomicBool::new(false),
             is_stopped: AtomicBool::new(false),
-        };
-        if is_diverged {
-            keeper.make_set()?;
-        }
-        Ok(keeper)
+            tidying: Arc::default(),
+        })
+    }
+
+    fn open_set(&self) -> io::Result<OwnedFd> {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        Ok(rustix::fs::openat(CWD, &self.place, flags, Mode::empty())?)
     }
 
     fn make_set(&self) -> io::Result<()> {
         crate::copy::aside::make_set(&self.place, !self.is_diverged)?;
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let set = rustix::fs::openat(CWD, &self.place, flags, Mode::empty())?;
+        let set = self.open_set()?;
         rustix::fs::fsync(&set)?;
         self.set.get_or_init(|| set);
         Ok(())
@@ -238,6 +257,10 @@ impl Keeper {
         if !self.is_foreign(stat, above) {
             return Ok(());
         }
+        self.forget_kept(stat)
+    }
+
+    fn forget_kept(&self, stat: &Stat) -> Result<(), ApplyError> {
         let kept = directory_below(self.set()?, Path::new(KEPT))?;
         let failed = during("forget what was set aside of a file before");
         match rustix::fs::unlinkat(&kept, stat.st_ino.to_string(), AtFlags::empty()) {
@@ -251,9 +274,9 @@ impl Keeper {
     pub(crate) fn end(&self) {
         let was_over = self.is_over.swap(true, Ordering::AcqRel);
         if !was_over && !self.is_diverged && self.set.get().is_some() {
-            let place = self.place.clone();
+            let (place, tidying) = (self.place.clone(), Arc::clone(&self.tidying));
             // May take a while, and nobody waits for it.
-            std::thread::spawn(move || crate::copy::aside::tidy(&place));
+            std::thread::spawn(move || crate::copy::aside::tidy(&place, &tidying));
         }
     }
 

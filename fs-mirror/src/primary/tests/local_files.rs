@@ -2,9 +2,11 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::os::fd::AsRawFd as _;
 
 use super::*;
 use crate::LocalFiles;
+use crate::copy::aside::{OVERWRITTEN, REMOVED};
 
 /// Both copies begin with what `fill` makes.
 fn pair(counts_peer: bool, fill: &str) -> Option<Pair> {
@@ -24,6 +26,34 @@ fn pair(counts_peer: bool, fill: &str) -> Option<Pair> {
 }
 
 impl Pair {
+    /// Writes on the secondary as its application did when it led, so that no file there is foreign.
+    fn write_local_files(&self, script: &str) {
+        self.theirs.copy.begin_use(false);
+        sh_in(&self.theirs, script);
+        self.theirs.copy.set_equal();
+    }
+
+    /// Each file that the secondary lists as set aside, as `PATH=CONTENT`.
+    fn listed_aside(&self) -> Vec<String> {
+        let mut listed = Vec::new();
+        for set in self.theirs.copy.aside().sets(100).unwrap() {
+            for file in set.files {
+                let kind = if file.is_removed {
+                    REMOVED
+                } else {
+                    OVERWRITTEN
+                };
+                let content = fs::read_to_string(set.directory.join(kind).join(&file.path));
+                listed.push(format!(
+                    "{}={}",
+                    file.path.display(),
+                    content.unwrap().trim()
+                ));
+            }
+        }
+        listed
+    }
+
     /// Stops both sides in order, while the session still runs.
     fn stop_both(&mut self) {
         let primary = self.primary.take().unwrap();
@@ -60,6 +90,69 @@ fn each_server_keeps_its_own_local_files() {
                [ "$(cat f1 row | xargs)" = "old row" ]"#,
         );
     }
+}
+
+/// A pair in sync, whose secondary has no foreign files. `own` makes its local files.
+fn pair_in_sync(fill: &str, own: &str) -> Option<Pair> {
+    let mut pair = pair(true, fill)?;
+    pair.write_local_files(own);
+    pair.attach(true);
+    Some(pair)
+}
+
+#[test]
+fn regression_a_reintegration_sets_local_files_aside() {
+    let Some(mut pair) = pair(false, "mkdir -p a/sub b; touch a/row") else {
+        return;
+    };
+    pair.write_local_files("echo audit >a/sub/f1; echo key >b/f1");
+    pair.sh("mv a a2; rmdir b; touch b");
+    pair.follow();
+    pair.stop_both();
+    assert_eq!(pair.listed_aside(), ["a/sub/f1=audit", "b/f1=key"]);
+}
+
+#[test]
+fn regression_local_files_of_a_removed_directory_are_set_aside() {
+    let own = "echo key >d1/key; echo first >a/f1; ln a/f1 b/f1; ln a/f1 f1; echo last >e/f1";
+    let Some(mut pair) = pair_in_sync("mkdir d1 a b c e", own) else {
+        return;
+    };
+    pair.sh("rmdir d1 a");
+    let below_mount = format!("/proc/self/fd/{}/f1", pair.theirs.copy.root().as_raw_fd());
+    fs::write(below_mount, "second").unwrap();
+    pair.sh("mv -T c b");
+    assert_eq!(
+        pair.listed_aside(),
+        ["a/f1=first", "b/f1=second", "d1/key=key"]
+    );
+
+    let copy = &pair.theirs.copy;
+    assert!(copy.aside().discard(copy.epoch()).unwrap());
+    pair.sh("rmdir e");
+    pair.stop_both();
+    assert_eq!(pair.listed_aside(), ["e/f1=last"]);
+}
+
+#[test]
+fn regression_a_rename_sets_aside_the_local_files_that_would_cross() {
+    use rustix::fs::{CWD, RenameFlags, renameat_with};
+    let own = "mkdir d1/sub; for f in d1/x d1/sub/y d1/f1 a/d1/z; do echo own >$f; done";
+    let Some(mut pair) = pair_in_sync("mkdir -p d1 a/d1 b", own) else {
+        return;
+    };
+    let path = |name| pair.ours.path().join(name);
+    fs::rename(path("d1"), path("old")).unwrap();
+    renameat_with(CWD, path("b"), CWD, path("a/d1"), RenameFlags::EXCHANGE).unwrap();
+    pair.stop_both();
+    assert_eq!(
+        pair.listed_aside(),
+        ["a/d1/z=own", "d1/sub/y=own", "d1/x=own"]
+    );
+    sh_in(
+        &pair.theirs,
+        r#"[ "$(find * | LC_ALL=C sort | xargs)" = "a a/d1 b old old/f1" ]"#,
+    );
 }
 
 #[test]

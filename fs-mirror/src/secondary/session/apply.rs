@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::fs::room::Room;
-use crate::secondary::compare::{ListedEntry, ListingTarget, compare, remove_local_files};
+use crate::secondary::compare::{ListedEntry, ListingTarget, compare, local};
 use crate::secondary::session::object::{Object, OpenFiles};
 use crate::secondary::session::tree::{NameInDirectory, ObjectTree};
 use crate::stream::change::{Change, FileId};
@@ -98,7 +98,7 @@ impl Namespace {
             }
             Change::Unlink { parent, name } => tree.unlink(NameInDirectory { parent, name }),
             Change::Rmdir { parent, name } => {
-                remove_local_files(tree, NameInDirectory { parent, name })?;
+                local::before_removal(tree, NameInDirectory { parent, name })?;
                 tree.rmdir(NameInDirectory { parent, name })
             }
             Change::Rename {
@@ -112,10 +112,9 @@ impl Namespace {
                     parent: new_parent,
                     name: new_name,
                 };
-                if flags == 0 {
-                    remove_local_files(tree, to)?;
-                }
-                tree.rename(NameInDirectory { parent, name }, to, flags)
+                let from = NameInDirectory { parent, name };
+                local::before_rename(tree, from, to, flags)?;
+                tree.rename(from, to, flags)
             }
             Change::Bind { parent, name, file } => {
                 tree.bind(NameInDirectory { parent, name }, file)

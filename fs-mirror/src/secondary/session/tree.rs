@@ -35,7 +35,8 @@ pub(crate) struct ObjectTree {
     by_inode: HashMap<InodeKey, FileId>,
     pub(crate) open_files: Arc<OpenFiles>,
     keeper: Option<Arc<Keeper>>,
-    doubted: Option<Arc<Copy>>,
+    pub(crate) copy: Arc<Copy>,
+    is_doubted: bool,
     pub(crate) border: Option<Border>,
 }
 
@@ -45,8 +46,7 @@ impl ObjectTree {
     pub(crate) fn new(
         root: OwnedFd,
         keeper: Option<Arc<Keeper>>,
-        doubted: Option<Arc<Copy>>,
-        border: Option<Border>,
+        copy: Arc<Copy>,
     ) -> Result<ObjectTree, ApplyError> {
         let stat = rustix::fs::fstat(&root).map_err(during("stat"))?;
         let descriptors = Descriptors::of_process();
@@ -58,8 +58,9 @@ impl ObjectTree {
             by_inode: HashMap::new(),
             open_files: Arc::new(open_files),
             keeper,
-            doubted,
-            border,
+            is_doubted: copy.is_doubted(),
+            border: copy.border(),
+            copy,
         };
         let root = tree.insert(tree.new_object(FileId::ROOT, root, &stat))?;
         root.mark_removed();
@@ -95,7 +96,7 @@ impl ObjectTree {
 
     /// The copy, when data that is read from it may not be on its disk.
     pub(crate) fn doubted(&self) -> Option<&Arc<Copy>> {
-        self.doubted.as_ref()
+        self.is_doubted.then_some(&self.copy)
     }
 
     /// Sets aside the own content of the object that is about to lose this name.
@@ -245,12 +246,6 @@ impl ObjectTree {
             self.directory(to.parent)?.fd()?,
         );
         let flags = RenameFlags::from_bits_retain(flags);
-        if let Some(border) = &self.border {
-            // Local files of this server must not appear among the replicated ones.
-            border
-                .check_rename((&*old, from.name), (&*new, to.name), flags)
-                .map_err(during("rename a directory with local files"))?;
-        }
         let victim = if flags.contains(RenameFlags::EXCHANGE) {
             None
         } else {
