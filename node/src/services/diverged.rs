@@ -217,7 +217,7 @@ fn shown(state: &ClusterState, record: &MirrorRecord, set: AsideSet) -> Diverged
         id: set.since.0,
         directory: set.directory.display().to_string(),
         why: match force {
-            _ if set.is_foreign => "replication did not put these files there: they were there before, or changed while the module was stopped".to_owned(),
+            _ if set.is_foreign => "replication did not put these files there: they were there before, changed while the module was stopped, or belong to <notreplicated>".to_owned(),
             Some(event) => format!("{} (by {})", event.kind, event.author),
             None => String::new(),
         },
