@@ -73,6 +73,10 @@ fn states() -> String {
             ModuleState::Wait,
             "waits, and `skcli module state` says for what",
         ),
+        (
+            ModuleState::Up,
+            "the application of a farm or light module runs",
+        ),
         (ModuleState::Alone, "primary, and no secondary is in sync"),
         (ModuleState::Prim, "primary, with a secondary in sync"),
         (ModuleState::Second, "secondary"),
