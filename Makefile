@@ -10,7 +10,7 @@ setup:
 	@tools/setup
 
 build: setup
-	@[ -e $(BIN)/testbed ] || echo "building all programs: about 6 minutes on 2 cores, once"
+	@[ -e $(BIN)/testbed ] || echo "building all programs: about 5 minutes on 2 cores, once"
 	$(CARGO) build --locked --workspace --bins
 
 # KEEP=1 leaves the cluster up and prints how to talk to it.
