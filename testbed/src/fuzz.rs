@@ -5,7 +5,7 @@
 //! types and limits. Each input goes to the decoder that the daemon uses. With `--live` they go to a daemon in a lab, from a
 //! stranger and from someone with a member's certificate.
 //!
-//! A finding is a panic, an input that takes longer than [`SLOW`], or memory that grows. The seed and the number of the input
+//! A finding is a panic, an input that takes longer than `SLOW`, or memory that grows. The seed and the number of the input
 //! make it again.
 
 mod files;

@@ -2,7 +2,7 @@
 //!
 //! The two halves of a [`Link`] never wait for each other: the mutex around the TLS state is held to encrypt or decrypt
 //! a piece, never while the socket blocks. Only the sending half writes to the socket, so records leave in the order in
-//! which they were sealed. Both halves can be moved to another connection ([`moving`]). A dead peer blocks no thread
+//! which they were sealed. Both halves can be moved to another connection (`moving`). A dead peer blocks no thread
 //! for ever: reads return [`Received::Idle`] every [`TICK`], and [`LinkHandle::close`] from any thread ends both
 //! halves.
 

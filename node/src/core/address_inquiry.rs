@@ -1,12 +1,12 @@
 //! Finds out whether another machine has a virtual address, from questions to the LAN and their answers.
 //!
-//! RFC 5227 asks for seconds before it takes an address. A takeover cannot wait so long. So this server asks twice, waits [`ANSWER_WAIT`]
+//! RFC 5227 asks for seconds before it takes an address. A takeover cannot wait so long. So this server asks twice, waits `ANSWER_WAIT`
 //! each time while it mounts the copy, and goes on asking once it has the address, because a late answer counts as well. This file uses no
 //! clock and no frames; times count from the first question.
 //!
 //! When a conflict appears long after the address was added, this server defends the address (RFC 5227, 2.4, case c). The module's clients
 //! have open connections to it, and giving way would hand them to any machine with a mistyped address. This server corrects the other
-//! machine's answers at most every [`DEFEND_EVERY`], as the RFC demands, because two machines that both defend an address would flood the
+//! machine's answers at most every `DEFEND_EVERY`, as the RFC demands, because two machines that both defend an address would flood the
 //! LAN. The state of the module shows the conflict as long as it lasts.
 
 use std::time::Duration;
