@@ -22,7 +22,9 @@ use tonic::service::Routes;
 use crate::admission::Admission;
 use crate::heard::Heard;
 use crate::liveness::Timing;
-use crate::liveness_shell::{Beats, HeartbeatService, Lease, Liveness, LivenessThread, declare};
+use crate::liveness_shell::{
+    Beats, HeartbeatService, Lease, Liveness, LivenessThread, Pulse, declare,
+};
 use crate::position::LogPosition;
 use crate::proto::heartbeats_server::HeartbeatsServer;
 use crate::proto::proposals_server::ProposalsServer;
@@ -228,7 +230,7 @@ impl Consensus {
             applied: applied.clone(),
             known,
         };
-        let links = Links::new(dialer.clone(), book, heard.clone());
+        let links = Links::new(dialer.clone(), book, heard.clone(), timing);
         let config =
             Arc::new(raft_config(timing).map_err(|error| StartError::Raft(Box::new(error)))?);
         let admission = Arc::new(Admission::new(is_admitted));
@@ -442,6 +444,52 @@ impl Consensus {
     /// The lease of this server.
     pub fn lease(&self) -> Lease {
         self.inner.lease.clone()
+    }
+
+    /// Makes this server send its heartbeats at least this often.
+    pub fn ask_pulse(&self, every: Duration) -> Pulse {
+        self.inner.liveness.pulses.ask(every)
+    }
+
+    /// True when `server` was heard on this LAN a moment ago.
+    pub fn hears(&self, server: ServerId, lan: usize) -> bool {
+        self.inner.heard.is_fresh(server, lan)
+    }
+
+    /// Whether `server` was heard `within` this time on `lan`, or on any LAN. `None`: the two exchange no heartbeats there. Unlike
+    /// [`status`](Self::status) it copies nothing.
+    pub fn has_heard(
+        &self,
+        server: ServerId,
+        lan: Option<usize>,
+        within: Duration,
+    ) -> Option<bool> {
+        let inner = &*self.inner;
+        let lans = inner
+            .applied
+            .borrow()
+            .state
+            .members
+            .get(&server)?
+            .addresses
+            .len();
+        let metrics = inner.raft.metrics();
+        // Heartbeats go to voters only.
+        let one_votes = metrics
+            .borrow_watched()
+            .membership_config
+            .get_joint_config()
+            .iter()
+            .any(|voters| voters.contains(&inner.me.0) || voters.contains(&server.0));
+        let asked = (0..lans).filter(|each| one_votes && lan.is_none_or(|lan| lan == *each));
+        asked
+            .map(|lan| {
+                inner
+                    .heard
+                    .age(server, lan)
+                    .is_some_and(|age| age <= within)
+            })
+            .max()
     }
 
     /// The view of this member, for display.

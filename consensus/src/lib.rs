@@ -22,7 +22,7 @@ pub mod untrusted;
 
 pub use clock::now as boot_time;
 pub use handle::{BootstrapError, Consensus, Options, StartError, Status};
-pub use liveness_shell::Lease;
+pub use liveness_shell::{Lease, Pulse};
 pub use position::LogPosition;
 pub use raft::dial::{BoxStream, Dialer, Stream};
 pub use raft::guard::Peer;

@@ -7,6 +7,7 @@ mod beats;
 mod declare;
 mod lease;
 mod listen;
+mod pulses;
 
 use std::io;
 use std::sync::Arc;
@@ -22,6 +23,7 @@ pub(crate) use declare::declare;
 pub use lease::Lease;
 pub(crate) use lease::{LeasePublisher, Terms};
 pub(crate) use listen::HeartbeatService;
+pub use pulses::Pulse;
 
 use crate::clock;
 use crate::heard::Heard;
@@ -39,6 +41,7 @@ pub(crate) struct Liveness {
     applied: watch::Receiver<Applied>,
     heard: Arc<Heard>,
     cores: Mutex<Cores>,
+    pub(crate) pulses: pulses::Pulses,
 }
 
 struct Cores {
@@ -69,6 +72,7 @@ impl Liveness {
                 applied,
                 heard,
                 cores: Mutex::new(cores),
+                pulses: pulses::Pulses::default(),
             }),
             lease,
         )

@@ -9,6 +9,7 @@
 mod apply;
 pub mod command;
 mod directories;
+mod documents;
 mod events;
 mod farm;
 mod hearts;
@@ -28,6 +29,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use serde::{Deserialize, Serialize};
 
 pub use command::{Accepted, Command, Proposal, REASON_MAX, StepDownReason};
+pub use documents::{DOCUMENT_BYTES_MAX, DOCUMENTS_MAX, Document, Documents, Note};
 pub use events::{EVENTS_MAX, EVIDENCE_MAX, Event, EventKind, FarmEvent};
 pub use farm::{
     BucketBits, Deal, FARM_GROUPS_MAX, FARM_SERVERS_MAX, FarmRecord, FarmServer, FarmSettings,
@@ -85,6 +87,9 @@ pub struct ClusterState {
     /// The farm and light modules. A snapshot has them behind the rest, so that the first release can read one without farms.
     #[serde(skip)]
     pub farms: Farms,
+    /// The documents. A snapshot has them behind the farms, for the same reason.
+    #[serde(skip)]
+    pub documents: Documents,
 }
 
 impl ClusterState {

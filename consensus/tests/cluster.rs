@@ -49,8 +49,11 @@ async fn follower_proposes_and_everybody_applies() {
             .all(|node| node.state().tokens.contains_key(&token))
     })
     .await;
-    let states: Vec<_> = cluster.nodes().map(|node| node.state()).collect();
-    assert!(states.iter().all(|state| **state == *states[0]));
+    eventually("all have the same state", || {
+        let first = cluster.node(1).state();
+        cluster.nodes().all(|node| node.state() == first)
+    })
+    .await;
     // A refusal is final and says why.
     let again = Command::CreateToken(CreateToken {
         token,
@@ -224,7 +227,7 @@ async fn regression_leadership_is_not_handed_to_a_member_that_only_learns() {
     cluster.join(3, true).await;
     eventually("the other one hears the third", || {
         let heard = cluster.node(2).on().status().heard;
-        (0..LANS).any(|lan| heard[&(ServerId(3), lan)].is_some())
+        (0..LANS).any(|lan| matches!(heard.get(&(ServerId(3), lan)), Some(Some(_))))
     })
     .await;
     // Watch for one second, long enough for the leader to hear of it.
@@ -278,6 +281,16 @@ async fn losing_one_lan_changes_nothing() {
     let term = cluster.node(leader).on().status().term;
     let lease = cluster.node(1).on().lease();
     eventually("it has a lease", || lease.valid_until() > boot_time()).await;
+    eventually("every LAN was heard", || {
+        cluster
+            .node(1)
+            .on()
+            .status()
+            .heard
+            .values()
+            .all(Option::is_some)
+    })
+    .await;
     for (a, b) in [(1, 2), (1, 3), (2, 3)] {
         cluster.wires.cut(a, b, &[0]);
     }
@@ -655,12 +668,15 @@ async fn regression_who_was_removed_is_told_so() {
         witness: false,
         expires_at_unix_s: u64::MAX,
     });
-    let refused = node.propose(proposal(create), WAITS).await;
+    let (refused, unread) = tokio::join!(
+        node.propose(proposal(create), WAITS),
+        node.read_index(WAITS)
+    );
     assert!(
         matches!(refused, Err(ProposeError::Removed { .. })),
         "{refused:?}"
     );
-    let unread = node.read_index(WAITS).await.map(|_| ());
+    let unread = unread.map(|_| ());
     assert!(
         matches!(unread, Err(ReadError::Removed { .. })),
         "{unread:?}"

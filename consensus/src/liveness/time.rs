@@ -121,16 +121,27 @@ impl Timing {
         (self.lease_ns / 25).min(50 * MS)
     }
 
+    /// The factor for the time limits of connections. A long lease is chosen for slow networks and busy machines, where it would be of no
+    /// use if each connection were given up as quickly as on a LAN.
+    #[must_use]
+    pub fn patience(&self) -> u32 {
+        match self.lease_ns / MS {
+            ..6_000 => 1,
+            6_000..9_000 => 2,
+            9_000.. => 3,
+        }
+    }
+
     /// A connection on which no heartbeat is answered for this long is replaced, while the member can still be heard on the next one.
     #[must_use]
     pub fn link_silence_ns(&self) -> u64 {
-        (self.lease_ns * 2 / 5).clamp(250 * MS, 600 * MS)
+        (self.lease_ns * 2 / 5).clamp(250 * MS, 600 * MS) * u64::from(self.patience())
     }
 
     /// The time limit for one connection, including TLS, and the least time between two attempts.
     #[must_use]
     pub fn connect_ns(&self) -> u64 {
-        (self.lease_ns / 5).clamp(150 * MS, 300 * MS)
+        (self.lease_ns / 5).clamp(150 * MS, 300 * MS) * u64::from(self.patience())
     }
 
     /// A voter whose own clock jumped by more than this between two checks was frozen, so unread heartbeats may be waiting. Shorter pauses

@@ -20,7 +20,7 @@ use crate::liveness::{BootTime, Timing};
 use crate::position::LogPosition;
 use crate::proto::heartbeats_client::HeartbeatsClient;
 use crate::proto::{Heartbeat, HeartbeatAnswer};
-use crate::raft::dial::{ConnectError, Dialer, connect};
+use crate::raft::dial::{ConnectError, Dialer, TimeLimits, connect};
 use crate::raft::machine::Applied;
 use crate::state::{Incarnation, ServerId};
 
@@ -77,7 +77,7 @@ impl Beats {
             let next = self.beat();
             let period = Duration::from_nanos(next.timing.heartbeat_ns);
             sender.send_replace(next);
-            sleep_until(began + period).await;
+            sleep_until(began + self.liveness.pulses.period(period)).await;
         }
     }
 
@@ -129,7 +129,10 @@ impl Beats {
             target,
             dialer: self.dialer.clone(),
             liveness: self.liveness.clone(),
-            connect_max: Duration::from_nanos(self.profile.connect_ns()),
+            limits: TimeLimits {
+                connect: Duration::from_nanos(self.profile.connect_ns()),
+                ..TimeLimits::of(self.profile)
+            },
             beat,
         }
     }
@@ -170,7 +173,7 @@ struct HeartbeatLink {
     dialer: Arc<dyn Dialer>,
     liveness: Arc<Liveness>,
     /// This follows the profile, because a short lease must not be lost on a network where a connection takes longer than that lease.
-    connect_max: Duration,
+    limits: TimeLimits,
     beat: watch::Receiver<Beat>,
 }
 
@@ -195,7 +198,7 @@ impl HeartbeatLink {
             lan,
             address,
         } = self.target;
-        let channel = connect(self.dialer.clone(), voter, lan, address, self.connect_max).await?;
+        let channel = connect(self.dialer.clone(), voter, lan, address, self.limits).await?;
         let (queue, queued) = mpsc::channel(QUEUE_MAX);
         // The answer to the call may arrive only with the first answer in it, so send the first heartbeat now.
         let first = self.heartbeat();

@@ -13,6 +13,8 @@ use crate::state::ClusterState;
 const VERSION: u8 = 2;
 /// Version of a cluster state that has its farms behind the rest.
 const VERSION_WITH_FARMS: u8 = 3;
+/// Version of a cluster state that has its documents behind the farms.
+const VERSION_WITH_DOCUMENTS: u8 = 4;
 
 /// Why bytes could not be decoded.
 #[derive(Debug, Error)]
@@ -51,8 +53,14 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError
     }
 }
 
-/// Encodes a state without farms as the first release does, so that its members can read the snapshot.
+/// Encodes a state in the oldest version that can hold it, so that members of earlier releases can read the snapshot.
 pub(crate) fn encode_state(state: &ClusterState) -> Result<Vec<u8>, postcard::Error> {
+    if !state.documents.is_empty() {
+        return postcard::to_extend(
+            &(state, &state.farms, &state.documents),
+            vec![VERSION_WITH_DOCUMENTS],
+        );
+    }
     if !state.farms.were_used {
         return encode(state);
     }
@@ -60,6 +68,14 @@ pub(crate) fn encode_state(state: &ClusterState) -> Result<Vec<u8>, postcard::Er
 }
 
 pub(crate) fn decode_state(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
+    if let Some((&VERSION_WITH_DOCUMENTS, body)) = bytes.split_first() {
+        let (rest, farms, documents) = postcard::from_bytes(body)?;
+        return Ok(ClusterState {
+            farms,
+            documents,
+            ..rest
+        });
+    }
     let Some((&VERSION_WITH_FARMS, body)) = bytes.split_first() else {
         return decode(bytes);
     };

@@ -20,6 +20,7 @@ use tower::service_fn;
 
 use super::machine::Applied;
 use crate::heard::Heard;
+use crate::liveness::Timing;
 use crate::state::ServerId;
 
 /// The time limit for one connection, including TLS.
@@ -35,6 +36,22 @@ const PING_INTERVAL: Duration = Duration::from_millis(300);
 const PING_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause between two checks whether calls should leave a connection.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a connection and the answer to a ping may take.
+#[derive(Clone, Copy)]
+pub(crate) struct TimeLimits {
+    pub(crate) connect: Duration,
+    pub(crate) ping: Duration,
+}
+
+impl TimeLimits {
+    pub(crate) fn of(profile: Timing) -> TimeLimits {
+        TimeLimits {
+            connect: CONNECT_TIMEOUT * profile.patience(),
+            ping: PING_TIMEOUT * profile.patience(),
+        }
+    }
+}
 
 /// A connected, authenticated byte stream.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
@@ -113,6 +130,7 @@ pub(crate) struct Links {
     dialer: Arc<dyn Dialer>,
     book: AddressBook,
     heard: Arc<Heard>,
+    limits: TimeLimits,
     slots: Mutex<BTreeMap<(ServerId, Purpose), SharedSlot>>,
 }
 
@@ -134,11 +152,17 @@ struct Connection {
 }
 
 impl Links {
-    pub(crate) fn new(dialer: Arc<dyn Dialer>, book: AddressBook, heard: Arc<Heard>) -> Arc<Links> {
+    pub(crate) fn new(
+        dialer: Arc<dyn Dialer>,
+        book: AddressBook,
+        heard: Arc<Heard>,
+        profile: Timing,
+    ) -> Arc<Links> {
         Arc::new(Links {
             dialer,
             book,
             heard,
+            limits: TimeLimits::of(profile),
             slots: Mutex::default(),
         })
     }
@@ -269,8 +293,7 @@ impl Links {
             .zip(lans)
             .map(|(turn, (lan, address))| async move {
                 sleep(STAGGER * turn).await;
-                let channel =
-                    connect(self.dialer.clone(), peer, lan, address, CONNECT_TIMEOUT).await?;
+                let channel = connect(self.dialer.clone(), peer, lan, address, self.limits).await?;
                 Ok(Connection {
                     lan,
                     address,
@@ -295,10 +318,10 @@ pub(crate) async fn connect(
     peer: ServerId,
     lan: usize,
     address: SocketAddr,
-    time_limit: Duration,
+    limits: TimeLimits,
 ) -> Result<Channel, ConnectError> {
     let unreachable = |source| ConnectError::Unreachable { peer, source };
-    let dialling = timeout(time_limit, dialer.dial(peer, lan, address));
+    let dialling = timeout(limits.connect, dialer.dial(peer, lan, address));
     let stream = dialling
         .await
         .map_err(|error| unreachable(Arc::new(error)))?;
@@ -312,7 +335,7 @@ pub(crate) async fn connect(
     // Nobody looks this name up: the connector already has its stream, and TLS has verified the member.
     let endpoint = Endpoint::from_static("http://member")
         .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT)
+        .keep_alive_timeout(limits.ping)
         .keep_alive_while_idle(true);
     endpoint
         .connect_with_connector(connector)

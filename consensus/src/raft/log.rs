@@ -24,6 +24,8 @@ const VOTE: &[u8] = b"vote";
 const PURGED: &[u8] = b"purged";
 const COMMITTED: &[u8] = b"committed";
 const INDEX_BYTES: usize = size_of::<u64>();
+/// One message to a member that lags ends after the entry that reaches this size, because many documents would not arrive in time.
+const BATCH_BYTES: usize = 128 * 1024;
 
 /// The log. Clones are cheap. Reading runs on the caller's thread, because the store caches nearly all of it.
 #[derive(Clone)]
@@ -75,13 +77,18 @@ impl RaftLog {
 
     fn last_entry(&self) -> io::Result<Option<Entry>> {
         match self.entries.last().map_err(io::Error::other)? {
-            Some((key, _)) => Ok(self.entries_from(index_of(&key)?, None)?.pop()),
+            Some((key, _)) => Ok(self.entries_from(index_of(&key)?, None, usize::MAX)?.pop()),
             None => Ok(None),
         }
     }
 
     /// Entries with `start <= index < end`; to the end of the log when `end` is `None`.
-    fn entries_from(&self, start: u64, end: Option<u64>) -> io::Result<Vec<Entry>> {
+    fn entries_from(
+        &self,
+        start: u64,
+        end: Option<u64>,
+        mut bytes_left: usize,
+    ) -> io::Result<Vec<Entry>> {
         let start = start.to_be_bytes();
         let end = end.map(u64::to_be_bytes);
         let upper = end
@@ -100,6 +107,10 @@ impl RaftLog {
                 Some(_) | None => {
                     if let Some((_, bytes)) = current.replace((index, chunk)) {
                         entries.push(decode(&bytes)?);
+                        bytes_left = bytes_left.saturating_sub(bytes.len());
+                        if bytes_left == 0 {
+                            return Ok(entries);
+                        }
                     }
                 }
             }
@@ -159,7 +170,14 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         if end.is_some_and(|end| end <= start) {
             return Ok(Vec::new());
         }
-        self.entries_from(start, end)
+        self.entries_from(start, end, usize::MAX)
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        if end <= start {
+            return Ok(Vec::new());
+        }
+        self.entries_from(start, Some(end), BATCH_BYTES)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

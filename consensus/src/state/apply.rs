@@ -3,6 +3,7 @@
 //! Every arm checks first and changes after, so that a refused command leaves no trace. Roles change through one
 //! door, [`ClusterState::change_roles`], which alone makes an epoch grow together with its event.
 
+mod documents;
 mod farms;
 mod force;
 mod lost;
@@ -101,6 +102,8 @@ impl ClusterState {
             Command::SetPresence(set) => self.set_presence(entry, set),
             Command::ConfirmRevoked(confirm) => self.confirm_revoked(confirm),
             Command::SetDrained(set) => self.set_drained(entry, set),
+            Command::WriteDocument(write) => self.write_document(entry, write),
+            Command::NoteOnModule(note) => Ok(self.note_on_module(entry, note)),
         }
     }
 

@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
+use super::documents::Note;
 use super::farm::{BucketBits, FarmSettings, Presence};
 use super::ids::{Epoch, Incarnation, MemberName, ModuleName, PackageHash, ServerId};
 use super::members::{ClusterInfo, NewMember, Round};
@@ -113,6 +114,10 @@ pub enum Command {
     ConfirmRevoked(ConfirmRevoked),
     /// See [`SetDrained`].
     SetDrained(SetDrained),
+    /// See [`WriteDocument`].
+    WriteDocument(WriteDocument),
+    /// See [`NoteOnModule`].
+    NoteOnModule(NoteOnModule),
 }
 
 /// The first entry of a cluster.
@@ -487,4 +492,26 @@ pub enum Accepted {
     Unchanged,
     /// A member was added under this number.
     MemberAdded(ServerId),
+}
+
+/// Replaces a document, unless somebody has done so since its author read it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteDocument {
+    /// The document.
+    pub name: String,
+    /// The version that the author has read; 0: there was none.
+    pub replaces: u64,
+    /// The new content.
+    pub content: Vec<u8>,
+    /// What the history says of it.
+    pub note: Option<Note>,
+}
+
+/// Records something that was done to a module and has left its record as it was, such as a restart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteOnModule {
+    /// The module.
+    pub module: ModuleName,
+    /// What was done.
+    pub note: Note,
 }

@@ -2,6 +2,7 @@
 
 mod farm;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -274,6 +275,15 @@ pub enum EventKind {
     },
     /// An event of a farm or light module.
     Farm(FarmEvent),
+    /// A [`super::Note`] of an author.
+    Noted {
+        /// A stable name.
+        kind: String,
+        /// The facts.
+        fields: BTreeMap<String, String>,
+        /// The sentence.
+        text: String,
+    },
 }
 
 impl EventKind {
@@ -314,6 +324,7 @@ impl EventKind {
             | Self::CopyPlaced { .. }
             | Self::DivergedDiscarded { .. }
             | Self::Farm(_)
+            | Self::Noted { .. }
             | Self::ApplicationStarted { .. } => None,
         }
     }
@@ -355,6 +366,7 @@ impl EventKind {
             | Self::CopyPlaced { .. }
             | Self::DivergedDiscarded { .. }
             | Self::Farm(_)
+            | Self::Noted { .. }
             | Self::ApplicationStarted { .. } => false,
         }
     }
@@ -364,6 +376,7 @@ impl fmt::Display for EventKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Farm(event) => event.fmt(f),
+            Self::Noted { text, .. } => f.write_str(text),
             Self::ClusterCreated { name } => write!(f, "cluster {name} created"),
             Self::TokenCreated { kind } => write!(f, "token created for one {kind}"),
             Self::MemberAdded { member, kind } => write!(f, "{kind} {member} joined the cluster"),

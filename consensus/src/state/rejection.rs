@@ -481,6 +481,18 @@ pub enum Rejection {
         /// The server.
         server: Who,
     },
+    /// The document has changed since its author read it.
+    #[error("somebody else has changed the {name} at the same time; try again")]
+    StaleDocument {
+        /// The document.
+        name: String,
+    },
+    /// The document is too large, or one too many.
+    #[error("the cluster has no room for the {name}; remove some of them")]
+    NoRoomForDocument {
+        /// The document.
+        name: String,
+    },
 }
 
 /// The reason why a directory cannot be replicated.

@@ -292,9 +292,9 @@ impl Cluster {
             cluster.join(id, id > servers).await;
         }
         let all: BTreeSet<_> = cluster.nodes.keys().copied().map(ServerId).collect();
-        let node = cluster.node(1);
+        // Every member must know it, because a test may cut off the first one at once.
         eventually("all vote", || {
-            node.on().status().voters == all || all.len() < 3
+            cluster.nodes().all(|node| node.on().status().voters == all) || all.len() < 3
         })
         .await;
         eventually("all know all", || {
