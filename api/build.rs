@@ -1,11 +1,46 @@
 //! Generates the administration API and the calls between servers from their one definition.
 
+/// Messages of `sidekick.admin.v1` that the REST API answers with.
+const ADMIN_ANSWERS: &str = "ConfigurationVersion DivergedFile DivergedServer DivergedSet ExplainReply ExplainStep \
+    LogLine ReintegrationReply ResourceChange ResourceReply";
+/// The same of `sidekick.console.v1`.
+const CONSOLE_ANSWERS: &str = "Beat Bucket Gone Headline Hearing HistoryReply MemberView MirrorFigures ModuleServer ModuleView Overview \
+    QuietTime";
+/// Messages that are also kept in files, which a later version may have written.
+const KEPT: &str = "Event Sentence Trouble";
+/// Messages that people send as well, so an unknown field is a typing error.
+const SENT: &str = "Channel Grant GroupGrant Ldap OpenId";
+
 fn main() -> std::io::Result<()> {
     let protos = [
         "proto/sidekick/admin/v1/admin.proto",
+        "proto/sidekick/console/v1/access.proto",
+        "proto/sidekick/console/v1/overview.proto",
         "proto/sidekick/peer/v1/peer.proto",
     ];
-    tonic_prost_build::configure()
+    let mut builder = tonic_prost_build::configure()
         .bytes(".")
-        .compile_protos(&protos, &["proto"])
+        .btree_map(".sidekick.console.v1");
+    for (package, messages, reading) in [
+        ("admin", ADMIN_ANSWERS, ""),
+        ("console", CONSOLE_ANSWERS, ""),
+        (
+            "console",
+            KEPT,
+            "#[derive(serde::Deserialize)] #[serde(default)]",
+        ),
+        (
+            "console",
+            SENT,
+            "#[derive(serde::Deserialize)] #[serde(default, deny_unknown_fields)]",
+        ),
+    ] {
+        for message in messages.split(' ') {
+            builder = builder.message_attribute(
+                format!(".sidekick.{package}.v1.{message}"),
+                format!("#[derive(serde::Serialize, utoipa::ToSchema)] {reading}"),
+            );
+        }
+    }
+    builder.compile_protos(&protos, &["proto"])
 }

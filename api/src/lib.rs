@@ -1,6 +1,8 @@
 //! The administration API between `sknode` and the people and programs that manage it, and the calls between servers.
 //!
-//! Everything here is generated from `proto/`; this crate decides nothing.
+//! The messages are generated from `proto/`. [`rights`] says who may make which call.
+
+pub mod rights;
 
 /// Administration, version 1.
 pub mod admin {
@@ -8,6 +10,15 @@ pub mod admin {
     pub mod v1 {
         #![allow(missing_docs, unreachable_pub, clippy::all)] // generated
         tonic::include_proto!("sidekick.admin.v1");
+    }
+}
+
+/// The picture of a cluster, and who may use the console.
+pub mod console {
+    /// Version 1.
+    pub mod v1 {
+        #![allow(missing_docs, unreachable_pub, clippy::all)] // generated
+        tonic::include_proto!("sidekick.console.v1");
     }
 }
 
