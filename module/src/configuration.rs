@@ -4,6 +4,7 @@
 //! unknown words, expand macros and keep the notices.
 
 mod balancing;
+mod built_in;
 mod check;
 mod cluster;
 mod errd;
@@ -23,10 +24,11 @@ mod vip;
 mod watching;
 
 pub use balancing::{Balancing, BalancingRule, Delivery, Group, Protocol, Spread};
+pub use built_in::{BuiltIn, MirrorFact, OwnFact};
 pub use cluster::{Cluster, Server};
 pub use gathering::is_program_name;
 pub use heart::{Heart, Heartbeat};
-pub use rfs::{AckMode, DIRECTORIES_MAX, NotReplicated, Replication, ReplicationTuning};
+pub use rfs::{AckMode, DIRECTORIES_MAX, NotReplicated, Replication, ReplicationTuning, Schedule};
 pub use routes::Routes;
 pub use service::{Boot, Mode, Service};
 pub use user::User;
@@ -158,6 +160,7 @@ impl Configuration {
             user.is_some(),
             &virtual_addresses,
             brought,
+            &BuiltIn::of(mode, &heart),
             reading,
         )?;
         // Last, because a missing section cannot be mended to find the mistakes in the others.
@@ -188,8 +191,9 @@ fn read_replication(
     watching: &mut Watching,
     reading: &mut Reading,
 ) -> Result<Replication, ConfigError> {
-    let rfs = reading.required(element, "rfs")?;
-    let (mut rfs, to_check) = Replication::read(rfs, reading)?;
+    let section = reading.required(element, "rfs")?;
+    let (mut rfs, to_check) = Replication::read(section, reading)?;
+    rfs::mount_check::read(section, &rfs.directories, reading, watching)?;
     gathering::wait_for_paths(to_check, watching);
     if !service.failover && rfs.ack == AckMode::Disk {
         // The cluster state then keeps the copy of a lost primary in the in-sync set, so that it can lead again.

@@ -1,4 +1,4 @@
-//! The module language: `userconfig.xml` and `.safe` packages; and SafeKit's `cluster.xml`.
+//! The module language: `userconfig.xml` and `.safe` packages; the templates of new modules; and SafeKit's `cluster.xml`.
 //!
 //! This crate reads a configuration strictly (every unknown word is an error that names the place, the allowed words and the
 //! nearest one), and reads, extracts and packs packages. It never talks to a network, knows no cluster, and runs nothing. The
@@ -18,6 +18,8 @@ mod nearest;
 mod notice;
 mod package;
 mod position;
+mod shell;
+pub mod template;
 mod text;
 mod xml;
 
@@ -27,10 +29,15 @@ pub use configuration::{
     Probe, ProcessProbe, Protocol, Replication, ResourceName, ResourceState, Routes, Rule, Server,
     Service, Spread, User, VirtualAddress, VirtualHost, Watching, When, Which, is_program_name,
 };
-pub use configuration::{NotReplicated, ReplicationTuning};
+pub use configuration::{BuiltIn, MirrorFact, OwnFact};
+pub use configuration::{NotReplicated, ReplicationTuning, Schedule};
 pub use error::{ConfigError, ConfigErrors, ERRORS_MAX, Malformed, Problem, RuleProblem};
 pub use expression::compile_expression;
 pub use notice::Notice;
-pub use package::{EntryProblem, PACKAGE_BYTES_MAX, Package, PackageError};
+pub use package::{
+    ASKED_SCRIPTS, CONFIGURATION, EntryProblem, PACKAGE_BYTES_MAX, Package, PackageError,
+    REPLICATION_SCRIPTS,
+};
 pub use position::Position;
-pub use text::text_of;
+pub use shell::shell_words;
+pub use text::{declared_as_utf8, text_of};

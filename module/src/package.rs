@@ -13,17 +13,19 @@ mod pack;
 mod scripts;
 
 pub use error::{EntryProblem, PackageError};
+pub use scripts::{ASKED_SCRIPTS, REPLICATION_SCRIPTS};
 
 use crate::configuration::{Configuration, Mode};
 use crate::notice::Notice;
 use entry::PackageEntry;
+use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Largest package.
 pub const PACKAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The configuration within a package.
-pub(crate) const CONFIGURATION: &str = "conf/userconfig.xml";
+pub const CONFIGURATION: &str = "conf/userconfig.xml";
 
 /// A package that has passed every check.
 #[derive(Debug)]
@@ -131,6 +133,15 @@ impl Package {
         let bytes = pack::pack(directory)?;
         Package::read(&bytes)?;
         Ok(bytes)
+    }
+
+    /// As [`Package::pack`], for files in memory: their paths within the package, and their contents. The caller checks the
+    /// result with [`Package::read`], so it can first free the files.
+    ///
+    /// # Errors
+    /// The archive cannot be written.
+    pub fn pack_files(files: &BTreeMap<&str, &[u8]>) -> Result<Vec<u8>, PackageError> {
+        pack::pack_files(files)
     }
 }
 

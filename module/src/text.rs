@@ -19,6 +19,17 @@ pub fn text_of(bytes: &[u8]) -> Option<Cow<'_, str>> {
     decode(bytes).ok()
 }
 
+/// A text that is about to be saved as UTF-8, with an XML declaration that does not deny it.
+#[must_use]
+pub fn declared_as_utf8(text: &str) -> Cow<'_, str> {
+    match declared(text.as_bytes()).filter(|label| {
+        !text.is_ascii() && encoding_of(label).is_some_and(|encoding| encoding != UTF_8)
+    }) {
+        Some(label) => text.replacen(label, "UTF-8", 1).into(),
+        None => text.into(),
+    }
+}
+
 /// The text without its byte order mark.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, ConfigError> {
     // Counted here and again as text, which may be longer than its bytes.

@@ -15,6 +15,8 @@ const HOST_BYTES_MAX: usize = 253;
 const WITNESSES_MAX: usize = 16;
 /// Most arguments of a custom checker.
 const ARGUMENTS_MAX: usize = 64;
+/// The port of the health URL, when the file does not say.
+const HEALTH_PORT: u16 = 9010;
 
 const TAGS: &[&str] = &[
     "tcp",
@@ -189,7 +191,7 @@ fn read_module(element: &Element, reading: &mut Reading) -> Result<Checker, Conf
     let mut resource = resource_name("module", &value)?;
     let name = value.text;
     let to = reading.optional(element, "to")?;
-    let mut host_asked = None;
+    let (mut host_asked, mut port, mut is_secure) = (None, HEALTH_PORT, false);
     if let Some(to) = to {
         reading.attributes(to, &["addr", "port", "interval", "timeout", "secure"])?;
         if let Some(value) = reading.value(to, "addr")? {
@@ -197,7 +199,7 @@ fn read_module(element: &Element, reading: &mut Reading) -> Result<Checker, Conf
             resource.id = format!("{name}_{host}");
             host_asked = Some(host);
         }
-        read_way(to, reading)?;
+        (port, is_secure) = read_way(to, reading)?;
     }
     if reading.value(element, "ident")?.is_some() {
         resource = ident("module", element, reading)?;
@@ -205,6 +207,8 @@ fn read_module(element: &Element, reading: &mut Reading) -> Result<Checker, Conf
     let probe = Probe::Module {
         name,
         host: host_asked,
+        port,
+        is_secure,
     };
     match to {
         Some(to) => timed(resource, When::Pre, probe, to, reading),
@@ -212,18 +216,18 @@ fn read_module(element: &Element, reading: &mut Reading) -> Result<Checker, Conf
     }
 }
 
-/// `port` and `secure`: how SafeKit asks for the state of a module.
-fn read_way(to: &Element, reading: &mut Reading) -> Result<(), ConfigError> {
-    let because = "Sidekick knows how to ask its own servers";
-    if let Some(value) = reading.value(to, "port")? {
-        port(&value)?;
-        reading.without_effect(to, "port", because);
+/// `port` and `secure` of the health URL.
+fn read_way(to: &Element, reading: &mut Reading) -> Result<(u16, bool), ConfigError> {
+    if reading.value(to, "addr")?.is_none() {
+        for name in ["port", "secure"] {
+            reading.without_effect(to, name, "without addr the daemon of this server answers");
+        }
     }
-    if let Some(value) = reading.value(to, "secure")? {
-        value.on_off()?;
-        reading.without_effect(to, "secure", because);
-    }
-    Ok(())
+    let (number, secure) = (reading.value(to, "port")?, reading.value(to, "secure")?);
+    Ok((
+        number.map_or(Ok(HEALTH_PORT), |value| port(&value))?,
+        secure.map_or(Ok(false), |value| value.on_off())?,
+    ))
 }
 
 fn read_split_brain(element: &Element, reading: &mut Reading) -> Result<Checker, ConfigError> {

@@ -4,8 +4,8 @@ mod lexer;
 mod lua;
 mod parser;
 
+use super::built_in::BuiltIn;
 use super::reading::Reading;
-use super::value::not_yet;
 use super::watching::{
     Action, Checker, Condition, Operand, Origin, Probe, ResourceName, ResourceState, Rule, Which,
 };
@@ -32,9 +32,13 @@ const CLASSES: &[&str] = &[
     "module",
     "splitbrain",
     "proc",
+    "connections",
+    "mount",
+    "heartbeat",
+    "rfs",
+    "state",
+    "usersetting",
 ];
-/// Classes of SafeKit that no checker provides.
-const LATER_CLASSES: &[&str] = &["heartbeat", "rfs", "state", "usersetting", "connections"];
 /// Programs set resources of this class by name, so one may exist without a checker.
 const SET_BY_PROGRAMS: &str = "custom";
 /// Belongs to every split-brain checker, beside the resource with its name.
@@ -101,11 +105,15 @@ impl Failover {
         self,
         generated: Vec<(Position, Rule)>,
         checkers: &[Checker],
+        built_in: &BuiltIn,
+        mounts: &[ResourceName],
         reading: &mut Reading,
     ) -> Result<Vec<Rule>, ConfigError> {
+        let of_checkers = checkers.iter().map(|checker| &checker.resource);
+        let known: Vec<&ResourceName> = of_checkers.chain(built_in.names()).chain(mounts).collect();
         for rule in &self.written {
             for (operand, at) in &rule.resources {
-                check_resource(operand, *at, checkers, reading)?;
+                check_resource(operand, *at, &known, reading)?;
             }
         }
         let mut defaults = Vec::new();
@@ -165,7 +173,9 @@ fn steady(mut rule: Rule, at: Position, checkers: &[Checker], reading: &mut Read
 fn two_looks(checker: &Checker) -> Option<Duration> {
     let look = match &checker.probe {
         // A path that is missing at the start holds up nothing that runs.
-        Probe::Custom { .. } | Probe::Module { .. } | Probe::Path { .. } => return None,
+        Probe::Custom { .. } | Probe::Module { .. } | Probe::Path { .. } | Probe::Mount { .. } => {
+            return None;
+        }
         // A look at the processes of this machine takes far less than its limit.
         Probe::Process(_) | Probe::Unit { .. } => PROCESS_LOOK,
         Probe::Tcp { .. }
@@ -274,16 +284,12 @@ fn default_rules(checkers: &[Checker], holds_for: Duration) -> Vec<Rule> {
 fn check_resource(
     operand: &Operand,
     at: Position,
-    checkers: &[Checker],
+    known: &[&ResourceName],
     reading: &mut Reading,
 ) -> Result<(), ConfigError> {
     let Operand::Resource { class, which, .. } = operand else {
         return Ok(());
     };
-    if LATER_CLASSES.contains(&class.as_str()) {
-        let because = "rules see the results of checkers only";
-        return Err(not_yet(at, format!("{operand} in a rule"), because));
-    }
     if !CLASSES.contains(&class.as_str()) {
         let word = class.clone();
         return Err(parser::unknown_word(
@@ -293,17 +299,18 @@ fn check_resource(
             at,
         ));
     }
-    let mut of_class = checkers.iter().filter(|each| each.resource.class == *class);
+    let mut of_class = known.iter().filter(|each| each.class == *class);
     let exists = class == SET_BY_PROGRAMS
         || match which {
-            Which::One(id) => of_class
-                .any(|each| each.resource.id == *id || class == "splitbrain" && id == UP_TO_DATE),
+            Which::One(id) => {
+                of_class.any(|each| each.id == *id || class == "splitbrain" && id == UP_TO_DATE)
+            }
             Which::Any | Which::All => of_class.next().is_some(),
         };
     match which {
         Which::One(id) if !exists => {
             let (class, id) = (class.clone(), id.clone());
-            Err(no_resource(&ResourceName { class, id }, at, checkers))
+            Err(no_resource(&ResourceName { class, id }, at, known))
         }
         // Rules that are copied from module to module name classes that not every module has.
         Which::Any | Which::All if !exists => {
@@ -316,9 +323,12 @@ fn check_resource(
     }
 }
 
-fn no_resource(name: &ResourceName, at: Position, checkers: &[Checker]) -> ConfigError {
-    let names = checkers.iter().map(|checker| checker.resource.to_string());
-    let known: Vec<String> = names.collect();
+fn no_resource(name: &ResourceName, at: Position, known: &[&ResourceName]) -> ConfigError {
+    let is_built_in = |name: &ResourceName| BuiltIn::CLASSES.contains(&name.class.as_str());
+    let alike = known
+        .iter()
+        .filter(|each| each.class == name.class || !is_built_in(each));
+    let known: Vec<String> = alike.map(ToString::to_string).collect();
     let words: Vec<&str> = known.iter().map(String::as_str).collect();
     let name = name.to_string();
     let problem = Problem::Rule(RuleProblem::NoResource {

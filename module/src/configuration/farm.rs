@@ -39,6 +39,7 @@ pub(super) fn read(element: &Element, reading: &mut Reading) -> Result<Heart, Co
         timeout: has_times.then(|| pulse.unwrap_or(PULSE).saturating_mul(missed)),
         has_times,
         heartbeats: lans.collect::<Result<_, _>>()?,
+        ..Heart::default()
     })
 }
 
@@ -93,6 +94,7 @@ pub(super) fn note_words_of_mirrors(service: &Element, watching: &Watching, read
     const BECAUSE: &str = "only a mirror module has a primary and a secondary";
     reading.without_effect(service, "failover", BECAUSE);
     reading.without_effect(service, "defaultprim", BECAUSE);
+    reading.without_effect(service, "exclusive", BECAUSE);
     for checker in &watching.checkers {
         if matches!(checker.when, When::Second | When::Sec) {
             reading.notice(

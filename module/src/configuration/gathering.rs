@@ -2,14 +2,14 @@
 
 use super::failover::Failover;
 use super::reading::Reading;
-use super::rfs::Needed;
+use super::rfs::{Needed, mount_check};
 use super::value::Value;
 use super::vip::VirtualAddress;
 use super::watching::{
     Action, Checker, Condition, Operand, Origin, Probe, ResourceName, ResourceState, Rule,
     Watching, When, Which,
 };
-use super::{check, errd};
+use super::{BuiltIn, check, errd};
 use crate::error::{ConfigError, Problem};
 use crate::position::Position;
 use crate::xml::Element;
@@ -25,6 +25,8 @@ const ID_CHARACTERS_MAX: usize = 64;
 pub(super) const INTERVAL: Duration = Duration::from_secs(10);
 /// Time from one look at a path of `<tocheck>` to the next: somebody waits for the start.
 const INTERVAL_OF_PATHS: Duration = Duration::from_secs(1);
+/// Shortest time from one look at an interface to the next.
+const INTERVAL_OF_INTERFACES_MIN: Duration = Duration::from_secs(1);
 /// Longest look over the network, when the file does not say.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -49,6 +51,7 @@ pub(super) fn read(
     has_scripts: bool,
     virtual_addresses: &[VirtualAddress],
     brought: Vec<Checker>,
+    built_in: &BuiltIn,
     reading: &mut Reading,
 ) -> Result<Watching, ConfigError> {
     let mut gathering = Gathering::default();
@@ -79,13 +82,25 @@ pub(super) fn read(
             checkers.push(checker);
         }
     }
-    let rules = failover.rules(rules, &checkers, reading)?;
+    pace_interfaces(&mut checkers, failover.handle_time);
+    let mounts = mount_check::resources(service, reading);
+    let rules = failover.rules(rules, &checkers, built_in, &mounts, reading)?;
     Ok(Watching {
         checkers,
         rules,
         classes,
         period,
     })
+}
+
+/// Fits the second look at an interface into `handle_time`, because `<intf>` has no `interval` with which a module could do that.
+fn pace_interfaces(checkers: &mut [Checker], handle_time: Duration) {
+    for checker in checkers {
+        if matches!(checker.probe, Probe::Interface { .. }) {
+            let fitting = handle_time.saturating_sub(checker.timeout);
+            checker.interval = fitting.clamp(INTERVAL_OF_INTERFACES_MIN, INTERVAL);
+        }
+    }
 }
 
 /// Turns each `<ip>` whose address is not in `<vip>` into a look at this server's own addresses; returns their resources.

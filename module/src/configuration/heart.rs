@@ -1,7 +1,7 @@
 //! `<heart>`: the LANs over which the servers of a module hear each other.
 //!
 //! In Sidekick all modules share the heartbeats of their servers. A timeout asks for a shorter lease of the module's servers,
-//! and a pulse has no effect.
+//! and a pulse for more heartbeats.
 
 use super::reading::Reading;
 use super::value::not_yet;
@@ -16,6 +16,10 @@ pub struct Heart {
     /// The time after which a server that is silent on all LANs counts as lost. It is the longest of the LANs' timeouts.
     /// `None`: at least one LAN has no timeout.
     pub timeout: Option<Duration>,
+    /// The longest time between two heartbeats. It is the shortest of the LANs' pulses.
+    pub pulse: Option<Duration>,
+    /// `permanent_arp`: each server has a static neighbour entry for the other one while it hears it.
+    pub pins_neighbours: bool,
     /// True when a pulse or timeout is given, here or for one LAN. The caller then tells the operator the lease of the cluster.
     pub has_times: bool,
     /// One per LAN, in the order of the file.
@@ -38,9 +42,7 @@ const TIMES: [&str; 2] = ["pulse", "timeout"];
 /// Most heartbeats: one per LAN of the cluster.
 const HEARTBEATS_MAX: usize = 8;
 
-const PULSE_FOLLOWS: &str = "heartbeats are sent six times in a lease, and every 150ms at least";
 const FLOW: &str = "ident of <heartbeat> counts by its place: for the second <heartbeat>, replication prefers the second address of each server";
-const NO_RESOURCE: &str = "heartbeats are no resources; skcli cluster state shows which servers hear each other on which LAN";
 const TIMEOUT_LOWERS: &str = "lowers the lease of the module's servers where it is shorter than that of the cluster, to 500ms at the \
                               least; skcli module install says which lease is in force";
 
@@ -53,12 +55,11 @@ impl Heart {
             port.number(1..=65535)?;
             reading.without_effect(element, "port", "all traffic between servers uses one port");
         }
-        if let Some(arp) = reading.value(element, "permanent_arp")? {
-            arp.on_off()?;
-            reading.without_effect(element, "permanent_arp", "no static ARP entries are needed");
-        }
+        let arp = reading.value(element, "permanent_arp")?;
         let mut heart = Heart {
             timeout: of_all,
+            pulse: shortest_pulse(element, reading)?,
+            pins_neighbours: arp.map_or(Ok(false), |arp| arp.on_off())?,
             has_times: has_times(element)
                 || reading.all(element, "heartbeat").into_iter().any(has_times),
             heartbeats: Vec::new(),
@@ -126,8 +127,6 @@ impl Heartbeat {
         };
         if ident == "flow" {
             reading.notice(element.at, FLOW);
-        } else if ident != name.text {
-            reading.without_effect(element, "ident", NO_RESOURCE);
         }
         if name.text.contains('.') {
             // An address instead of a LAN name: the oldest form of the language.
@@ -164,12 +163,23 @@ fn has_times(element: &Element) -> bool {
         .any(|attribute| TIMES.contains(&attribute.name.as_str()))
 }
 
+fn read_pulse(element: &Element, reading: &Reading) -> Result<Option<Duration>, ConfigError> {
+    let value = reading.value(element, "pulse")?;
+    value.map(|value| value.duration("ms")).transpose()
+}
+
+fn shortest_pulse(heart: &Element, reading: &Reading) -> Result<Option<Duration>, ConfigError> {
+    let of_all = read_pulse(heart, reading)?;
+    let mut pulses = Vec::new();
+    for beat in reading.all(heart, "heartbeat") {
+        pulses.extend(read_pulse(beat, reading)?.or(of_all));
+    }
+    Ok(pulses.into_iter().min().or(of_all))
+}
+
 /// `pulse` and `timeout`, of `<heart>` or of one heartbeat.
 fn read_times(element: &Element, reading: &mut Reading) -> Result<Option<Duration>, ConfigError> {
-    let pulse = reading
-        .value(element, "pulse")?
-        .map(|value| value.duration("ms"))
-        .transpose()?;
+    let pulse = read_pulse(element, reading)?;
     let timeout = reading.value(element, "timeout")?;
     let read = timeout
         .as_ref()
@@ -180,7 +190,6 @@ fn read_times(element: &Element, reading: &mut Reading) -> Result<Option<Duratio
     {
         return Err(value.wrong("a timeout longer than the pulse"));
     }
-    reading.without_effect(element, "pulse", PULSE_FOLLOWS);
     if let Some(value) = timeout {
         let text = format!("timeout of <{}> {TIMEOUT_LOWERS}", element.name);
         reading.notice(value.at, text);

@@ -1,9 +1,12 @@
 //! `<rfs>`: the replicated directories, and when a write is acknowledged.
 
+pub(super) mod mount_check;
 mod not_replicated;
+mod schedule;
 mod tuning;
 
 pub use not_replicated::NotReplicated;
+pub use schedule::Schedule;
 pub use tuning::ReplicationTuning;
 
 use super::gathering::is_program_name;
@@ -44,10 +47,13 @@ pub enum AckMode {
 /// `<rfs>`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct Replication {
-    /// The replicated directories; they do not overlap.
+    /// The replicated directories; they do not overlap. A mirror has none while its only `dir` is empty.
     pub directories: Vec<PathBuf>,
     /// When a write is answered.
     pub ack: AckMode,
+    /// `scripts="on"`: scripts hear of the state of replication.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub calls_scripts: bool,
     /// The limits of replication, and its LAN.
     pub tuning: ReplicationTuning,
     /// The files that stay on their server, for each directory that has any.
@@ -75,7 +81,6 @@ enum Form {
 
 const CHOSEN: &str = "Sidekick chooses sizes and parallelism itself";
 const WINDOWS: &str = "it is for Windows only";
-const NOT_ASKED: &str = "nobody asks the replicated directory for signs of life yet";
 
 /// Attributes that are checked and have no effect, with the reason that the notice gives.
 const WITHOUT_EFFECT: &[(&str, Form, &str)] = &[
@@ -90,15 +95,7 @@ const WITHOUT_EFFECT: &[(&str, Form, &str)] = &[
         "the directory itself is mounted over, nothing is renamed",
     ),
     ("packetsize", Form::Number, CHOSEN),
-    ("reipacketsize", Form::Number, CHOSEN),
-    ("ruzone_blocksize", Form::Number, CHOSEN),
     ("nbremconn", Form::Number, CHOSEN),
-    ("reicommit", Form::Number, CHOSEN),
-    (
-        "namespacepolicy",
-        Form::Number,
-        "interrupted reintegrations always compare and copy only what differs",
-    ),
     ("iotimeout", Form::Duration("s"), WINDOWS),
     ("roflags", Form::Any, WINDOWS),
     ("allocthreshold", Form::Any, WINDOWS),
@@ -114,39 +111,30 @@ const WITHOUT_EFFECT_UNLESS: &[(&str, Form, &[&str], &str)] = &[
         "access control lists are always replicated",
     ),
     (
-        "scripts",
-        Form::OnOff,
-        &["off"],
-        "replication calls no scripts",
-    ),
-    (
         "syncdelta",
         Form::DurationOrZero("m"),
         &["0", "0m", "1", "1m"],
         "a stale copy never starts by its age, because the cluster knows which copy counts",
     ),
-    ("checktime", Form::Duration("ms"), &[], NOT_ASKED),
-    ("checkintv", Form::Duration("s"), &[], NOT_ASKED),
 ];
-
-/// Values of `syncat` that match Sidekick's behaviour. Others are refused: whoever replicates once a night has a slow line, or wants the
-/// files of yesterday.
-const CONTINUOUS: &[&str] = &["", "none"];
 
 impl Replication {
     pub(super) fn read(
         element: &Element,
         reading: &mut Reading,
     ) -> Result<(Replication, Vec<Needed>), ConfigError> {
-        let known: Vec<&'static str> = ["async", "syncat"]
+        let known: Vec<&'static str> = ["async", "scripts"]
             .into_iter()
             .chain(tuning::ATTRIBUTES)
+            .chain(mount_check::ATTRIBUTES)
             .chain(WITHOUT_EFFECT.iter().map(|(name, _, _)| *name))
             .chain(WITHOUT_EFFECT_UNLESS.iter().map(|(name, _, _, _)| *name))
             .collect();
         reading.attributes(element, &known)?;
         reading.children(element, &["replicated", "flow"], &[])?;
         let ack = read_ack(element, reading)?;
+        let scripts = reading.value(element, "scripts")?;
+        let calls_scripts = scripts.map_or(Ok(false), |value| value.on_off())?;
         read_others(element, reading)?;
         let tuning = ReplicationTuning::read(element, reading)?;
         let (mut needed, mut not_replicated) = (Vec::new(), BTreeMap::new());
@@ -155,6 +143,7 @@ impl Replication {
             Replication {
                 directories,
                 ack,
+                calls_scripts,
                 tuning,
                 not_replicated,
             },
@@ -188,13 +177,6 @@ fn read_others(element: &Element, reading: &mut Reading) -> Result<(), ConfigErr
             reading.without_effect(element, name, because);
         }
     }
-    if let Some(value) = reading.value(element, "syncat")?
-        && !CONTINUOUS.contains(&value.text.as_str())
-    {
-        return Err(
-            value.later("replication is continuous; for the files of yesterday make backups")
-        );
-    }
     Ok(())
 }
 
@@ -214,6 +196,9 @@ fn read_directories(
     needed: &mut Vec<Needed>,
     not_replicated: &mut BTreeMap<PathBuf, NotReplicated>,
 ) -> Result<Vec<PathBuf>, ConfigError> {
+    if is_unfinished(element, reading)? {
+        return Ok(Vec::new());
+    }
     let mut found: Vec<(PathBuf, Position)> = Vec::new();
     for replicated in reading.all(element, "replicated") {
         let (path, at) = read_directory(replicated, reading, needed, not_replicated)?;
@@ -246,6 +231,23 @@ fn read_directories(
         });
     }
     Ok(found.into_iter().map(|(path, _)| path).collect())
+}
+
+/// True for the bare `<replicated dir=""/>` of a published module. Beside others it is a mistake, because the module could start
+/// without a part of its data.
+fn is_unfinished(rfs: &Element, reading: &mut Reading) -> Result<bool, ConfigError> {
+    let [only] = reading.all(rfs, "replicated")[..] else {
+        return Ok(false);
+    };
+    let is_bare = only.attributes.len() == 1 && reading.childless(only).is_ok();
+    let Some(value) = reading
+        .value(only, "dir")?
+        .filter(|value| is_bare && value.text.is_empty())
+    else {
+        return Ok(false);
+    };
+    reading.notice(value.at, "dir of <replicated> is empty: the module can be installed, but does not start before skcli module config gives it the directory of the application's data");
+    Ok(true)
 }
 
 fn read_directory(

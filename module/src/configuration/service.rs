@@ -60,6 +60,8 @@ pub struct Service {
     pub default_primary: Option<String>,
     /// `defaultprim="lastprim"`: a server that stopped or was lost as the primary leads again when its copy is in sync.
     pub last_primary_returns: bool,
+    /// `exclusive`: a server runs at most one of the mirrors that name this group.
+    pub exclusive: Option<String>,
     /// `automatic_reboot`: the action `stopstart` reboots the server.
     pub reboots: bool,
     /// `maxloop`: how often an application that died is started again within `restarts_within`.
@@ -77,6 +79,7 @@ const ATTRIBUTES: &[&str] = &[
     "maxloop",
     "loop_interval",
     "automatic_reboot",
+    "exclusive",
 ];
 
 impl Service {
@@ -97,7 +100,11 @@ impl Service {
         let (restarts_max, restarts_within) = read_loop(element, reading)?;
         let reboots = reading.value(element, "automatic_reboot")?;
         let reboots = reboots.map_or(Ok(false), |reboots| reboots.on_off())?;
+        let exclusive = reading
+            .value(element, "exclusive")?
+            .map(|group| group.text.to_string());
         let service = Service {
+            exclusive: exclusive.filter(|group| mode == Mode::Mirror && !group.is_empty()),
             boot,
             boot_delay,
             failover,

@@ -119,7 +119,6 @@ fn a_full_configuration_means_what_it_says() {
     assert_eq!(labels.collect::<Vec<_>>(), expected);
     let told: Vec<String> = notices.iter().map(ToString::to_string).collect();
     let expected = [
-        "line 7, column 12: pulse of <heart> has no effect: heartbeats are sent six times in a lease, and every 150ms at least",
         "line 7, column 24: timeout of <heart> lowers the lease of the module's servers where it is shorter than that of the cluster, to 500ms at the least; skcli module install says which lease is in force",
         "line 9, column 7: ident of <heartbeat> counts by its place: for the second <heartbeat>, replication prefers the second address of each server",
         "line 21, column 25: mountoversuffix of <rfs> has no effect: the directory itself is mounted over, nothing is renamed",
@@ -236,26 +235,8 @@ fn attributes_without_effect_give_a_notice_each() {
         (
             "",
             "",
-            "scripts=\"on\"",
-            "scripts of <rfs> has no effect: replication calls no scripts",
-        ),
-        (
-            "",
-            "",
             "syncdelta=\"60m\"",
             "syncdelta of <rfs> has no effect: a stale copy",
-        ),
-        (
-            "",
-            "",
-            "checktime=\"220000\"",
-            "checktime of <rfs> has no effect: nobody asks",
-        ),
-        (
-            "",
-            "",
-            "checkintv=\"120s\"",
-            "checkintv of <rfs> has no effect: nobody asks",
         ),
     ];
     for (service, address, rfs, expected) in cases {

@@ -42,15 +42,6 @@ impl Value {
         }
     }
 
-    /// The error that says that a later version has this value.
-    pub(super) fn later(&self, because: &'static str) -> ConfigError {
-        not_yet(
-            self.at,
-            format!("{}=\"{}\" of <{}>", self.attribute, self.text, self.element),
-            because,
-        )
-    }
-
     /// One word of a closed list.
     pub(super) fn word(&self, allowed: &[&'static str]) -> Result<&'static str, ConfigError> {
         allowed

@@ -241,13 +241,6 @@ fn read_address(
     let is_counted = reading.value(element, "connections")?;
     let is_counted = is_counted.map_or(Ok(false), |value| value.on_off())?;
     let routes = Routes::read(element, addr, reading)?;
-    if found.is_farm && routes.prefix_length.is_some() {
-        reading.without_effect(
-            element,
-            "netmask",
-            "a farm has its addresses on the loopback interface, and adds no route",
-        );
-    }
     let Some(addr) = addr else {
         // The modules that SafeKit publishes are installed first, and get their address later.
         let text = if found.is_farm {

@@ -128,6 +128,11 @@ pub enum Probe {
         /// The path.
         path: std::path::PathBuf,
     },
+    /// A replicated directory answers a request.
+    Mount {
+        /// The directory.
+        path: std::path::PathBuf,
+    },
     /// An endless program of the package says `up` or `down` by itself.
     Custom {
         /// File in `bin/`.
@@ -141,6 +146,10 @@ pub enum Probe {
         name: String,
         /// The server to ask; `None`: this one.
         host: Option<String>,
+        /// The port of the health URL, which is asked when this cluster does not have the module at `host`.
+        port: u16,
+        /// That URL begins with `https`.
+        is_secure: bool,
     },
     /// One of these hosts answers ICMP echo requests.
     SplitBrain {

@@ -18,12 +18,22 @@ use zip::{CompressionMethod, DateTime, ZipWriter};
 const FILES_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 pub(super) fn pack(directory: &Path) -> Result<Vec<u8>, PackageError> {
-    let mut files = BTreeMap::new();
-    collect(directory, "", &mut files)?;
-    let mut writer = ZipWriter::new(Cursor::new(Vec::new()));
+    let mut paths = BTreeMap::new();
+    collect(directory, "", &mut paths)?;
     let mut left = FILES_BYTES_MAX;
-    for (name, path) in &files {
-        let content = read(path, &mut left)?;
+    let contents = paths.values().map(|path| read(path, &mut left));
+    let contents = contents.collect::<Result<Vec<_>, _>>()?;
+    let names = paths.keys().map(String::as_str);
+    pack_files(&names.zip(contents.iter().map(Vec::as_slice)).collect())
+}
+
+pub(super) fn pack_files(files: &BTreeMap<&str, &[u8]>) -> Result<Vec<u8>, PackageError> {
+    let mut writer = ZipWriter::new(Cursor::new(Vec::new()));
+    for (&name, content) in files {
+        check_name(name.as_bytes()).map_err(|problem| PackageError::Entry {
+            name: name.to_owned(),
+            problem,
+        })?;
         let mode = if name.starts_with("bin/") {
             0o755
         } else {
@@ -34,11 +44,11 @@ pub(super) fn pack(directory: &Path) -> Result<Vec<u8>, PackageError> {
             .last_modified_time(DateTime::DEFAULT)
             .unix_permissions(mode);
         writer
-            .start_file(name.as_str(), options)
+            .start_file(name, options)
             .map_err(PackageError::Archive)?;
         writer
-            .write_all(&content)
-            .map_err(|source| failed("pack", path, source))?;
+            .write_all(content)
+            .map_err(|source| failed("pack", Path::new(name), source))?;
     }
     let bytes = writer.finish().map_err(PackageError::Archive)?.into_inner();
     if bytes.len() > PACKAGE_BYTES_MAX {

@@ -1,27 +1,14 @@
-//! Notices on the files in `bin/`: scripts of SafeKit that Sidekick never runs, and traps for other scripts.
+//! Notices on the files in `bin/`: scripts that this module never runs, and traps for other scripts.
 
 use super::entry::PackageEntry;
 use crate::configuration::{Configuration, Mode};
 use crate::notice::Notice;
 use crate::position::Position;
 
-const NOT_CONFIGURED: &str = "skcli module check knows the rules of the language alone; what a server needs belongs into bin/postconfig, which runs before the module first starts there with the package";
-
-/// Scripts of SafeKit that are never run, each with the reason and the alternative.
-const NEVER_RUN: &[(&str, &str)] = &[
-    ("confcheck", NOT_CONFIGURED),
-    (
-        "state",
-        "skcli module state has no lines of its own from a module; what a script prints is in skcli module log",
-    ),
-    (
-        "level",
-        "skcli has no lines of its own from a module; what a script prints is in skcli module log",
-    ),
-];
-const REPLICATION: &str = "_rfs_";
-const REPLICATION_SILENT: &str =
-    "replication calls no scripts; a resynchronisation is shown by skcli module state";
+/// The scripts that run when a person asks for their output.
+pub const ASKED_SCRIPTS: [&str; 3] = ["state", "level", "confcheck"];
+/// The scripts of `<rfs scripts="on">`: both copies are in sync, only one is, this copy has failed.
+pub const REPLICATION_SCRIPTS: [&str; 3] = ["_rfs_in_sync", "_rfs_out_of_sync", "_rfs_failed"];
 
 /// A notice for each file that will not work as its author may expect.
 pub(super) fn notices(entries: &[PackageEntry], configuration: &Configuration) -> Vec<Notice> {
@@ -34,7 +21,7 @@ pub(super) fn notices(entries: &[PackageEntry], configuration: &Configuration) -
         let Some(name) = entry.name.strip_prefix("bin/") else {
             continue;
         };
-        if let Some(because) = why_never(name, configuration.mode) {
+        if let Some(because) = why_never(name, configuration) {
             texts.push(format!("bin/{name} is never run: {because}"));
         }
         if entry.is_made_runnable() {
@@ -57,19 +44,21 @@ pub(super) fn notices(entries: &[PackageEntry], configuration: &Configuration) -
     texts.into_iter().map(|text| Notice { at, text }).collect()
 }
 
-fn why_never(name: &str, mode: Mode) -> Option<&'static str> {
+fn why_never(name: &str, configuration: &Configuration) -> Option<&'static str> {
     let is_of_role = matches!(
         name.split_once('_'),
         Some(("start" | "stop", "prim" | "second" | "sec"))
     );
-    if is_of_role && mode != Mode::Mirror {
+    if is_of_role && configuration.mode != Mode::Mirror {
         return Some(
             "only a mirror module has a primary and a secondary; this one runs bin/start_both and bin/stop_both",
         );
     }
-    if name.starts_with(REPLICATION) {
-        return Some(REPLICATION_SILENT);
+    if REPLICATION_SCRIPTS.contains(&name) {
+        return (!configuration.rfs.calls_scripts)
+            .then_some("the configuration does not ask for it; write scripts=\"on\" into <rfs>");
     }
-    let found = NEVER_RUN.iter().find(|(script, _)| *script == name);
-    found.map(|(_, because)| *because)
+    name.starts_with("_rfs_").then_some(
+        "replication has no such event; it calls _rfs_in_sync, _rfs_out_of_sync and _rfs_failed",
+    )
 }

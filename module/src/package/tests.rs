@@ -58,80 +58,12 @@ fn problem(bytes: &[u8]) -> EntryProblem {
     }
 }
 
-#[test]
-fn names_that_are_refused() {
-    let long = format!("bin/{}", "a".repeat(256));
-    let deep = format!("bin/{}a", "d/".repeat(8));
-    let very_long = format!("bin/{}a", format!("{}/", "d".repeat(200)).repeat(3));
-    let cases: Vec<(&str, EntryProblem)> = vec![
-        ("../evil", EntryProblem::NameLeadsOut),
-        ("bin/../../evil", EntryProblem::NameLeadsOut),
-        ("/etc/passwd", EntryProblem::NameLeadsOut),
-        ("bin//x", EntryProblem::NameLeadsOut),
-        ("./bin/x", EntryProblem::NameLeadsOut),
-        ("bin/a\\b", EntryProblem::NameCharacters),
-        ("C:\\evil", EntryProblem::OutsideAllowed),
-        ("..\\evil", EntryProblem::NameLeadsOut),
-        ("\\evil", EntryProblem::NameLeadsOut),
-        ("bin\\start_prim", EntryProblem::Duplicate),
-        ("bin\\START_PRIM", EntryProblem::Duplicate),
-        ("bin/a\nb", EntryProblem::NameCharacters),
-        ("bin/a\0b", EntryProblem::NameCharacters),
-        ("evil", EntryProblem::OutsideAllowed),
-        ("C:/evil", EntryProblem::OutsideAllowed),
-        ("BIN/x", EntryProblem::OutsideAllowed),
-        ("lib/x", EntryProblem::OutsideAllowed),
-        (&long, EntryProblem::NameTooLong),
-        (&very_long, EntryProblem::NameTooLong),
-        (&deep, EntryProblem::NameTooDeep),
-        ("bin/START_PRIM", EntryProblem::Duplicate),
-        ("bin/start_prim/x", EntryProblem::FileAndDirectory),
-    ];
-    for (name, expected) in cases {
-        // The writer changes some names, so the test writes a harmless one of the same length and replaces it.
-        let harmless = format!("bin/{}", "q".repeat(name.len().saturating_sub(4)));
-        let mut bytes = with_entry(&harmless);
-        if harmless.len() == name.len() {
-            replace(&mut bytes, harmless.as_bytes(), name.as_bytes());
-        } else {
-            bytes = with_entry(name);
-        }
-        assert_eq!(problem(&bytes), expected, "{name:?}");
-    }
-    let mut bytes = with_entry("bin/qq");
-    replace(&mut bytes, b"bin/qq", b"bin/\xff\xfe");
-    assert_eq!(problem(&bytes), EntryProblem::NameNotUtf8);
-    let mut bytes = with_entry("bin/start_priq");
-    replace(&mut bytes, b"bin/start_priq", b"bin/start_prim");
-    assert_eq!(problem(&bytes), EntryProblem::Duplicate);
-}
-
 /// The upper half of "external attributes" in the central directory is the Unix mode.
 fn with_mode(mode: u32) -> Vec<u8> {
     let mut bytes = archive(&[("bin/qq", options().unix_permissions(0o123), b"x")]);
     let from = ((0o100_000_u32 | 0o123) << 16).to_le_bytes();
     replace(&mut bytes, &from, &(mode << 16).to_le_bytes());
     bytes
-}
-
-#[test]
-fn kinds_and_bits_that_are_refused() {
-    let cases = [
-        (0o120_777, EntryProblem::Kind("a symbolic link")),
-        (0o060_600, EntryProblem::Kind("a device")),
-        (0o020_600, EntryProblem::Kind("a device")),
-        (0o010_600, EntryProblem::Kind("a pipe")),
-        (0o140_600, EntryProblem::Kind("a socket")),
-        (0o150_600, EntryProblem::Kind("something unknown")),
-        (0o104_755, EntryProblem::SpecialBits),
-        (0o102_755, EntryProblem::SpecialBits),
-        (0o101_755, EntryProblem::SpecialBits),
-        (0o040_755, EntryProblem::FileAndDirectory),
-    ];
-    for (mode, expected) in cases {
-        assert_eq!(problem(&with_mode(mode)), expected, "mode {mode:o}");
-    }
-    assert!(Package::read(&with_mode(0o100_777)).is_ok());
 }
 
 /// Returns an archive of a good package whose names all begin with `folder`, and of files without content.
@@ -286,17 +218,6 @@ fn sizes_and_damage_that_are_refused() {
     );
     let whole = archive(&[]);
     assert!(text(&whole[..whole.len() - 30]).starts_with("not a readable .safe package"));
-}
-
-#[test]
-fn an_encrypted_entry_is_refused() {
-    let mut bytes = archive(&[]);
-    // Bit 0 of the flags, two bytes behind the version in the central directory.
-    let places: Vec<usize> = (0..bytes.len() - 4)
-        .filter(|at| bytes[*at..].starts_with(b"PK\x01\x02"))
-        .collect();
-    bytes[places[0] + 8] |= 1;
-    assert_eq!(problem(&bytes), EntryProblem::Encrypted);
 }
 
 #[test]
@@ -487,6 +408,7 @@ fn scripts_that_are_never_run_are_named() {
         "transition",
         "config",
         "level",
+        "_rfs_failed",
         "_rfs_sync",
     ];
     let names = extra.map(|name| format!("bin/{name}"));
@@ -500,7 +422,7 @@ fn scripts_that_are_never_run_are_named() {
         assert!(why.contains(';'), "no alternative: {why}");
         (notice.at.line, what)
     });
-    let expected = ["_rfs_sync", "level"].map(|name| (1, format!("bin/{name} is never run")));
+    let expected = ["_rfs_failed", "_rfs_sync"].map(|name| (1, format!("bin/{name} is never run")));
     assert!(told.eq(expected.iter().map(|(line, what)| (*line, what.as_str()))));
 }
 

@@ -298,6 +298,20 @@ fn like_rules() -> impl Strategy<Value = String> {
     proptest::collection::vec(piece, 0..12).prop_map(|pieces| pieces.concat())
 }
 
+#[test]
+fn regression_the_rule_of_an_interface_follows_a_short_handle_time() {
+    for (handle_time, interval, holds_for) in [(1, 1, 6), (10, 5, 10), (15, 10, 15), (60, 10, 60)] {
+        let text = format!(
+            r#"<safe><service mode="mirror"><rfs><replicated dir="/data/app"/></rfs><user/>
+            <check><intf ident="a"><to local_addr="10.0.0.1"/></intf></check>
+            <failover period="1s" handle_time="{handle_time}s"/></service></safe>"#
+        );
+        let watching = crate::Configuration::parse(&text).unwrap().0.watching;
+        assert_eq!(watching.checkers[0].interval.as_secs(), interval);
+        assert_eq!(watching.rules[0].holds_for.as_secs(), holds_for);
+    }
+}
+
 proptest! {
     #[test]
     fn a_printed_rule_is_the_same_rule(label in "[a-zé0-9_.-]{1,8}", condition in conditions(), action in actions()) {

@@ -21,6 +21,11 @@ pub struct NotReplicated {
 }
 
 impl NotReplicated {
+    /// The values of `path`, relative to the replicated directory.
+    pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.paths.iter()
+    }
+
     /// `None` when everything is replicated. A value that cannot be used is no error, because installed packages may have one. It
     /// switches the other elements off as well: without one of several `!` expressions, files that must be replicated would not be.
     pub(super) fn read(

@@ -1,5 +1,6 @@
 //! The words of `<rfs>` that limit and steer replication. They may change while a module runs.
 
+use super::Schedule;
 use crate::configuration::Heart;
 use crate::configuration::reading::Reading;
 use crate::error::ConfigError;
@@ -7,19 +8,30 @@ use crate::xml::Element;
 use serde::Serialize;
 use std::time::Duration;
 
-pub(super) const ATTRIBUTES: [&str; 6] = [
+pub(super) const ATTRIBUTES: [&str; 13] = [
+    "cache",
+    "reipacketsize",
+    "ruzone_blocksize",
+    "reicommit",
+    "namespacepolicy",
     "nbrei",
     "locktimeout",
     "sendtimeout",
     "reitimeout",
     "reidetail",
     "reiallowedbw",
+    "syncat",
+    "verifyat",
 ];
 
 /// Fewest threads of `nbrei`: one must go on while another syncs.
 const THREADS_MIN: u64 = 2;
 /// Most threads of `nbrei`.
 const THREADS_MAX: u64 = 16;
+/// The smallest block and zone.
+const PAGE_BYTES: u64 = 4096;
+/// No frame of the stream carries more.
+const BLOCK_BYTES_MAX: u64 = 1 << 20;
 
 const FLOW: &str = "<flow> counts by the place of the <heartbeat> with its name: replication prefers that address of each server, or else the first";
 
@@ -38,6 +50,20 @@ pub struct ReplicationTuning {
     pub send_timeout: Option<Duration>,
     /// `reitimeout`: the longest wait for an acknowledgement in a reintegration.
     pub reintegration_timeout: Option<Duration>,
+    /// `reipacketsize`: the bytes that a reintegration compares or sends at once.
+    pub block_bytes: Option<u64>,
+    /// `ruzone_blocksize`: the bytes that one fine mark of the journal stands for.
+    pub zone_bytes: Option<u64>,
+    /// `reicommit`: the secondary syncs a file after so many blocks of a reintegration.
+    pub blocks_between_syncs: Option<u64>,
+    /// `namespacepolicy="0"`: a reintegration does not use the journals.
+    pub compares_everything: bool,
+    /// `verifyat`: when the copies are compared.
+    pub verify_at: Option<Schedule>,
+    /// `syncat`: the secondary is brought up to date at these times only.
+    pub sync_at: Option<Schedule>,
+    /// `cache="writeback"`: the kernel gathers writes.
+    pub gathers_writes: bool,
     /// The name in the first `<flow>`.
     pub flow: Option<String>,
 }
@@ -47,18 +73,29 @@ impl ReplicationTuning {
         rfs: &Element,
         reading: &mut Reading,
     ) -> Result<ReplicationTuning, ConfigError> {
-        let threads = reading.value(rfs, "nbrei")?;
-        let threads = threads
-            .map(|value| value.number(0..=u64::from(u32::MAX)))
-            .transpose()?;
+        let threads = read_number(rfs, reading, "nbrei")?;
         let detail = reading.value(rfs, "reidetail")?;
+        let cache = reading.value(rfs, "cache")?;
+        let cache = cache
+            .map(|value| value.word(&["writethrough", "writeback"]))
+            .transpose()?;
         Ok(ReplicationTuning {
+            gathers_writes: cache == Some("writeback"),
             reintegration_kib_per_second: read_bandwidth(rfs, reading)?,
             logs_reintegrated_files: detail.map_or(Ok(false), |value| value.on_off())?,
             threads: threads.map(|count| count.clamp(THREADS_MIN, THREADS_MAX) as usize),
             lock_timeout: read_timeout(rfs, reading, "locktimeout")?,
             send_timeout: read_timeout(rfs, reading, "sendtimeout")?,
             reintegration_timeout: read_timeout(rfs, reading, "reitimeout")?,
+            block_bytes: read_number(rfs, reading, "reipacketsize")?
+                .map(|bytes| bytes.clamp(PAGE_BYTES, BLOCK_BYTES_MAX)),
+            zone_bytes: read_number(rfs, reading, "ruzone_blocksize")?
+                .map(|bytes| bytes.max(PAGE_BYTES)),
+            blocks_between_syncs: read_number(rfs, reading, "reicommit")?
+                .filter(|blocks| *blocks > 0),
+            compares_everything: read_number(rfs, reading, "namespacepolicy")? == Some(0),
+            verify_at: Schedule::read(rfs, reading, "verifyat")?,
+            sync_at: Schedule::read(rfs, reading, "syncat")?,
             flow: read_flow(rfs, reading)?,
         })
     }
@@ -71,6 +108,17 @@ impl ReplicationTuning {
             .or_else(|| beats().position(|beat| beat.is_flow))
             .unwrap_or(0)
     }
+}
+
+fn read_number(
+    rfs: &Element,
+    reading: &mut Reading,
+    name: &'static str,
+) -> Result<Option<u64>, ConfigError> {
+    let value = reading.value(rfs, name)?;
+    value
+        .map(|value| value.number(0..=u64::from(u32::MAX)))
+        .transpose()
 }
 
 fn read_timeout(

@@ -1,4 +1,4 @@
-//! Goal: input that is made to do harm, or is merely absurd, gets an answer at once. Method: a table of the cases that no other test has.
+//! Goal: input that is made to do harm, or is merely absurd, gets an answer at once. Method: a table of named cases.
 
 use crate::configuration::Configuration;
 use std::time::{Duration, Instant};
@@ -29,7 +29,13 @@ fn bad_files_are_refused_at_once() {
         )
     });
     let maxloop = "expected a whole number from 0 to 1000";
-    let cases: Vec<(&str, Vec<u8>, String)> = vec![
+    let cases: [(&str, Vec<u8>, String); 28] = [
+        ("an entity of an external DTD", format!("<!DOCTYPE safe SYSTEM \"safe.dtd\">{}", with_maxloop("&x;")).into(), "unknown entity in a value".into()),
+        ("an unknown tag", mirror("<hart/>").into(), "1:30: unknown element <hart> within <service>".into()),
+        ("a number above its range", with_maxloop("1001").into(), maxloop.into()),
+        ("a variable of the environment", with_maxloop("%PATH%").into(), "macro %PATH% is not defined".into()),
+        ("macros that double", format!("<safe><macro name=\"A0\" value=\"a\"/>{}</safe>", many(60, |index| format!("<macro name=\"A{}\" value=\"%A{index}%%A{index}%\"/>", index + 1))).into(), "its macros expanded exceeds the limit of 8192 bytes".into()),
+        ("an empty directory beside another", mirror("").replace("<rfs>", "<rfs><replicated dir=\"\"/>").into(), "expected an absolute path".into()),
         ("a file as an entity", b"<!DOCTYPE safe [<!ENTITY x SYSTEM \"file:///etc/passwd\">]><safe>&x;</safe>".into(), NO_DOCTYPE.into()),
         ("a parameter entity", b"<!DOCTYPE safe [<!ENTITY % x SYSTEM \"http://none.invalid/\"> %x;]><safe/>".into(), NO_DOCTYPE.into()),
         ("entities within entities", format!("<!DOCTYPE safe [{laughs}]><safe>&l20;</safe>").into(), NO_DOCTYPE.into()),

@@ -204,7 +204,7 @@ fn unknown_words_are_named_with_the_nearest() {
         ),
         (
             "<safe>\n<service mod=\"mirror\"/></safe>".into(),
-            "line 2, column 10: unknown attribute \"mod\" of <service>; allowed: mode, boot, boot_delay, failover, defaultprim, maxloop, loop_interval, automatic_reboot; did you mean \"mode\"?",
+            "line 2, column 10: unknown attribute \"mod\" of <service>; allowed: mode, boot, boot_delay, failover, defaultprim, maxloop, loop_interval, automatic_reboot, exclusive; did you mean \"mode\"?",
         ),
         (
             service("<hearth/>"),
@@ -265,8 +265,8 @@ fn what_comes_later_is_refused_by_name() {
             "line 2, column 6: <loadbalancing_list> does not belong into a mirror module: remove it, or write mode=\"farm\"",
         ),
         (
-            rfs("<rfs syncat=\"0 1 * * *\"/>"),
-            "line 2, column 6: not yet: syncat=\"0 1 * * *\" of <rfs> (replication is continuous; for the files of yesterday make backups)",
+            rfs("<rfs syncat=\"nightly\"/>"),
+            "line 2, column 6: syncat=\"nightly\" of <rfs>: expected none, or a cron expression whose time comes, such as 0 1 * * *",
         ),
         (
             rfs("<rfs><replicated dir=\"/srv/a\"><tocheck path=\"../x\"/></replicated></rfs>"),
@@ -296,7 +296,6 @@ fn replicated_directories() {
             "/",
             "a directory below /: the root of a server cannot be replicated",
         ),
-        path("", "an absolute path such as /srv/data"),
         path("srv/a", "an absolute path such as /srv/data"),
         path("@DIR@", "an absolute path such as /srv/data"),
         path(

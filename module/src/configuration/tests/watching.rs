@@ -185,6 +185,8 @@ fn every_checker_has_its_defaults() {
             Probe::Module {
                 name: "db".into(),
                 host: None,
+                port: 9010,
+                is_secure: false,
             },
             None,
         ),
@@ -195,6 +197,8 @@ fn every_checker_has_its_defaults() {
             Probe::Module {
                 name: "db".into(),
                 host: Some(host()),
+                port: 9010,
+                is_secure: false,
             },
             None,
         ),
@@ -477,11 +481,11 @@ fn mistakes_in_failover() {
         ),
         (
             rule("pong.gw == down"),
-            "line 4, column 10: unknown class of resources \"pong\"; allowed: tcp, ping, intf, ip, custom, module, splitbrain, proc; did you mean \"ping\"?",
+            "line 4, column 10: unknown class of resources \"pong\"; allowed: tcp, ping, intf, ip, custom, module, splitbrain, proc, connections, mount, heartbeat, rfs, state, usersetting; did you mean \"ping\"?",
         ),
         (
-            rule("ping.gw == down && remote.heartbeat.* == down"),
-            "line 4, column 29: not yet: remote.heartbeat.* in a rule (rules see the results of checkers only)",
+            rule("ping.gw == down && remote.heartbeat.defalt == down"),
+            "line 4, column 29: no checker provides heartbeat.defalt; there are ping.gw, intf.lan, heartbeat.default; did you mean \"heartbeat.default\"?",
         ),
         (
             with(

@@ -16,6 +16,25 @@ those that work. A test makes this page from the answers of the program, and tri
 An attribute whose values have different answers has several rows.
 ";
 
+/// Words that have no meaning on Linux with one port and without NFS: the reason, the elements and their attributes.
+const LEFT_OUT: &[(&str, &[&str], &[&str])] = &[
+    (
+        "Only Windows has them",
+        &["rfs"],
+        &["iotimeout", "roflags", "allocthreshold", "nfsbox_options"],
+    ),
+    (
+        "All traffic between servers uses one port",
+        &["heart", "farm"],
+        &["port"],
+    ),
+    (
+        "They set up SafeKit's transport and its renamed directory, which Sidekick does not have",
+        &["rfs"],
+        &["mountoversuffix", "packetsize", "nbremconn"],
+    ),
+];
+
 impl Answer {
     fn word(self) -> &'static str {
         match self {
@@ -58,6 +77,28 @@ pub(super) fn summary() -> String {
     )
 }
 
+/// The share among the words that can have a meaning here, and the list of the others.
+fn summary_of_meaningful() -> String {
+    let (mut list, mut meaningful) = (String::new(), rows().count());
+    for (why, elements, attributes) in LEFT_OUT {
+        let mut words = Vec::new();
+        for row in rows().filter(|row| attributes.contains(&row.attribute)) {
+            let element = row.path.trim_start_matches("service/");
+            if elements.contains(&element) {
+                assert_eq!(row.answer, Answer::Notice, "{row:?}");
+                words.push(format!("`<{element} {}>`", row.attribute));
+            }
+        }
+        meaningful -= words.len();
+        list += &format!("* {why}: {}.\n", words.join(", "));
+    }
+    let working = rows().filter(|row| row.answer.word() == "works").count();
+    let share = 100.0 * working as f64 / meaningful as f64;
+    format!(
+        "Of the {meaningful} words that have a meaning on Linux with one port, {working} ({share:.1} %) work. That count leaves these out:\n\n{list}"
+    )
+}
+
 fn line(words: &str, answer: Answer, reason: &str) -> String {
     let reason = reason.replace('|', "\\|").replace('<', "\\<");
     format!("| {words} | {} | {reason} |\n", answer.word()).replace("|  |", "| |")
@@ -95,5 +136,5 @@ pub(super) fn page() -> String {
         }
         page += &lines(&element);
     }
-    format!("{page}\n{}\n", summary())
+    format!("{page}\n{}\n\n{}", summary(), summary_of_meaningful())
 }

@@ -13,7 +13,7 @@ pub(super) enum Answer {
     Refused,
 }
 
-use Answer::{Always, Notice, Refused, Works};
+use Answer::{Always, Notice, Works};
 
 /// A word with a sample of its value. An element has no attribute.
 #[derive(Debug, Clone, Copy)]
@@ -29,7 +29,12 @@ pub(super) struct Row {
 type Attribute = (&'static str, &'static str, Answer);
 
 /// Attributes that only Sidekick has.
-pub(super) const OWN: &[(&str, &str)] = &[("service/user", "starttimeout")];
+pub(super) const OWN: &[(&str, &str)] = &[
+    ("service", "exclusive"),
+    ("service/user", "starttimeout"),
+    ("service/rfs", "verifyat"),
+    ("service/rfs", "cache"),
+];
 
 pub(super) fn rows() -> impl Iterator<Item = Row> {
     TABLE.iter().flat_map(|(path, answer, attributes)| {
@@ -85,9 +90,9 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
         Works,
         &[
             ("port", "4900", Notice),
-            ("pulse", "500ms", Notice),
+            ("pulse", "100ms", Works),
             ("timeout", "1s", Works),
-            ("permanent_arp", "on", Notice),
+            ("permanent_arp", "on", Works),
         ],
     ),
     (
@@ -96,7 +101,7 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
         &[
             ("name", "private", Always(EVERY_LAN)),
             ("ident", "flow", Works),
-            ("pulse", "500ms", Notice),
+            ("pulse", "100ms", Works),
             ("timeout", "1s", Works),
         ],
     ),
@@ -168,7 +173,7 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
             ),
             ("check", "off", Works),
             ("connections", "on", Works),
-            ("netmask", "255.255.255.0", Notice),
+            ("netmask", "255.255.255.0", Works),
         ],
     ),
     ("service/vip/loadbalancing_list", Works, &[]),
@@ -206,22 +211,22 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
             ("mountover", "off", Notice),
             ("mountoversuffix", "_real", Notice),
             ("packetsize", "8388608", Notice),
-            ("reipacketsize", "8388608", Notice),
-            ("ruzone_blocksize", "8388608", Notice),
+            ("reipacketsize", "8388608", Works),
+            ("ruzone_blocksize", "8388608", Works),
             ("nbrei", "6", Works),
             ("nbremconn", "4", Notice),
             ("locktimeout", "200s", Works),
             ("sendtimeout", "30s", Works),
             ("reitimeout", "150s", Works),
-            ("reicommit", "1", Notice),
+            ("reicommit", "1", Works),
             ("reidetail", "on", Works),
             ("reiallowedbw", "1000", Works),
-            ("namespacepolicy", "4", Notice),
-            ("checktime", "220000ms", Notice),
-            ("checkintv", "120s", Notice),
-            ("scripts", "on", Notice),
+            ("namespacepolicy", "0", Works),
+            ("checktime", "220000ms", Works),
+            ("checkintv", "120s", Works),
+            ("scripts", "on", Works),
             ("syncdelta", "60m", Notice),
-            ("syncat", "0 1 * * *", Refused),
+            ("syncat", "0 1 * * *", Works),
             ("iotimeout", "300s", Notice),
             ("roflags", "1", Notice),
             ("allocthreshold", "10", Notice),
@@ -372,10 +377,10 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
         Works,
         &[
             ("addr", "10.0.0.7", Works),
-            ("port", "9010", Notice),
+            ("port", "9011", Works),
             ("interval", "20s", Works),
             ("timeout", "2s", Works),
-            ("secure", "on", Notice),
+            ("secure", "on", Works),
         ],
     ),
     (

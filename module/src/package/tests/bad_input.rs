@@ -1,8 +1,8 @@
-//! Goal: an archive that is made to do harm gets an answer at once. Method: a table of the cases that no other test has. Each is a good
-//! archive with one lie in its directory, or an archive that is too much of something.
+//! Goal: an archive that is made to do harm gets an answer at once. Method: two tables of named cases. Each is a good
+//! archive with one forbidden entry or one lie in its directory, or an archive that is too much of something.
 
-use super::{archive, from_windows, options, replace};
-use crate::package::Package;
+use super::{archive, from_windows, options, problem, replace, with_entry, with_mode};
+use crate::package::{EntryProblem, Package};
 use std::time::{Duration, Instant};
 use zip::CompressionMethod;
 
@@ -10,7 +10,9 @@ use zip::CompressionMethod;
 const AT_ONCE: Duration = Duration::from_secs(5);
 
 /// Places within an entry of the archive's directory.
+const FLAGS: usize = 8;
 const METHOD: usize = 10;
+const CHECKSUM: usize = 16;
 const SIZE: usize = 24;
 const LOCAL_HEADER: usize = 42;
 
@@ -95,7 +97,22 @@ fn bad_archives_are_refused_at_once() {
     let mut parts = archive(&[]);
     let end = parts.len() - 22;
     parts[end + 4] = 1;
-    let cases: Vec<(&str, Vec<u8>, &str)> = vec![
+    let cases: [(&str, Vec<u8>, &str); 18] = [
+        (
+            "a wrong checksum",
+            lying(CHECKSUM, &[0; 4]),
+            "entry \"bin/x\": it cannot be unpacked: ",
+        ),
+        (
+            "a million entries announced",
+            with_large_end(1_000_000, 0),
+            "not a readable .safe package (zip): ",
+        ),
+        (
+            "an entry without its zip signature",
+            lying(0, b"XXXX"),
+            "not a readable .safe package (zip): ",
+        ),
         (
             "2 GB announced",
             lying(SIZE, &0x8000_0000_u32.to_le_bytes()),
@@ -182,4 +199,93 @@ fn bad_archives_are_refused_at_once() {
             begun.elapsed()
         );
     }
+}
+
+/// The writer changes some names, so this writes a harmless one of the same length and replaces it.
+fn named(name: impl AsRef<[u8]>) -> Vec<u8> {
+    let harmless = "q".repeat(name.as_ref().len() - 1) + "z";
+    let mut bytes = with_entry(&harmless);
+    replace(&mut bytes, harmless.as_bytes(), name.as_ref());
+    bytes
+}
+
+fn chain_of_links() -> Vec<u8> {
+    let marked = options().unix_permissions(0o123);
+    let mut bytes = archive(&[("bin/a", marked, b"b"), ("bin/b", marked, b"../..")]);
+    let [file, link] = [0o100_123_u32, 0o120_777].map(|mode| (mode << 16).to_le_bytes());
+    replace(&mut bytes, &file, &link);
+    bytes
+}
+
+#[test]
+fn bad_entries_are_refused() {
+    use EntryProblem::*;
+    let long = format!("bin/{}", "a".repeat(256));
+    let deep = format!("bin/{}a", "d/".repeat(8));
+    let very_long = format!("bin/{}a", format!("{}/", "d".repeat(200)).repeat(3));
+    let nested = archive(&[("inner.safe", options(), &archive(&[]))]);
+    let cases: [(&str, Vec<u8>, EntryProblem); 38] = [
+        ("a parent", named("../evil"), NameLeadsOut),
+        ("a parent further in", named("bin/../../evil"), NameLeadsOut),
+        ("an absolute name", named("/etc/passwd"), NameLeadsOut),
+        ("an empty part", named("bin//x"), NameLeadsOut),
+        ("a dot", named("./bin/x"), NameLeadsOut),
+        ("mixed slashes", named("bin/a\\b"), NameCharacters),
+        ("a drive", named("C:\\evil"), OutsideAllowed),
+        ("a drive and a slash", named("C:/evil"), OutsideAllowed),
+        ("a parent on Windows", named("..\\evil"), NameLeadsOut),
+        ("a root on Windows", named("\\evil"), NameLeadsOut),
+        ("a name twice", named("bin/start_prim"), Duplicate),
+        ("twice by its slash", named("bin\\start_prim"), Duplicate),
+        ("twice by its case", named("bin/START_PRIM"), Duplicate),
+        ("twice by both", named("bin\\START_PRIM"), Duplicate),
+        ("a line feed", named("bin/a\nb"), NameCharacters),
+        ("a NUL", named("bin/a\0b"), NameCharacters),
+        ("no UTF-8", named(b"bin/\xff\xfe"), NameNotUtf8),
+        ("overlong dots", named(b"bin/\xc0\xae\xc0\xae"), NameNotUtf8),
+        ("a file at the top", named("evil"), OutsideAllowed),
+        ("a folder in capitals", named("BIN/x"), OutsideAllowed),
+        ("another folder", named("lib/x"), OutsideAllowed),
+        ("a long part", named(long), NameTooLong),
+        ("a long name", named(very_long), NameTooLong),
+        ("a deep name", named(deep), NameTooDeep),
+        ("below a file", named("bin/start_prim/x"), FileAndDirectory),
+        ("a link", with_mode(0o120_777), Kind("a symbolic link")),
+        ("a block device", with_mode(0o060_600), Kind("a device")),
+        ("a character device", with_mode(0o020_600), Kind("a device")),
+        ("a pipe", with_mode(0o010_600), Kind("a pipe")),
+        ("a socket", with_mode(0o140_600), Kind("a socket")),
+        (
+            "no known kind",
+            with_mode(0o150_600),
+            Kind("something unknown"),
+        ),
+        ("setuid", with_mode(0o104_755), SpecialBits),
+        ("setgid", with_mode(0o102_755), SpecialBits),
+        ("sticky", with_mode(0o101_755), SpecialBits),
+        ("a false directory", with_mode(0o040_755), FileAndDirectory),
+        (
+            "a chain of links",
+            chain_of_links(),
+            Kind("a symbolic link"),
+        ),
+        ("encrypted", lying(FLAGS, &[1]), Encrypted),
+        ("a package in a package", nested, OutsideAllowed),
+    ];
+    for (name, bytes, expected) in cases {
+        assert_eq!(problem(&bytes), expected, "{name}");
+    }
+    assert!(Package::read(&with_mode(0o100_777)).is_ok());
+}
+
+#[test]
+fn a_nested_archive_stays_a_file() {
+    let inner = named("../evil");
+    let stored = options().compression_method(CompressionMethod::Stored);
+    let package = Package::read(&archive(&[("web/inner.zip", stored, &inner)])).unwrap();
+    assert_eq!(package.files().count(), 4);
+    assert_eq!(
+        package.files().last(),
+        Some(("web/inner.zip", inner.as_slice()))
+    );
 }

@@ -1,0 +1,140 @@
+//! A template with the values that a person gave, and the checks of those.
+
+use super::{CONFIGURATION, Template, Word};
+use crate::{ConfigErrors, Configuration, shell_words};
+
+/// The values for the words of a template.
+pub struct Filling<'a> {
+    /// The template.
+    pub template: &'static Template,
+    /// The name of the new module.
+    pub module: &'a str,
+    /// Words and their values. The last value of a word counts.
+    pub set: Vec<(String, String)>,
+}
+
+/// Why no module can be made.
+#[derive(Debug, thiserror::Error)]
+pub enum TemplateError {
+    /// No template has this name.
+    #[error("there is no template {name}; there are {}", Template::names())]
+    Unknown {
+        /// The name that was given.
+        name: String,
+    },
+    /// The template does not know a word.
+    #[error("the template {template} has no word {word}; it has {}", names(known))]
+    UnknownWord {
+        /// Its name.
+        template: &'static str,
+        /// The word that was given.
+        word: String,
+        /// The words that it has.
+        known: Vec<Word>,
+    },
+    /// Words have no value.
+    #[error("the template {template} needs {}", meanings(words))]
+    Missing {
+        /// Its name.
+        template: &'static str,
+        /// Those words.
+        words: Vec<Word>,
+    },
+    /// The values make a wrong configuration.
+    #[error("these words make no good module: {}", problems(errors))]
+    Configuration {
+        /// Its mistakes.
+        errors: ConfigErrors,
+    },
+}
+
+impl Filling<'_> {
+    /// The files of the module: path and content.
+    ///
+    /// # Errors
+    /// A word is unknown or missing, or a value makes no good configuration.
+    pub fn files(&self) -> Result<Vec<(&'static str, String)>, TemplateError> {
+        self.check_words()?;
+        let files = self.template.filled(|word| self.value(word));
+        let configuration = files.iter().find(|(name, _)| *name == CONFIGURATION);
+        let text = configuration.map_or("", |(_, text)| text);
+        Configuration::read(text.as_bytes())
+            .map_err(|errors| TemplateError::Configuration { errors })?;
+        Ok(files)
+    }
+
+    /// The commands to type on each server before the module is installed.
+    pub fn preparation(&self) -> String {
+        self.template
+            .preparation(|word| shell_words(&[self.value(word)]))
+    }
+
+    /// The words behind `skcli` that make this module, with an example for each missing word.
+    pub fn command(&self, missing: &[Word]) -> Vec<String> {
+        let given = self.set.iter().filter(|(_, value)| !value.is_empty());
+        let given = given.map(|(name, value)| format!("{name}={value}"));
+        let examples = missing
+            .iter()
+            .map(|word| format!("{}={}", word.name, word.example()));
+        let mut command = [
+            "module",
+            "new",
+            self.module,
+            "--template",
+            self.template.name,
+        ]
+        .map(str::to_owned)
+        .to_vec();
+        let set: Vec<String> = given.chain(examples).collect();
+        if !set.is_empty() {
+            command.push("--set".to_owned());
+            command.extend(set);
+        }
+        command
+    }
+
+    fn check_words(&self) -> Result<(), TemplateError> {
+        let (template, mut words) = (self.template.name, self.template.words());
+        let is_known = |given: &str| words.iter().any(|word| word.name == given);
+        if let Some((word, _)) = self.set.iter().find(|(given, _)| !is_known(given)) {
+            return Err(TemplateError::UnknownWord {
+                template,
+                word: word.clone(),
+                known: words,
+            });
+        }
+        words.retain(|word| self.value(word).is_empty());
+        if words.is_empty() {
+            return Ok(());
+        }
+        Err(TemplateError::Missing { template, words })
+    }
+
+    fn value(&self, word: &Word) -> String {
+        let mut given = self.set.iter().rev();
+        given.find(|(name, _)| name == word.name).map_or_else(
+            || word.default.replace("@NAME@", self.module),
+            |(_, value)| value.clone(),
+        )
+    }
+}
+
+fn names(words: &[Word]) -> String {
+    if words.is_empty() {
+        return "none".to_owned();
+    }
+    let names: Vec<&str> = words.iter().map(|word| word.name).collect();
+    names.join(", ")
+}
+
+fn meanings(words: &[Word]) -> String {
+    let meanings = words
+        .iter()
+        .map(|word| format!("{}, the {}", word.name, word.meaning));
+    meanings.collect::<Vec<_>>().join("; and ")
+}
+
+fn problems(errors: &ConfigErrors) -> String {
+    let problems = errors.iter().map(|error| error.problem.to_string());
+    problems.collect::<Vec<_>>().join("; ")
+}

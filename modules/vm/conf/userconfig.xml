@@ -1,0 +1,19 @@
+<!-- A virtual machine: QEMU boots DIR/disk.img, or libvirt starts DIR/domain.xml if that exists.
+     On each server: apt-get install qemu-system-x86; mkdir -p %DIR% -->
+<safe>
+  <macro name="BRIDGE" value=""/> <!-- bridge of both servers for the network card of the machine, or none, such as br0 -->
+  <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with the disk of the machine -->
+  <macro name="FORMAT" value="raw"/> <!-- format of disk.img: raw or qcow2 -->
+  <macro name="MEMORY" value="1024"/> <!-- memory of the machine in MiB -->
+  <macro name="CPUS" value="1"/> <!-- processors of the machine -->
+  <macro name="GRACE" value="120"/> <!-- seconds that the machine gets to shut down, 280 at most -->
+  <service mode="mirror">
+    <heart><heartbeat name="default"/></heart>
+    <rfs><replicated dir="%DIR%"/></rfs>
+    <user>
+      <var name="BRIDGE" value="%BRIDGE%"/><var name="FORMAT" value="%FORMAT%"/>
+      <var name="MEMORY" value="%MEMORY%"/><var name="CPUS" value="%CPUS%"/><var name="GRACE" value="%GRACE%"/>
+    </user>
+    <check><custom ident="machine" when="prim" exec="check_machine" action="restart"/></check>
+  </service>
+</safe>
