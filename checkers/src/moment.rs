@@ -18,7 +18,8 @@ pub enum Moment {
 }
 
 impl Moment {
-    pub(crate) fn calls_for(self, when: When) -> bool {
+    /// True when checkers of this class look at this moment.
+    pub fn calls_for(self, when: When) -> bool {
         match when {
             When::Pre => self != Moment::Stopped,
             When::Prim => matches!(self, Moment::Alone | Moment::Prim),

@@ -3,8 +3,10 @@
 mod address;
 mod connections;
 mod custom;
+mod health_url;
 mod host;
 mod interface;
+mod mount;
 mod other_module;
 mod own_address;
 mod path;
@@ -65,9 +67,19 @@ pub(crate) fn source_of(checker: &Checker, with: &Surroundings) -> Source {
         Probe::OwnAddress { address } => Arc::new(own_address::OwnAddress::new(*address)),
         Probe::Connections { address } => Arc::new(connections::Connections::new(*address)),
         Probe::Path { path } => Arc::new(path::Path::new(path, checker, with)),
-        Probe::Module { name, host } => Arc::new(other_module::OtherModule {
+        Probe::Mount { path } => Arc::new(mount::Mount::new(path, programs())),
+        Probe::Module {
+            name,
+            host,
+            port,
+            is_secure,
+        } => Arc::new(other_module::OtherModule {
             name: name.clone(),
             server: host.clone(),
+            url: host.as_ref().map(|host| {
+                let host = Host::new(host, programs());
+                health_url::HealthUrl::new(host, *port, *is_secure, name, checker.interval)
+            }),
             programs: programs(),
         }),
         Probe::SplitBrain { hosts } => Arc::new(ping::AnyPing::new(hosts, &with.programs)),

@@ -13,6 +13,16 @@ pub trait Programs: Send + Sync {
     /// Whether another module of this cluster serves (`None`: on this server).
     async fn is_module_up(&self, module: &str, server: Option<&str>) -> Result<bool, String>;
 
+    /// False when this cluster does not have the module, or when `server` is none of its names and addresses.
+    fn knows_module_at(&self, _module: &str, _server: &str) -> bool {
+        true
+    }
+
+    /// False while requests to the replicated directories wait, because this server has no lease.
+    fn may_serve(&self) -> bool {
+        true
+    }
+
     /// Why the virtual address is not here alone, in words that name it; `None`: it is. It may block: a thread for blocking work calls it.
     fn other_owner(&self, address: IpAddr) -> Option<String>;
 }

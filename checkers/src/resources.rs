@@ -156,6 +156,21 @@ impl Resources {
         Ok(())
     }
 
+    /// Shows what the daemon knows in a resource that has no checker.
+    pub fn show(&self, name: &ResourceName, state: ResourceState, detail: &str) {
+        let is_changed = self
+            .table
+            .rows
+            .lock()
+            .known
+            .get_mut(name)
+            .is_some_and(|row| {
+                row.note_look();
+                (row.state != state || row.detail != detail) && row.take(state, "sknode", detail)
+            });
+        self.tell(is_changed);
+    }
+
     /// True when somebody has said since what the state of each of these resources is.
     pub fn have_news(&self, names: &[ResourceName], since: Instant) -> bool {
         let rows = self.table.rows.lock();

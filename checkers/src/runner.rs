@@ -171,6 +171,7 @@ fn interval_of(checker: &Checker) -> Duration {
         | Probe::OwnAddress { .. }
         | Probe::Connections { .. }
         | Probe::Path { .. }
+        | Probe::Mount { .. }
         | Probe::Custom { .. }
         | Probe::SplitBrain { .. }
         | Probe::Process(_)
@@ -192,6 +193,7 @@ fn looks_skipped(checker: &Checker) -> u32 {
         | Probe::OwnAddress { .. }
         | Probe::Connections { .. }
         | Probe::Path { .. }
+        | Probe::Mount { .. }
         | Probe::Custom { .. }
         | Probe::Module { .. }
         | Probe::SplitBrain { .. } => 0,

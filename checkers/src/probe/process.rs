@@ -119,7 +119,8 @@ fn compile(text: &str) -> Result<Regex, String> {
 impl NameTest {
     fn fits(&self, name: &str) -> bool {
         match self {
-            NameTest::Equals(wanted) => name == wanted,
+            // MariaDB has renamed its program, and still installs the unit `mysqld`.
+            NameTest::Equals(wanted) => name == wanted || wanted == "mysqld" && name == "mariadbd",
             NameTest::Matches(wanted) => wanted.is_match(name),
         }
     }

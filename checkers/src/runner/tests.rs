@@ -76,6 +76,8 @@ fn module(id: &str, when: When) -> Checker {
     let probe = Probe::Module {
         name: id.to_owned(),
         host: None,
+        port: 9010,
+        is_secure: false,
     };
     checker(&format!("module.{id}"), when, probe)
 }

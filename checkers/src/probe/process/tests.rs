@@ -14,7 +14,13 @@ impl Sleeper {
         // The kernel takes the name from the file, and a `sleep` that is one of many commands in a program takes it from here.
         let mut command = Command::new(&program);
         let child = command.arg0("sleep").arg(seconds).spawn().unwrap();
-        Sleeper(child)
+        // `spawn` returns before the kernel has given the process its name and, after that, its arguments.
+        let arguments = format!("/proc/{}/cmdline", child.id());
+        let sleeper = Sleeper(child);
+        while std::fs::read_to_string(&arguments).unwrap() != format!("sleep\0{seconds}\0") {
+            std::thread::yield_now();
+        }
+        sleeper
     }
 }
 
@@ -100,4 +106,10 @@ async fn an_expression_that_cannot_be_used_says_nothing_about_processes() {
         said.starts_with("the expression \"(\" cannot be used"),
         "{said}"
     );
+}
+
+#[test]
+fn regression_a_module_for_mysql_finds_mariadb() {
+    let fits = |wanted, name| Tests::new(&probe(wanted)).unwrap().name.fits(name);
+    assert!(fits("mysqld", "mariadbd") && !fits("postgres", "mariadbd"));
 }
