@@ -1,5 +1,6 @@
 //! One farm on one interface, from attaching to detaching.
 
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 use std::{fmt, io};
@@ -9,6 +10,7 @@ use aya::programs::XdpMode;
 use crate::error::During;
 use crate::host::links::find_link;
 use crate::host::netlink::Netlink;
+use crate::host::routes::Route;
 use crate::host::{self, Host, flows};
 use crate::kernel::Programs;
 use crate::kernel::layout::Constants;
@@ -113,6 +115,27 @@ impl Filter {
     /// Where the packets of other servers are dropped.
     pub fn hook(&self) -> Hook {
         self.hook
+    }
+
+    /// Puts the network of `address` on the link of the interface, until the filter is detached.
+    ///
+    /// # Errors
+    /// The interface is gone, or the kernel refused.
+    pub fn add_network(&mut self, address: Ipv4Addr, prefix_length: u8) -> Result<(), AttachError> {
+        let interface = find_link(&self.host.route, &self.settings.interface)?.index;
+        Ok(self.host.add_route(Route {
+            interface,
+            address,
+            prefix_length,
+        })?)
+    }
+
+    /// Adds those networks again, because an interface that goes down loses its routes.
+    ///
+    /// # Errors
+    /// The kernel refused.
+    pub fn keep_networks(&self) -> Result<(), SystemError> {
+        self.host.keep_routes()
     }
 
     /// Asks the kernel whether everything is still in place.

@@ -6,6 +6,7 @@ pub(crate) mod flows;
 mod journal;
 pub(crate) mod links;
 pub(crate) mod netlink;
+pub(crate) mod routes;
 mod sysctl;
 mod tc;
 
@@ -18,6 +19,7 @@ use crate::kernel::{EGRESS, INGRESS, Programs};
 use crate::{AttachError, SystemError};
 use journal::{Change, Journal};
 use netlink::Netlink;
+use routes::Route;
 use sysctl::{Sysctl, Sysctls};
 use tc::Side;
 
@@ -140,6 +142,25 @@ impl Host {
         Ok(())
     }
 
+    pub(crate) fn add_route(&mut self, route: Route) -> Result<(), SystemError> {
+        self.journal()?
+            .record(Change::Route(route))
+            .during("write the journal of farms")?;
+        self.changes.push(Change::Route(route));
+        self.keep_routes()
+    }
+
+    pub(crate) fn keep_routes(&self) -> Result<(), SystemError> {
+        for change in &self.changes {
+            if let Change::Route(route) = change {
+                route
+                    .add(&self.route)
+                    .during(format!("add the route to the network of {}", route.address))?;
+            }
+        }
+        Ok(())
+    }
+
     /// True while the filters and the addresses of [`Host::install`] are there.
     pub(crate) fn is_installed(&self, interface: u32, addresses: &[IpAddr]) -> io::Result<bool> {
         let present = links::addresses(&self.route)?;
@@ -177,6 +198,7 @@ impl Host {
             match *change {
                 Change::Address(address) => links::remove_address(route, address)
                     .during(format!("remove {address} from lo")),
+                Change::Route(added) => added.remove(route).during("remove a route"),
                 Change::Filters { interface } => {
                     tc::remove_filters(route, interface, &self.farm).during("remove the tc filters")
                 }

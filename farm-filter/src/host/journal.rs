@@ -9,6 +9,7 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use super::routes::Route;
 use super::sysctl::Sysctl;
 
 const FILE_NAME: &str = "farm-filter.journal";
@@ -19,6 +20,7 @@ pub(super) enum Change {
     Clsact { interface: u32 },
     Filters { interface: u32 },
     Address(IpAddr),
+    Route(Route),
 }
 
 impl Change {
@@ -32,6 +34,14 @@ impl Change {
                 interface: value.parse().ok()?,
             },
             "address" => Change::Address(value.parse().ok()?),
+            "route" => {
+                let mut fields = value.split('\t');
+                Change::Route(Route {
+                    interface: fields.next()?.parse().ok()?,
+                    address: fields.next()?.parse().ok()?,
+                    prefix_length: fields.next()?.parse().ok()?,
+                })
+            }
             name => Change::Sysctl {
                 which: Sysctl::ALL.into_iter().find(|each| each.name() == name)?,
                 before: value.parse().ok()?,
@@ -46,6 +56,11 @@ impl fmt::Display for Change {
             Change::Sysctl { which, before } => write!(f, "{}\t{before}", which.name()),
             Change::Clsact { interface } => write!(f, "clsact\t{interface}"),
             Change::Filters { interface } => write!(f, "filters\t{interface}"),
+            Change::Route(route) => write!(
+                f,
+                "route\t{}\t{}\t{}",
+                route.interface, route.address, route.prefix_length
+            ),
             Change::Address(address) => write!(f, "address\t{address}"),
         }
     }

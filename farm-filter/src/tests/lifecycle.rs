@@ -219,3 +219,21 @@ fn a_killed_daemon_falls_silent_and_its_leftovers_go() {
         assert_eq!(snapshot(server), before);
     }
 }
+
+#[test]
+fn the_route_of_a_netmask_comes_back_and_goes_with_the_farm() {
+    let Some(network) = Network::new() else {
+        return;
+    };
+    let server = &network.servers[0];
+    let mut filter = serve(&network, 100);
+    let has_route = || server.sh("ip route").contains("198.51.100.0/24 dev lan");
+    filter.add_network([198, 51, 100, 9].into(), 24).unwrap();
+    server.sh("ip route del 198.51.100.0/24");
+    assert!(!has_route());
+    filter.keep_networks().unwrap();
+    assert!(has_route());
+    let settings = network.settings(100, 0, Delivery::Flooded);
+    server.within(|| remove_leftovers(&settings.name, &settings.run_dir).unwrap());
+    assert!(!has_route());
+}
