@@ -5,6 +5,7 @@ pub(crate) mod apply_error;
 pub(crate) mod aside;
 pub(crate) mod content;
 pub(crate) mod errno;
+pub(crate) mod inner_mounts;
 pub(crate) mod mount_table;
 pub(crate) mod proc_path;
 
@@ -14,9 +15,13 @@ mod doubt;
 mod epoch_file;
 mod identity;
 mod inode_key;
+pub(crate) mod journaling;
 mod local_files;
 mod opened;
+mod probing;
 mod sealed;
+mod unmarked;
+mod walk;
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -30,6 +35,7 @@ use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::copy::aside::{Aside, Keeper};
+use crate::journal::Journal;
 use crate::{Epoch, Tuning};
 pub(crate) use custody::{Custody, Foreign, MovedIn};
 use disk::Disk;
@@ -37,10 +43,12 @@ pub use epoch_file::EpochError;
 use epoch_file::EpochFile;
 pub(crate) use identity::ATTRIBUTE as OWN_ATTRIBUTE;
 use identity::{CopyIdentity, NotThisCopy};
+pub use inner_mounts::MountInside;
 pub(crate) use inode_key::InodeKey;
 pub(crate) use local_files::Border;
 pub use local_files::LocalFiles;
 pub use sealed::SealedError;
+pub(crate) use unmarked::Unmarked;
 
 /// How long a mounted file system may take to say that it is alive.
 const ALIVE_WITHIN: Duration = Duration::from_secs(2);
@@ -164,6 +172,10 @@ impl OpenError {
     }
 }
 
+/// Names one use of a copy, as primary or as secondary.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub(crate) struct UseId(u64);
+
 /// A copy of the replicated directory. Its descriptors lead below whatever is mounted over the directory later.
 #[derive(Debug)]
 pub struct Copy {
@@ -175,6 +187,11 @@ pub struct Copy {
     disk: Disk,
     custody: Arc<Custody>,
     aside: Aside,
+    pub(crate) journal: Arc<Journal>,
+    pub(crate) unmarked: Arc<Unmarked>,
+    mounted_note: PathBuf,
+    /// Advances when a use begins or ends, and is locked meanwhile.
+    current_use: Mutex<UseId>,
     is_beside_state: bool,
     epoch: Mutex<EpochFile>,
 }
@@ -187,6 +204,7 @@ impl Copy {
     pub fn open(config: CopyConfig) -> Result<Arc<Copy>, OpenError> {
         let (directory, root, epoch) = identify(&config)?;
         let was_used = epoch.epoch() > Epoch(0);
+        inner_mounts::warn(&config, &root, &directory);
         let disk =
             Disk::open(&root, &config.run_dir, &directory).map_err(|errno| OpenError::Io {
                 action: "open",
@@ -197,7 +215,15 @@ impl Copy {
         raise_descriptor_limit();
         let root = Arc::new(root);
         let custody = Arc::new(Custody::open(&config.state_dir, was_used));
-        let aside = Aside::locate(&directory, &config.state_dir, Arc::clone(&custody), &root);
+        let journal =
+            journaling::open(&config, &root, &custody).map_err(|source| OpenError::Io {
+                action: "remove the journal in",
+                path: config.state_dir.clone(),
+                source,
+            })?;
+        let (journal, mounted_note) = (Arc::new(journal), opened::mounted_note(&config));
+        let mut aside = Aside::locate(&directory, &config.state_dir, Arc::clone(&custody), &root);
+        aside.journal = Some(Arc::clone(&journal));
         opened::note(&config.run_dir, &config.state_dir).map_err(|source| OpenError::Io {
             action: "note in",
             path: config.run_dir,
@@ -215,6 +241,10 @@ impl Copy {
             disk,
             custody,
             aside,
+            journal,
+            unmarked: Arc::default(),
+            mounted_note,
+            current_use: Mutex::default(),
             is_beside_state,
             epoch: Mutex::new(epoch),
         }))
@@ -328,7 +358,13 @@ impl Copy {
 
     /// Counts everything that was changed until now as changed by replication.
     pub fn excuse_changes(&self) {
-        self.custody.excuse();
+        // The journal has no marks of these changes, and nothing will show them afterwards.
+        match self.search_for(&self.custody.foreign_now(), &|| false) {
+            Ok(()) => self.custody.excuse(),
+            Err(error) => {
+                tracing::warn!(module = self.module, %error, "could not remove the journal: changed files may be set aside")
+            }
+        }
     }
 
     /// The newest epoch in which the copy with these directories took part before the machine started, also while its own directory is
@@ -357,13 +393,29 @@ impl Copy {
     }
 
     /// Notes that replication writes to this copy from now on, until [`Copy::end_use`].
-    pub(crate) fn begin_use(&self, leads: bool) {
+    pub(crate) fn begin_use(&self, leads: bool) -> UseId {
+        let mut current = self.current_use.lock();
+        current.0 += 1;
+        // The end of the use before may be late, and its checkpoint must not go on.
+        self.journal.end_use();
         self.custody.begin(leads);
+        *self.unmarked.unexamined.lock() = self.custody.foreign_now();
+        self.journal.begin_use(self.tuning.get().zone_bytes);
+        opened::set_mounted(&self.mounted_note, true);
+        *current
     }
 
-    /// Notes that replication does not write any more: later changes are foreign.
-    pub(crate) fn end_use(&self) {
+    /// Notes that replication does not write any more: later changes are foreign. Does nothing when that use is over.
+    pub(crate) fn end_use(&self, use_id: UseId) {
+        let mut current = self.current_use.lock();
+        if *current != use_id {
+            return;
+        }
+        current.0 += 1;
+        self.journal.end_use();
+        self.unmarked.wait_for_stamp();
         self.custody.end();
+        opened::set_mounted(&self.mounted_note, false);
     }
 
     /// Notes that this copy and the other one are equal.
@@ -430,7 +482,7 @@ fn identify(config: &CopyConfig) -> Result<(PathBuf, OwnedFd, EpochFile), OpenEr
     if !config.directory.is_absolute() {
         return Err(OpenError::Relative(config.directory.clone()));
     }
-    detach_dead_mounts(&config.directory)?;
+    detach_dead_mounts(config)?;
     let directory = canonical(&config.directory)?;
     let root = open_root(&directory)?;
     check_proc()?;
@@ -445,8 +497,9 @@ fn identify(config: &CopyConfig) -> Result<(PathBuf, OwnedFd, EpochFile), OpenEr
 }
 
 /// Mounts of a daemon that was killed answer ENOTCONN for ever; several may lie on top of each other.
-fn detach_dead_mounts(directory: &Path) -> Result<(), OpenError> {
+fn detach_dead_mounts(config: &CopyConfig) -> Result<(), OpenError> {
     const DEAD_MOUNTS_MAX: usize = 16;
+    let directory = &config.directory;
     for _ in 0..DEAD_MOUNTS_MAX {
         if !is_dead(directory)? {
             return Ok(());
@@ -456,6 +509,7 @@ fn detach_dead_mounts(directory: &Path) -> Result<(), OpenError> {
             path: directory.to_owned(),
             source,
         })?;
+        opened::set_mounted(&opened::mounted_note(config), false);
         tracing::info!(directory = %directory.display(), "detached the mount of a daemon that is gone");
     }
     Ok(())

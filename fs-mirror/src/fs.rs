@@ -4,6 +4,7 @@
 //! the locks, and the caller completes the request ([`Changed`]). The application is answered when every copy that must
 //! have the change has it.
 //!
+//! * Before anything else a request takes a share of the journal, and before the local change it marks that there (`marking`).
 //! * The namespace lock orders changes of names; it is held across the local operation and its shipping.
 //! * The order lock of an object orders changes of its data and attributes. Taken after the namespace lock, never before.
 //! * A change of an object that the secondary does not know is not shipped: the resync or `binding` describes it later.
@@ -13,6 +14,8 @@ pub mod shipping;
 mod attributes;
 mod binding;
 pub(crate) mod blocks;
+mod copy_range;
+pub(crate) mod covered;
 mod creator;
 pub(crate) mod descriptors;
 mod dir_read;
@@ -26,28 +29,36 @@ mod inode_write;
 pub(crate) mod inodes;
 pub(crate) mod listing;
 mod local;
+mod marking;
 mod names;
 mod on_behalf;
 mod rename;
 pub(crate) mod room;
 mod times;
+mod unbinding;
+pub(crate) mod unnamed;
 mod xattr;
 
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Deref;
 use std::os::fd::OwnedFd;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLockReadGuard};
 use rustix::fs::{Mode, OFlags, ResolveFlags, Stat, fstat, openat2};
 
+use crate::copy::Unmarked;
 use crate::copy::{Border, Copy, errno};
 use crate::fs::shipping::{Completion, Shipping, Ticket};
 use crate::gate::Gate;
+use crate::journal::Journal;
+use crate::journal::marks::Marked;
 use crate::stream::change::{Change, FileId};
 
 pub use crate::copy::errno::{DiskFault, Errno};
 pub use attributes::{KernelAttributes, SetAttributes, TimeChange};
+pub use copy_range::Copying;
 pub use creator::Caller;
 pub use dir_stream::Listed;
 pub use dir_write::NewObject;
@@ -96,10 +107,13 @@ pub type OnFault = Box<dyn Fn(DiskFault) + Send + Sync>;
 /// The file system over one copy.
 pub struct Fs<C: Completion> {
     access: MountAccess,
+    gathers_writes: bool,
     gate: Arc<Gate>,
     shipping: Arc<dyn Shipping<C>>,
     on_fault: OnFault,
     on_stale: OnceLock<OnStale>,
+    /// See [`Fs::while_mounting`].
+    is_mounting: AtomicBool,
     inodes: InodeTable,
     files: Handles<OpenFile>,
     directories: Handles<DirectoryHandle>,
@@ -115,6 +129,18 @@ pub struct Fs<C: Completion> {
     listed_count: AtomicU64,
     /// The session whose resync still takes what listings find; 0: none. Changed under the namespace lock.
     listing_session: AtomicU64,
+    /// The marks of directories that are bound and not listed yet. One without an entry is listed as a whole.
+    unlisted: Mutex<HashMap<FileId, Marked>>,
+    /// Files that the secondary lost with their listed names, until the resync lists another one.
+    forgotten: Mutex<HashSet<NodeId>>,
+    /// The session in which objects may be unbound; 0: none.
+    unbinding_session: AtomicU64,
+    /// The session that binds on use although it began with a resync; 0: none.
+    on_use_session: AtomicU64,
+    /// An object was changed whose name is not known. Only a resync that lists everything binds it.
+    needs_whole_listing: AtomicBool,
+    journal: Arc<Journal>,
+    unmarked: Arc<Unmarked>,
 }
 
 impl<C: Completion> std::fmt::Debug for Fs<C> {
@@ -157,10 +183,12 @@ impl<C: Completion> Fs<C> {
             .map_err(|e| Errno::from_io_error(&e).unwrap_or(Errno::IO))?;
         Ok(Fs {
             access,
+            gathers_writes: access == MountAccess::ReadWrite && copy.tuning().get().gathers_writes,
             gate,
             shipping,
             on_fault,
             on_stale: OnceLock::new(),
+            is_mounting: AtomicBool::new(false),
             inodes: InodeTable::new(root, descriptors)?,
             files: Handles::default(),
             directories: Handles::default(),
@@ -172,12 +200,37 @@ impl<C: Completion> Fs<C> {
             found: Mutex::default(),
             listed_count: AtomicU64::new(0),
             listing_session: AtomicU64::new(0),
+            unlisted: Mutex::default(),
+            forgotten: Mutex::default(),
+            unbinding_session: AtomicU64::new(0),
+            needs_whole_listing: AtomicBool::new(false),
+            on_use_session: AtomicU64::new(0),
+            journal: Arc::clone(&copy.journal),
+            unmarked: Arc::clone(&copy.unmarked),
         })
     }
 
     /// The access that applications have here.
     pub fn access(&self) -> MountAccess {
         self.access
+    }
+
+    /// True when the kernel answers writes from its page cache, and passes them on later.
+    pub(crate) fn gathers_writes(&self) -> bool {
+        self.gathers_writes
+    }
+
+    /// The paths of the files that somebody has open for writing, from the root, and the number of those whose name was not found.
+    pub(crate) fn written_paths(&self) -> (BTreeSet<Vec<u8>>, usize) {
+        let (mut paths, mut unknown) = (BTreeSet::new(), HashSet::new());
+        for file in self.files.all().iter().filter(|file| file.is_writable) {
+            if let Some(path) = self.checked_path(&file.inode) {
+                paths.insert(path);
+            } else if !file.inode.is_gone() {
+                unknown.insert(file.inode.node);
+            }
+        }
+        (paths, unknown.len())
     }
 
     /// The files that somebody has open.
@@ -230,6 +283,12 @@ impl<C: Completion> Fs<C> {
         Ok(())
     }
 
+    /// Takes a share of the journal. The next role waits only for requests that have one, so a request that hung before must end here.
+    fn changing(&self) -> Result<RwLockReadGuard<'_, ()>, Errno> {
+        let share = self.journal.changing();
+        (!self.gate.is_fenced()).then_some(share).ok_or(Errno::IO)
+    }
+
     /// Lets in a request that takes `bytes` of the disk, or less.
     fn admit_growth(&self, bytes: usize) -> Result<(), Errno> {
         self.admit_change(SMALL_CHANGE_BYTES + bytes)?;
@@ -250,7 +309,15 @@ impl<C: Completion> Fs<C> {
         }
     }
 
-    /// The same for a sync.
+    /// Reports that a sync of the whole copy has failed.
+    pub(crate) fn note_failed_sync(&self, errno: Errno) {
+        (self.on_fault)(DiskFault {
+            operation: "syncfs",
+            errno,
+        });
+    }
+
+    /// As [`Fs::checked`], for a sync.
     fn synced(&self, operation: &'static str, result: Result<(), Errno>) -> Result<(), Errno> {
         result.inspect_err(|&errno| {
             if errno::is_failed_sync(errno) {
@@ -286,9 +353,12 @@ impl<C: Completion> Fs<C> {
     /// Opens the object `name`, without following a link and without leaving the tree.
     fn open_child(&self, parent: &Inode, name: &[u8]) -> Result<(OwnedFd, Stat), Errno> {
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS | ResolveFlags::NO_XDEV;
+        let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
         let parent = parent.fd()?;
-        let open = || openat2(&*parent, name, flags, Mode::empty(), resolve);
+        let open = || match openat2(&*parent, name, flags, Mode::empty(), resolve) {
+            Err(Errno::XDEV) => covered::open_covered(self.border.as_ref(), &parent, name),
+            opened => opened,
+        };
         let fd = self.inodes.descriptors().with_room(open)?;
         let stat = fstat(&fd)?;
         // Subvolumes have a device of their own without being mounted.
@@ -299,11 +369,12 @@ impl<C: Completion> Fs<C> {
         }
     }
 
-    fn attributes_of(&self, stat: Stat) -> KernelAttributes {
-        KernelAttributes {
-            node: self.inodes.node_of(stat.st_ino),
-            stat,
+    fn attributes_of(&self, mut stat: Stat) -> KernelAttributes {
+        let node = self.inodes.node_of(stat.st_ino);
+        if node == NodeId::ROOT {
+            self.unmarked.hide_stamp(&mut stat);
         }
+        KernelAttributes { node, stat }
     }
 
     /// Gives back references to an object, and ships a `Forget` when the object is gone for good.

@@ -11,6 +11,7 @@ mod epoch;
 pub mod fs;
 pub mod gate;
 mod group;
+mod journal;
 pub mod mount;
 pub mod primary;
 pub mod secondary;
@@ -29,7 +30,7 @@ pub use group::{
     AsideGroup, CopyGroup, PrimaryGroup, SecondaryGroup, StreamName, is_state_of_directory,
     state_of_directory,
 };
-pub use primary::resync::Progress;
+pub use primary::resync::{Progress, ResyncLimit, ResyncPhase};
 pub use primary::{DrainError, Primary, PrimaryEvent, PrimaryOptions, StopError, Unmount};
 pub use secondary::{Secondary, SecondaryEvent};
 pub use stream::link::Link;

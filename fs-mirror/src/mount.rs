@@ -6,7 +6,11 @@
 pub mod fuse;
 
 mod control;
+mod inner;
+mod program;
+mod served;
 mod watch;
+mod writeback;
 
 use std::ffi::CString;
 use std::io;
@@ -18,7 +22,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use fuser::{BackgroundSession, Config, INodeNo, Notifier, Session, SessionACL};
+use fuser::{Config, INodeNo, Notifier, Session, SessionACL};
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
@@ -27,8 +31,10 @@ use rustix::process::{getgid, getuid};
 use crate::copy::mount_table;
 use crate::fs::{Fs, MountAccess};
 use crate::mount::fuse::{Answer, Frontend};
+pub use served::abort_all;
 use watch::MountWatch;
 pub use watch::OnLost;
+pub(crate) use writeback::write_back;
 
 /// How many threads read requests unless asked otherwise.
 pub const THREADS_DEFAULT: usize = 4;
@@ -100,10 +106,13 @@ pub struct Mount {
     directory: PathBuf,
     /// Under this number the kernel lists the connection.
     connection: Option<u32>,
-    session: BackgroundSession,
+    session: thread::JoinHandle<io::Result<()>>,
     watch: Option<MountWatch>,
     fs: Arc<Fs<Answer>>,
     notifier: Notifier,
+    /// Where we have bound other file systems inside.
+    inner: Vec<PathBuf>,
+    _served: served::Served,
 }
 
 impl Mount {
@@ -139,16 +148,23 @@ impl Mount {
                 tracing::debug!(%error, "the kernel does not know the object");
             }
         }));
-        let session = session.spawn();
+        // Our own thread, because fuser's handle waits without a bound when it is dropped.
+        let session = thread::Builder::new()
+            .name("mirror-fuse".into())
+            .spawn(move || session.run());
         let session = session.map_err(|error| given_up(directory, failed(error)))?;
-        Ok(Mount {
+        let mut mount = Mount {
             directory: directory.to_owned(),
             connection: mount_table::connection_of(directory),
             session,
             watch: None,
+            _served: served::Served::note(directory),
             fs,
             notifier,
-        })
+            inner: Vec::new(),
+        };
+        mount.bind_inner();
+        Ok(mount)
     }
 
     /// Calls `on_lost` when somebody else takes the mount off, or mounts something over it.
@@ -165,7 +181,7 @@ impl Mount {
     /// True when no thread answers requests any more, because somebody else has ended the connection, as `umount -f`
     /// does.
     pub fn has_ended(&self) -> bool {
-        self.session.guard.is_finished()
+        self.session.is_finished()
     }
 
     /// True when the path leads to our mount. Otherwise unmounting would take off the mount below it, perhaps the disk
@@ -184,11 +200,14 @@ impl Mount {
     /// Takes the mount off. Never blocks longer than the deadline and a few seconds.
     ///
     /// # Errors
-    /// See [`UnmountError`]. The mount is given back; after `Busy` it is as it was.
-    pub fn stop(self, how: MountEnd) -> Result<(), (UnmountError, Box<Mount>)> {
+    /// See [`UnmountError`]. The mount is given back; after `Busy` it serves on, without the mounts inside.
+    pub fn stop(mut self, how: MountEnd) -> Result<(), (UnmountError, Box<Mount>)> {
         self.set_leaving(true);
         let outcome = match (how, self.is_in_place()) {
-            (MountEnd::Clean(within), true) => unmount_when_unused(&self.directory, within),
+            (MountEnd::Clean(within), true) => {
+                self.unbind_inner();
+                unmount_when_unused(&self.directory, within)
+            }
             (MountEnd::Abort, true) => abort(&self.directory, self.connection),
             // Applications may have written to the directory without this file system.
             (MountEnd::Clean(_), false) => {

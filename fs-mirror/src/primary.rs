@@ -2,8 +2,11 @@
 //! secondary that comes (back).
 
 pub mod acknowledgement;
+mod dialogue;
+mod journaling;
 pub mod replicator;
 pub mod resync;
+pub mod verify;
 
 #[cfg(test)]
 mod tests;
@@ -20,18 +23,20 @@ use crate::Aside;
 use crate::Copy;
 use crate::Epoch;
 use crate::Gate;
-use crate::copy::EpochError;
 use crate::copy::errno::is_disk_failure;
+use crate::copy::{EpochError, UseId};
 use crate::fs::shipping::{Shipping, Ticket};
 use crate::fs::{DiskFault, Errno, Fs, MountAccess};
 use crate::mount::fuse::Answer;
 use crate::mount::{self, Mount, MountError, THREADS_DEFAULT, UnmountError};
+use crate::primary::dialogue::Dialogue;
+use crate::primary::journaling::Journaling;
 use crate::primary::replicator::{
     AdditionHold, AttachError, LossCause, Replicator, ReplicatorEvent, StaleRecord, WaitError,
 };
 use crate::primary::resync::source::{ResyncOutcome, ResyncSource};
 use crate::primary::resync::{Progress, ResyncListener};
-use crate::stream::change::FileId;
+
 use crate::stream::link::Link;
 use crate::stream::stats::ReplicationStats;
 use crate::stream::wire::{Hello, Start};
@@ -44,6 +49,12 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(10);
 
 /// How often modification times of files that stay open are shipped.
 const TIMES_SWEPT_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a clean end waits for its checkpoint. Both copies are on their disks by then.
+const CHECKPOINT_WITHIN: Duration = Duration::from_millis(500);
+
+/// How long an abort waits for each of its threads. They change no file of the copy, and may wait for the lock of a write that hangs.
+const THREAD_ABORTS_WITHIN: Duration = Duration::from_millis(200);
 
 /// How a primary can be tuned.
 #[derive(Clone, Copy, Debug)]
@@ -113,6 +124,9 @@ pub type PrimaryEventSink = Box<dyn Fn(PrimaryEvent) + Send + Sync>;
 /// Why a server could not become primary.
 #[derive(Debug, thiserror::Error)]
 pub enum PrimaryStartError {
+    /// A hung write may change this copy at any time, and the other copy would not follow.
+    #[error("a write from this server's last time as primary still waits for the disk")]
+    FormerWrite,
     /// The epoch is old, or cannot be made durable.
     #[error("make the epoch durable")]
     Epoch(#[from] EpochError),
@@ -176,6 +190,7 @@ pub enum StopError {
 /// A primary that runs.
 pub struct Primary {
     copy: Arc<Copy>,
+    use_id: UseId,
     gate: Arc<Gate>,
     fs: Arc<Fs<Answer>>,
     replicator: Arc<Replicator<Answer>>,
@@ -185,6 +200,8 @@ pub struct Primary {
     drained_to: Mutex<Ticket>,
     is_confirmed: AtomicBool,
     resync: Mutex<Option<Resync>>,
+    /// The dialogue of the last session.
+    dialogue: Mutex<Arc<Dialogue>>,
     /// The last resync, for [`Primary::progress`]. Its lock is never held across network or disk.
     shown: Mutex<Option<Arc<ResyncSource<Answer>>>>,
     sweeper: Sweeper,
@@ -210,6 +227,9 @@ impl Primary {
         events: PrimaryEventSink,
         options: PrimaryOptions,
     ) -> Result<Primary, PrimaryStartError> {
+        if copy.journal.standing_still().is_none() {
+            return Err(PrimaryStartError::FormerWrite);
+        }
         copy.persist_epoch(epoch)?;
         let events = Arc::new(events);
         let replicator = Replicator::start(
@@ -231,12 +251,12 @@ impl Primary {
         let fs = Arc::new(fs.map_err(PrimaryStartError::Directory)?);
         let sweeper = Sweeper::start(Arc::clone(&fs)).map_err(PrimaryStartError::Thread)?;
         let mut mount = Mount::start(Arc::clone(&fs), copy.directory(), options.threads)?;
-        copy.begin_use(true);
-        let watched = mount.watch(on_mount_lost(&copy, &gate, &replicator, &events));
+        let use_id = copy.begin_use(true);
+        let watched = mount.watch(on_mount_lost(&copy, use_id, &gate, &replicator, &events));
         if let Err(error) = watched {
             // Nothing was served yet.
             let _ = mount.stop(mount::MountEnd::Abort);
-            copy.end_use();
+            copy.end_use(use_id);
             return Err(PrimaryStartError::Thread(error));
         }
         tracing::info!(
@@ -248,6 +268,7 @@ impl Primary {
         let (mount, resync) = (Mutex::new(Some(mount)), Mutex::default());
         Ok(Primary {
             copy,
+            use_id,
             gate,
             fs,
             replicator,
@@ -256,6 +277,7 @@ impl Primary {
             drained_to: Mutex::new(Ticket::NotShipped),
             is_confirmed: AtomicBool::new(false),
             resync,
+            dialogue: Mutex::default(),
             shown: Mutex::default(),
             sweeper,
         })
@@ -269,17 +291,19 @@ impl Primary {
     pub fn attach(&self, link: Link, hello: Hello) -> Result<(), AttachError> {
         let mut resync = self.resync.lock();
         if hello.start == Start::Identical {
-            return self.replicator.attach(link, &hello, Arc::new(InSync));
+            let journaling = self.begin_session(link, &hello, Dialogue::default())?;
+            journaling.start_checkpoints(self.copy.journal.checkpoints().len() != 1);
+            return Ok(());
         }
         let source = ResyncSource::new(Arc::clone(&self.fs), Arc::clone(&self.copy), hello.session);
-        self.replicator
-            .attach(link, &hello, Arc::clone(&source) as Arc<dyn ResyncListener>)?;
+        let dialogue = Dialogue::with_resync(Arc::clone(&source) as Arc<dyn ResyncListener>);
+        let journaling = self.begin_session(link, &hello, dialogue)?;
         // The session of the previous resync is over, so that resync is about to end.
         if let Some(before) = resync.take() {
             before.end();
         }
         let thread = self
-            .run_resync(Arc::clone(&source), hello.session)
+            .run_resync(Arc::clone(&source), journaling)
             .map_err(|error| {
                 self.replicator.end_session();
                 AttachError::Thread(error)
@@ -287,6 +311,38 @@ impl Primary {
         *self.shown.lock() = Some(source);
         *resync = Some(Resync { thread });
         Ok(())
+    }
+
+    fn begin_session(
+        &self,
+        link: Link,
+        hello: &Hello,
+        dialogue: Dialogue,
+    ) -> Result<Journaling<Answer>, AttachError> {
+        let dialogue = Arc::new(dialogue);
+        self.replicator
+            .attach(link, hello, Arc::clone(&dialogue) as _)?;
+        if self.replicator.has_notices(hello.session) {
+            self.fs.allow_unbinding(hello.session);
+        }
+        *self.dialogue.lock() = Arc::clone(&dialogue);
+        Ok(Journaling {
+            copy: Arc::clone(&self.copy),
+            fs: Arc::clone(&self.fs),
+            replicator: Arc::clone(&self.replicator),
+            dialogue,
+            session: hello.session,
+        })
+    }
+
+    /// Makes a checkpoint now if the copies are in sync, and waits for it.
+    pub(crate) fn checkpoint(&self, patience: Duration) {
+        let dialogue = Arc::clone(&self.dialogue.lock());
+        dialogue.ask_for_checkpoint(patience);
+    }
+
+    pub(crate) fn is_checkpointing(&self) -> bool {
+        self.dialogue.lock().is_checkpointing()
     }
 
     /// Ends the running session, if any; `SessionLost` follows.
@@ -310,18 +366,20 @@ impl Primary {
     fn run_resync(
         &self,
         source: Arc<ResyncSource<Answer>>,
-        session: u64,
+        journaling: Journaling<Answer>,
     ) -> io::Result<JoinHandle<()>> {
+        let session = journaling.session;
         let (replicator, events) = (Arc::clone(&self.replicator), Arc::clone(&self.events));
         std::thread::Builder::new()
             .name("mirror-resync".into())
-            .spawn(move || match source.run() {
+            .spawn(move || match source.run(|| journaling.begin_resync()) {
                 ResyncOutcome::Complete {
                     bytes_total,
                     bytes_sent,
                     took,
                 } => {
                     replicator.set_resynced(session);
+                    journaling.start_checkpoints(true);
                     events(PrimaryEvent::Resynced {
                         session,
                         bytes_total,
@@ -387,6 +445,9 @@ impl Primary {
     /// See [`DrainError`].
     pub fn drain(&self, within: Duration) -> Result<(), DrainError> {
         let deadline = Instant::now() + within;
+        if self.mount.lock().is_some() {
+            mount::write_back(&self.fs, self.copy.directory(), within);
+        }
         self.fs.sweep_times();
         let barrier = self.ship_barrier();
         self.sync()?;
@@ -480,12 +541,18 @@ impl Primary {
             Some(mount) => self.unmount(mount, how),
             None => Ok(()),
         };
-        self.sweeper.stop();
-        self.copy.end_use();
+        self.copy.end_use(self.use_id);
+        let patience = match how {
+            Unmount::Clean => SETTLE_WITHIN,
+            Unmount::Abort => THREAD_ABORTS_WITHIN,
+        };
+        self.sweeper.stop(patience);
         // An attempt to attach may be under way. Nothing would end a session that began after this.
         self.replicator.fence();
-        if let Some(resync) = self.resync.lock().take() {
-            resync.end();
+        // That attempt holds the lock while it waits for the resync before.
+        let resync = self.resync.try_lock_for(patience);
+        if let Some(resync) = resync.and_then(|mut resync| resync.take()) {
+            join_within(resync.thread, patience);
         }
         unmounted
     }
@@ -493,8 +560,16 @@ impl Primary {
     fn unmount(&self, mount: Mount, how: Unmount) -> Result<(), StopError> {
         match how {
             Unmount::Clean => match mount.stop(mount::MountEnd::Clean(USERS_LEAVE_WITHIN)) {
-                Ok(()) => Ok(self.settle()?),
+                Ok(()) => {
+                    self.settle()?;
+                    if !self.copy.journal.is_clean() {
+                        self.checkpoint(CHECKPOINT_WITHIN);
+                    }
+                    self.copy.journal.save_fine_marks();
+                    Ok(())
+                }
                 Err((error, mount)) => {
+                    mount::write_back(&self.fs, self.copy.directory(), SETTLE_WITHIN);
                     // Nothing is acknowledged any more, and everything acknowledged before is shipped.
                     self.gate.fence();
                     let (settled, aborted) = (self.settle(), self.abort(*mount));
@@ -567,6 +642,7 @@ fn disk_events(events: &Arc<PrimaryEventSink>, copy: &Arc<Copy>) -> crate::fs::O
 
 fn on_mount_lost(
     copy: &Arc<Copy>,
+    use_id: UseId,
     gate: &Arc<Gate>,
     replicator: &Arc<Replicator<Answer>>,
     events: &Arc<PrimaryEventSink>,
@@ -579,25 +655,28 @@ fn on_mount_lost(
     );
     Box::new(move || {
         gate.fence();
-        copy.end_use();
+        copy.end_use(use_id);
         replicator.fence();
         events(PrimaryEvent::MountLost);
+        copy.note_lost_mount();
     })
 }
 
-/// A session that began in sync has nothing to compare.
-#[derive(Debug)]
-struct InSync;
-
-impl ResyncListener for InSync {
-    fn need_block(&self, _file: FileId, _offset: u64, _length: u32) {}
-
-    fn acknowledged(&self, _seq: u64) {}
-
-    fn session_ended(&self) {}
+/// Waits for the end of `thread`, and leaves it behind after `patience`.
+fn join_within(thread: JoinHandle<()>, patience: Duration) {
+    let deadline = Instant::now() + patience;
+    while !thread.is_finished() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    if !thread.is_finished() {
+        let name = thread.thread().name();
+        tracing::info!(name, "a thread of the former primary has not ended yet");
+    } else if thread.join().is_err() {
+        tracing::error!("a thread of the primary panicked");
+    }
 }
 
-/// Ships the times of files that stay open, now and then.
+/// Ships the times of files that stay open, and unbinds files that nobody uses, now and then.
 struct Sweeper {
     wakeup: Arc<(Mutex<bool>, Condvar)>,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -614,7 +693,10 @@ impl Sweeper {
                 let mut stopped = is_stopped.lock();
                 while !*stopped {
                     changed.wait_for(&mut stopped, crate::tick::until_tick(TIMES_SWEPT_EVERY));
-                    parking_lot::MutexGuard::unlocked(&mut stopped, || fs.sweep_times());
+                    parking_lot::MutexGuard::unlocked(&mut stopped, || {
+                        fs.sweep_times();
+                        fs.limit_bindings();
+                    });
                 }
             })?;
         Ok(Sweeper {
@@ -623,18 +705,17 @@ impl Sweeper {
         })
     }
 
-    fn stop(&self) {
+    fn stop(&self, patience: Duration) {
         *self.wakeup.0.lock() = true;
         self.wakeup.1.notify_all();
         if let Some(thread) = self.thread.lock().take() {
-            // It never panics; were it to, there would be nothing left to stop.
-            let _ = thread.join();
+            join_within(thread, patience);
         }
     }
 }
 
 impl Drop for Sweeper {
     fn drop(&mut self) {
-        self.stop();
+        self.stop(THREAD_ABORTS_WITHIN);
     }
 }

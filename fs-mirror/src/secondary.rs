@@ -17,6 +17,7 @@ use crate::Alone;
 use crate::Copy;
 use crate::Epoch;
 use crate::Gate;
+use crate::copy::UseId;
 use crate::fs::{Fs, MountAccess};
 use crate::mount::{Mount, MountEnd, MountError, THREADS_DEFAULT, UnmountError};
 use crate::secondary::session::{
@@ -27,6 +28,9 @@ use crate::stream::wire::{Hello, RefusalReason, Start};
 
 /// How long readers of the directory may take to leave before they are cut off.
 const READERS_LEAVE_WITHIN: Duration = Duration::from_millis(200);
+
+/// How long a planned stop waits for its checkpoint.
+const CHECKPOINT_WITHIN: Duration = Duration::from_secs(2);
 
 /// Events that the node must handle.
 #[derive(Debug)]
@@ -71,6 +75,7 @@ pub enum SecondaryStartError {
 /// A secondary that runs.
 pub struct Secondary {
     copy: Arc<Copy>,
+    use_id: UseId,
     events: Arc<SecondaryEventSink>,
     mount: Option<Mount>,
     is_mount_lost: Arc<AtomicBool>,
@@ -132,23 +137,25 @@ impl Secondary {
         );
         let fs = Arc::new(fs.map_err(SecondaryStartError::Directory)?);
         let mut mount = Mount::start(fs, copy.directory(), THREADS_DEFAULT)?;
-        copy.begin_use(false);
+        let use_id = copy.begin_use(false);
         let is_mount_lost = Arc::new(AtomicBool::new(false));
         let (lost, told) = (Arc::clone(&is_mount_lost), events.clone());
         let unguarded = Arc::clone(&copy);
         let watched = mount.watch(Box::new(move || {
             lost.store(true, Ordering::Release);
-            unguarded.end_use();
+            unguarded.end_use(use_id);
             told(SecondaryEvent::MountLost);
+            unguarded.note_lost_mount();
         }));
         if let Err(error) = watched {
             // Nobody has read anything yet.
             let _ = mount.stop(MountEnd::Abort);
-            copy.end_use();
+            copy.end_use(use_id);
             return Err(SecondaryStartError::Watch(error));
         }
         Ok(Secondary {
             copy,
+            use_id,
             events,
             mount: Some(mount),
             is_mount_lost,
@@ -185,6 +192,10 @@ impl Secondary {
         if let Some(session) = running.newer_than(hello) {
             link.refuse(RefusalReason::Busy { session })?;
             return Err(AcceptError::Busy { session });
+        }
+        if self.copy.journal.standing_still().is_none() {
+            link.refuse(RefusalReason::NotSecondary)?;
+            return Err(AcceptError::FormerWrite);
         }
         running.finish();
         // The threads of the session before have ended, so they report no more failures of the disk.
@@ -254,6 +265,17 @@ impl Secondary {
         self.on_receipt.allow_through(through);
     }
 
+    /// Prepares a planned stop: after a checkpoint, coming back costs only what is changed from now on.
+    pub fn take_leave(&self) {
+        let has_checkpoint = !self.copy.journal.checkpoints().is_empty();
+        if let Some(followed) = &self.running.lock().session
+            && self.copy.tuning().get().keeps_journal
+            && (has_checkpoint || self.copy.was_equal())
+        {
+            followed.session.ask_for_checkpoint(CHECKPOINT_WITHIN);
+        }
+    }
+
     /// The session and its figures so far.
     pub fn progress(&self) -> SecondaryProgress {
         let running = self.running.lock();
@@ -284,7 +306,7 @@ impl Secondary {
             return Ok(());
         };
         // Nothing is applied any more, and the directory is about to be open to everybody.
-        self.copy.end_use();
+        self.copy.end_use(self.use_id);
         unmount(mount)
     }
 }

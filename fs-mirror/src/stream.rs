@@ -3,7 +3,9 @@
 
 pub mod change;
 pub mod link;
+pub(crate) mod notice;
 pub(crate) mod outbox;
+pub(crate) mod probe;
 pub mod stats;
 pub mod wire;
 
@@ -16,3 +18,7 @@ pub const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
 pub const IN_FLIGHT_FRAMES_MAX: usize = 64 << 10;
 /// A link on which nothing was sent for so long carries a ping.
 pub const PING_AFTER: Duration = Duration::from_millis(150);
+/// The time between two pings of a primary that has nothing to send. The secondary bears three times as much silence.
+pub(crate) const PING_AT_REST: Duration = Duration::from_millis(900);
+/// The same for the pongs of a secondary, by which the primary judges the link.
+pub(crate) const PONG_AT_REST: Duration = Duration::from_millis(300);

@@ -154,7 +154,7 @@ impl TestCopy {
         local_files: Option<crate::LocalFiles>,
     ) -> TestCopy {
         let data = directory.path().join("data");
-        std::fs::create_dir(&data).unwrap();
+        std::fs::create_dir_all(&data).unwrap();
         let config = CopyConfig {
             module: "test".into(),
             directory: data,
@@ -167,6 +167,15 @@ impl TestCopy {
             copy: Copy::open(config).unwrap(),
             directory,
         }
+    }
+
+    /// The same copy in the next run of the daemon.
+    pub(crate) fn reopened(self) -> TestCopy {
+        eventually("the threads of the copy have ended", || {
+            Arc::strong_count(&self.copy) == 1
+        });
+        drop(self.copy);
+        TestCopy::on(self.directory)
     }
 
     pub(crate) fn path(&self) -> PathBuf {

@@ -14,6 +14,8 @@ pub struct TuningValues {
     pub resync_bytes_per_second: Option<u64>,
     /// A resync logs each file of which it sends something.
     pub logs_resynced_files: bool,
+    /// The kernel of the primary gathers writes in its page cache. Counts from the next mount.
+    pub gathers_writes: bool,
     /// Threads of a secondary that compare and write, beside the receiving one. Counts from the next session.
     pub workers: usize,
     /// A change that requests wait for and that is not acknowledged for so long makes the peer too slow to keep.
@@ -22,6 +24,14 @@ pub struct TuningValues {
     pub acknowledge_resync_max: Duration,
     /// A peer that does not take the frames of one sending for so long is too slow as well.
     pub send_max: Option<Duration>,
+    /// False: every resync compares all files.
+    pub keeps_journal: bool,
+    /// The unit of fine marks in the journal, in bytes; not zero. Counts from the next mount.
+    pub zone_bytes: u64,
+    /// The most that a resync compares or sends in one frame, in bytes: from 4 KiB to 1 MiB.
+    pub block_bytes: u64,
+    /// A resync makes the secondary sync a file after so many blocks.
+    pub blocks_between_syncs: Option<u64>,
 }
 
 impl Default for TuningValues {
@@ -29,10 +39,15 @@ impl Default for TuningValues {
         TuningValues {
             resync_bytes_per_second: None,
             logs_resynced_files: false,
+            gathers_writes: false,
             workers: 2,
             acknowledge_max: Duration::from_secs(30),
             acknowledge_resync_max: Duration::from_secs(600),
             send_max: None,
+            keeps_journal: true,
+            zone_bytes: 4096,
+            block_bytes: 128 << 10,
+            blocks_between_syncs: None,
         }
     }
 }
@@ -51,7 +66,8 @@ impl Tuning {
         *self.values.lock() = values;
     }
 
-    pub(crate) fn get(&self) -> TuningValues {
+    /// The limits in force.
+    pub fn get(&self) -> TuningValues {
         *self.values.lock()
     }
 

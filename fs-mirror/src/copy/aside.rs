@@ -65,6 +65,7 @@ pub struct Aside {
     root: Weak<OwnedFd>,
     /// Keeps a local file from joining a set while that is removed for being empty.
     pub(super) tidying: Arc<Mutex<()>>,
+    pub(super) journal: Option<Arc<crate::journal::Journal>>,
 }
 
 /// How much there is.
@@ -129,6 +130,7 @@ impl Aside {
             custody,
             root: Arc::downgrade(root),
             tidying: Arc::default(),
+            journal: None,
         }
     }
 
@@ -202,6 +204,11 @@ impl Aside {
     /// # Errors
     /// Something cannot be removed; the rest may be gone.
     pub fn discard(&self, since: Epoch) -> io::Result<bool> {
+        if let Some(journal) = &self.journal
+            && !self.custody.foreign_now().is_nothing()
+        {
+            journal.give_up("changes by hand were given up")?;
+        }
         self.custody.give_up(since);
         match fs::remove_dir_all(self.directory_of(since)) {
             Ok(()) => {
@@ -283,6 +290,11 @@ impl Aside {
             self.custody.note_by_hand();
         }
         Ok(is_changed)
+    }
+
+    /// Makes [`Aside::is_changed_by_hand`] true until the copies are equal, also for the next daemon.
+    pub fn note_by_hand(&self) {
+        self.custody.note_by_hand();
     }
 
     /// From now on every file that is in the copy is set aside before it changes, until the copy equals its primary's.

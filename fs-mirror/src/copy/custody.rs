@@ -178,6 +178,8 @@ struct CustodyFile {
     state: Mutex<CustodyState>,
     /// Locked while the file is replaced. A takeover needs the other lock, which must not wait for a slow disk.
     saving: Mutex<()>,
+    /// Keeps touches in order. Taken under the lock of the state.
+    touching: Mutex<()>,
     ended: Condvar,
 }
 
@@ -221,6 +223,7 @@ impl Custody {
                 is_by_hand: directory.join(BY_HAND).exists(),
             }),
             saving: Mutex::default(),
+            touching: Mutex::default(),
             ended: Condvar::new(),
         }))
     }
@@ -246,6 +249,11 @@ impl Custody {
         }
         let shared = Arc::clone(&self.0);
         in_background(move || shared.touch_until_the_end_of(of_use));
+    }
+
+    /// True when the file was read, or has been written since.
+    pub(super) fn is_on_disk(&self) -> bool {
+        self.0.state.lock().saved.is_some()
     }
 
     /// Notes that replication does not write any more.
@@ -403,6 +411,11 @@ impl Custody {
 }
 
 impl Foreign {
+    /// True when times do not show what is foreign.
+    pub(crate) fn has_clock_gone_back(&self) -> bool {
+        self.gaps.iter().any(|gap| gap.to < gap.from)
+    }
+
     pub(crate) fn is_nothing(&self) -> bool {
         self.gaps.is_empty()
     }
@@ -430,7 +443,9 @@ impl CustodyFile {
                 return;
             }
             if state.is_saved() {
-                self.touch(&state);
+                // The agent reads the state at each look, and must not wait for a disk that hangs.
+                let turn = self.touching.lock();
+                MutexGuard::unlocked(&mut state, || self.set_time(now() + USED_AHEAD_NS, turn));
             } else if let Err(error) = MutexGuard::unlocked(&mut state, || self.replace()) {
                 tracing::debug!(%error, "could not save when this copy was out of use: trying again");
             }
@@ -444,6 +459,10 @@ impl CustodyFile {
             return;
         }
         let until = state.out_since.unwrap_or_else(|| now() + USED_AHEAD_NS);
+        self.set_time(until, self.touching.lock());
+    }
+
+    fn set_time(&self, until: UnixNs, _turn: MutexGuard<'_, ()>) {
         let time = Timespec {
             tv_sec: until.div_euclid(1_000_000_000),
             tv_nsec: until.rem_euclid(1_000_000_000),

@@ -22,12 +22,32 @@ type IsLocal = dyn Fn(&Path, bool) -> bool + Send + Sync;
 
 /// Says which objects are not replicated.
 #[derive(Clone)]
-pub struct LocalFiles(Arc<IsLocal>);
+pub struct LocalFiles {
+    is_local: Arc<IsLocal>,
+    /// Tells this rule from the one that the journal was kept under.
+    pub(super) digest: u64,
+}
 
 impl LocalFiles {
     /// `is_local` gets a relative path, and whether it names a directory. Everything below a local directory must be local.
     pub fn new(is_local: impl Fn(&Path, bool) -> bool + Send + Sync + 'static) -> LocalFiles {
-        LocalFiles(Arc::new(is_local))
+        LocalFiles {
+            is_local: Arc::new(is_local),
+            digest: 1,
+        }
+    }
+
+    /// True when the rule names this path as a whole. Only then is a directory below it local.
+    pub(super) fn has_all_below(&self, path: &Path) -> bool {
+        (self.is_local)(&path.join("-"), true)
+    }
+
+    /// The same rule with a text that changes whenever the rule does.
+    pub fn described_as(self, text: &str) -> LocalFiles {
+        LocalFiles {
+            digest: xxhash_rust::xxh3::xxh3_64(text.as_bytes()),
+            ..self
+        }
     }
 }
 
@@ -44,12 +64,17 @@ type NameAt<'a> = (&'a OwnedFd, &'a [u8]);
 #[derive(Clone, Debug)]
 pub(crate) struct Border {
     pub(super) rule: LocalFiles,
-    pub(super) root: Arc<OwnedFd>,
+    pub(crate) root: Arc<OwnedFd>,
 }
 
 impl Border {
     pub(crate) fn is_local_path(&self, path: &Path, is_directory: bool) -> bool {
-        (self.rule.0)(path, is_directory)
+        (self.rule.is_local)(path, is_directory)
+    }
+
+    /// True when a file system that is mounted on this path stays on its server.
+    pub(crate) fn allows_mount(&self, path: &Path) -> bool {
+        self.rule.has_all_below(path)
     }
 
     /// True when an object of this kind would be local under this name.

@@ -1,6 +1,7 @@
 //! The mounts that this process sees, from `/proc/self/mountinfo`: reading it never touches a mount, dead ones
 //! included.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
@@ -21,6 +22,16 @@ pub(crate) fn is_foreign_mount(directory: &Path) -> bool {
     text.split(|b| *b == b'\n')
         .filter_map(parse)
         .any(|mount| mount.point == directory && !mount.is_mirror)
+}
+
+/// The mount points below `directory` (canonical), relative to it. Other mounts may hide some of them.
+pub(crate) fn points_below(directory: &Path) -> BTreeSet<PathBuf> {
+    let text = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
+    text.split(|b| *b == b'\n')
+        .filter_map(parse)
+        .filter(|mount| mount.point != directory)
+        .filter_map(|mount| Some(mount.point.strip_prefix(directory).ok()?.to_owned()))
+        .collect()
 }
 
 /// Number of the FUSE connection behind our mount on `directory`.

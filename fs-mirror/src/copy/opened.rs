@@ -1,4 +1,4 @@
-//! The note that a copy was open since the machine started.
+//! The notes that a copy was open since the machine started, and that it is mounted over.
 
 use std::fs::File;
 use std::io;
@@ -20,4 +20,20 @@ pub(super) fn is_noted(run_dir: &Path, state_dir: &Path) -> bool {
 fn mark(run_dir: &Path, state_dir: &Path) -> PathBuf {
     let name = xxh3_64(state_dir.as_os_str().as_encoded_bytes());
     run_dir.join(format!("opened-{name:016x}"))
+}
+
+/// This file exists while the directory is mounted over, also by a daemon that was killed. If it exists and the mount does not, somebody
+/// else has uncovered the directory.
+pub(super) fn mounted_note(config: &super::CopyConfig) -> PathBuf {
+    mark(&config.run_dir, &config.state_dir).with_extension("mounted")
+}
+
+pub(super) fn set_mounted(note: &Path, is_mounted: bool) {
+    let set = match is_mounted {
+        true => File::create(note).map(drop),
+        false => std::fs::remove_file(note),
+    };
+    if let Err(error) = set {
+        tracing::debug!(%error, is_mounted, "could not change {}", note.display());
+    }
 }

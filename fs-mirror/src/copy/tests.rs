@@ -177,9 +177,9 @@ fn a_copy_without_a_mark_is_adopted_when_it_has_files() {
 fn used(directory: &Path, state: &Path) -> Arc<Copy> {
     let copy = open(directory, state).unwrap();
     copy.persist_epoch(Epoch(3)).unwrap();
-    copy.begin_use(false);
+    let use_id = copy.begin_use(false);
     copy.set_equal();
-    copy.end_use();
+    copy.end_use(use_id);
     copy
 }
 
@@ -206,9 +206,9 @@ fn regression_a_change_by_hand_outlives_the_daemon() {
     assert!(!is_changed(&copy));
     change_later(&row);
     assert!(is_changed(&copy));
-    copy.begin_use(false);
+    let use_id = copy.begin_use(false);
     change_later(&row);
-    copy.end_use();
+    copy.end_use(use_id);
     drop(copy);
 
     let copy = open(&data, &state).unwrap();
@@ -219,4 +219,12 @@ fn regression_a_change_by_hand_outlives_the_daemon() {
     eventually("the next daemon knows it", || {
         !is_changed(&open(&data, &state).unwrap())
     });
+}
+
+#[test]
+fn the_note_of_a_repair_outlives_the_daemon() {
+    let (data, state) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    used(data.path(), state.path()).aside().note_by_hand();
+    let copy = open(data.path(), state.path()).unwrap();
+    assert!(copy.aside().is_changed_by_hand(true).unwrap());
 }

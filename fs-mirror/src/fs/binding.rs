@@ -1,9 +1,11 @@
-//! Naming objects to the secondary when they are first used, in a session that began with identical copies.
+//! Naming objects to the secondary when they are first used, in a session that began with identical copies, or with copies
+//! that are identical outside the marks of their journals. There, each directory on the way is listed first.
 //!
 //! The kernel keeps the name of every open descriptor up to date for us, renames included: the path below
 //! `/proc/self/fd` is walked from the root, and every directory on the way is bound as well.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use rustix::fs::{CWD, readlinkat};
 
@@ -14,11 +16,17 @@ use crate::fs::shipping::Completion;
 use crate::stream::change::{Change, FileId};
 
 impl<C: Completion> Fs<C> {
+    /// True when no resync will describe every object in this session.
+    pub(super) fn binds_on_use(&self, session: u64) -> bool {
+        session != 0
+            && (self.shipping.binds_on_use()
+                || self.on_use_session.load(Ordering::Acquire) == session)
+    }
+
     /// Binds `inode` before its first change, in a session that binds on use. With no lock held.
     pub(super) fn bind_on_use(&self, inode: &Inode) {
         let session = self.shipping.session();
-        if session == 0 || inode.binding.file_in(session).is_some() || !self.shipping.binds_on_use()
-        {
+        if inode.binding.file_in(session).is_some() || !self.binds_on_use(session) {
             return;
         }
         let _namespace = self.lock_namespace();
@@ -36,8 +44,10 @@ impl<C: Completion> Fs<C> {
             Err(_) if inode.is_gone() => {}
             Err(errno) => {
                 self.note_fault("find the name", errno);
-                tracing::warn!(%errno, "could not find the name of a changed file: the secondary must synchronise again");
+                tracing::info!(%errno, "could not find the name of a changed file: the secondary must synchronise again");
                 self.shipping.abandon(session, "an object cannot be named");
+                // A resync from the journals would meet the same object again.
+                self.needs_whole_listing.store(true, Ordering::Release);
             }
         }
     }
@@ -60,6 +70,7 @@ impl<C: Completion> Fs<C> {
         let path = self.path_below_root(inode)?;
         let mut parent = (Arc::clone(root), root_file);
         for name in path.split(|byte| *byte == b'/') {
+            self.list_or_abandon(&parent.0, session);
             parent = self.bind_child(&parent.0, parent.1, name, session)?;
         }
         if inode.binding.file_in(session).is_some() {
@@ -88,8 +99,8 @@ impl<C: Completion> Fs<C> {
         let _order = root.order.lock();
         if root.binding.file_in(session).is_none() {
             root.binding.bind(session, FileId::ROOT, 1);
+            root.binding.set_listed(session);
         }
-        root.binding.set_listed(session);
         FileId::ROOT
     }
 

@@ -325,6 +325,13 @@ impl HeldObject {
         Ok(())
     }
 
+    /// Puts another descriptor of the object in the place of the open one.
+    pub(crate) fn replace(&self, fd: OwnedFd) {
+        if let Some(open) = &mut self.state.lock().fd {
+            *open = Arc::new(fd);
+        }
+    }
+
     /// The descriptor is not closed from now on, whatever the file system says of names.
     pub(crate) fn stay_open(&self) {
         self.state.lock().stays_open = true;

@@ -19,15 +19,16 @@ impl<C: Completion> Fs<C> {
     /// Looks `name` up in `parent`. The caller holds one reference to the object until it calls `forget`.
     ///
     /// # Errors
-    /// ENOENT; EXDEV when another file system is mounted there, which is not part of the tree.
+    /// ENOENT; EXDEV when another file system is mounted there that the module does not name.
     pub fn lookup(&self, parent: NodeId, name: &[u8]) -> Result<KernelAttributes, Errno> {
         names::check(name)?;
-        self.admit()?;
+        self.admit_resolving()?;
         let parent = self.inode(parent)?;
         let (fd, stat) = self.checked("lookup", self.open_child(&parent, name))?;
         let inode = self.inodes.acquire(fd, &stat);
         let attributes = self.attributes_of(stat);
-        self.confirm(attributes)
+        self.admit_resolving()
+            .map(|()| attributes)
             .inspect_err(|_| self.release_node(inode.node, 1))
     }
 

@@ -36,7 +36,7 @@ pub struct NewObject<'a> {
 }
 
 impl NewObject<'_> {
-    fn permissions(&self) -> Mode {
+    pub(super) fn permissions(&self) -> Mode {
         Mode::from_raw_mode(self.mode & 0o7777)
     }
 }
@@ -52,7 +52,7 @@ impl<C: Completion> Fs<C> {
         flags: u32,
     ) -> Result<Changed<(KernelAttributes, HandleId)>, Errno> {
         let open_flags = OFlags::from_bits_retain(flags);
-        let below = (open_flags & OFlags::ACCMODE)
+        let below = self.access_below(open_flags)
             | OFlags::CREATE
             | OFlags::EXCL
             | OFlags::NOFOLLOW
@@ -163,12 +163,19 @@ impl<C: Completion> Fs<C> {
         self.admit_growth(0)?;
         let parent = self.inode(new.parent)?;
         set_umask(new.umask)?;
+        let _changing = self.changing()?;
         let _namespace = self.lock_namespace();
+        let is_directory = FileType::from_raw_mode(new.mode) == FileType::Directory;
+        let paths = self.mark_creation((&parent, new.name), is_directory)?;
+        // A listing that this request causes must not find the new name.
+        self.place_of_name(&parent, new.name, is_directory)?;
         let made = self.checked("create", make(&parent))?;
         match self.register(&parent, new.name, new.mode, new.caller) {
-            Ok(registered) => Ok((made, registered)),
+            Ok(registered) => {
+                registered.inode.order.lock().paths = paths;
+                Ok((made, registered))
+            }
             Err(e) => {
-                let is_directory = FileType::from_raw_mode(new.mode) == FileType::Directory;
                 let flags = if is_directory {
                     AtFlags::REMOVEDIR
                 } else {
@@ -193,15 +200,22 @@ impl<C: Completion> Fs<C> {
         names::check(name)?;
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let (inode, parent) = (self.inode(node)?, self.inode(parent)?);
+        let is_unnamed = inode.is_gone();
+        if is_unnamed {
+            self.ship_unnamed(&inode, &parent, name)?;
+        }
+        let _changing = self.changing()?;
         let _namespace = self.lock_namespace();
         let place = match (
             self.is_local_object(&inode),
             self.is_local_name(&parent, name, false)?,
         ) {
             (Some(before), after) if before != after => return Err(Errno::XDEV),
+            (None, false) if !is_unnamed && self.was_left_out(&inode) => return Err(Errno::XDEV),
             (_, true) => None,
             (_, false) => self.place_for_link(&inode, &parent),
         };
+        self.mark_link(&inode, (&parent, name))?;
         self.checked(
             "link",
             linkat(
@@ -215,6 +229,10 @@ impl<C: Completion> Fs<C> {
         let ticket = place.map_or(Ticket::NotShipped, |place| {
             self.ship_link(place, &inode, name)
         });
+        if is_unnamed && let Ok((named, _)) = self.open_child(&parent, name) {
+            // The first descriptor never learns the name, which marks and bindings need.
+            inode.replace_descriptor(named);
+        }
         self.mark_times(&parent);
         let stat = inode.stat()?;
         if !self.inodes.pin(&inode) {
@@ -230,7 +248,7 @@ impl<C: Completion> Fs<C> {
     /// lose the object if its other names were removed before that listing.
     fn place_for_link(&self, inode: &Inode, parent: &Arc<Inode>) -> Option<FollowedDirectory> {
         let session = self.shipping.session();
-        if session != 0 && self.shipping.binds_on_use() {
+        if self.binds_on_use(session) {
             self.bind_locked(inode, session);
         }
         let place = self.place(parent);
@@ -253,7 +271,7 @@ impl<C: Completion> Fs<C> {
                     },
                 )
             }
-            // The object was local under a name that is gone, and no resync would send its content.
+            // The object was local under a name that is gone, or had none when the session began. No resync would send its content.
             None if !self.is_listing(place.session) => {
                 self.abandon(place.session, "a local file got a replicated name");
                 Ticket::NotShipped
@@ -283,10 +301,12 @@ impl<C: Completion> Fs<C> {
         names::check(name)?;
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let parent = self.inode(parent)?;
+        let _changing = self.changing()?;
         let _namespace = self.lock_namespace();
         let is_directory = flags.contains(AtFlags::REMOVEDIR);
         let place = self.place_of_name(&parent, name, is_directory)?;
         let victim = self.checked("stat", self.victim(place, &parent, name))?;
+        self.mark_move((&parent, name), None)?;
         self.checked("unlink", unlinkat(&*parent.fd()?, name, flags))?;
         let ticket = place.map_or(Ticket::NotShipped, |place| {
             let parent = place.directory;
@@ -325,12 +345,10 @@ impl<C: Completion> Fs<C> {
             Err(errno) => return Err(errno),
         };
         if let Some(place) = place {
-            if !self.shipping.binds_on_use() {
+            if inode.is_directory() {
                 // The directory is empty here, or rmdir(2) refuses. The secondary's may hold names until it is listed.
-                if inode.is_directory() {
-                    self.list_or_abandon(&inode, place.session);
-                }
-            } else if stat.st_nlink > 1 && !inode.is_directory() {
+                self.list_or_abandon(&inode, place.session);
+            } else if stat.st_nlink > 1 && self.binds_on_use(place.session) {
                 // Bound now, while it has this name: it may live on under others.
                 self.bind_locked(&inode, place.session);
             }
@@ -357,10 +375,15 @@ impl<C: Completion> Fs<C> {
         let session = self.shipping.session();
         let is_unknown = inode.binding.file_in(session).is_some() && inode.binding.remove_name();
         // The remaining names are in directories that the resync has yet to list: it will find a new object there.
-        if is_unknown && stat.st_nlink > 1 {
+        // After a resync from the journals they are names that it had no need to list.
+        let is_listed_later = self.is_listing(session) || !self.binds_on_use(session);
+        if is_unknown && stat.st_nlink > 1 && is_listed_later {
             let _order = inode.order.lock();
             self.ship_for(inode, |file| Change::Forget { file });
             inode.binding.unbind();
+            if self.is_listing(session) {
+                self.forgotten.lock().insert(inode.node);
+            }
         }
     }
 }

@@ -29,8 +29,9 @@ impl<C: Completion> Fs<C> {
     /// lock held.
     pub(super) fn place(&self, directory: &Inode) -> Option<FollowedDirectory> {
         let session = self.shipping.session();
-        if session != 0 && self.shipping.binds_on_use() {
+        if self.binds_on_use(session) {
             self.bind_locked(directory, session);
+            self.list_or_abandon(directory, session);
         }
         directory
             .binding
@@ -111,7 +112,7 @@ impl RegisteredObject {
 
 /// Makes the caller the owner of an object that the daemon has created. The group comes from a setgid directory; the
 /// file system below has seen to that.
-fn give_to(
+pub(super) fn give_to(
     parent: &Inode,
     fd: &OwnedFd,
     stat: Stat,

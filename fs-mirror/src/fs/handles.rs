@@ -20,6 +20,8 @@ pub(crate) struct OpenFile {
     pub(crate) inode: Arc<Inode>,
     pub(crate) file: OwnedFd,
     pub(crate) is_writable: bool,
+    /// Opened with `O_SYNC` or `O_DSYNC`.
+    pub(super) is_synchronous: bool,
     /// Opened with `O_DIRECT` and `O_SYNC` or `O_DSYNC`: every write must reach the disks before it is answered. (For
     /// other files the kernel sends an fsync after the write.)
     pub(crate) syncs_writes: bool,

@@ -32,9 +32,9 @@ impl<C: Completion> Fs<C> {
     /// # Errors
     /// ESTALE for a node that is not in use.
     pub fn attributes(&self, node: NodeId) -> Result<KernelAttributes, Errno> {
-        self.admit()?;
+        self.admit_resolving()?;
         let stat = self.checked("stat", self.inode(node)?.stat())?;
-        self.confirm(self.attributes_of(stat))
+        self.admit_resolving().map(|()| self.attributes_of(stat))
     }
 
     /// `readlink(2)`.
@@ -66,10 +66,18 @@ impl<C: Completion> Fs<C> {
         )
     }
 
+    /// A kernel that gathers writes reads the rest of a page through the handle of the writer.
+    pub(super) fn access_below(&self, flags: OFlags) -> OFlags {
+        match flags & OFlags::ACCMODE {
+            OFlags::WRONLY if self.gathers_writes => OFlags::RDWR,
+            access => access,
+        }
+    }
+
     /// A real descriptor for an object in use.
     pub(super) fn reopen(&self, inode: &Inode, flags: u32) -> Result<std::os::fd::OwnedFd, Errno> {
         let flags = OFlags::from_bits_retain(flags);
-        let access = flags & OFlags::ACCMODE;
+        let access = self.access_below(flags);
         let below =
             access | (flags & FLAGS_BELOW) | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
         let path = inode.path()?;
@@ -170,6 +178,7 @@ impl OpenFile {
             inode,
             file,
             is_writable: flags & OFlags::ACCMODE != OFlags::RDONLY,
+            is_synchronous: flags.intersects(OFlags::DSYNC),
             syncs_writes: flags.contains(OFlags::DIRECT) && flags.intersects(OFlags::DSYNC),
             opened_by: acting_for(),
             _seat: seat,

@@ -29,7 +29,7 @@ pub struct Writing<'a> {
     pub clears_privileges: bool,
     /// Must be on the disks before it is answered.
     pub is_synced: bool,
-    /// Pages that a program changed in memory: no request waits for them, and the caller is not known.
+    /// Pages that the kernel has gathered, or that a program changed in memory: no request waits for them, and the caller is not known.
     pub is_writeback: bool,
 }
 
@@ -37,10 +37,10 @@ impl<C: Completion> Fs<C> {
     /// `pwrite(2)`. The value is the number of bytes written.
     ///
     /// # Errors
-    /// As the system call. After a partial write (no space) that part is shipped and counts as success.
-    pub fn write(&self, handle: HandleId, writing: Writing<'_>) -> Result<Changed<u32>, Errno> {
+    /// As the system call. After a partial write (no space) that part is shipped and counts as success, except in a writeback.
+    pub fn write(&self, id: HandleId, writing: Writing<'_>) -> Result<Changed<u32>, Errno> {
         self.admit_change(SMALL_CHANGE_BYTES + writing.data.len())?;
-        let handle = self.files.get(handle)?;
+        let handle = self.files.get(id)?;
         if writing.is_writeback {
             act_for(handle.opened_by);
         }
@@ -49,9 +49,11 @@ impl<C: Completion> Fs<C> {
             writing.data.len(),
         );
         self.room.take_in(&handle.file, end, length)?;
-        self.bind_on_use(&handle.inode);
         let (ticket, written) = {
+            let _changing = self.changing()?;
+            self.bind_on_use(&handle.inode);
             let mut order = handle.inode.order.lock();
+            self.mark_bytes(&handle.inode, &mut order, writing.offset..end)?;
             if writing.clears_privileges {
                 self.clear_privileges(&handle.inode, &mut order)?;
             }
@@ -65,6 +67,23 @@ impl<C: Completion> Fs<C> {
             self.mark_times(&handle.inode);
             (ticket, written)
         };
+        if writing.is_writeback && written < length {
+            // The kernel would call all of these pages clean. The attempt to write the rest gives the error for the next fsync.
+            self.shipping.flush();
+            let (offset, data) = (writing.offset + written as u64, &writing.data[written..]);
+            let rest = self.write(
+                id,
+                Writing {
+                    offset,
+                    data,
+                    ..writing
+                },
+            )?;
+            return Ok(Changed {
+                value: length as u32,
+                ..rest
+            });
+        }
         let ticket = if handle.syncs_writes || writing.is_synced {
             self.sync_file(&handle, true)?.unless_none(ticket)
         } else {
@@ -89,6 +108,7 @@ impl<C: Completion> Fs<C> {
     ) -> Result<Changed<()>, Errno> {
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let handle = self.files.get(handle)?;
+        let _changing = self.changing()?;
         self.bind_on_use(&handle.inode);
         let (offset, length) = (range.start, range.end.saturating_sub(range.start));
         let flags = FallocateFlags::from_bits_retain(mode);
@@ -97,11 +117,19 @@ impl<C: Completion> Fs<C> {
             self.room.take_in(&handle.file, range.end, bytes)?;
         }
         let mut order = handle.inode.order.lock();
+        let shifts =
+            flags.intersects(FallocateFlags::COLLAPSE_RANGE | FallocateFlags::INSERT_RANGE);
+        let end = if shifts { u64::MAX } else { range.end };
+        self.mark_bytes(&handle.inode, &mut order, offset..end)?;
         if caller.uid != 0 {
             self.clear_privileges(&handle.inode, &mut order)?;
         }
         order.version += 1;
-        self.checked("fallocate", fallocate(&handle.file, flags, offset, length))?;
+        let allocated = self.checked("fallocate", fallocate(&handle.file, flags, offset, length));
+        if let Err(Errno::NOSPC | Errno::DQUOT) = allocated {
+            self.ship_partial_allocation(&handle.inode, flags)?;
+        }
+        allocated?;
         let ticket = self.ship_for(&handle.inode, |file| Change::Allocate {
             file,
             mode,
@@ -112,6 +140,22 @@ impl<C: Completion> Fs<C> {
         Ok(Changed { ticket, value: () })
     }
 
+    /// A file system that runs out of room keeps what it has allocated or zeroed so far. With the order lock held.
+    fn ship_partial_allocation(&self, inode: &Inode, flags: FallocateFlags) -> Result<(), Errno> {
+        if FallocateFlags::KEEP_SIZE.contains(flags) {
+            let stat = self.checked("stat", inode.stat())?;
+            let change = AttributeChange {
+                size: Some(stat.st_size as u64),
+                mtime: Some(attributes::mtime(&stat)),
+                ..AttributeChange::default()
+            };
+            self.ship_for(inode, |file| Change::SetAttributes { file, change });
+        } else if self.is_bound(inode) {
+            self.abandon(self.shipping.session(), "a range may be zeroed in part");
+        }
+        Ok(())
+    }
+
     /// `fsync(2)` or `fdatasync(2)`: both copies have the file on disk before the request is answered.
     ///
     /// # Errors
@@ -119,6 +163,8 @@ impl<C: Completion> Fs<C> {
     pub fn sync(&self, handle: HandleId, is_data_only: bool) -> Result<Changed<()>, Errno> {
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let handle = self.files.get(handle)?;
+        // The file may have been unbound since its last write.
+        self.bind_on_use(&handle.inode);
         if !is_data_only {
             self.ship_times(&handle.inode);
         }
@@ -138,7 +184,7 @@ impl<C: Completion> Fs<C> {
         Ok(ticket)
     }
 
-    pub(super) fn ship_sync(&self, inode: &Inode, is_data_only: bool) -> Ticket {
+    pub(crate) fn ship_sync(&self, inode: &Inode, is_data_only: bool) -> Ticket {
         let ticket = {
             let _order = inode.order.lock();
             self.ship_for(inode, |file| Change::Sync {
@@ -182,8 +228,14 @@ impl<C: Completion> Fs<C> {
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let inode = self.inode(node)?;
         let handle = handle.map(|handle| self.files.get(handle)).transpose()?;
+        let _changing = self.changing()?;
         self.bind_on_use(&inode);
         let mut order = inode.order.lock();
+        let cut_off = match set.size {
+            Some(size) => size..size.max(self.checked("stat", inode.stat())?.st_size as u64),
+            None => 0..0,
+        };
+        self.mark_bytes(&inode, &mut order, cut_off)?;
         let applied = self.apply_attributes(&inode, handle.as_deref(), set, caller, &mut order);
         let stat = self.checked("stat", inode.stat())?;
         let change = shipped_change(set, &stat);
@@ -237,7 +289,7 @@ impl<C: Completion> Fs<C> {
 
     /// Clears setuid and setgid after a write by a user who may not keep them, and ships the new mode. The kernel does
     /// not do that here, because the daemon writes with every right. With the order lock held.
-    fn clear_privileges(&self, inode: &Inode, order: &mut Order) -> Result<(), Errno> {
+    pub(super) fn clear_privileges(&self, inode: &Inode, order: &mut Order) -> Result<(), Errno> {
         const SETUID: u32 = 0o4000;
         const SETGID: u32 = 0o2000;
         const GROUP_EXECUTE: u32 = 0o010;

@@ -52,6 +52,17 @@ pub(crate) struct Order {
     pub(crate) version: u64,
     /// Known to have neither setuid nor setgid: writes by others than root need not look.
     pub(crate) lacks_privileges: bool,
+    /// The paths under which its changes are marked in this generation.
+    pub(crate) paths: Option<(crate::journal::Generation, MarkedPaths)>,
+}
+
+/// The paths of an object, for the journal.
+#[derive(Debug)]
+pub(crate) enum MarkedPaths {
+    /// All its replicated names are among these.
+    Known(Vec<Vec<u8>>),
+    /// A reintegration must search for the names of this inode number.
+    Unknown(u64),
 }
 
 impl Inode {
@@ -81,6 +92,11 @@ impl Inode {
     /// As [`Inode::fd`].
     pub(crate) fn path(&self) -> Result<ObjectPath, Errno> {
         self.held.path()
+    }
+
+    /// Holds the object by this `O_PATH` descriptor from now on.
+    pub(crate) fn replace_descriptor(&self, fd: OwnedFd) {
+        self.held.replace(fd);
     }
 
     /// The path that the object had when its descriptor was closed.

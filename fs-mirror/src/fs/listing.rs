@@ -18,21 +18,29 @@ use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::names;
 use crate::fs::shipping::{Completion, Ticket};
 use crate::fs::xattr;
-use crate::stream::change::{Change, FileId};
+use crate::journal::marks::Marked;
+use crate::stream::change::{AttributeChange, Change, FileId};
 
 /// An object that a listing has bound. The resync that takes it gives its reference back.
 #[derive(Debug)]
 pub(crate) struct ListedObject {
     pub(crate) inode: Arc<Inode>,
     pub(crate) file: FileId,
-    /// Length when it was bound. Everything that is written beyond it is shipped as it is written.
-    pub(crate) size: u64,
+    /// The bytes to compare, within its length when it was bound. Later writes are shipped as they are written.
+    pub(crate) bytes: Vec<std::ops::Range<u64>>,
 }
 
 impl<C: Completion> Fs<C> {
-    /// Binds the replicated directory itself in `session` and returns it, to be listed first.
-    pub(crate) fn begin_resync(&self, session: u64) -> Arc<Inode> {
+    /// Binds the replicated directory itself in `session` and returns it, to be listed first. The copies differ at most in what is
+    /// `marked`; unless that is everything, no request may be under way.
+    pub(crate) fn begin_resync(&self, session: u64, marked: Marked) -> Arc<Inode> {
         let _namespace = self.lock_namespace();
+        self.unlisted.lock().clear();
+        self.forgotten.lock().clear();
+        if !self.needs_whole_listing.swap(false, Ordering::AcqRel) && !marked.is_whole() {
+            self.unlisted.lock().insert(FileId::ROOT, marked);
+            self.on_use_session.store(session, Ordering::Release);
+        }
         self.inodes.begin_session(session);
         self.listing_session.store(session, Ordering::Relaxed);
         self.listed_count.store(0, Ordering::Relaxed);
@@ -43,6 +51,11 @@ impl<C: Completion> Fs<C> {
         let _order = root.order.lock();
         root.binding.bind(session, FileId::ROOT, 1);
         Arc::clone(root)
+    }
+
+    /// True when the resync of this session lists only what the journals have marked. Ask before its first listing.
+    pub(crate) fn is_from_journals(&self, session: u64) -> bool {
+        self.on_use_session.load(Ordering::Acquire) == session
     }
 
     /// Takes the objects that listings have bound since the last call.
@@ -132,7 +145,7 @@ impl<C: Completion> Fs<C> {
     }
 
     /// Lists `directory` unless it was listed already. With the namespace lock held.
-    pub(super) fn list_or_abandon(&self, directory: &Arc<Inode>, session: u64) {
+    pub(super) fn list_or_abandon(&self, directory: &Inode, session: u64) {
         if directory.binding.listed_in(session).is_some() {
             return;
         }
@@ -147,13 +160,53 @@ impl<C: Completion> Fs<C> {
             .abandon(session, "a directory cannot be listed");
     }
 
-    fn list_locked(&self, directory: &Arc<Inode>, session: u64) -> Result<(), Errno> {
+    fn list_locked(&self, directory: &Inode, session: u64) -> Result<(), Errno> {
         let Some(file) = directory.binding.file_in(session) else {
             return Ok(());
         };
+        let mut marked = self
+            .unlisted
+            .lock()
+            .remove(&file)
+            .unwrap_or_else(Marked::whole);
         if directory.is_gone() {
             return Ok(());
         }
+        let place = FollowedDirectory {
+            session,
+            directory: file,
+        };
+        let Some(names) = marked.names() else {
+            return self.list_all(place, directory, marked);
+        };
+        // Some of the names come from the peer.
+        for name in names.iter().filter(|name| names::check(name).is_ok()) {
+            if !self.list_name(place, directory, name, marked.take_child(name))? {
+                self.shipping
+                    .ship(session, &Change::Absent { parent: file, name });
+            }
+        }
+        let _order = directory.order.lock();
+        let change = AttributeChange {
+            mtime: Some(attributes::mtime(&directory.stat()?)),
+            ..AttributeChange::default()
+        };
+        self.shipping
+            .ship(session, &Change::SetAttributes { file, change });
+        directory.binding.set_listed(session);
+        Ok(())
+    }
+
+    fn list_all(
+        &self,
+        place: FollowedDirectory,
+        directory: &Inode,
+        mut marked: Marked,
+    ) -> Result<(), Errno> {
+        let FollowedDirectory {
+            session,
+            directory: file,
+        } = place;
         {
             let _order = directory.order.lock();
             let attributes = attributes::on_wire(&directory.stat()?);
@@ -169,13 +222,15 @@ impl<C: Completion> Fs<C> {
                 self.ship_xattr_values(directory, file, session, &replicated_names(directory)?)?;
             }
         }
-        let place = FollowedDirectory {
-            session,
-            directory: file,
-        };
+
         self.open_stream(directory)?.read(0, |listed| {
             if names::check(listed.name).is_ok() {
-                self.list_name(place, directory, listed.name)?;
+                self.list_name(
+                    place,
+                    directory,
+                    listed.name,
+                    marked.take_child(listed.name),
+                )?;
             }
             Ok(true)
         })?;
@@ -192,28 +247,31 @@ impl<C: Completion> Fs<C> {
         Ok(())
     }
 
+    /// False when nothing that is replicated has this name.
     fn list_name(
         &self,
         place: FollowedDirectory,
         directory: &Inode,
         name: &[u8],
-    ) -> Result<(), Errno> {
+        marked: Marked,
+    ) -> Result<bool, Errno> {
         let (fd, stat) = match self.open_child(directory, name) {
             Ok(child) => child,
             Err(Errno::XDEV) => {
                 tracing::warn!(name = %name.escape_ascii(), "another file system is mounted inside: not replicated");
-                return Ok(());
+                return Ok(false);
             }
+            Err(Errno::NOENT) => return Ok(false),
             Err(e) => return Err(e),
         };
         let is_directory = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
         if self.is_local_name(directory, name, is_directory)? {
-            return Ok(());
+            return Ok(false);
         }
         let inode = self.inodes.acquire(fd, &stat);
-        let shipped = self.try_ship_entry(place, name, &inode);
+        let shipped = self.try_ship_entry(place, name, &inode, marked);
         self.release_node(inode.node, 1);
-        shipped.map(drop)
+        shipped.map(|_| true)
     }
 
     /// Describes an object under a name. With the namespace lock held.
@@ -223,11 +281,14 @@ impl<C: Completion> Fs<C> {
         name: &[u8],
         inode: &Arc<Inode>,
     ) -> Ticket {
-        self.checked("describe", self.try_ship_entry(place, name, inode))
-            .unwrap_or_else(|errno| {
-                self.abandon_listing(place.session, errno);
-                Ticket::NotShipped
-            })
+        self.checked(
+            "describe",
+            self.try_ship_entry(place, name, inode, Marked::whole()),
+        )
+        .unwrap_or_else(|errno| {
+            self.abandon_listing(place.session, errno);
+            Ticket::NotShipped
+        })
     }
 
     fn try_ship_entry(
@@ -235,6 +296,7 @@ impl<C: Completion> Fs<C> {
         place: FollowedDirectory,
         name: &[u8],
         inode: &Arc<Inode>,
+        marked: Marked,
     ) -> Result<Ticket, Errno> {
         let FollowedDirectory {
             session,
@@ -265,24 +327,37 @@ impl<C: Completion> Fs<C> {
             inode.binding.add_name();
         } else {
             inode.binding.bind(session, file, 1);
-            self.remember(inode, file, attributes.size);
+            // The secondary may make such a file anew, while its marks are those of this name alone.
+            let is_linked = stat.st_nlink > 1 && !inode.is_directory();
+            let is_whole = is_linked || self.forgotten.lock().remove(&inode.node);
+            self.remember(
+                inode,
+                file,
+                attributes.size,
+                if is_whole { Marked::whole() } else { marked },
+            );
         }
         Ok(last.unwrap_or(ticket))
     }
 
     /// Keeps directories, to be listed, and files with content, to be compared.
-    fn remember(&self, inode: &Arc<Inode>, file: FileId, size: u64) {
-        let has_content = inode.kind == FileType::RegularFile && size > 0;
-        if (inode.is_directory() || has_content) && self.inodes.pin(inode) {
+    fn remember(&self, inode: &Arc<Inode>, file: FileId, size: u64, marked: Marked) {
+        let mut bytes = Vec::new();
+        if inode.kind == FileType::RegularFile {
+            bytes = marked.bytes_within(size);
+        } else if inode.is_directory() && !marked.is_whole() {
+            self.unlisted.lock().insert(file, marked);
+        }
+        if (inode.is_directory() || !bytes.is_empty()) && self.inodes.pin(inode) {
             self.found.lock().push(ListedObject {
                 inode: Arc::clone(inode),
                 file,
-                size,
+                bytes,
             });
         }
     }
 
-    fn ship_xattr_values(
+    pub(super) fn ship_xattr_values(
         &self,
         inode: &Inode,
         file: FileId,
@@ -309,7 +384,7 @@ impl<C: Completion> Fs<C> {
 }
 
 /// The names of the attributes that are compared, each followed by NUL.
-fn replicated_names(inode: &Inode) -> Result<Vec<u8>, Errno> {
+pub(super) fn replicated_names(inode: &Inode) -> Result<Vec<u8>, Errno> {
     let mut kept = xattr::names(inode)?;
     if kept.split(|byte| *byte == 0).all(xattr::is_replicated) {
         return Ok(kept);

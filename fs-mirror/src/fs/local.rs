@@ -54,4 +54,13 @@ impl<C: Completion> Fs<C> {
         let is_same = self.inodes.node_of(found.st_ino) == inode.node;
         is_same.then(|| border.is_local_path(path, inode.is_directory()))
     }
+
+    /// True when a listing of everything has not found the object, so that all its names are local.
+    pub(super) fn was_left_out(&self, inode: &Inode) -> bool {
+        let session = self.shipping.session();
+        let is_all_bound = self.is_bound(self.inodes.root())
+            && !self.is_listing(session)
+            && !self.binds_on_use(session);
+        is_all_bound && inode.binding.file_in(session).is_none()
+    }
 }

@@ -50,6 +50,7 @@ impl<C: Completion> Fs<C> {
         }
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let (from, to) = (self.inode(parent)?, self.inode(new_parent)?);
+        let _changing = self.changing()?;
         let _namespace = self.lock_namespace();
         let is_local = self.is_local_rename(renaming, &from, &to)?;
         let place = if is_local {
@@ -64,6 +65,9 @@ impl<C: Completion> Fs<C> {
         };
         let replaced = self.replaced(renaming, place, &from, &to);
         let victim = self.checked("stat", replaced)?;
+        let (old, new) = ((&**from, name), (&**to, new_name));
+        self.mark_move(old, Some(new))?;
+        self.mark_move(new, mode.contains(RenameFlags::EXCHANGE).then_some(old))?;
         self.checked(
             "rename",
             renameat_with(&*from.fd()?, name, &*to.fd()?, new_name, mode),

@@ -43,6 +43,16 @@ pub trait Shipping<C: Completion>: Send + Sync + 'static {
     /// unbound object ships nothing because the resync has yet to list it.
     fn binds_on_use(&self) -> bool;
 
+    /// True when `session` runs and its peer knows the changes of version 3 of the stream.
+    fn is_peer_current(&self, _session: u64) -> bool {
+        false
+    }
+
+    /// True when `session` runs and has no content left to compare.
+    fn is_peer_equal(&self, _session: u64) -> bool {
+        false
+    }
+
     /// Lets one changing request in: waits until `bytes` more fit into what may be in flight
     /// (`IN_FLIGHT_BYTES_MAX`), or the session is gone. Called by every request that changes something, with no lock
     /// held and before anything is changed, whether a session runs or not: a primary that started with an in-sync peer

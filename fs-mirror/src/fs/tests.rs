@@ -110,6 +110,8 @@ fn describe(change: &Change<'_>) -> String {
             offset,
             length,
         } => format!("allocate {} {mode} {offset}+{length}", file.0),
+        Change::CopyRange { source, file, .. } => format!("copy {} to {}", source.0, file.0),
+        Change::CreateUnnamed { file, .. } => format!("create {}", file.0),
         Change::Sync { file, data_only } => format!("sync {} {data_only}", file.0),
         Change::Forget { file } => format!("forget {}", file.0),
         Change::Bind { parent, name, file } => {
@@ -126,6 +128,8 @@ fn describe(change: &Change<'_>) -> String {
             length,
             ..
         } => format!("digest {} {offset}+{length}", file.0),
+        Change::Absent { name, .. } => format!("absent {}", name.escape_ascii()),
+        Change::Unbind { file } => format!("unbind {}", file.0),
         Change::Barrier => "barrier".to_owned(),
     }
 }
@@ -191,7 +195,9 @@ impl Fixture {
     /// A resync begins, and nothing is listed yet but the root when `lists_root`.
     fn begin(&self, lists_root: bool) {
         self.recorder.session.store(7, Ordering::Relaxed);
-        let root = self.fs.begin_resync(7);
+        let root = self
+            .fs
+            .begin_resync(7, crate::journal::marks::Marked::whole());
         if lists_root {
             self.fs.list(&root, 7);
         }
@@ -454,7 +460,9 @@ fn a_binding_outlives_the_use_of_an_object_but_not_the_session() {
     };
     assert!(matches!(write(), Ticket::Shipped { .. }));
     fixture.recorder.session.store(8, Ordering::Relaxed);
-    fixture.fs.begin_resync(8);
+    fixture
+        .fs
+        .begin_resync(8, crate::journal::marks::Marked::whole());
     assert_eq!(write(), Ticket::NotShipped);
 }
 
@@ -495,7 +503,7 @@ fn blocks_are_compared_as_they_are_now() {
     fixture.begin(true);
     fixture.shipped();
     let found = fixture.fs.take_found().remove(0);
-    assert_eq!(found.size, 1000);
+    assert_eq!(found.bytes.last().map_or(0, |run| run.end), 1000);
     let open = fixture.fs.open_for_resync(&found.inode).unwrap();
     let block = |offset| blocks::BlockOf {
         inode: &found.inode,
@@ -595,4 +603,25 @@ fn names_that_lead_elsewhere_are_refused() {
         fixture.fs.read(HandleId(0), 0, &mut [0]).unwrap_err(),
         Errno::BADF
     );
+}
+
+/// The secondary makes the file anew under its other name, whose marks lack what was shipped meanwhile.
+#[test]
+fn regression_a_link_that_loses_its_listed_name_is_compared_as_a_whole() {
+    use crate::journal::marks::{Marks, Part};
+
+    let fixture = Fixture::new(MountAccess::ReadWrite);
+    std::fs::create_dir(fixture.path().join("y")).unwrap();
+    std::fs::write(fixture.path().join("a"), [1; 100]).unwrap();
+    std::fs::hard_link(fixture.path().join("a"), fixture.path().join("y/b")).unwrap();
+    let mut marks = Marks::default();
+    marks.add(b"a", &Part::Bytes(0..10));
+    marks.add(b"y/b", &Part::Bytes(0..10));
+    fixture.recorder.session.store(7, Ordering::Relaxed);
+    fixture.fs.begin_resync(7, marks.into_tree());
+    let _unlinked = fixture.fs.unlink(NodeId::ROOT, b"a").unwrap();
+    let found = fixture.fs.take_found();
+    assert_eq!(found[0].bytes[0], 0..100);
+    fixture.fs.list(&found[1].inode, 7);
+    assert_eq!(fixture.fs.take_found()[0].bytes[0], 0..100);
 }

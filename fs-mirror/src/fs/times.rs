@@ -85,6 +85,15 @@ impl<C: Completion> Fs<C> {
         was_marked
     }
 
+    /// Returns when the time of the object with this inode number is in the stream. With no lock of an object held.
+    pub(crate) fn settle_times(&self, number: u64) {
+        if let Some(inode) = self.inodes.get(self.inodes.node_of(number)) {
+            self.ship_times(&inode);
+            // Another thread may have taken the mark, and ships under this lock.
+            drop(inode.order.lock());
+        }
+    }
+
     /// Ships every modification time that has moved since it was last shipped.
     pub fn sweep_times(&self) {
         let pending: Vec<_> = self.pending_times.inodes.lock().values().cloned().collect();

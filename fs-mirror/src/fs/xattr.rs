@@ -21,12 +21,12 @@ impl<C: Completion> Fs<C> {
     /// # Errors
     /// As the system call.
     pub fn xattr(&self, node: NodeId, name: &[u8]) -> Result<Vec<u8>, Errno> {
-        self.admit()?;
+        self.admit_resolving()?;
         if name == OWN_ATTRIBUTE {
             return Err(Errno::NODATA);
         }
         let value = value(&*self.inode(node)?, name)?;
-        self.confirm(value)
+        self.admit_resolving().map(|()| value)
     }
 
     /// `listxattr(2)`: the names, each followed by NUL.
@@ -54,8 +54,10 @@ impl<C: Completion> Fs<C> {
         self.admit_growth(value.len())?;
         check_not_own(name)?;
         let inode = self.inode(node)?;
+        let _changing = self.changing()?;
         self.bind_on_use(&inode);
-        let _order = inode.order.lock();
+        let mut order = inode.order.lock();
+        self.mark_bytes(&inode, &mut order, 0..0)?;
         let flags = XattrFlags::from_bits_retain(flags);
         let path = inode.path()?;
         self.checked("setxattr", setxattr(path.as_c_str(), name, value, flags))?;
@@ -70,8 +72,10 @@ impl<C: Completion> Fs<C> {
         self.admit_change(SMALL_CHANGE_BYTES)?;
         check_not_own(name)?;
         let inode = self.inode(node)?;
+        let _changing = self.changing()?;
         self.bind_on_use(&inode);
-        let _order = inode.order.lock();
+        let mut order = inode.order.lock();
+        self.mark_bytes(&inode, &mut order, 0..0)?;
         let path = inode.path()?;
         self.checked("removexattr", removexattr(path.as_c_str(), name))?;
         self.ship_xattr(&inode, name, None)

@@ -70,6 +70,11 @@ impl AsideGroup {
         self.any(|aside| aside.is_changed_by_hand(was_covered))
     }
 
+    /// Calls [`Aside::note_by_hand`] for every directory.
+    pub fn note_by_hand(&self) {
+        self.0.iter().for_each(Aside::note_by_hand);
+    }
+
     /// Calls [`Aside::keep_all`] for every directory, because their files belong together.
     ///
     /// # Errors

@@ -61,6 +61,11 @@ impl CopyGroup {
         Ok(Some(newest))
     }
 
+    /// The copy of each directory.
+    pub fn copies(&self) -> &[Arc<Copy>] {
+        &self.copies
+    }
+
     /// The files that were set aside from these copies.
     pub fn aside(&self) -> AsideGroup {
         AsideGroup(
@@ -113,6 +118,16 @@ impl CopyGroup {
         for copy in &self.copies {
             copy.set_whole();
         }
+    }
+
+    /// Makes the next reintegration compare everything, unless a checkpoint comes before it. Durable on return.
+    ///
+    /// # Errors
+    /// A journal cannot be removed.
+    pub fn give_up_journals(&self) -> std::io::Result<()> {
+        self.copies
+            .iter()
+            .try_for_each(|copy| copy.journal.give_up("an operator has asked for that"))
     }
 }
 

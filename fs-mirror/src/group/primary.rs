@@ -10,7 +10,9 @@ use super::copy::CopyGroup;
 use super::names::StreamName;
 use super::side_by_side;
 use crate::primary::replicator::{AdditionHold, AttachError, WaitError};
+use crate::primary::verify::{Verifier, VerifyError};
 use crate::primary::{PrimaryEventSink, PrimaryStartError, RecordError};
+use crate::stream::stats::ReplicationStats;
 use crate::{
     DrainError, Epoch, Gate, Hello, Link, Primary, PrimaryEvent, PrimaryOptions, Progress,
     StopError, Unmount,
@@ -160,6 +162,18 @@ impl PrimaryGroup {
         self.primaries.iter().all(|primary| primary.is_confirmed())
     }
 
+    /// The figures of each directory.
+    pub fn stats(&self) -> Vec<ReplicationStats> {
+        self.primaries.iter().map(Primary::stats).collect()
+    }
+
+    /// True when the secondary is slow in any directory.
+    pub fn is_peer_slow(&self) -> bool {
+        self.primaries
+            .iter()
+            .any(|primary| primary.stats().is_peer_slow)
+    }
+
     /// True when any of the disks has failed (R11).
     pub fn is_doubted(&self) -> bool {
         self.primaries.iter().any(|primary| primary.is_doubted())
@@ -172,10 +186,25 @@ impl PrimaryGroup {
             .any(|primary| primary.has_lost_mount())
     }
 
+    /// True while any directory makes a checkpoint.
+    pub fn is_checkpointing(&self) -> bool {
+        self.primaries.iter().any(Primary::is_checkpointing)
+    }
+
+    /// Prepares a verification of each directory.
+    pub fn verifiers(&self) -> Result<Vec<Verifier>, VerifyError> {
+        self.primaries.iter().map(Primary::verifier).collect()
+    }
+
     /// The sums of the last resync, in the phase of the slowest directory.
     pub fn progress(&self) -> Progress {
         let sum = |one: Progress, other: Progress| Progress {
             phase: one.phase.min(other.phase),
+            is_from_journals: one.is_from_journals && other.is_from_journals,
+            files_total: one.files_total + other.files_total,
+            files_done: one.files_done + other.files_done,
+            spent: std::array::from_fn(|limit| one.spent[limit] + other.spent[limit]),
+            elapsed: one.elapsed.max(other.elapsed),
             entries: one.entries + other.entries,
             bytes_total: one.bytes_total + other.bytes_total,
             bytes_done: one.bytes_done + other.bytes_done,

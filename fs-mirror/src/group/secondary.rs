@@ -73,11 +73,26 @@ impl SecondaryGroup {
         }
     }
 
+    /// True while the primary has a session with any directory.
+    pub fn has_session(&self) -> bool {
+        self.secondaries
+            .iter()
+            .any(|secondary| secondary.progress().session.is_some())
+    }
+
     /// True when somebody else has ended any of the mounts.
     pub fn has_lost_mount(&self) -> bool {
         self.secondaries
             .iter()
             .any(|secondary| secondary.has_lost_mount())
+    }
+
+    /// Calls [`Secondary::take_leave`] for every directory.
+    pub fn take_leave(&self) {
+        let Ok(()) = side_by_side(&self.secondaries, |secondary| {
+            secondary.take_leave();
+            Ok::<_, std::convert::Infallible>(())
+        });
     }
 
     /// Stops every directory, also when one of them fails; see [`Secondary::stop`].

@@ -2,6 +2,7 @@
 
 mod answer;
 mod convert;
+mod replies;
 
 use std::cell::RefCell;
 use std::ffi::OsStr;
@@ -13,10 +14,10 @@ use std::time::{Duration, SystemTime};
 
 use fuser::{
     AccessFlags, BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, FopenFlags,
-    Generation, INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner, OpenFlags, RenameFlags,
-    ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry,
-    ReplyIoctl, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow,
-    WriteFlags,
+    Generation, INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner, OpenFlags, Owner,
+    RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty,
+    ReplyEntry, ReplyIoctl, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request,
+    RequestId, TimeOrNow, WriteFlags,
 };
 
 use crate::fs::{
@@ -24,6 +25,7 @@ use crate::fs::{
 };
 pub use answer::Answer;
 use convert::{NO_ATTRIBUTES, caller, dot, errno, file_attr, file_type, new_object, time_change};
+use replies::reply_xattr;
 
 /// Largest write the kernel sends in one request: larger ones bring nothing, and a frame on the wire holds one.
 const WRITE_BYTES_MAX: u32 = 1024 * 1024;
@@ -83,7 +85,7 @@ impl Frontend {
 
     /// The file system, for a request that may take room on the disk.
     fn fs_for(&self, req: &Request) -> &Arc<Fs<Answer>> {
-        fs::act_for(req.uid());
+        fs::act_for(caller(req).uid);
         &self.fs
     }
 
@@ -103,34 +105,6 @@ impl Frontend {
         }
         answer
     }
-
-    fn reply_entry(
-        &self,
-        changed: Result<Changed<fs::KernelAttributes>, fs::Errno>,
-        reply: ReplyEntry,
-    ) {
-        match changed {
-            Ok(Changed { ticket, value }) => {
-                let (timeout, attr) = (self.timeout, file_attr(&value));
-                self.fs.complete(
-                    ticket,
-                    Answer::Entry {
-                        reply,
-                        timeout,
-                        attr,
-                    },
-                );
-            }
-            Err(e) => reply.error(errno(e)),
-        }
-    }
-
-    fn reply_done(&self, changed: Result<Changed<()>, fs::Errno>, reply: ReplyEmpty) {
-        match changed {
-            Ok(Changed { ticket, value: () }) => self.fs.complete(ticket, Answer::Done(reply)),
-            Err(e) => reply.error(errno(e)),
-        }
-    }
 }
 
 impl Filesystem for Frontend {
@@ -147,6 +121,13 @@ impl Filesystem for Frontend {
             // Without it the same work takes more requests.
             let _ = config.add_capabilities(flag);
         }
+        if self.fs.gathers_writes()
+            && config
+                .add_capabilities(InitFlags::FUSE_WRITEBACK_CACHE)
+                .is_err()
+        {
+            tracing::warn!("this kernel cannot gather writes: each one waits for both servers");
+        }
         // Kernels learnt both in 6.6. Before, files that are opened with `O_DIRECT` are served like others: the kernel's own
         // direct I/O drops the pages, and writes one at a time per file.
         self.keeps_pages_right = config
@@ -156,6 +137,11 @@ impl Filesystem for Frontend {
         let _ = config.set_max_write(WRITE_BYTES_MAX);
         let _ = config.set_max_background(BACKGROUND_REQUESTS_MAX);
         Ok(())
+    }
+
+    fn interrupt(&self, _req: &Request, _request: RequestId) -> Result<(), Errno> {
+        // A change that was shipped cannot be taken back. The kernel does not ask again.
+        Err(Errno::ENOSYS)
     }
 
     fn lookup(&self, _req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
@@ -196,6 +182,7 @@ impl Filesystem for Frontend {
         _chgtime: Option<SystemTime>,
         _bkuptime: Option<SystemTime>,
         _flags: Option<BsdFileFlags>,
+        _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
         let (atime, mtime) = (atime.map(time_change), mtime.map(time_change));
@@ -243,6 +230,7 @@ impl Filesystem for Frontend {
         mode: u32,
         umask: u32,
         rdev: u32,
+        _owner: Owner,
         reply: ReplyEntry,
     ) {
         self.reply_entry(
@@ -259,6 +247,7 @@ impl Filesystem for Frontend {
         name: &OsStr,
         mode: u32,
         umask: u32,
+        _owner: Owner,
         reply: ReplyEntry,
     ) {
         self.reply_entry(
@@ -285,6 +274,7 @@ impl Filesystem for Frontend {
         parent: INodeNo,
         link_name: &OsStr,
         target: &Path,
+        _owner: Owner,
         reply: ReplyEntry,
     ) {
         let new = new_object(req, parent, link_name, 0, 0);
@@ -303,6 +293,7 @@ impl Filesystem for Frontend {
         newparent: INodeNo,
         newname: &OsStr,
         flags: RenameFlags,
+        _owner: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let renaming = Renaming {
@@ -330,7 +321,14 @@ impl Filesystem for Frontend {
         );
     }
 
-    fn open(&self, req: &Request, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(
+        &self,
+        req: &Request,
+        ino: INodeNo,
+        flags: OpenFlags,
+        _kill_suid_gid: bool,
+        reply: ReplyOpen,
+    ) {
         let flags = flags.0 as u32;
         match self.fs_for(req).open(NodeId(ino.0), flags) {
             Ok(handle) => reply.opened(FileHandle(handle.0), self.open_flags(flags)),
@@ -381,25 +379,15 @@ impl Filesystem for Frontend {
         } else {
             self.fs_for(req)
         };
-        match fs.write(
-            HandleId(fh.0),
-            Writing {
-                offset,
-                data,
-                clears_privileges,
-                is_synced: fs::is_direct_and_synced(flags.0 as u32),
-                is_writeback,
-            },
-        ) {
-            Ok(Changed { ticket, value }) => self.fs.complete(
-                ticket,
-                Answer::WriteOutcome {
-                    reply,
-                    bytes: value,
-                },
-            ),
-            Err(e) => reply.error(errno(e)),
-        }
+        let is_synced = fs::is_direct_and_synced(flags.0 as u32);
+        let writing = Writing {
+            offset,
+            data,
+            clears_privileges,
+            is_synced,
+            is_writeback,
+        };
+        self.reply_written(fs.write(HandleId(fh.0), writing), reply);
     }
 
     fn flush(
@@ -439,8 +427,13 @@ impl Filesystem for Frontend {
     }
 
     fn opendir(&self, _req: &Request, ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+        // On the primary every change of a name passes the kernel, which drops its listing then.
+        let flags = match self.fs.access() {
+            MountAccess::ReadWrite => FopenFlags::FOPEN_CACHE_DIR | FopenFlags::FOPEN_KEEP_CACHE,
+            MountAccess::ReadOnly => FopenFlags::empty(),
+        };
         match self.fs.open_directory(NodeId(ino.0)) {
-            Ok(handle) => reply.opened(FileHandle(handle.0), FopenFlags::empty()),
+            Ok(handle) => reply.opened(FileHandle(handle.0), flags),
             Err(e) => reply.error(errno(e)),
         }
     }
@@ -579,32 +572,29 @@ impl Filesystem for Frontend {
         mode: u32,
         umask: u32,
         flags: i32,
+        _kill_suid_gid: bool,
+        _owner: Owner,
         reply: ReplyCreate,
     ) {
         let flags = flags as u32;
-        match self
-            .fs_for(req)
-            .create(new_object(req, parent, name, mode, umask), flags)
-        {
-            Ok(Changed {
-                ticket,
-                value: (attributes, handle),
-            }) => {
-                let (timeout, attr, flags) =
-                    (self.timeout, file_attr(&attributes), self.open_flags(flags));
-                self.fs.complete(
-                    ticket,
-                    Answer::Created {
-                        reply,
-                        timeout,
-                        attr,
-                        handle,
-                        flags,
-                    },
-                );
-            }
-            Err(e) => reply.error(errno(e)),
-        }
+        let new = new_object(req, parent, name, mode, umask);
+        self.reply_created(self.fs_for(req).create(new, flags), flags, reply);
+    }
+
+    fn tmpfile(
+        &self,
+        req: &Request,
+        parent: INodeNo,
+        mode: u32,
+        umask: u32,
+        flags: i32,
+        _kill_suid_gid: bool,
+        _owner: Owner,
+        reply: ReplyCreate,
+    ) {
+        let flags = flags as u32;
+        let new = new_object(req, parent, OsStr::new(""), mode, umask);
+        self.reply_created(self.fs_for(req).create_unnamed(new, flags), flags, reply);
     }
 
     fn ioctl(
@@ -648,6 +638,10 @@ impl Filesystem for Frontend {
         whence: i32,
         reply: ReplyLseek,
     ) {
+        if self.fs.gathers_writes() {
+            // Gathered pages would pass for holes. After this answer the kernel calls the whole file data.
+            return reply.error(Errno::ENOSYS);
+        }
         let to = match (u64::try_from(offset), whence) {
             (Ok(offset), libc::SEEK_DATA) => Seek::Data(offset),
             (Ok(offset), libc::SEEK_HOLE) => Seek::Hole(offset),
@@ -661,28 +655,25 @@ impl Filesystem for Frontend {
 
     fn copy_file_range(
         &self,
-        _req: &Request,
+        req: &Request,
         _ino_in: INodeNo,
-        _fh_in: FileHandle,
-        _offset_in: u64,
+        fh_in: FileHandle,
+        source_offset: u64,
         _ino_out: INodeNo,
-        _fh_out: FileHandle,
-        _offset_out: u64,
-        _len: u64,
+        fh_out: FileHandle,
+        offset: u64,
+        length: u64,
         _flags: CopyFileRangeFlags,
         reply: ReplyWrite,
     ) {
-        // The kernel copies by reading and writing then, and does not ask again.
-        reply.error(Errno::ENOSYS);
-    }
-}
-
-fn reply_xattr(value: Result<Vec<u8>, fs::Errno>, size: u32, reply: ReplyXattr) {
-    match value {
-        Ok(value) if size == 0 => reply.size(value.len() as u32),
-        Ok(value) if value.len() > size as usize => reply.error(Errno::ERANGE),
-        Ok(value) => reply.data(&value),
-        Err(e) => reply.error(errno(e)),
+        let copying = fs::Copying {
+            source: HandleId(fh_in.0),
+            source_offset,
+            target: HandleId(fh_out.0),
+            offset,
+            length,
+        };
+        self.reply_written(self.fs_for(req).copy_range(copying, caller(req)), reply);
     }
 }
 

@@ -8,18 +8,18 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use std::{io, thread};
 
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatxFlags, openat, statx};
 use rustix::io::Errno;
 
+use crate::tick::until_tick;
+
 /// The kernel reports mounts at once, but never the renaming of a directory above one. So the path is also looked at
 /// this often.
-const LOOKED_AT_EVERY: Timespec = Timespec {
-    tv_sec: 1,
-    tv_nsec: 0,
-};
+const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 
 /// Called once, from a thread of its own.
 pub type OnLost = Box<dyn FnOnce() + Send>;
@@ -86,8 +86,9 @@ impl MountState {
                 PollFd::new(mounts, PollFlags::PRI),
                 PollFd::new(&self.wakeup, PollFlags::IN),
             ];
+            let pause = Timespec::try_from(until_tick(LOOKED_AT_EVERY)).ok();
             // The path is looked at after every wait, whatever has ended it.
-            let _ = poll(&mut events, Some(&LOOKED_AT_EVERY));
+            let _ = poll(&mut events, pause.as_ref());
         }
     }
 }

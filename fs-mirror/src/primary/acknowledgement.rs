@@ -136,6 +136,12 @@ impl Core {
         self.session.is_some_and(|session| !session.is_in_sync)
     }
 
+    /// True when this session runs, and its peer is up to date.
+    pub fn is_in_sync(&self, session: u64) -> bool {
+        self.session
+            .is_some_and(|running| running.id == session && running.is_in_sync)
+    }
+
     /// True when requests wait for the peer.
     pub fn waits_for_peer(&self) -> bool {
         match self.record {

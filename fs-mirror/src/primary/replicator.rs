@@ -8,6 +8,7 @@ mod delivery;
 mod outcome;
 mod resuming;
 mod session;
+mod slowness;
 mod window;
 
 #[cfg(test)]
@@ -35,6 +36,7 @@ use crate::primary::acknowledgement::{AckAction, AckEvent, AnswerTime, Core, Pee
 use crate::primary::resync::ResyncListener;
 use crate::stream::change::Change;
 use crate::stream::link::Link;
+use crate::stream::notice::ToSecondary;
 use crate::stream::stats::ReplicationStats;
 use crate::stream::wire::{Hello, HelloReply, Message, Start, WireError};
 use crate::stream::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_FRAMES_MAX};
@@ -263,6 +265,24 @@ impl<C: Completion> Replicator<C> {
         }
     }
 
+    /// True when this session runs, and its peer understands notices.
+    pub(crate) fn has_notices(&self, session: u64) -> bool {
+        self.with_notices(session).is_some()
+    }
+
+    /// Sends a notice after everything that was shipped. False unless [`Replicator::has_notices`].
+    pub(crate) fn notify(&self, session: u64, notice: &ToSecondary) -> bool {
+        self.with_notices(session)
+            .inspect(|running| running.outbox.notify(notice))
+            .is_some()
+    }
+
+    fn with_notices(&self, session: u64) -> Option<Arc<Session>> {
+        self.shared
+            .running()
+            .filter(|running| running.id == session && running.has_notices)
+    }
+
     /// Figures of the running session, or of the last one.
     pub fn stats(&self) -> ReplicationStats {
         let state = self.shared.state.lock();
@@ -298,6 +318,14 @@ impl<C: Completion> Shipping<C> for Replicator<C> {
 
     fn binds_on_use(&self) -> bool {
         self.shared.binds_on_use.load(Ordering::Acquire)
+    }
+
+    fn is_peer_current(&self, session: u64) -> bool {
+        self.has_notices(session)
+    }
+
+    fn is_peer_equal(&self, session: u64) -> bool {
+        self.shared.state.lock().core.is_in_sync(session)
     }
 
     fn reserve(&self, bytes: usize) {
@@ -471,6 +499,7 @@ impl<C: Completion> ReplicatorShared<C> {
     fn on_session_over(&self, session: &Session, cause: LossCause) {
         let mut state = self.state.lock();
         state.stats.bytes_sent = session.outbox.bytes_sent();
+        state.stats.is_peer_slow = false;
         state.running = None;
         self.session.store(0, Ordering::Release);
         self.binds_on_use.store(false, Ordering::Release);
@@ -569,7 +598,7 @@ impl<C> ReplicationState<C> {
         );
         let is_talk = matches!(
             message,
-            Message::Change(Change::Forget { .. }) | Message::EpochChange
+            Message::Change(Change::Forget { .. } | Change::Unbind { .. }) | Message::EpochChange
         );
         if !is_talk {
             self.last_change = seq;

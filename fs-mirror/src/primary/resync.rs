@@ -5,11 +5,10 @@
 
 mod core;
 pub mod source;
-
-/// The unit of comparison, in bytes: every digest is of one block, the last block of a file may be shorter.
-pub const BLOCK_BYTES: u64 = 128 * 1024;
+mod stopwatch;
 
 use crate::stream::change::FileId;
+use crate::stream::wire::{Message, WireError};
 
 /// The events of a session that the source of a resync needs. Called from the receiving thread: never blocks.
 pub trait ResyncListener: Send + Sync + 'static {
@@ -20,6 +19,14 @@ pub trait ResyncListener: Send + Sync + 'static {
     /// `Write` and `Barrier` that the source shipped; others are ignored).
     fn acknowledged(&self, seq: u64);
 
+    /// The secondary has sent a notice.
+    ///
+    /// # Errors
+    /// It is not understood, or not expected.
+    fn notified(&self, notice: &[u8]) -> Result<(), WireError> {
+        Err(Message::Notice(notice).unexpected())
+    }
+
     /// The session is over; no other call follows.
     fn session_ended(&self);
 }
@@ -27,8 +34,10 @@ pub trait ResyncListener: Send + Sync + 'static {
 /// The phase of a resync.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ResyncPhase {
-    /// Listing the tree for the secondary: `bytes_total` still grows.
+    /// Both servers look for changes by hand, and exchange their journals.
     #[default]
+    Examining,
+    /// Listing the tree for the secondary: `bytes_total` still grows.
     Listing,
     /// Comparing blocks, and sending those that differ.
     Comparing,
@@ -38,13 +47,34 @@ pub enum ResyncPhase {
     Done,
 }
 
+/// What a resync spends its time on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ResyncLimit {
+    /// Reading this copy.
+    Reading,
+    /// Waiting for the network or the secondary.
+    Peer,
+    /// Keeping to the bandwidth that the operator allows.
+    Bandwidth,
+}
+
 /// How far a resync is. No number ever goes back.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Progress {
     /// The phase.
     pub phase: ResyncPhase,
+    /// Only what the journals have marked is compared.
+    pub is_from_journals: bool,
     /// Names that were listed for the secondary.
     pub entries: u64,
+    /// Files with content to compare, found so far.
+    pub files_total: u64,
+    /// Those of them that are equal.
+    pub files_done: u64,
+    /// The time since the listing began.
+    pub elapsed: std::time::Duration,
+    /// The same for all directories together, by [`ResyncLimit`].
+    pub spent: [std::time::Duration; 3],
     /// Bytes of all files found so far.
     pub bytes_total: u64,
     /// Bytes known to be equal: `bytes_done <= bytes_total`.

@@ -1,9 +1,13 @@
 //! Both servers of a module in one process: two mounts, one link over loopback.
 
 mod by_hand;
+mod former_tenure;
+mod journals;
 mod load;
 mod local_files;
+mod posix;
 mod tuning;
+mod verify;
 
 use std::process::Command;
 use std::sync::mpsc;
@@ -27,6 +31,8 @@ struct Pair {
     theirs: TestCopy,
     session: u64,
     acknowledges_on_receipt: bool,
+    /// The secondary speaks version 2 of the stream only.
+    is_peer_old: bool,
 }
 
 /// Says why when this machine cannot mount.
@@ -72,6 +78,7 @@ impl Pair {
             theirs,
             session: 0,
             acknowledges_on_receipt: false,
+            is_peer_old: false,
         })
     }
 
@@ -94,7 +101,10 @@ impl Pair {
         // Persisted here, so that the time for it does not count against the answer of a living secondary.
         self.theirs.copy.persist_epoch(Epoch(1)).unwrap();
         self.session += 1;
-        let (dialled, accepted) = links();
+        let (dialled, mut accepted) = links();
+        if self.is_peer_old {
+            accepted.version = 0;
+        }
         let mut hello = hello(1, self.session);
         hello.start = if in_sync {
             Start::Identical

@@ -124,6 +124,20 @@ pub(crate) fn compare(
     Ok((!is_equal).then_some(block))
 }
 
+/// Removes a name that the primary does not have, unless it is local or missing.
+pub(crate) fn remove_absent(
+    tree: &ObjectTree,
+    place: NameInDirectory<'_>,
+) -> Result<(), ApplyError> {
+    let parent = tree.directory(place.parent)?;
+    if tree.look_up(place)?.is_none()
+        || is_local(tree, Parent::of(parent, &*parent.fd()?), place.name)?
+    {
+        return Ok(());
+    }
+    make_way(tree, place)
+}
+
 /// Another name of a file that is bound.
 fn link_bound(
     tree: &ObjectTree,

@@ -7,8 +7,10 @@
 //! refused, and the session is over (R11).
 
 pub(crate) mod apply;
+mod journaling;
 pub(crate) mod object;
 mod pool;
+mod probing;
 mod receiver;
 pub(crate) mod tree;
 
@@ -120,6 +122,9 @@ impl From<WireError> for EndCause {
 /// Why a session did not begin. The primary was notified.
 #[derive(Debug, thiserror::Error)]
 pub enum AcceptError {
+    /// A hung write may change this copy at any time, and the other copy would not follow.
+    #[error("a write from this server's last time as primary still waits for the disk")]
+    FormerWrite,
     /// This copy has followed a later primary.
     #[error("greeting of epoch {given}, this copy has seen {persisted}")]
     StaleEpoch {
@@ -185,6 +190,7 @@ pub struct SessionFigures {
 /// A running session. Dropping it finishes it.
 #[derive(Debug)]
 pub struct ApplySession {
+    has_notices: bool,
     id: u64,
     shared: Arc<SessionState>,
     counters: Arc<Counters>,
@@ -237,6 +243,11 @@ impl ApplySession {
         link.send_message(hello.epoch, &Message::HelloReply(HelloReply::Accepted))?;
 
         let counters = Arc::new(Counters::default());
+        let has_notices = link.has_notices();
+        let unmarked = match options.diverged_since {
+            Some(_) => Some("a force left this copy behind"),
+            None => (!has_notices).then_some("the primary runs a release without journals"),
+        };
         let (sender, receiver) = link.split();
         let on_receipt = options.on_receipt.clone();
         let files = Files {
@@ -247,6 +258,7 @@ impl ApplySession {
         };
         let shared = Arc::new(SessionState::new(sender, hello.epoch, files, on_receipt));
         let mut session = ApplySession {
+            has_notices,
             id: hello.session,
             shared,
             counters,
@@ -256,9 +268,11 @@ impl ApplySession {
         let receiver = Receiver::new(session.shared.clone(), receiver, tree, copy, &options);
         let receiver = receiver.map_err(AcceptError::Thread)?;
         let pulse = session.shared.clone();
-        session.spawn("mirror-receive", move || on_end(receiver.run()))?;
+        session.spawn("mirror-receive", move || on_end(receiver.run(unmarked)))?;
         session.spawn("mirror-pulse", move || {
-            pulse.outbox.run_pulse(&Message::Pong)
+            pulse
+                .outbox
+                .run_pulse(&Message::Pong, crate::stream::PONG_AT_REST)
         })?;
         Ok(session)
     }
@@ -304,6 +318,13 @@ impl ApplySession {
     /// True when the session has ended by itself.
     pub fn is_over(&self) -> bool {
         self.shared.is_over()
+    }
+
+    /// Waits for a checkpoint, for so long at most.
+    pub fn ask_for_checkpoint(&self, patience: Duration) {
+        if self.has_notices {
+            self.shared.ask_for_checkpoint(patience);
+        }
     }
 
     /// Ends it without waiting.

@@ -254,3 +254,14 @@ fn a_session_goes_on_for_who_opened_it_and_where_it_runs() {
     make(&again, b"fourth", 5);
     assert_eq!(fixture.secondary.progress().session, Some(6));
 }
+
+#[test]
+fn regression_no_session_begins_while_a_former_write_hangs() {
+    let Some(fixture) = Fixture::new() else {
+        return;
+    };
+    let hung = fixture.copy.copy.journal.changing();
+    fixture.greet(&primary(1), &hello(1, 1)).unwrap_err();
+    drop(hung);
+    fixture.greet(&primary(1), &hello(1, 2)).unwrap();
+}

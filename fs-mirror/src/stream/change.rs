@@ -1,5 +1,8 @@
 //! The changes of a replicated tree, as the primary ships them and the secondary applies them.
 
+/// The most that one `CopyRange` copies, because the secondary receives nothing meanwhile.
+pub const COPIED_BYTES_MAX: u32 = 8 << 20;
+
 /// Number of an object in the stream: given by the primary, unique within one session, never reused in it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct FileId(pub u64);
@@ -173,6 +176,28 @@ pub enum Change<'a> {
         /// Bytes.
         length: u64,
     },
+    /// `copy_file_range(2)`, in the orders of both files. Only while the copies are in sync.
+    CopyRange {
+        /// The file that is read.
+        source: FileId,
+        /// Offset in `source`, in bytes.
+        source_offset: u64,
+        /// The file that is written; may be `source`.
+        file: FileId,
+        /// Offset in `file`, in bytes.
+        offset: u64,
+        /// Bytes, all within `source`; at most [`COPIED_BYTES_MAX`].
+        length: u32,
+    },
+    /// A regular file without a name (`O_TMPFILE`) and without extended attributes. Binds `file`; its content and a `Link` follow.
+    CreateUnnamed {
+        /// The directory in which it will get a name.
+        parent: FileId,
+        /// Name of the file on the wire from now on.
+        file: FileId,
+        /// Its attributes.
+        attributes: Attributes,
+    },
     /// The file must be on disk on both servers before the request is answered.
     Sync {
         /// The file or directory.
@@ -237,6 +262,18 @@ pub enum Change<'a> {
         length: u32,
         /// XXH3-128 of the block.
         digest: u128,
+    },
+    /// Resync from the journals: the directory does not have this name. The secondary removes it, a whole tree included.
+    Absent {
+        /// The directory.
+        parent: FileId,
+        /// The name.
+        name: &'a [u8],
+    },
+    /// As `Forget`, for a file that keeps its one name. A later `Bind` may give it another number, but no `Entry` means it.
+    Unbind {
+        /// The file.
+        file: FileId,
     },
     /// The secondary applies everything before this, syncs its file system, and only then acknowledges.
     Barrier,

@@ -94,6 +94,8 @@ pub enum Received {
 pub struct Link {
     sender: LinkSender,
     receiver: LinkReceiver,
+    /// The newest version that both ends speak, once they have greeted.
+    pub(crate) version: u64,
 }
 
 /// The half that writes.
@@ -117,6 +119,8 @@ pub struct LinkReceiver {
     /// Bytes that arrived since the session began, and the number that was last confirmed to the peer.
     received: u64,
     told: u64,
+    /// The time limit that the socket has for a read.
+    patience: Duration,
 }
 
 /// Ends the connection from any thread, or moves it.
@@ -159,6 +163,7 @@ impl Link {
         });
         let shared = Arc::new(LinkState::new(wire.clone()));
         Ok(Link {
+            version: wire::WIRE_VERSION_NEWEST,
             sender: LinkSender {
                 shared: shared.clone(),
                 wire: wire.clone(),
@@ -173,6 +178,7 @@ impl Link {
                 plain: BytesMut::with_capacity(READ_BYTES),
                 received: 0,
                 told: 0,
+                patience: TICK,
             },
         })
     }
@@ -261,7 +267,7 @@ impl Link {
         })
     }
 
-    /// Sends one frame without a number.
+    /// Sends one frame of the greeting.
     ///
     /// # Errors
     /// `Io`, `Tls`.
@@ -271,8 +277,13 @@ impl Link {
         message: &Message<'_>,
     ) -> Result<(), LinkError> {
         let mut frame = Vec::new();
-        wire::encode(&mut frame, epoch, 0, message);
+        wire::encode(&mut frame, epoch, self.version, message);
         self.sender.write(&frame)
+    }
+
+    /// True when the peer keeps a journal and understands notices.
+    pub(crate) fn has_notices(&self) -> bool {
+        self.version > u64::from(wire::WIRE_VERSION)
     }
 
     /// A handle to end the link from another thread.
@@ -300,7 +311,9 @@ impl Link {
         let deadline = Instant::now() + patience;
         loop {
             if let Some(length) = wire::whole_frame_length(self.receiver.buffered())? {
-                let accepted = accept(wire::decode(&self.receiver.buffered()[..length])?.message)?;
+                let frame = wire::decode(&self.receiver.buffered()[..length])?;
+                self.version = self.version.min(frame.seq);
+                let accepted = accept(frame.message)?;
                 self.receiver.advance(length);
                 return Ok(accepted);
             }
@@ -374,16 +387,29 @@ impl LinkReceiver {
     /// # Errors
     /// `Io`, `Tls`.
     pub fn receive(&mut self) -> Result<Received, LinkError> {
+        self.receive_within(TICK)
+    }
+
+    /// As [`LinkReceiver::receive`], for a caller that has nothing to do before `patience` has passed.
+    pub(crate) fn receive_within(&mut self, patience: Duration) -> Result<Received, LinkError> {
         let shared = self.shared.clone();
         let mut inbox = shared.inbox.lock();
         let next = shared.next_inbox(&mut inbox);
         let has_moved = next.is_some();
         if let Some((wire, brought)) = next {
             self.wire = wire;
+            self.patience = TICK;
             self.plain.extend_from_slice(&brought);
             inbox.received += brought.len() as u64;
         } else if shared.is_moving() {
             return Ok(Received::Idle);
+        }
+        if !has_moved && patience != self.patience {
+            self.wire
+                .socket
+                .set_read_timeout(Some(patience))
+                .map_err(|source| from_io("set the time limit of", source))?;
+            self.patience = patience;
         }
         let buffered = self.plain.len();
         let received = self.receive_from_wire();

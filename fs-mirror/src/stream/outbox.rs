@@ -5,7 +5,7 @@
 //! that are appended meanwhile go with the sender's next batch. After a few batches the pulse thread takes over, because
 //! writers that wait for no acknowledgement would keep the caller from its own work for ever.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -45,6 +45,8 @@ struct OutboxState {
     is_over: bool,
     /// Something was sent since the pulse thread last looked.
     was_used: bool,
+    /// Only signs of life were appended of late, so the pulse thread wakes for the next one alone.
+    is_resting: bool,
     bytes_sent: u64,
 }
 
@@ -62,6 +64,7 @@ impl Outbox {
             is_pulse_due: false,
             is_over: false,
             was_used: false,
+            is_resting: false,
             bytes_sent: 0,
         };
         Outbox {
@@ -77,6 +80,11 @@ impl Outbox {
         let (epoch, start) = (state.epoch, state.pending.len());
         wire::encode(&mut state.pending, epoch, seq, message);
         let length = state.pending.len() - start;
+        if !matches!(message, Message::Ping | Message::Pong)
+            && std::mem::take(&mut state.is_resting)
+        {
+            self.pulse.notify_one();
+        }
         if state.has_failed {
             // The session is about to be declared lost, so the peer will not read this.
             state.pending.clear();
@@ -145,18 +153,24 @@ impl Outbox {
     }
 
     /// The work of the pulse thread, until [`Outbox::end_pulse`]: sends what others have left, and `sign_of_life` when nothing
-    /// was sent for a while.
-    pub(crate) fn run_pulse(&self, sign_of_life: &Message<'_>) {
+    /// was sent for a while, then once in each `rest`.
+    pub(crate) fn run_pulse(&self, sign_of_life: &Message<'_>, rest: Duration) {
         let mut state = self.state.lock();
         loop {
             let is_idle = |state: &mut OutboxState| !state.is_pulse_due && !state.is_over;
+            let rests = |state: &mut OutboxState| state.is_resting && is_idle(state);
             self.pulse
-                .wait_while_for(&mut state, is_idle, until_tick(PING_AFTER));
+                .wait_while_for(&mut state, rests, until_tick(rest));
+            if !state.is_resting {
+                self.pulse
+                    .wait_while_for(&mut state, is_idle, until_tick(PING_AFTER));
+            }
             if state.is_over {
                 return;
             }
             state.is_pulse_due = false;
-            let was_used = std::mem::take(&mut state.was_used);
+            let was_used = std::mem::take(&mut state.was_used) && !state.is_resting;
+            state.is_resting = !was_used;
             MutexGuard::unlocked(&mut state, || {
                 if !was_used {
                     self.append(0, sign_of_life);

@@ -8,12 +8,14 @@ const BUCKETS: usize = 40;
 #[derive(Clone, Debug)]
 pub struct LatencyHistogram {
     counts: [u64; BUCKETS],
+    sum: Duration,
 }
 
 impl Default for LatencyHistogram {
     fn default() -> LatencyHistogram {
         LatencyHistogram {
             counts: [0; BUCKETS],
+            sum: Duration::ZERO,
         }
     }
 }
@@ -24,6 +26,17 @@ impl LatencyHistogram {
         let nanoseconds = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         let bucket = (u64::BITS - nanoseconds.leading_zeros()) as usize;
         self.counts[bucket.min(BUCKETS - 1)] += 1;
+        self.sum = self.sum.saturating_add(duration);
+    }
+
+    /// The sum of those counted.
+    pub fn sum(&self) -> Duration {
+        self.sum
+    }
+
+    /// How many took less than two to this `power` nanoseconds.
+    pub fn count_below(&self, power: usize) -> u64 {
+        self.counts.iter().take(power + 1).sum()
     }
 
     /// How many were counted.
@@ -58,6 +71,8 @@ pub struct ReplicationStats {
     pub bytes_in_flight: usize,
     /// From shipping a change to its acknowledgement.
     pub latency: LatencyHistogram,
+    /// Writers have often waited long for the peer of late.
+    pub is_peer_slow: bool,
 }
 
 #[cfg(test)]
@@ -72,6 +87,9 @@ mod tests {
             histogram.record(Duration::from_nanos(1000));
         }
         histogram.record(Duration::from_secs(1));
+        assert_eq!(histogram.sum(), Duration::from_micros(1_000_099));
+        let below = [9, 10, 30].map(|power| histogram.count_below(power));
+        assert_eq!(below, [0, 99, 100]);
         assert_eq!(histogram.quantile(500), Some(Duration::from_nanos(1024)));
         assert_eq!(histogram.quantile(990), Some(Duration::from_nanos(1024)));
         assert_eq!(

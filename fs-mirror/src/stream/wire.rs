@@ -16,8 +16,12 @@ use self::cursor::Cursor;
 use crate::Epoch;
 use crate::stream::change::{Change, FileId};
 
-/// Version of the frame format that this build speaks.
+/// Version of the frame format that every release speaks, and that a greeting names.
 pub const WIRE_VERSION: u16 = 2;
+/// The newest version that this build speaks: 3 adds `Notice`, `Absent`, `Unbind`, `CopyRange` and `CreateUnnamed`.
+/// It travels as the `seq` of a greeting and of its answer, where
+/// a peer of version 2 sends zero and reads nothing.
+pub const WIRE_VERSION_NEWEST: u64 = 3;
 /// Bytes of file content in one frame.
 pub const DATA_BYTES_MAX: usize = 1 << 20;
 /// Bytes of one frame's payload: the data and its description.
@@ -114,6 +118,7 @@ pub(crate) mod tag {
     pub(crate) const EPOCH_CHANGE: u8 = 9;
     pub(crate) const HELLO_RESUMED: u8 = 10;
     pub(crate) const RECEIVED: u8 = 11;
+    pub(crate) const NOTICE: u8 = 12;
     pub(crate) const CREATE: u8 = 16;
     pub(crate) const LINK: u8 = 17;
     pub(crate) const UNLINK: u8 = 18;
@@ -132,6 +137,10 @@ pub(crate) mod tag {
     pub(crate) const DIRECTORY_END: u8 = 31;
     pub(crate) const BLOCK_DIGEST: u8 = 32;
     pub(crate) const BARRIER: u8 = 33;
+    pub(crate) const ABSENT: u8 = 34;
+    pub(crate) const UNBIND: u8 = 35;
+    pub(crate) const COPY_RANGE: u8 = 36;
+    pub(crate) const CREATE_UNNAMED: u8 = 37;
 }
 
 /// Part of a file.
@@ -206,6 +215,8 @@ pub enum Message<'a> {
     },
     /// Primary to secondary: the epoch of this frame is in force; acknowledged once it is persisted.
     EpochChange,
+    /// Either way, without a number: a step of the dialogue about the journals, in postcard.
+    Notice(&'a [u8]),
     /// Primary to secondary: apply this.
     Change(Change<'a>),
 }
@@ -305,6 +316,7 @@ fn type_of(message: &Message<'_>) -> u8 {
         Message::HelloReply(HelloReply::Refused { .. }) => tag::HELLO_REFUSED,
         Message::Received { .. } => tag::RECEIVED,
         Message::Ping => tag::PING,
+        Message::Notice(_) => tag::NOTICE,
         Message::Pong => tag::PONG,
         Message::Ack(_) => tag::ACK,
         Message::NeedBlock(_) => tag::NEED_BLOCK,
@@ -328,6 +340,7 @@ fn encode_payload(out: &mut Vec<u8>, message: &Message<'_>) {
         | Message::EpochChange
         | Message::HelloReply(HelloReply::Accepted) => {}
         Message::Hello(hello) => hello.encode(out),
+        Message::Notice(bytes) => out.extend_from_slice(bytes),
         Message::HelloReply(HelloReply::Resumed { received: bytes })
         | Message::Received { bytes } => out.extend_from_slice(&bytes.to_le_bytes()),
         Message::HelloReply(HelloReply::Refused { reason }) => reason.encode(out),
@@ -371,7 +384,8 @@ fn decode_payload<'a>(cursor: &mut Cursor<'a>) -> Result<Message<'a>, WireError>
             errno: cursor.i32()?,
         },
         tag::EPOCH_CHANGE => Message::EpochChange,
-        tag::CREATE..=tag::BARRIER => Message::Change(change_codec::decode(cursor)?),
+        tag::NOTICE => Message::Notice(cursor.rest()),
+        tag::CREATE..=tag::CREATE_UNNAMED => Message::Change(change_codec::decode(cursor)?),
         unknown => return Err(WireError::UnknownType(unknown)),
     })
 }

@@ -26,6 +26,24 @@ impl SmallDisk {
         Some(SmallDisk { mounted })
     }
 
+    /// XFS, which has reflinks, in the least room that it accepts.
+    pub(crate) fn with_reflinks() -> Option<SmallDisk> {
+        let (image, mounted) = (
+            tempfile::NamedTempFile::new_in("/dev/shm").unwrap(),
+            tempfile::tempdir().unwrap(),
+        );
+        let script = "truncate -s 300M $0 && mkfs.xfs -q -m reflink=1 $0 && mount -o loop $0 $1";
+        let status = Command::new("sh")
+            .args(["-c", script])
+            .args([image.path(), mounted.path()])
+            .status();
+        if !status.unwrap().success() {
+            println!("skipped: reflinks need root, mkfs.xfs and a loop device");
+            return None;
+        }
+        Some(SmallDisk { mounted })
+    }
+
     pub(crate) fn path(&self) -> &Path {
         self.mounted.path()
     }

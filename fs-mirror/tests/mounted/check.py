@@ -1,5 +1,5 @@
 """What takes system calls rather than programs: run in the mounted directory."""
-import errno, fcntl, mmap, os, stat, threading
+import errno, fcntl, mmap, os, stat, struct, threading
 
 def fails(expected, call, *args, **kwargs):
     try:
@@ -56,13 +56,17 @@ KEEP, PUNCH, ZERO = 1, 2, 16
 def fallocate(fd, mode, offset, length):
     if libc.fallocate(fd, mode, ctypes.c_long(offset), ctypes.c_long(length)):
         raise OSError(ctypes.get_errno(), "fallocate")
+fallocate(fd, KEEP, 1 << 20, 4096); assert os.fstat(fd).st_size == 1 << 20
 fallocate(fd, KEEP | PUNCH, 0, 4096); assert os.pread(fd, 8192, 0) == bytes(4096) + b"x" * 4096
 try:
     fallocate(fd, ZERO, 4096, 4096); assert os.pread(fd, 8192, 0) == bytes(8192)
 except OSError as error:
     assert error.errno == errno.EOPNOTSUPP
 os.ftruncate(fd, 0); os.pwrite(fd, b"end", 10 << 20)
-assert os.lseek(fd, 0, os.SEEK_DATA) >= 8 << 20 and os.lseek(fd, 0, os.SEEK_HOLE) == 0
+if os.getenv("CACHE") == "writeback":
+    assert os.lseek(fd, 0, os.SEEK_DATA) == 0
+else:
+    assert os.lseek(fd, 0, os.SEEK_DATA) >= 8 << 20 and os.lseek(fd, 0, os.SEEK_HOLE) == 0
 fails(errno.ENXIO, os.lseek, fd, 11 << 20, os.SEEK_DATA)
 os.close(fd)
 
@@ -118,12 +122,17 @@ os.umask(0o022); open("plain", "w").close(); assert stat.S_IMODE(os.stat("plain"
 # Locks are the kernel's.
 f, g = open("log"), open("log")
 fcntl.flock(f, fcntl.LOCK_EX | fcntl.LOCK_NB); fails(errno.EAGAIN, fcntl.flock, g, fcntl.LOCK_EX | fcntl.LOCK_NB)
+f, g = open("log", "r+"), open("log", "r+")
+def lock_range(file, start):
+    fcntl.fcntl(file, fcntl.F_OFD_SETLK, struct.pack("hhqqq", fcntl.F_WRLCK, 0, start, 10, 0))
+fcntl.lockf(f, fcntl.LOCK_EX, 10); fails(errno.EAGAIN, lock_range, g, 5); lock_range(g, 10)
 
 # A large directory, changed while it is read.
 os.mkdir("many")
-for i in range(3000):
+names = int(os.getenv("NAMES", 3000))
+for i in range(names):
     os.close(os.open("many/%04d" % i, os.O_CREAT | os.O_WRONLY))
-assert len(os.listdir("many")) == 3000
+assert len(os.listdir("many")) == names
 with os.scandir("many") as entries:
     for entry in entries:
         entry.stat(); os.unlink(entry.path)
@@ -131,3 +140,14 @@ assert os.listdir("many") == []
 # Copies within the kernel.
 src, dst = os.open("log", os.O_RDONLY), os.open("copy", os.O_RDWR | os.O_CREAT)
 assert os.copy_file_range(src, dst, 1 << 20) == os.fstat(src).st_size and os.pread(dst, 1 << 20, 0) == open("log", "rb").read()
+
+# A file without a name gets one in another directory, with its content, holes and attributes.
+fd, here = os.open("dacl", os.O_TMPFILE | os.O_RDWR, 0o640), os.open(".", os.O_RDONLY)
+os.write(fd, b"first" * 100000); os.pwrite(fd, b"last", 3 << 20); os.setxattr(fd, "user.t", b"1")
+assert os.fstat(fd).st_nlink == 0 and os.listdir("dacl") == ["f"]
+def name(fd, new):
+    os.link("/proc/self/fd/%d" % fd, new, dst_dir_fd=here)
+name(fd, "named"); os.pwrite(fd, b"later", 0)
+assert os.fstat(fd).st_nlink == 1 and open("named", "rb").read(10) == b"laterfirst"
+name(os.open(".", os.O_TMPFILE | os.O_WRONLY, 0o600), "dacl/empty")
+fails(errno.ENOENT, name, os.open(".", os.O_TMPFILE | os.O_WRONLY | os.O_EXCL), "never")

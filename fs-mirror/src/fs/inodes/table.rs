@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use rustix::fs::{FileType, Stat, fstat};
@@ -10,6 +11,7 @@ use rustix::fs::{FileType, Stat, fstat};
 use crate::copy::errno::Errno;
 use crate::fs::descriptors::{Descriptors, Volume};
 use crate::fs::inodes::{Binding, Inode, NodeId};
+use crate::stream::change::FileId;
 
 const SHARDS: usize = 64;
 
@@ -18,7 +20,11 @@ enum InodeSlot {
     /// In use: `references` of the kernel and of ourselves.
     Live { inode: Arc<Inode>, references: u64 },
     /// Not in use, but the secondary knows it.
-    Parked(Binding),
+    Parked {
+        binding: Binding,
+        /// It is no directory and has one name.
+        is_single: bool,
+    },
 }
 
 /// The state of an object after references to it were given back.
@@ -38,6 +44,7 @@ pub(crate) struct InodeTable {
     /// Device and number of the root below.
     device: u64,
     root_ino: u64,
+    newly_parked: AtomicUsize,
     shards: Vec<Mutex<HashMap<u64, InodeSlot>>>,
 }
 
@@ -60,6 +67,7 @@ impl InodeTable {
             root,
             device: stat.st_dev,
             root_ino: stat.st_ino,
+            newly_parked: AtomicUsize::new(0),
             shards,
         })
     }
@@ -97,7 +105,7 @@ impl InodeTable {
         }
         match self.shard(node).lock().get(&node.0) {
             Some(InodeSlot::Live { inode, .. }) => Some(Arc::clone(inode)),
-            Some(InodeSlot::Parked(_)) | None => None,
+            Some(InodeSlot::Parked { .. }) | None => None,
         }
     }
 
@@ -118,7 +126,7 @@ impl InodeTable {
                     Err(other) => (other, Binding::default(), *references),
                 }
             }
-            Some(InodeSlot::Parked(binding)) => (fd, binding.take(), 1),
+            Some(InodeSlot::Parked { binding, .. }) => (fd, binding.take(), 1),
             None => (fd, Binding::default(), 1),
         };
         let inode = Arc::new(Inode::new(node, self.volume.hold(fd), kind, binding));
@@ -145,7 +153,7 @@ impl InodeTable {
                 *references += 1;
                 true
             }
-            Some(InodeSlot::Live { .. } | InodeSlot::Parked(_)) | None => false,
+            Some(InodeSlot::Live { .. } | InodeSlot::Parked { .. }) | None => false,
         }
     }
 
@@ -172,7 +180,9 @@ impl InodeTable {
             return Released::Gone(inode);
         }
         let binding = inode.binding.take();
-        shard.insert(node.0, InodeSlot::Parked(binding));
+        let is_single = !inode.is_directory() && inode.stat().is_ok_and(|stat| stat.st_nlink == 1);
+        shard.insert(node.0, InodeSlot::Parked { binding, is_single });
+        self.newly_parked.fetch_add(1, Ordering::Relaxed);
         Released::Kept
     }
 
@@ -181,9 +191,36 @@ impl InodeTable {
         for shard in &self.shards {
             shard.lock().retain(|_, slot| match slot {
                 InodeSlot::Live { .. } => true,
-                InodeSlot::Parked(binding) => binding.session() == session,
+                InodeSlot::Parked { binding, .. } => binding.session() == session,
             });
         }
+    }
+
+    /// How often an object was parked since [`InodeTable::take_parked_files`].
+    pub(crate) fn newly_parked(&self) -> usize {
+        self.newly_parked.load(Ordering::Relaxed)
+    }
+
+    /// Forgets the parked files of `session` that have one name, and returns their numbers. With the namespace lock held.
+    pub(crate) fn take_parked_files(&self, session: u64) -> Vec<FileId> {
+        self.newly_parked.store(0, Ordering::Relaxed);
+        let mut files = Vec::new();
+        for shard in &self.shards {
+            shard.lock().retain(|_, slot| {
+                let InodeSlot::Parked {
+                    binding,
+                    is_single: true,
+                } = slot
+                else {
+                    return true;
+                };
+                binding
+                    .file_in(session)
+                    .map(|file| files.push(file))
+                    .is_none()
+            });
+        }
+        files
     }
 
     /// How many objects are in use.

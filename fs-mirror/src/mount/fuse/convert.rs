@@ -9,6 +9,9 @@ use fuser::{FileAttr, FileType, INodeNo, Request, TimeOrNow};
 use crate::fs::{Caller, Errno, KernelAttributes, NewObject, NodeId, TimeChange};
 use crate::stream::change::Time;
 
+/// Stands for a caller that the kernel does not name. It does that only on mounts with mapped ids, which we do not allow.
+const NOBODY: u32 = 65534;
+
 /// No object at all: a name that leads nowhere, or attributes that are not known.
 pub(crate) const NO_ATTRIBUTES: FileAttr = FileAttr {
     ino: INodeNo(0),
@@ -93,8 +96,6 @@ pub(crate) fn time_change(time: TimeOrNow) -> TimeChange {
     }
 }
 
-/// fuser 0.18 turns the request's seconds before 1970 into `UNIX_EPOCH - (seconds + nanoseconds)`, where the kernel means
-/// `UNIX_EPOCH - seconds + nanoseconds`: both parts are taken out again as they came in.
 fn requested_time(time: SystemTime) -> Time {
     match time.duration_since(UNIX_EPOCH) {
         Ok(after) => Time {
@@ -103,9 +104,13 @@ fn requested_time(time: SystemTime) -> Time {
         },
         Err(before) => {
             let before = before.duration();
+            // The nanoseconds count forwards, also before 1970.
+            let whole = before.as_secs() + u64::from(before.subsec_nanos() > 0);
             Time {
-                seconds: -(before.as_secs() as i64),
-                nanoseconds: before.subsec_nanos(),
+                seconds: 0_i64.saturating_sub_unsigned(whole),
+                nanoseconds: Duration::from_secs(whole)
+                    .saturating_sub(before)
+                    .subsec_nanos(),
             }
         }
     }
@@ -113,8 +118,8 @@ fn requested_time(time: SystemTime) -> Time {
 
 pub(crate) fn caller(req: &Request) -> Caller {
     Caller {
-        uid: req.uid(),
-        gid: req.gid(),
+        uid: req.uid().unwrap_or(NOBODY),
+        gid: req.gid().unwrap_or(NOBODY),
     }
 }
 
@@ -152,9 +157,8 @@ mod tests {
                 nanoseconds: 5
             }
         );
-        let as_fuser_says = UNIX_EPOCH - Duration::new(2, 500_000_000);
         assert_eq!(
-            requested_time(as_fuser_says),
+            requested_time(system_time(-2, 500_000_000)),
             Time {
                 seconds: -2,
                 nanoseconds: 500_000_000

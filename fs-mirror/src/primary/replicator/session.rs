@@ -8,22 +8,27 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::slowness::{LATE_AFTER, Slowness};
 use crate::Epoch;
 use crate::primary::replicator::{
     ACKNOWLEDGE_SYNC_MAX, Completion, LossCause, PEER_SILENCE_MAX, ReplicatorEvent,
     ReplicatorShared, Verdict,
 };
 use crate::primary::resync::ResyncListener;
-use crate::stream::link::{Link, LinkError, LinkHandle, LinkReceiver, Received};
+use crate::stream::PING_AT_REST;
+use crate::stream::link::{Link, LinkError, LinkHandle, LinkReceiver, Received, TICK};
 use crate::stream::outbox::Outbox;
 use crate::stream::wire::{self, Acks, Hello, Message};
 
-/// A link on which nothing was heard for so long is doubted: two pings went unanswered.
+/// A link on which nothing was heard for so long is doubted: a pong is overdue.
 const QUIET_AFTER: Duration = Duration::from_millis(350);
+/// The first look at a silence comes after this time, so that the reader of a sound link wakes for frames alone.
+const FIRST_LOOK: Duration = Duration::from_millis(400);
 
 /// The running session.
 pub(super) struct Session {
     pub(super) id: u64,
+    pub(super) has_notices: bool,
     pub(super) outbox: Outbox,
     pub(super) listener: Arc<dyn ResyncListener>,
     /// Epoch of the greeting: the secondary answers in no older one.
@@ -47,9 +52,11 @@ impl Session {
         hello: &Hello,
         listener: Arc<dyn ResyncListener>,
     ) -> (Session, LinkReceiver) {
+        let has_notices = link.has_notices();
         let (sender, receiver) = link.split();
         let session = Session {
             id: hello.session,
+            has_notices,
             link: sender.handle(),
             outbox: Outbox::new(sender, hello.epoch),
             listener,
@@ -71,7 +78,7 @@ impl Session {
         let (session, pulse) = (self.clone(), self.clone());
         let pulse = builder()
             .name("mirror-pulse".into())
-            .spawn(move || pulse.outbox.run_pulse(&Message::Ping))?;
+            .spawn(move || pulse.outbox.run_pulse(&Message::Ping, PING_AT_REST))?;
         self.ending.lock().threads.push(pulse);
         let shared = shared.clone();
         let reader = builder()
@@ -125,6 +132,7 @@ struct Reader<'s, C: Completion> {
     /// Number of `LinkQuiet` events for this silence.
     told_quiet: u32,
     checked_at: Instant,
+    slowness: Slowness,
     /// Requests to be answered, emptied after each batch of frames.
     due: Vec<C>,
     acknowledged: Vec<u64>,
@@ -144,6 +152,7 @@ impl<'s, C: Completion> Reader<'s, C> {
             heard_at: now,
             told_quiet: 0,
             checked_at: now,
+            slowness: Slowness::default(),
             due: Vec::new(),
             acknowledged: Vec::new(),
         }
@@ -158,7 +167,12 @@ impl<'s, C: Completion> Reader<'s, C> {
                 // Goes out with the next frames.
                 self.session.outbox.append(0, &Message::Received { bytes });
             }
-            match self.receiver.receive()? {
+            let patience = if self.told_quiet == 0 {
+                FIRST_LOOK
+            } else {
+                TICK
+            };
+            match self.receiver.receive_within(patience)? {
                 Received::Bytes => {
                     self.heard_at = Instant::now();
                     self.told_quiet = 0;
@@ -190,6 +204,7 @@ impl<'s, C: Completion> Reader<'s, C> {
                         .need_block(block.file, block.offset, block.length);
                 }
                 Message::Refused { seq, errno } => return Err(LossCause::Refused { seq, errno }),
+                Message::Notice(notice) => self.session.listener.notified(notice)?,
                 Message::Pong => {}
                 Message::Received { bytes } => self.session.link.confirm(bytes),
                 other @ (Message::Hello(_)
@@ -243,7 +258,10 @@ impl<'s, C: Completion> Reader<'s, C> {
         {
             return Err(LossCause::NotReading { limit });
         }
-        let state = self.shared.state.lock();
+        let mut state = self.shared.state.lock();
+        let is_late = state.core.waits_for_peer()
+            && state.window.overdue(now, LATE_AFTER, LATE_AFTER).is_some();
+        state.stats.is_peer_slow = self.slowness.look(is_late);
         let limit = if state.core.waits_for_peer() {
             tuning.acknowledge_max
         } else {

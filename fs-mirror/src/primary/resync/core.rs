@@ -6,16 +6,23 @@
 //! resync ends under any load: later writes are shipped as they are written.
 
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::ops::Range;
 
-use crate::primary::resync::BLOCK_BYTES;
 use crate::stream::change::FileId;
 
 /// Files that may be known and not compared yet before listing waits: each holds a descriptor.
 pub(crate) const FILES_HELD_MAX: usize = 100_000;
 /// Digests under way.
 pub(crate) const DIGESTS_OUT_MAX: usize = 64;
+/// Blocks that may wait to be sent before comparing waits.
+const WANTED_MAX: usize = 1024;
 /// Content under way, in bytes: small, since everything the application writes queues behind it.
 pub(crate) const CONTENT_OUT_BYTES_MAX: u64 = 2 << 20;
+
+/// A block that differs is compared again in pieces of this size, as long as that pays: a database changes single pages.
+const PIECE_BYTES: u32 = 4096;
+/// Each piece costs one credit, and earns two if it is equal. A block that is sent as a whole earns one.
+const CREDIT_MAX: u32 = 4096;
 
 /// A part of a file: one block, shorter at the end of the file.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -44,6 +51,7 @@ pub(crate) enum ResyncStep {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Shipped {
     Digest(BlockRange),
+    Piece(BlockRange),
     Content(BlockRange),
 }
 
@@ -57,8 +65,14 @@ struct FileState {
 #[derive(Debug)]
 struct FileReading {
     file: FileId,
-    size: u64,
-    offset: u64,
+    /// The bytes that are left; no run is empty.
+    bytes: VecDeque<Range<u64>>,
+}
+
+impl FileReading {
+    fn left(&self) -> u64 {
+        self.bytes.iter().map(|run| run.end - run.start).sum()
+    }
 }
 
 /// Bytes of the comparison. `done <= total`, `sent <= done` when it is over.
@@ -73,7 +87,11 @@ pub(crate) struct Bytes {
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     directories: Vec<FileId>,
-    files: VecDeque<(FileId, u64)>,
+    files: VecDeque<FileReading>,
+    block_bytes: u64,
+    /// Pieces to compare, of blocks that differ.
+    pieces: VecDeque<BlockRange>,
+    credit: u32,
     reading: Option<FileReading>,
     out: HashMap<u64, Shipped>,
     digests_out: usize,
@@ -89,15 +107,27 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    pub(crate) fn new(block_bytes: u64) -> Plan {
+        Plan {
+            block_bytes,
+            credit: CREDIT_MAX,
+            ..Plan::default()
+        }
+    }
+
     /// A directory was bound and is to be listed.
     pub(crate) fn on_directory(&mut self, directory: FileId) {
         self.directories.push(directory);
     }
 
-    /// A file of `size` bytes was bound and is to be compared.
-    pub(crate) fn on_file(&mut self, file: FileId, size: u64) {
-        self.files.push_back((file, size));
-        self.bytes.total += size;
+    /// A file was bound, and these bytes of it are to be compared.
+    pub(crate) fn on_file(&mut self, file: FileId, bytes: impl IntoIterator<Item = Range<u64>>) {
+        let reading = FileReading {
+            file,
+            bytes: bytes.into_iter().collect(),
+        };
+        self.bytes.total += reading.left();
+        self.files.push_back(reading);
     }
 
     /// Chooses the next step. `List`, `Compare` and `Send` are begun by this call: each must be followed by its
@@ -132,21 +162,23 @@ impl Plan {
     }
 
     fn next_block(&mut self) -> Option<BlockRange> {
+        if let Some(piece) = self.pieces.front() {
+            return Some(*piece);
+        }
+        if self.wanted.len() >= WANTED_MAX {
+            return None;
+        }
         if self.reading.is_none() {
-            let (file, size) = self.files.pop_front()?;
-            self.states.insert(file, FileState::default());
-            self.reading = Some(FileReading {
-                file,
-                size,
-                offset: 0,
-            });
+            let reading = self.files.pop_front()?;
+            self.states.insert(reading.file, FileState::default());
+            self.reading = Some(reading);
         }
         let reading = self.reading.as_ref()?;
-        let length = BLOCK_BYTES.min(reading.size - reading.offset) as u32;
+        let run = reading.bytes.front()?;
         Some(BlockRange {
             file: reading.file,
-            offset: reading.offset,
-            length,
+            offset: run.start,
+            length: self.block_bytes.min(run.end - run.start) as u32,
         })
     }
 
@@ -157,16 +189,22 @@ impl Plan {
 
     /// The digest of `block` was shipped as `seq`.
     pub(crate) fn on_compared(&mut self, block: BlockRange, seq: u64) {
-        self.out.insert(seq, Shipped::Digest(block));
         self.digests_out += 1;
+        if self.pieces.pop_front().is_some() {
+            self.out.insert(seq, Shipped::Piece(block));
+            return;
+        }
+        self.out.insert(seq, Shipped::Digest(block));
         self.states.entry(block.file).or_default().pending += 1;
         self.advance(block);
     }
 
     /// The file has no such block any more: it is gone, or was cut off before it.
     pub(crate) fn on_file_ended(&mut self, block: BlockRange) {
-        if let Some(reading) = self.reading.take_if(|reading| reading.file == block.file) {
-            self.bytes.done += reading.size - reading.offset;
+        if self.pieces.pop_front().is_some() {
+            self.block_done(block);
+        } else if let Some(reading) = self.reading.take_if(|reading| reading.file == block.file) {
+            self.bytes.done += reading.left();
             self.read(block.file);
         }
     }
@@ -179,8 +217,11 @@ impl Plan {
         else {
             return;
         };
-        reading.offset = block.offset + u64::from(block.length);
-        if reading.offset >= reading.size {
+        let end = block.offset + u64::from(block.length);
+        if let Some(run) = reading.bytes.pop_front().filter(|run| end < run.end) {
+            reading.bytes.push_front(end..run.end);
+        }
+        if reading.bytes.is_empty() {
             self.reading = None;
             self.read(block.file);
         }
@@ -194,7 +235,7 @@ impl Plan {
     /// The secondary's block differs. Called before the digest is acknowledged; a block that is not under comparison is
     /// ignored.
     pub(crate) fn on_needed(&mut self, file: FileId, offset: u64) {
-        let is_asked = |shipped: &Shipped| matches!(shipped, Shipped::Digest(block) if (block.file, block.offset) == (file, offset));
+        let is_asked = |shipped: &Shipped| matches!(shipped, Shipped::Digest(block) | Shipped::Piece(block) if (block.file, block.offset) == (file, offset));
         if self.out.values().any(is_asked) {
             self.differing.insert((file, offset));
         }
@@ -218,9 +259,18 @@ impl Plan {
             Some(Shipped::Digest(block)) => {
                 self.digests_out -= 1;
                 if self.differing.remove(&(block.file, block.offset)) {
-                    self.wanted.push_back(block);
+                    self.split_or_want(block);
                 } else {
                     self.block_done(block);
+                }
+            }
+            Some(Shipped::Piece(piece)) => {
+                self.digests_out -= 1;
+                if self.differing.remove(&(piece.file, piece.offset)) {
+                    self.wanted.push_back(piece);
+                } else {
+                    self.credit = CREDIT_MAX.min(self.credit + 2);
+                    self.block_done(piece);
                 }
             }
             Some(Shipped::Content(block)) => {
@@ -229,6 +279,23 @@ impl Plan {
             }
             None => {}
         }
+    }
+
+    fn split_or_want(&mut self, block: BlockRange) {
+        let count = block.length.div_ceil(PIECE_BYTES);
+        if count == 1 || self.credit < count {
+            self.credit = CREDIT_MAX.min(self.credit + 1);
+            return self.wanted.push_back(block);
+        }
+        self.credit -= count;
+        self.states.entry(block.file).or_default().pending += count as usize - 1;
+        let piece = |start: u32| BlockRange {
+            file: block.file,
+            offset: block.offset + u64::from(start),
+            length: PIECE_BYTES.min(block.length - start),
+        };
+        self.pieces
+            .extend((0..count).map(|index| piece(index * PIECE_BYTES)));
     }
 
     /// The block is equal on both sides now.

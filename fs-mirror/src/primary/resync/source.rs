@@ -16,7 +16,8 @@ use crate::fs::blocks::{BlockOf, BlockShipment};
 use crate::fs::inodes::Inode;
 use crate::fs::shipping::{Completion, Ticket};
 use crate::primary::resync::core::{BlockRange, Plan, ResyncStep};
-use crate::primary::resync::{Progress, ResyncListener, ResyncPhase};
+use crate::primary::resync::stopwatch::Stopwatch;
+use crate::primary::resync::{Progress, ResyncLimit, ResyncListener, ResyncPhase};
 use crate::stream::change::FileId;
 
 /// The resync thread gives way to the application's (see `nice(1)`).
@@ -53,6 +54,7 @@ pub struct ResyncSource<C: Completion> {
     inbox: Mutex<ResyncInbox>,
     told: Condvar,
     progress: Mutex<Progress>,
+    stopwatch: Stopwatch,
 }
 
 /// The events that the source has not read yet.
@@ -78,6 +80,7 @@ struct PlannedObject {
     inode: Arc<Inode>,
     open: Option<OwnedFd>,
     is_logged: bool,
+    blocks_sent: u64,
 }
 
 /// The session ended, or the disk failed so that it will.
@@ -94,27 +97,46 @@ impl<C: Completion> ResyncSource<C> {
             inbox: Mutex::default(),
             told: Condvar::new(),
             progress: Mutex::default(),
+            stopwatch: Stopwatch::default(),
         })
     }
 
     /// The progress of the resync.
     pub fn progress(&self) -> Progress {
-        *self.progress.lock()
+        let spent = self.stopwatch.spent();
+        Progress {
+            spent,
+            elapsed: spent.iter().sum(),
+            ..*self.progress.lock()
+        }
     }
 
-    /// Runs the resync. Call once, on a thread of its own, when the session has begun.
-    pub fn run(&self) -> ResyncOutcome {
+    /// Runs the resync. Call once, on a thread of its own, when the session has begun. `begin` returns the root, bound.
+    pub(crate) fn run(&self, begin: impl FnOnce() -> std::io::Result<Arc<Inode>>) -> ResyncOutcome {
         // Being nice is a courtesy: without it everything works as well.
         let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICENESS);
         let started = Instant::now();
+        let root = match begin() {
+            Ok(root) => root,
+            Err(error) => {
+                tracing::debug!(%error, "the journals were not exchanged");
+                self.fs
+                    .abandon(self.session, "the journal cannot be removed");
+                return ResyncOutcome::SessionOver;
+            }
+        };
+        self.progress.lock().is_from_journals = self.fs.is_from_journals(self.session);
         let mut work = ResyncWork {
             source: self,
-            plan: Plan::default(),
+            plan: Plan::new(self.copy.tuning().get().block_bytes),
             held: HashMap::new(),
             buffer: Vec::new(),
             unsent: 0,
         };
-        let is_complete = work.run().is_ok();
+        work.report(ResyncPhase::Listing);
+        let is_complete = self
+            .stopwatch
+            .during(ResyncLimit::Reading, || work.run(root).is_ok());
         work.give_back_all();
         if !is_complete {
             return ResyncOutcome::SessionOver;
@@ -152,7 +174,8 @@ impl<C: Completion> ResyncSource<C> {
     fn take_told(&self, waits: bool) -> Result<Vec<ResyncEvent>, Over> {
         let mut inbox = self.inbox.lock();
         while waits && inbox.events.is_empty() && !inbox.is_session_over {
-            self.told.wait(&mut inbox);
+            self.stopwatch
+                .during(ResyncLimit::Peer, || self.told.wait(&mut inbox));
         }
         if inbox.is_session_over {
             Err(Over)
@@ -199,14 +222,14 @@ struct ResyncWork<'a, C: Completion> {
 }
 
 impl<C: Completion> ResyncWork<'_, C> {
-    fn run(&mut self) -> Result<(), Over> {
-        let root = self.source.fs.begin_resync(self.source.session);
+    fn run(&mut self, root: Arc<Inode>) -> Result<(), Over> {
         self.held.insert(
             FileId::ROOT,
             PlannedObject {
                 inode: root,
                 open: None,
                 is_logged: false,
+                blocks_sent: 0,
             },
         );
         self.plan.on_directory(FileId::ROOT);
@@ -225,6 +248,8 @@ impl<C: Completion> ResyncWork<'_, C> {
                 ResyncStep::Finish => return self.finish(),
             }
             self.give_back_over();
+            // The total is known only when the plan has what the last listing found.
+            self.take_found();
             self.report(if self.plan.is_listing() {
                 ResyncPhase::Listing
             } else {
@@ -250,7 +275,8 @@ impl<C: Completion> ResyncWork<'_, C> {
             if found.inode.is_directory() {
                 self.plan.on_directory(found.file);
             } else {
-                self.plan.on_file(found.file, found.size);
+                self.plan.on_file(found.file, found.bytes);
+                self.source.progress.lock().files_total += 1;
             }
             self.held.insert(
                 found.file,
@@ -258,6 +284,7 @@ impl<C: Completion> ResyncWork<'_, C> {
                     inode: found.inode,
                     open: None,
                     is_logged: false,
+                    blocks_sent: 0,
                 },
             );
         }
@@ -265,9 +292,12 @@ impl<C: Completion> ResyncWork<'_, C> {
 
     fn list(&mut self, directory: FileId) {
         if let Some(held) = self.held.get(&directory) {
-            self.source.fs.pace();
+            self.source.fs.limit_bindings();
+            self.source
+                .stopwatch
+                .during(ResyncLimit::Peer, || self.source.fs.pace());
             self.source.fs.list(&held.inode, self.source.session);
-            self.source.fs.flush();
+            self.flush();
         }
         self.plan.on_listed(directory);
     }
@@ -289,7 +319,20 @@ impl<C: Completion> ResyncWork<'_, C> {
             BlockShipment::Nothing => self.plan.on_sent(block, None),
             BlockShipment::SessionOver => return Err(Over),
         }
+        self.sync_now_and_then(block.file);
         Ok(())
+    }
+
+    /// Keeps the secondary from gathering unwritten pages, if the operator has asked for that.
+    fn sync_now_and_then(&mut self, file: FileId) {
+        if let Some(blocks) = self.source.copy.tuning().get().blocks_between_syncs
+            && let Some(held) = self.held.get_mut(&file)
+        {
+            held.blocks_sent += 1;
+            if held.blocks_sent.is_multiple_of(blocks) {
+                self.source.fs.ship_sync(&held.inode, true);
+            }
+        }
     }
 
     /// Waits until the bandwidth of resyncs allows `bytes` more.
@@ -301,9 +344,11 @@ impl<C: Completion> ResyncWork<'_, C> {
         }
         self.flush();
         let mut inbox = self.source.inbox.lock();
-        self.source
-            .told
-            .wait_while_until(&mut inbox, |inbox| !inbox.is_session_over, at);
+        self.source.stopwatch.during(ResyncLimit::Bandwidth, || {
+            self.source
+                .told
+                .wait_while_until(&mut inbox, |inbox| !inbox.is_session_over, at)
+        });
         if inbox.is_session_over {
             Err(Over)
         } else {
@@ -371,13 +416,16 @@ impl<C: Completion> ResyncWork<'_, C> {
     }
 
     fn flush(&mut self) {
-        self.source.fs.flush();
+        self.source
+            .stopwatch
+            .during(ResyncLimit::Peer, || self.source.fs.flush());
         self.unsent = 0;
     }
 
     fn give_back_over(&mut self) {
         for file in self.plan.take_over() {
             if let Some(held) = self.held.remove(&file) {
+                self.source.progress.lock().files_done += u64::from(!held.inode.is_directory());
                 self.source.fs.release_found(&held.inode);
             }
         }
@@ -402,6 +450,7 @@ impl<C: Completion> ResyncWork<'_, C> {
 
     fn finish(&mut self) -> Result<(), Over> {
         let source = self.source;
+        self.give_back_over();
         self.report(ResyncPhase::Finishing);
         let ticket = source.shipping_own(
             || source.fs.ship_barrier(source.session),

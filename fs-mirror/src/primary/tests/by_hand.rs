@@ -91,7 +91,7 @@ fn regression_a_directory_that_was_moved_in_is_set_aside() {
 
     // A session that ends when it has listed the tree.
     let copy = Arc::clone(&pair.theirs.copy);
-    copy.begin_use(false);
+    let use_id = copy.begin_use(false);
     let keeper = copy.keeper(Epoch(1), None).unwrap().unwrap();
     let mut moved = None;
     for name in ["m", "m/sub"] {
@@ -103,7 +103,7 @@ fn regression_a_directory_that_was_moved_in_is_set_aside() {
         std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o700))
             .unwrap();
     }
-    copy.end_use();
+    copy.end_use(use_id);
     drop((keeper, copy));
 
     pair.follow();
@@ -131,13 +131,13 @@ fn regression_a_foreign_file_stays_foreign_over_a_broken_session() {
     };
     let root = pair.theirs.copy.root().try_clone_to_owned().unwrap();
     let (copy, path) = (Arc::clone(&pair.theirs.copy), pair.theirs.path().join("a"));
-    copy.begin_use(false);
+    let use_id = copy.begin_use(false);
     let keeper = copy.keeper(Epoch(1), None).unwrap().unwrap();
     let stat = rustix::fs::stat(&path).unwrap();
     assert!(keeper.is_own(&stat, None));
     keeper.suspect(&stat, None, None).unwrap();
     std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o644)).unwrap();
-    copy.end_use();
+    copy.end_use(use_id);
     drop((keeper, root, copy));
     pair.follow();
     assert_eq!(set_aside(&pair), [("a".to_owned(), false)]);
@@ -171,7 +171,7 @@ fn regression_a_file_that_is_changed_again_is_set_aside_again() {
         return;
     };
     let (copy, path) = (Arc::clone(&pair.theirs.copy), pair.theirs.path().join("a"));
-    copy.begin_use(false);
+    let use_id = copy.begin_use(false);
     let keeper = copy.keeper(Epoch(1), None).unwrap().unwrap();
     let file = std::fs::File::open(&path).unwrap().into();
     let stat = rustix::fs::fstat(&file).unwrap();
@@ -180,7 +180,7 @@ fn regression_a_file_that_is_changed_again_is_set_aside_again() {
         .keep_content(&file, InodeKey::of(&stat), None)
         .unwrap();
     std::fs::write(&path, "half of ours").unwrap();
-    copy.end_use();
+    copy.end_use(use_id);
     drop((keeper, copy, file));
     by_hand(&pair.theirs, "echo second > a");
     pair.follow();
@@ -203,9 +203,9 @@ fn regression_a_takeover_does_not_look_for_changes_by_hand() {
     pair.stop_secondary();
     for is_only_gap in [true, false] {
         by_hand(&pair.theirs, "touch f");
-        copy.begin_use(true);
+        let use_id = copy.begin_use(true);
         assert_eq!(copy.aside().is_changed_by_hand(true).unwrap(), !is_only_gap);
-        copy.end_use();
+        copy.end_use(use_id);
     }
     pair.primary().stop(Unmount::Clean).unwrap();
 }

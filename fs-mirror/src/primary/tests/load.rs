@@ -61,6 +61,18 @@ impl Drop for Load {
     }
 }
 
+/// So many operations in this thread.
+pub(super) fn run(directory: &Path, seed: u64, operations: u64) {
+    let mut worker = Worker {
+        root: directory.to_owned(),
+        dice: Dice(seed * 1000 + 999),
+        open: None,
+    };
+    for _ in 0..operations {
+        worker.step();
+    }
+}
+
 /// xorshift64*: the same seed, the same numbers.
 struct Dice(u64);
 

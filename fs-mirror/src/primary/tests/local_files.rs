@@ -57,7 +57,8 @@ impl Pair {
     /// Stops both sides in order, while the session still runs.
     fn stop_both(&mut self) {
         let primary = self.primary.take().unwrap();
-        primary.drain(Duration::from_secs(20)).unwrap();
+        let drained = primary.drain(Duration::from_secs(20));
+        assert!(drained.is_ok(), "{drained:?}: {:?}", self.next_event());
         assert_eq!(
             primary.replicator.session(),
             self.session,
@@ -213,4 +214,17 @@ fn under_load_the_secondary_gets_everything_but_the_local_files() {
         }
         assert_equal(&pair.ours.path(), &pair.theirs.path());
     }
+}
+
+#[test]
+fn regression_a_local_file_whose_first_name_is_gone_gets_no_replicated_name() {
+    let Some(mut pair) = pair(false, "mkdir d1") else {
+        return;
+    };
+    pair.follow();
+    pair.sh("echo own >f1; ln f1 d1/other; rm f1");
+    let path = |name| pair.ours.path().join(name);
+    let refused = fs::hard_link(path("d1/other"), path("row")).unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::CrossesDevices);
+    pair.stop_both();
 }

@@ -5,13 +5,13 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rustix::fs::FallocateFlags;
+use rustix::fs::{FallocateFlags, copy_file_range};
 use rustix::io::Errno;
 
 use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::fs::room::Room;
-use crate::secondary::compare::{ListedEntry, ListingTarget, compare, local};
+use crate::secondary::compare::{ListedEntry, ListingTarget, compare, local, remove_absent};
 use crate::secondary::session::object::{Object, OpenFiles};
 use crate::secondary::session::tree::{NameInDirectory, ObjectTree};
 use crate::stream::change::{Change, FileId};
@@ -39,6 +39,11 @@ pub(crate) enum ChangeOrder<'a> {
     Object(&'a Arc<Object>),
     /// To the order of names and directories, after what is under way for this object, if it is known.
     Names(Option<FileId>),
+    /// To the orders of both files.
+    Copy {
+        source: &'a Arc<Object>,
+        target: &'a Arc<Object>,
+    },
     /// After everything.
     Everything(&'a Arc<Object>),
 }
@@ -69,12 +74,22 @@ impl Namespace {
                 }
             }
             // The inode may be named anew: nothing of its old order may come after that.
-            Change::Forget { file } => ChangeOrder::Names(Some(*file)),
+            Change::Forget { file } | Change::Unbind { file } => ChangeOrder::Names(Some(*file)),
             Change::Entry { file, .. } => ChangeOrder::Names(Some(*file)),
+            Change::CopyRange { source, file, .. } => ChangeOrder::Copy {
+                source: self.tree.object(*source)?,
+                target: self.tree.object(*file)?,
+            },
+            // A file gets its first name only when it has its content.
+            Change::Link { file, .. } if self.tree.object(*file)?.stat()?.st_nlink == 0 => {
+                ChangeOrder::Names(Some(*file))
+            }
             Change::Create { .. }
+            | Change::CreateUnnamed { .. }
             | Change::Link { .. }
             | Change::Unlink { .. }
             | Change::Rmdir { .. }
+            | Change::Absent { .. }
             | Change::Rename { .. }
             | Change::Bind { .. }
             | Change::DirectoryBegin { .. }
@@ -93,6 +108,11 @@ impl Namespace {
                 kind,
                 attributes,
             } => tree.create(NameInDirectory { parent, name }, file, kind, &attributes),
+            Change::CreateUnnamed {
+                parent,
+                file,
+                attributes,
+            } => tree.create_unnamed(parent, file, &attributes),
             Change::Link { file, parent, name } => {
                 tree.link(file, NameInDirectory { parent, name })
             }
@@ -115,6 +135,10 @@ impl Namespace {
                 let from = NameInDirectory { parent, name };
                 local::before_rename(tree, from, to, flags)?;
                 tree.rename(from, to, flags)
+            }
+            Change::Unbind { file } => tree.unbind(file),
+            Change::Absent { parent, name } => {
+                remove_absent(tree, NameInDirectory { parent, name })
             }
             Change::Bind { parent, name, file } => {
                 tree.bind(NameInDirectory { parent, name }, file)
@@ -155,6 +179,7 @@ impl Namespace {
             Change::RemoveXattr { file, name } => tree.object(file)?.remove_xattr(name),
             Change::Write { file, .. }
             | Change::Allocate { file, .. }
+            | Change::CopyRange { file, .. }
             | Change::Sync { file, .. }
             | Change::BlockDigest { file, .. } => Err(ApplyError::WrongKind(file)),
             Change::Barrier => Err(ApplyError::WrongKind(FileId::ROOT)),
@@ -223,12 +248,16 @@ impl Files {
             }
             Change::Barrier => self.copy.sync().map_err(ApplyError::NotSynced)?,
             Change::Create { file, .. }
+            | Change::CreateUnnamed { file, .. }
+            | Change::CopyRange { file, .. }
             | Change::Link { file, .. }
             | Change::Forget { file }
+            | Change::Unbind { file }
             | Change::Bind { file, .. }
             | Change::Entry { file, .. } => return Err(ApplyError::WrongKind(file)),
             Change::Unlink { parent, .. }
             | Change::Rmdir { parent, .. }
+            | Change::Absent { parent, .. }
             | Change::Rename { parent, .. } => {
                 return Err(ApplyError::WrongKind(parent));
             }
@@ -237,6 +266,44 @@ impl Files {
             }
         }
         Ok(None)
+    }
+
+    /// Applies a `CopyRange`. The orders of both files must be idle.
+    pub(crate) fn copy(
+        &self,
+        source: &Arc<Object>,
+        target: &Arc<Object>,
+        change: &Change<'_>,
+    ) -> Result<(), ApplyError> {
+        let Change::CopyRange {
+            mut source_offset,
+            mut offset,
+            length,
+            ..
+        } = *change
+        else {
+            return Err(ApplyError::WrongKind(target.id));
+        };
+        let (open_files, end) = (&self.open_files, offset + u64::from(length));
+        self.take_room(target, end, length as usize)?;
+        target.give_up_doubted(open_files)?;
+        target.keep_own_content()?;
+        let (from, to) = (source.content(open_files)?, target.content(open_files)?);
+        while offset < end {
+            let left = (end - offset) as usize;
+            match copy_file_range(
+                &from,
+                Some(&mut source_offset),
+                &to,
+                Some(&mut offset),
+                left,
+            ) {
+                Ok(0) => return Err(during("copy a range")(Errno::NODATA)),
+                Ok(_) | Err(Errno::INTR) => {}
+                Err(errno) => return Err(during("copy a range")(errno)),
+            }
+        }
+        Ok(())
     }
 
     /// This server's log is worth more than its copy: without room for both, the copy falls behind.

@@ -1,6 +1,6 @@
 //! Workers that apply changes of files: each file's in its own order, different files at the same time.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,6 +23,10 @@ pub(crate) const QUEUED_JOBS_MAX: usize = 16 << 10;
 pub(crate) struct Job {
     pub(crate) owed: Owed,
     pub(crate) frame: Bytes,
+    /// It changes nothing that a reader sees.
+    pub(crate) is_sync: bool,
+    /// Keeps the next notice waiting as long as this job lives.
+    pub(super) _unapplied: std::sync::mpsc::Sender<()>,
 }
 
 /// The answer that the primary gets once a change is applied.
@@ -80,6 +84,8 @@ struct JobQueues {
 struct QueueState {
     /// Objects with jobs that wait or run. An empty queue: its last job is running.
     queues: HashMap<FileId, VecDeque<Job>>,
+    /// Those of them that have other jobs than syncs.
+    changing: HashSet<FileId>,
     /// Objects whose jobs no worker has taken.
     ready: VecDeque<Arc<Object>>,
     queued_bytes: usize,
@@ -123,6 +129,9 @@ impl Pool {
         }
         state.queued_bytes += job.frame.len();
         state.queued_jobs += 1;
+        if !job.is_sync {
+            state.changing.insert(object.id);
+        }
         if let Some(queue) = state.queues.get_mut(&object.id) {
             queue.push_back(job);
             return;
@@ -139,6 +148,16 @@ impl Pool {
     /// Waits until no job of this object waits or runs.
     pub(crate) fn wait_idle(&self, file: FileId) {
         self.wait(|state| !state.queues.contains_key(&file));
+    }
+
+    /// Waits until only syncs are left of the jobs of this object.
+    pub(crate) fn wait_changed(&self, file: FileId) {
+        self.wait(|state| !state.changing.contains(&file));
+    }
+
+    /// Waits until only syncs are left of all jobs.
+    pub(crate) fn wait_all_changed(&self) {
+        self.wait(|state| state.changing.is_empty());
     }
 
     /// Waits until no job waits or runs.
@@ -184,15 +203,28 @@ impl JobQueues {
                 .unwrap_or_default();
             let bytes: usize = jobs.iter().map(|job| job.frame.len()).sum();
             let count = jobs.len();
+            let last_change = jobs.iter().rposition(|job| !job.is_sync);
             MutexGuard::unlocked(&mut state, || {
-                for job in jobs {
+                for (index, job) in jobs.into_iter().enumerate() {
                     work.perform(&object, job);
+                    if Some(index) == last_change {
+                        self.note_changed(object.id);
+                    }
                 }
                 work.flush();
             });
             state.queued_bytes -= bytes;
             state.queued_jobs -= count;
             self.finish(&mut state, object);
+        }
+    }
+
+    /// The worker has only syncs left of the jobs that it took.
+    fn note_changed(&self, file: FileId) {
+        let mut state = self.state.lock();
+        if state.queues[&file].iter().all(|job| job.is_sync) {
+            state.changing.remove(&file);
+            self.idle.notify_all();
         }
     }
 
@@ -206,5 +238,59 @@ impl JobQueues {
             }
         }
         self.idle.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+    use crate::secondary::session::tree::ObjectTree;
+    use crate::testing::{PATIENCE, TestCopy};
+
+    /// Ends one job for each turn that it gets.
+    struct InTurns {
+        turns: Mutex<mpsc::Receiver<()>>,
+        done: AtomicUsize,
+    }
+
+    impl JobHandler for InTurns {
+        fn perform(&self, _: &Arc<Object>, _: Job) {
+            let _or_too_late = self.turns.lock().recv_timeout(PATIENCE);
+            self.done.fetch_add(1, Ordering::AcqRel);
+        }
+
+        fn flush(&self) {}
+    }
+
+    #[test]
+    fn a_reader_waits_for_every_change_but_not_for_the_last_sync() {
+        let copy = TestCopy::in_memory();
+        let root = copy.copy.root().try_clone_to_owned().unwrap();
+        let tree = ObjectTree::new(root, None, Arc::clone(&copy.copy)).unwrap();
+        let (turn, turns) = mpsc::sync_channel(0);
+        let work = Arc::new(InTurns {
+            turns: Mutex::new(turns),
+            done: AtomicUsize::new(0),
+        });
+        let pool = Pool::start(2, Arc::clone(&work)).unwrap();
+        for is_sync in [false, true, false, true] {
+            let job = Job {
+                owed: Owed::Nothing { seq: 1 },
+                frame: Bytes::new(),
+                is_sync,
+                _unapplied: mpsc::channel().0,
+            };
+            pool.submit(tree.object(FileId::ROOT).unwrap(), job);
+        }
+        std::thread::scope(|scope| {
+            scope.spawn(|| (0..3).for_each(|_| turn.send(()).unwrap()));
+            pool.wait_changed(FileId::ROOT);
+            assert_eq!(work.done.load(Ordering::Acquire), 3);
+        });
+        pool.wait_all_changed();
+        assert!(pool.is_busy(FileId::ROOT));
+        drop(turn);
     }
 }

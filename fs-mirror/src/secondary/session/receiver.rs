@@ -1,8 +1,8 @@
 //! The thread that receives a session. It applies some changes itself and hands the rest to the workers.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -11,13 +11,15 @@ use crate::Copy;
 use crate::Epoch;
 use crate::copy::apply_error::ApplyError;
 use crate::secondary::session::apply::{ChangeOrder, Files, Namespace};
+use crate::secondary::session::journaling::{Answering, of_journal};
 use crate::secondary::session::object::Object;
 use crate::secondary::session::pool::{Job, JobHandler, Owed, Pool};
 use crate::secondary::session::tree::ObjectTree;
 use crate::secondary::session::{EndCause, OnReceipt, PRIMARY_SILENCE_MAX, SessionOptions};
 use crate::stream::IN_FLIGHT_BYTES_MAX;
 use crate::stream::change::Change;
-use crate::stream::link::{LinkError, LinkHandle, LinkReceiver, LinkSender, Received};
+use crate::stream::link::{LinkError, LinkHandle, LinkReceiver, LinkSender, Received, TICK};
+use crate::stream::notice::{self, ToSecondary};
 use crate::stream::outbox::Outbox;
 use crate::stream::wire::{self, FRAME_BYTES_MAX, Message, WireError};
 
@@ -34,6 +36,9 @@ const LINGER_MAX: Duration = Duration::from_secs(2);
 pub(super) struct SessionState {
     pub(super) outbox: Outbox,
     pub(super) link: LinkHandle,
+    pub(super) answering: Answering,
+    /// A thread answers probes. The primary sends the next ones after that.
+    pub(super) is_probing: AtomicBool,
     files: Files,
     on_receipt: Arc<OnReceipt>,
     /// `finish` was called: what has arrived is applied, then the session ends.
@@ -53,6 +58,8 @@ impl SessionState {
     ) -> SessionState {
         SessionState {
             link: sender.handle(),
+            answering: Answering::default(),
+            is_probing: AtomicBool::new(false),
             outbox: Outbox::new(sender, epoch),
             files,
             on_receipt,
@@ -63,12 +70,12 @@ impl SessionState {
         }
     }
 
-    fn has_failed(&self) -> bool {
+    pub(super) fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::Acquire)
     }
 
     /// The first failure ends the session: nothing is applied after it.
-    fn fail(&self, seq: u64, error: ApplyError) {
+    pub(super) fn fail(&self, seq: u64, error: ApplyError) {
         if let Some(errno) = error.of_disk() {
             self.files.copy.note_disk_failure(errno);
         }
@@ -84,6 +91,11 @@ impl SessionState {
                 },
             );
         }
+    }
+
+    /// Call it after a wait for the workers, because they skip their changes after a failure.
+    fn check_applied(&self) -> Result<(), ApplyError> {
+        self.failure.lock().map_or(Ok(()), |(_, error)| Err(error))
     }
 
     fn apply_to(
@@ -123,6 +135,7 @@ impl SessionState {
     fn set_over(&self) {
         *self.is_over.lock() = true;
         self.outbox.end_pulse();
+        self.end_dialogue();
     }
 }
 
@@ -159,6 +172,8 @@ pub(super) struct Receiver {
     epoch: Epoch,
     last_seq: u64,
     acks_gathered: usize,
+    /// Each job since the last notice holds a sender.
+    since_notice: (mpsc::Sender<()>, mpsc::Receiver<()>),
 }
 
 impl Receiver {
@@ -181,11 +196,16 @@ impl Receiver {
             epoch,
             last_seq: 0,
             acks_gathered: 0,
+            since_notice: mpsc::channel(),
         })
     }
 
     /// Runs until the session ends. Every change that was received whole is applied by then, unless one could not be.
-    pub(super) fn run(mut self) -> EndCause {
+    /// `unmarked` is the reason why the journals will not cover the changes of this session, if there is one.
+    pub(super) fn run(mut self, unmarked: Option<&str>) -> EndCause {
+        if let Some(Err(error)) = unmarked.map(|reason| self.copy.journal.give_up(reason)) {
+            self.shared.fail(0, of_journal(error));
+        }
         if self.namespace.tree.doubted().is_some() {
             // Otherwise the sync at the end of the comparison would report the old failure, and everything would have
             // to be rewritten again.
@@ -214,6 +234,7 @@ impl Receiver {
         let mut heard_at = Instant::now();
         let mut finishing_bytes = 0;
         loop {
+            let seq_before = self.last_seq;
             while let Some(length) = self.receiver.whole_frame()? {
                 if self.shared.has_failed() {
                     return Err(EndCause::Finished);
@@ -229,7 +250,13 @@ impl Receiver {
                 return Err(EndCause::Finished);
             }
             let buffered = self.receiver.buffered().len();
-            match self.receiver.receive() {
+            let is_resting = buffered == 0 && self.last_seq == seq_before;
+            let patience = if is_resting {
+                PRIMARY_SILENCE_MAX / 3
+            } else {
+                TICK
+            };
+            match self.receiver.receive_within(patience) {
                 Ok(Received::Bytes) => heard_at = Instant::now(),
                 Ok(Received::Closed) | Err(_)
                     if self.shared.is_finishing.load(Ordering::Acquire) =>
@@ -282,9 +309,18 @@ impl Receiver {
                 match outcome {
                     Ok(Dispatch::Applied) => self.acks_gathered += 1,
                     Ok(Dispatch::Queued(object)) => {
+                        let is_sync = matches!(change, Change::Sync { .. } | Change::Barrier);
                         let (owed, frame) = (placed.owed, self.receiver.take(length));
                         self.acks_gathered += usize::from(owed == Owed::Nothing { seq });
-                        self.pool.submit(&object, Job { owed, frame });
+                        self.pool.submit(
+                            &object,
+                            Job {
+                                owed,
+                                frame,
+                                is_sync,
+                                _unapplied: self.since_notice.0.clone(),
+                            },
+                        );
                         return Ok(());
                     }
                     Err(error) => {
@@ -303,6 +339,14 @@ impl Receiver {
                 self.shared.outbox.kick();
             }
             Message::Received { bytes } => self.shared.link.confirm(bytes),
+            Message::Notice(bytes) => {
+                let notice = notice::decode(bytes)?;
+                if matches!(notice, ToSecondary::ProbeInOrder(_)) {
+                    self.pool.wait_all_changed();
+                }
+                let applied = || std::mem::replace(&mut self.since_notice, mpsc::channel()).1;
+                self.shared.on_notice(&self.copy, notice, applied)?;
+            }
             other @ (Message::Hello(_)
             | Message::HelloReply(_)
             | Message::Pong
@@ -382,8 +426,16 @@ fn apply(
         ChangeOrder::Names(file) => {
             if let Some(file) = file {
                 pool.wait_idle(file);
+                shared.check_applied()?;
             }
             namespace.apply(change)?;
+            shared.on_applied(placed.owed);
+        }
+        ChangeOrder::Copy { source, target } => {
+            pool.wait_changed(source.id);
+            pool.wait_changed(target.id);
+            shared.check_applied()?;
+            shared.files.copy(source, target, change)?;
             shared.on_applied(placed.owed);
         }
         ChangeOrder::Everything(root) => {
@@ -394,11 +446,12 @@ fn apply(
     Ok(Dispatch::Applied)
 }
 
-/// True for changes that may be acknowledged on receipt. A sync, a barrier or a comparison is acknowledged only when it
+/// True for changes that may be acknowledged on receipt. A sync, a copy, a barrier or a comparison is acknowledged only when it
 /// is done.
 fn may_be_owed_nothing(change: &Change<'_>) -> bool {
     match change {
         Change::Create { .. }
+        | Change::CreateUnnamed { .. }
         | Change::Link { .. }
         | Change::Unlink { .. }
         | Change::Rmdir { .. }
@@ -409,11 +462,14 @@ fn may_be_owed_nothing(change: &Change<'_>) -> bool {
         | Change::RemoveXattr { .. }
         | Change::Allocate { .. }
         | Change::Forget { .. }
+        | Change::Unbind { .. }
         | Change::Bind { .. } => true,
         Change::Sync { .. }
+        | Change::CopyRange { .. }
         | Change::Barrier
         | Change::DirectoryBegin { .. }
         | Change::Entry { .. }
+        | Change::Absent { .. }
         | Change::DirectoryEnd { .. }
         | Change::BlockDigest { .. } => false,
     }

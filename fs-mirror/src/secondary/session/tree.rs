@@ -3,7 +3,7 @@
 //! Owned by the receiving thread alone, so changes of names happen in the order of the wire. Everything is reached through
 //! descriptors below the directory, one checked name at a time: no frame can lead out of it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
@@ -14,7 +14,9 @@ use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::Keeper;
 use crate::copy::{Border, InodeKey};
+use crate::fs::covered::open_covered;
 use crate::fs::descriptors::{Descriptors, Volume};
+use crate::fs::unnamed::open_unnamed;
 use crate::secondary::session::object::{Object, OpenFiles};
 use crate::stream::change::{Attributes, FileId, Kind};
 
@@ -33,6 +35,8 @@ pub(crate) struct ObjectTree {
     /// An inode has one number at a time. Its inode number is not used again meanwhile, because a descriptor holds
     /// every object that loses its last name.
     by_inode: HashMap<InodeKey, FileId>,
+    /// Inodes that were unbound while they had other names, which are other files for the primary.
+    shared: HashSet<InodeKey>,
     pub(crate) open_files: Arc<OpenFiles>,
     keeper: Option<Arc<Keeper>>,
     pub(crate) copy: Arc<Copy>,
@@ -56,6 +60,7 @@ impl ObjectTree {
             volume,
             by_id: HashMap::new(),
             by_inode: HashMap::new(),
+            shared: HashSet::new(),
             open_files: Arc::new(open_files),
             keeper,
             is_doubted: copy.is_doubted(),
@@ -115,7 +120,7 @@ impl ObjectTree {
     }
 
     pub(crate) fn is_bound(&self, inode: InodeKey) -> bool {
-        self.by_inode.contains_key(&inode)
+        self.by_inode.contains_key(&inode) || self.shared.contains(&inode)
     }
 
     /// Opens the object that has the name now, without following a link.
@@ -126,7 +131,10 @@ impl ObjectTree {
         let directory = self.directory(place.parent)?;
         let directory = directory.fd()?;
         let flags = OFlags::PATH | OFlags::NOFOLLOW;
-        let open = || open_beneath(&directory, place.name, flags, Mode::empty());
+        let open = || match open_beneath(&directory, place.name, flags, Mode::empty()) {
+            Err(Errno::XDEV) => open_covered(self.border.as_ref(), &directory, place.name),
+            opened => opened,
+        };
         match self.volume.descriptors().with_room(open) {
             Ok(fd) => {
                 let stat = rustix::fs::fstat(&fd).map_err(during("stat"))?;
@@ -170,6 +178,16 @@ impl ObjectTree {
         }
     }
 
+    /// Forgets a file that the primary has under one name.
+    pub(crate) fn unbind(&mut self, file: FileId) -> Result<(), ApplyError> {
+        let stat = self.object(file)?.stat()?;
+        if stat.st_nlink > 1 {
+            self.shared.insert(InodeKey::of(&stat));
+        }
+        self.forget(file);
+        Ok(())
+    }
+
     /// Makes a new object and binds it; its attributes are what the system gave it.
     pub(crate) fn make(
         &mut self,
@@ -201,6 +219,25 @@ impl ObjectTree {
         attributes: &Attributes,
     ) -> Result<(), ApplyError> {
         let (object, stat) = self.make(place, file, kind, attributes.mode)?;
+        object.set_all(&self.open_files, &stat, attributes)
+    }
+
+    pub(crate) fn create_unnamed(
+        &mut self,
+        parent: FileId,
+        file: FileId,
+        attributes: &Attributes,
+    ) -> Result<(), ApplyError> {
+        let directory = self.directory(parent)?.fd()?;
+        let made = self
+            .volume
+            .descriptors()
+            .with_room(|| open_unnamed(&directory, Mode::empty()));
+        let fd = made.map_err(during("create a file without a name"))?;
+        let stat = rustix::fs::fstat(&fd).map_err(during("stat"))?;
+        let object = self.insert(self.new_object(file, fd, &stat))?;
+        // The file of the primary may have inherited the ACL of another directory.
+        object.prune_xattrs(&[])?;
         object.set_all(&self.open_files, &stat, attributes)
     }
 

@@ -1,6 +1,8 @@
 //! The payload of every [`Change`].
 
-use crate::stream::change::{AttributeChange, Attributes, Change, FileId, Kind, Time};
+use crate::stream::change::{
+    AttributeChange, Attributes, COPIED_BYTES_MAX, Change, FileId, Kind, Time,
+};
 use crate::stream::wire::cursor::Cursor;
 use crate::stream::wire::{
     DATA_BYTES_MAX, SYMLINK_BYTES_MAX, WireError, XATTR_VALUE_BYTES_MAX, tag,
@@ -24,6 +26,8 @@ pub(super) fn type_of(change: &Change<'_>) -> u8 {
         Change::SetXattr { .. } => tag::SET_XATTR,
         Change::RemoveXattr { .. } => tag::REMOVE_XATTR,
         Change::Allocate { .. } => tag::ALLOCATE,
+        Change::CopyRange { .. } => tag::COPY_RANGE,
+        Change::CreateUnnamed { .. } => tag::CREATE_UNNAMED,
         Change::Sync { .. } => tag::SYNC,
         Change::Forget { .. } => tag::FORGET,
         Change::Bind { .. } => tag::BIND,
@@ -32,6 +36,8 @@ pub(super) fn type_of(change: &Change<'_>) -> u8 {
         Change::DirectoryEnd { .. } => tag::DIRECTORY_END,
         Change::BlockDigest { .. } => tag::BLOCK_DIGEST,
         Change::Barrier => tag::BARRIER,
+        Change::Unbind { .. } => tag::UNBIND,
+        Change::Absent { .. } => tag::ABSENT,
     }
 }
 
@@ -55,7 +61,9 @@ pub(super) fn encode(out: &mut Vec<u8>, change: &Change<'_>) {
         Change::Link { file, parent, name } => {
             writer.file(file).file(parent).name(name);
         }
-        Change::Unlink { parent, name } | Change::Rmdir { parent, name } => {
+        Change::Unlink { parent, name }
+        | Change::Rmdir { parent, name }
+        | Change::Absent { parent, name } => {
             writer.file(parent).name(name);
         }
         Change::Rename {
@@ -92,10 +100,31 @@ pub(super) fn encode(out: &mut Vec<u8>, change: &Change<'_>) {
         } => {
             writer.file(file).u32(mode).u64(offset).u64(length);
         }
+        Change::CopyRange {
+            source,
+            source_offset,
+            file,
+            offset,
+            length,
+        } => {
+            writer
+                .file(source)
+                .u64(source_offset)
+                .file(file)
+                .u64(offset)
+                .u32(length);
+        }
+        Change::CreateUnnamed {
+            parent,
+            file,
+            attributes,
+        } => {
+            writer.file(parent).file(file).attributes(attributes);
+        }
         Change::Sync { file, data_only } => {
             writer.file(file).u8(u8::from(data_only));
         }
-        Change::Forget { file } => {
+        Change::Forget { file } | Change::Unbind { file } => {
             writer.file(file);
         }
         Change::Bind { parent, name, file } => {
@@ -188,6 +217,18 @@ pub(super) fn decode<'a>(cursor: &mut Cursor<'a>) -> Result<Change<'a>, WireErro
             offset: cursor.offset()?,
             length: cursor.offset()?,
         },
+        tag::COPY_RANGE => Change::CopyRange {
+            source: file(cursor)?,
+            source_offset: cursor.offset()?,
+            file: file(cursor)?,
+            offset: cursor.offset()?,
+            length: cursor.u32_up_to("bytes copied", COPIED_BYTES_MAX)?,
+        },
+        tag::CREATE_UNNAMED => Change::CreateUnnamed {
+            parent: file(cursor)?,
+            file: file(cursor)?,
+            attributes: attributes(cursor)?,
+        },
         tag::SYNC => Change::Sync {
             file: file(cursor)?,
             data_only: cursor.bool()?,
@@ -223,6 +264,13 @@ pub(super) fn decode<'a>(cursor: &mut Cursor<'a>) -> Result<Change<'a>, WireErro
             digest: cursor.u128()?,
         },
         tag::BARRIER => Change::Barrier,
+        tag::UNBIND => Change::Unbind {
+            file: file(cursor)?,
+        },
+        tag::ABSENT => Change::Absent {
+            parent: file(cursor)?,
+            name: cursor.name()?,
+        },
         unknown => return Err(WireError::UnknownType(unknown)),
     })
 }

@@ -116,6 +116,8 @@ proptest! {
             Change::SetAttributes { file, change },
             Change::SetXattr { file, name, value: data },
             Change::RemoveXattr { file, name },
+            Change::CopyRange { source: parent, source_offset: 7, file, offset, length: 1 },
+            Change::CreateUnnamed { parent, file, attributes },
             Change::Allocate { file, mode: 3, offset, length: 1 },
             Change::Sync { file, data_only: offset % 2 == 0 },
             Change::Forget { file },

@@ -1,5 +1,7 @@
 use crate::primary::resync::core::*;
 
+const BLOCK_BYTES: u64 = 128 << 10;
+
 /// Directories and files, with their sizes, in one directory.
 type Listing = (Vec<FileId>, Vec<(FileId, u64)>);
 
@@ -20,7 +22,7 @@ struct Run {
 
 impl Run {
     fn new(lag: usize) -> Run {
-        let mut plan = Plan::default();
+        let mut plan = Plan::new(BLOCK_BYTES);
         plan.on_directory(FileId::ROOT);
         Run {
             plan,
@@ -62,7 +64,7 @@ impl Run {
                         .for_each(|directory| self.plan.on_directory(directory));
                     files
                         .into_iter()
-                        .for_each(|(file, size)| self.plan.on_file(file, size));
+                        .for_each(|(file, size)| self.plan.on_file(file, Some(0..size)));
                     self.plan.on_listed(directory);
                 }
                 ResyncStep::Compare(block) => {
@@ -116,7 +118,8 @@ fn everything_is_listed_and_compared_once_and_what_differs_is_sent() {
         run.finish();
         assert_eq!(run.listed.len(), 3);
         let total: u64 = (1..20).map(|n| n * 50_000).sum::<u64>() + 64 * BLOCK_BYTES + 1;
-        let sent = 22 * BLOCK_BYTES + 1;
+        // Only the first piece of each block differs.
+        let sent = 22 * u64::from(PIECE_BYTES) + 1;
         assert_eq!(
             run.plan.bytes(),
             Bytes {
@@ -131,7 +134,7 @@ fn everything_is_listed_and_compared_once_and_what_differs_is_sent() {
                 .iter()
                 .map(|block| u64::from(block.length))
                 .sum::<u64>(),
-            total
+            total + 22 * BLOCK_BYTES
         );
         assert_eq!(run.sent.len(), 23);
         // Everything that was held is given back, once.
@@ -148,8 +151,9 @@ fn everything_is_listed_and_compared_once_and_what_differs_is_sent() {
 
 #[test]
 fn a_file_that_vanishes_counts_as_done() {
-    let mut plan = Plan::default();
-    plan.on_file(FileId(5), 3 * BLOCK_BYTES);
+    let mut plan = Plan::new(BLOCK_BYTES);
+    plan.credit = 0;
+    plan.on_file(FileId(5), Some(0..3 * BLOCK_BYTES));
     let ResyncStep::Compare(first) = plan.next() else {
         panic!("nothing to compare")
     };
@@ -178,7 +182,7 @@ fn a_file_that_vanishes_counts_as_done() {
 
 #[test]
 fn answers_nobody_asked_for_change_nothing() {
-    let mut plan = Plan::default();
+    let mut plan = Plan::new(BLOCK_BYTES);
     plan.on_acknowledged(77);
     plan.on_needed(FileId(9), 0);
     assert_eq!(plan.next(), ResyncStep::Finish);
@@ -186,10 +190,10 @@ fn answers_nobody_asked_for_change_nothing() {
 
 #[test]
 fn listing_waits_while_too_many_files_are_held() {
-    let mut plan = Plan::default();
+    let mut plan = Plan::new(BLOCK_BYTES);
     plan.on_directory(FileId(2));
     for n in 0..FILES_HELD_MAX as u64 {
-        plan.on_file(FileId(10 + n), 1);
+        plan.on_file(FileId(10 + n), Some(0..1));
     }
     let ResyncStep::Compare(block) = plan.next() else {
         panic!("lists with every place taken")

@@ -1,0 +1,149 @@
+//! Answers the probes of a verification from the real directory. It changes nothing, and follows no link.
+
+use std::fs::File;
+use std::io::{Read, Seek, SeekFrom};
+use std::os::fd::OwnedFd;
+
+use rustix::fs::{Dir, FileType, Mode, OFlags, ResolveFlags, Stat};
+use rustix::fs::{fstat, getxattr, listxattr, open, openat2, readlinkat};
+use rustix::io::Errno;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128, xxh3_128_with_seed};
+
+use super::proc_path::ProcPath;
+use super::{Copy, OWN_ATTRIBUTE};
+use crate::stream::probe::{
+    Finding, ObjectStatus, PAGE_BYTES, PROBE_BYTES_MAX, PROBES_MAX, Probe, Question,
+};
+use crate::stream::wire::{XATTR_LIST_BYTES_MAX, XATTR_VALUE_BYTES_MAX};
+
+/// Each server sets these itself.
+const LOCAL_XATTRS: [&[u8]; 2] = [OWN_ATTRIBUTE, b"security.selinux"];
+
+impl Copy {
+    pub(crate) fn probe(&self, probe: &Probe) -> Finding {
+        match self.try_probe(probe) {
+            Ok(finding) => finding,
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Finding::Absent,
+            Err(Errno::XDEV) => Finding::Elsewhere,
+            Err(errno) => Finding::Unreadable {
+                errno: errno.raw_os_error(),
+            },
+        }
+    }
+
+    fn try_probe(&self, probe: &Probe) -> Result<Finding, Errno> {
+        let (object, stat) = self.open_replicated(&probe.path)?;
+        let kind = FileType::from_raw_mode(stat.st_mode);
+        match probe.question {
+            Question::Status => status(&object, &stat).map(Finding::Status),
+            Question::LinkedTo(ref other) => Ok(Finding::Linked(
+                self.open_replicated(other)?.1.st_ino == stat.st_ino,
+            )),
+            Question::Names { from } if kind.is_dir() => names(&object, from),
+            Question::Content { offset, length } if kind.is_file() => {
+                Ok(digests(&read(&object, offset, length)?, PROBE_BYTES_MAX))
+            }
+            Question::Pages { offset, length } if kind.is_file() => {
+                Ok(digests(&read(&object, offset, length)?, PAGE_BYTES))
+            }
+            Question::Names { .. } | Question::Content { .. } | Question::Pages { .. } => {
+                Ok(Finding::Absent)
+            }
+        }
+    }
+
+    fn open_replicated(&self, path: &[u8]) -> Result<(OwnedFd, Stat), Errno> {
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
+        let relative = if path.is_empty() { b"." } else { path };
+        let object = openat2(self.root(), relative, flags, Mode::empty(), resolve)?;
+        let stat = fstat(&object)?;
+        let is_directory = FileType::from_raw_mode(stat.st_mode).is_dir();
+        if !path.is_empty() && self.is_local(path, is_directory) {
+            return Err(Errno::NOENT);
+        }
+        // A subvolume has a device of its own without being mounted.
+        if is_directory && stat.st_dev != fstat(self.root())?.st_dev {
+            return Err(Errno::XDEV);
+        }
+        Ok((object, stat))
+    }
+}
+
+fn status(object: &OwnedFd, stat: &Stat) -> Result<ObjectStatus, Errno> {
+    let kind = FileType::from_raw_mode(stat.st_mode);
+    Ok(ObjectStatus {
+        mode: stat.st_mode,
+        owner: (stat.st_uid, stat.st_gid),
+        mtime: (stat.st_mtime, stat.st_mtime_nsec as i64),
+        size: if kind.is_file() {
+            stat.st_size as u64
+        } else {
+            0
+        },
+        device: stat.st_rdev,
+        target: match kind.is_symlink() {
+            true => readlinkat(object, c"", Vec::new())?.into_bytes(),
+            false => Vec::new(),
+        },
+        xattrs_digest: xattrs_digest(&ProcPath::of(object))?,
+        inode: stat.st_ino,
+        links: stat.st_nlink as _,
+    })
+}
+
+/// Does not depend on the order in which the file system lists them.
+fn xattrs_digest(path: &ProcPath) -> Result<u128, Errno> {
+    let mut list = vec![0; XATTR_LIST_BYTES_MAX];
+    let length = match listxattr(path.as_c_str(), &mut list[..]) {
+        Ok(0) | Err(Errno::OPNOTSUPP) => return Ok(0),
+        length => length?,
+    };
+    let (mut value, mut digest) = (vec![0; XATTR_VALUE_BYTES_MAX], 0);
+    for name in list[..length].split(|byte| *byte == 0) {
+        if !name.is_empty() && !LOCAL_XATTRS.contains(&name) {
+            let length = getxattr(path.as_c_str(), name, &mut value[..])?;
+            digest ^= xxh3_128_with_seed(&value[..length], xxh3_64(name));
+        }
+    }
+    Ok(digest)
+}
+
+fn for_reading(object: &OwnedFd) -> Result<OwnedFd, Errno> {
+    let flags = OFlags::RDONLY | OFlags::NOATIME | OFlags::CLOEXEC;
+    open(ProcPath::of(object).as_c_str(), flags, Mode::empty())
+}
+
+fn names(object: &OwnedFd, from: i64) -> Result<Finding, Errno> {
+    let mut directory = Dir::new(for_reading(object)?)?;
+    directory.seek(from)?;
+    let mut names = Vec::new();
+    for entry in directory {
+        let entry = entry?;
+        let name = entry.file_name();
+        if name != c"." && name != c".." {
+            names.push(name.to_bytes().to_vec());
+        }
+        if names.len() == PROBES_MAX {
+            return Ok(Finding::Names {
+                names,
+                next: Some(entry.offset()),
+            });
+        }
+    }
+    Ok(Finding::Names { names, next: None })
+}
+
+fn read(object: &OwnedFd, offset: u64, length: u64) -> Result<Vec<u8>, Errno> {
+    let length = length.min(PROBE_BYTES_MAX);
+    let mut file = File::from(for_reading(object)?);
+    let mut bytes = Vec::with_capacity(length as usize);
+    file.seek(SeekFrom::Start(offset))
+        .and_then(|_| file.take(length).read_to_end(&mut bytes))
+        .map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;
+    Ok(bytes)
+}
+
+fn digests(bytes: &[u8], unit: u64) -> Finding {
+    Finding::Digests(bytes.chunks(unit as usize).map(xxh3_128).collect())
+}

@@ -1,0 +1,86 @@
+//! Mount points inside the tree that `<notreplicated>` names.
+//!
+//! The tree has the object that the mount covers. It is replicated like any other, so the servers need not have the same mounts.
+
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat, openat2};
+use rustix::mount::{OpenTreeFlags, open_tree};
+
+use crate::copy::{Border, inner_mounts};
+use crate::fs::file_handle::FileHandle;
+use crate::fs::shipping::Completion;
+use crate::fs::{Errno, Fs};
+
+const PATH_ONLY: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
+
+impl<C: Completion> Fs<C> {
+    /// The path and the root of each mount in the real `directory` that applications may use.
+    pub(crate) fn local_mounts(&self, directory: &Path) -> Vec<(PathBuf, Result<OwnedFd, Errno>)> {
+        let Some(border) = &self.border else {
+            return Vec::new();
+        };
+        inner_mounts::find(&border.root, directory)
+            .into_iter()
+            .filter(|point| border.allows_mount(point))
+            .map(|point| {
+                let root = openat(&*border.root, &point, PATH_ONLY, Mode::empty());
+                (directory.join(&point), root)
+            })
+            .collect()
+    }
+
+    /// Lets the kernel resolve paths during `work` although the gate is not open yet. Nothing can be opened or changed.
+    pub(crate) fn while_mounting<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.is_mounting.store(true, Ordering::Release);
+        let outcome = work();
+        self.is_mounting.store(false, Ordering::Release);
+        outcome
+    }
+
+    /// The gate for the requests with which the kernel resolves a path.
+    pub(super) fn admit_resolving(&self) -> Result<(), Errno> {
+        match self.is_mounting.load(Ordering::Acquire) {
+            true => Ok(()),
+            false => self.admit(),
+        }
+    }
+}
+
+/// An `O_PATH` descriptor of the object below the mount on `name`.
+///
+/// # Errors
+/// EXDEV when `border` does not allow that mount, or the file system has no file handles.
+pub(crate) fn open_covered(
+    border: Option<&Border>,
+    parent: &OwnedFd,
+    name: &[u8],
+) -> Result<OwnedFd, Errno> {
+    let border = border.ok_or(Errno::XDEV)?;
+    if !border.allows_mount(&border.path_of((parent, name))?) {
+        return Err(Errno::XDEV);
+    }
+    // A clone of the parent's mount has no mounts inside. The handle leads back to the real one, in which the object has its path.
+    let flags = OpenTreeFlags::OPEN_TREE_CLONE
+        | OpenTreeFlags::OPEN_TREE_CLOEXEC
+        | OpenTreeFlags::AT_EMPTY_PATH;
+    let bare = open_tree(parent, c"", flags).map_err(|_| Errno::XDEV)?;
+    let covered = openat2(
+        &bare,
+        name,
+        PATH_ONLY,
+        Mode::empty(),
+        ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS,
+    )?;
+    let real = openat(
+        parent,
+        c".",
+        OFlags::RDONLY | OFlags::CLOEXEC,
+        Mode::empty(),
+    )?;
+    FileHandle::of(&covered)
+        .map_err(|_| Errno::XDEV)?
+        .open(real, PATH_ONLY)
+}

@@ -1,0 +1,255 @@
+//! What the application may have changed on this server since both copies were last equal and on their disks (R9).
+//!
+//! Only a primary makes marks. Two copies that share a checkpoint differ at most in the marks of both together. A journal that cannot
+//! keep this promise is given up, and the next reintegration compares everything.
+//!
+//! Each change gets two marks before it is made. The coarse one is in the activity log on the disk, and is mostly there already. The
+//! fine one is in memory, and takes the place of the coarse ones at an orderly end.
+
+mod checkpoint;
+mod file;
+pub(crate) mod marks;
+mod ranges;
+#[cfg(test)]
+mod tests;
+
+use std::fmt::Display;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+pub(crate) use checkpoint::{CheckpointId, Generation};
+use file::{Heading, JournalFile};
+use marks::{Mark, Marks, Part};
+
+/// How long new requests may wait for those under way.
+const STANDSTILL_MAX: Duration = Duration::from_millis(200);
+
+/// The journal of one copy. Its locks are taken in the order of its fields.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    /// Shared by all requests, from before their marks until they are shipped.
+    changing: RwLock<()>,
+    /// Held across all work on the disk.
+    file: Mutex<Option<JournalFile>>,
+    /// Never held across work on the disk.
+    state: Mutex<JournalState>,
+    /// Counts the marks after which the names of hard links must be searched again.
+    moves: AtomicU64,
+    directory: PathBuf,
+    module: String,
+}
+
+#[derive(Debug, Default)]
+struct JournalState {
+    heading: Heading,
+    /// False while there is no checkpoint and none is under way: marks would serve nothing.
+    is_kept: bool,
+    is_in_use: bool,
+    generation: Generation,
+    /// The unit of fine marks, in bytes.
+    zone_bytes: u64,
+    /// The marks in the file.
+    durable: Marks,
+    /// The marks of the file that is about to replace it. A change needs a mark in both.
+    replacing: Option<Marks>,
+    /// Coarse marks for the next flush: at most one for each waiting request.
+    pending: Vec<Mark>,
+    /// Fine marks from before the newest checkpoint began, until it is complete.
+    earlier: Marks,
+    /// Fine marks since then.
+    recent: Marks,
+    /// Changes only while no request is under way.
+    recent_since: Generation,
+}
+
+impl Journal {
+    /// Reads the journal in the state directory of a copy. `stamp` and `local_files` are the present values of what the file has noted.
+    ///
+    /// # Errors
+    /// A file that must not be used cannot be removed.
+    pub(crate) fn open(
+        directory: &Path,
+        module: &str,
+        stamp: (i64, i64),
+        local_files: u64,
+    ) -> io::Result<Journal> {
+        let mut journal = Journal {
+            changing: RwLock::default(),
+            file: Mutex::default(),
+            state: Mutex::default(),
+            moves: AtomicU64::new(0),
+            directory: directory.to_owned(),
+            module: module.to_owned(),
+        };
+        let state = journal.state.get_mut();
+        (state.heading.local_files, state.zone_bytes) = (local_files, 1);
+        match JournalFile::open(directory) {
+            Ok(None) => {}
+            Ok(Some((_, heading, _))) if heading.local_files != local_files => {
+                journal.remove("<notreplicated> has changed")?
+            }
+            Ok(Some((_, heading, _))) if heading.stamp > stamp => {
+                journal.remove("the directory is older than its journal")?
+            }
+            Ok(Some((file, heading, marks))) => {
+                state.durable.add_all(&marks);
+                state.earlier = state.durable.clone();
+                (state.heading, state.is_kept) = (heading, true);
+                *journal.file.get_mut() = Some(file);
+            }
+            Err(error) => journal.remove(error)?,
+        }
+        Ok(journal)
+    }
+
+    /// Lets a request in that changes something. Taken before every other lock, and only once.
+    pub(crate) fn changing(&self) -> RwLockReadGuard<'_, ()> {
+        self.changing.read()
+    }
+
+    /// Waits for the requests under way, and keeps others out. `None` when one of them takes too long.
+    pub(crate) fn standing_still(&self) -> Option<RwLockWriteGuard<'_, ()>> {
+        self.changing.try_write_for(STANDSTILL_MAX)
+    }
+
+    /// The generation of the marks that are made now; `None` when none are needed.
+    pub(crate) fn generation(&self) -> Option<Generation> {
+        let state = self.state.lock();
+        state.is_kept.then_some(state.recent_since)
+    }
+
+    /// Marks a change that is about to be made. Durable on return.
+    ///
+    /// # Errors
+    /// The file can be neither written nor removed: the change must not be made.
+    pub(crate) fn mark(&self, path: &[u8], part: &Part) -> io::Result<()> {
+        self.mark_with(path, part, false)
+    }
+
+    /// The same for a new directory. Everything below it will be new, so one mark serves for all of it.
+    pub(crate) fn mark_new_directory(&self, path: &[u8]) -> io::Result<()> {
+        self.mark_with(path, &Part::NAME, true)
+    }
+
+    fn mark_with(&self, path: &[u8], part: &Part, is_new_directory: bool) -> io::Result<()> {
+        let mut state = self.state.lock();
+        if !state.is_kept {
+            return Ok(());
+        }
+        let fine = match part {
+            Part::Bytes(_) if is_new_directory => Part::WHOLE,
+            Part::Bytes(bytes) => Part::Bytes(ranges::widened(bytes.clone(), state.zone_bytes)),
+            Part::Below(_) | Part::Inode(_) => part.clone(),
+        };
+        state.recent.add(path, &fine);
+        let covers = |marks: &Marks| marks.covers(path, part);
+        if covers(&state.durable) && state.replacing.as_ref().is_none_or(covers) {
+            return Ok(());
+        }
+        let mut coarse = state.durable.coarse(path, part);
+        if is_new_directory && coarse.path == path {
+            coarse.part = Part::WHOLE;
+        }
+        if !state.pending.contains(&coarse) {
+            state.pending.push(coarse);
+        }
+        drop(state);
+        self.flush()
+    }
+
+    /// Adds marks as they are, with one flush.
+    pub(crate) fn mark_all(&self, marks: Vec<Mark>) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.recent.add_all(&marks);
+        state.pending.extend(marks);
+        drop(state);
+        self.flush()
+    }
+
+    /// Writes the marks of all requests that wait. Those that came meanwhile share the next flush.
+    fn flush(&self) -> io::Result<()> {
+        let mut file = self.file.lock();
+        let (batch, needs_file) = {
+            let mut state = self.state.lock();
+            (
+                std::mem::take(&mut state.pending),
+                !state.heading.checkpoints.is_empty(),
+            )
+        };
+        let written = match file.as_mut() {
+            Some(file) if !batch.is_empty() => file.append(&batch),
+            None if needs_file => Err(io::Error::other("an earlier write failed")),
+            Some(_) | None => Ok(()),
+        };
+        if let Err(error) = written {
+            return self
+                .give_up_locked(&mut file, format!("the journal cannot be written: {error}"));
+        }
+        self.state.lock().durable.add_all(&batch);
+        Ok(())
+    }
+
+    /// Notes a mark that may concern hard links whose other names are not marked.
+    pub(crate) fn note_move(&self) {
+        self.moves.fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(crate) fn moves(&self) -> u64 {
+        self.moves.load(Ordering::Acquire)
+    }
+
+    /// The finest marks that are known; `None` without a checkpoint.
+    pub(crate) fn marks(&self) -> Option<Marks> {
+        let state = self.state.lock();
+        (!state.heading.checkpoints.is_empty()).then(|| state.fine())
+    }
+
+    /// Forgets the checkpoint, so that the next reintegration compares everything. Durable on return.
+    ///
+    /// # Errors
+    /// The file cannot be removed: nothing may be changed that it does not cover.
+    pub(crate) fn give_up(&self, reason: impl Display) -> io::Result<()> {
+        self.give_up_locked(&mut self.file.lock(), reason)
+    }
+
+    fn give_up_locked(
+        &self,
+        file: &mut Option<JournalFile>,
+        reason: impl Display,
+    ) -> io::Result<()> {
+        *file = None;
+        if !self.checkpoints().is_empty() {
+            self.remove(reason)?;
+        }
+        self.state.lock().clear();
+        Ok(())
+    }
+
+    fn remove(&self, reason: impl Display) -> io::Result<()> {
+        JournalFile::remove(&self.directory)?;
+        tracing::info!(
+            module = self.module,
+            "a reintegration compares all files until the next checkpoint, because {reason}"
+        );
+        Ok(())
+    }
+}
+
+impl JournalState {
+    fn fine(&self) -> Marks {
+        let mut marks = self.earlier.clone();
+        marks.add_all(&self.recent.list());
+        marks
+    }
+
+    fn clear(&mut self) {
+        self.heading.checkpoints.clear();
+        self.is_kept = false;
+        self.generation.advance();
+        (self.durable, self.earlier, self.recent) = Default::default();
+    }
+}

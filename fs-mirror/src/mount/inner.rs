@@ -1,0 +1,60 @@
+//! Shows the file systems that are mounted inside the real directory at the same paths in our mount, which would hide them.
+
+use std::io;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Mount, program};
+
+/// How long `mount` and `umount` may take.
+const DONE_WITHIN: Duration = Duration::from_secs(5);
+
+impl Mount {
+    /// A failure is only a warning, because a takeover must not depend on files that are not replicated.
+    pub(super) fn bind_inner(&mut self) {
+        let fs = Arc::clone(&self.fs);
+        for (point, root) in fs.local_mounts(&self.directory) {
+            let mut bind = Command::new("mount");
+            // As a slave, so that its end does not unmount anything in the original.
+            bind.args([
+                "--no-mtab",
+                "--no-canonicalize",
+                "--rbind",
+                "--make-rslave",
+                "/proc/self/fd/0",
+            ]);
+            let bound = root.map_err(io::Error::from).and_then(|root| {
+                fs.while_mounting(|| program::run(bind.arg(&point).stdin(root), DONE_WITHIN))
+            });
+            if let Err(error) = &bound {
+                tracing::warn!(point = %point.display(), %error, "could not show a mount inside the mirror, so the application sees the directory below it: mend that mount, then stop and start the module on this server");
+            }
+            // A program that took too long may still succeed.
+            if bound
+                .err()
+                .is_none_or(|error| error.kind() == io::ErrorKind::TimedOut)
+            {
+                self.inner.push(point);
+            }
+        }
+    }
+
+    /// Takes them off, because they keep our mount busy.
+    pub(super) fn unbind_inner(&mut self) {
+        for point in self.inner.drain(..) {
+            let mut unbind = Command::new("umount");
+            unbind
+                .args([
+                    "--no-mtab",
+                    "--no-canonicalize",
+                    "--internal-only",
+                    "--lazy",
+                ])
+                .arg(&point);
+            if let Err(error) = program::run(&mut unbind, DONE_WITHIN) {
+                tracing::warn!(point = %point.display(), %error, "could not take off a mount inside the mirror");
+            }
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! The primary's half of the dialogue about the journals: it finds what a resync must compare, and makes the checkpoints.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::RwLockWriteGuard;
+
+use crate::Copy;
+use crate::fs::Fs;
+use crate::fs::inodes::Inode;
+use crate::fs::shipping::{Completion, Shipping};
+use crate::journal::CheckpointId;
+use crate::journal::marks::{Marked, Marks};
+use crate::primary::dialogue::Dialogue;
+use crate::primary::replicator::Replicator;
+use crate::stream::notice::ToSecondary;
+
+/// Linux writes changed pages back after the same time, so a checkpoint adds little to the work of the disk.
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
+/// The application may move directories while hard links are searched. After so many searches everything is compared.
+const LINK_SEARCHES_MAX: usize = 4;
+
+/// The parts that one session works with.
+pub(super) struct Journaling<C: Completion> {
+    pub(super) copy: Arc<Copy>,
+    pub(super) fs: Arc<Fs<C>>,
+    pub(super) replicator: Arc<Replicator<C>>,
+    pub(super) dialogue: Arc<Dialogue>,
+    pub(super) session: u64,
+}
+
+impl<C: Completion> Journaling<C> {
+    /// Begins the resync with what both journals have marked, or else with everything. Returns the directory to list first.
+    ///
+    /// # Errors
+    /// The session is over, or a journal that must not be used cannot be removed.
+    pub(super) fn begin_resync(&self) -> io::Result<Arc<Inode>> {
+        let journal = &self.copy.journal;
+        if let Some(theirs) = self.marks_of_secondary()?.map(|marks| marks.list()) {
+            for _ in 0..LINK_SEARCHES_MAX {
+                let still = self.standing_still()?;
+                let moves = journal.moves();
+                drop(still);
+                self.copy.resolve_links(&|| self.dialogue.is_over())?;
+                let _still = self.standing_still()?;
+                if journal.moves() == moves
+                    && let Some(mut marks) = journal.marks()
+                {
+                    marks.add_all(&theirs);
+                    return Ok(self.fs.begin_resync(self.session, marks.into_tree()));
+                }
+            }
+        }
+        Ok(self.fs.begin_resync(self.session, Marked::whole()))
+    }
+
+    fn standing_still(&self) -> io::Result<RwLockWriteGuard<'_, ()>> {
+        while !self.dialogue.is_over() {
+            if let Some(still) = self.copy.journal.standing_still() {
+                return Ok(still);
+            }
+        }
+        Err(io::ErrorKind::ConnectionAborted.into())
+    }
+
+    fn marks_of_secondary(&self) -> io::Result<Option<Marks>> {
+        let journal = &self.copy.journal;
+        // A checkpoint of the session before must not change the answer any more.
+        journal.next_generation();
+        let mut theirs = None;
+        if self
+            .replicator
+            .notify(self.session, &ToSecondary::AskMarks(journal.checkpoints()))
+        {
+            self.copy.examine(&|| self.dialogue.is_over())?;
+            theirs = self.dialogue.marks();
+        }
+        match theirs {
+            Some((shared, marks)) => journal.keep_only(shared).map(|()| Some(marks)),
+            None if self.replicator.session() != self.session => {
+                Err(io::ErrorKind::ConnectionAborted.into())
+            }
+            None => journal
+                .give_up("the secondary has no journal that fits")
+                .map(|()| None),
+        }
+    }
+
+    /// Makes checkpoints from now on, because the copies are in sync. Nobody waits for the thread, whose disk may hang.
+    pub(super) fn start_checkpoints(self, is_due: bool) {
+        if !self.replicator.has_notices(self.session) {
+            return;
+        }
+        let is_due = self
+            .dialogue
+            .pause(Duration::ZERO)
+            .is_some_and(|is_wanted| is_wanted || is_due);
+        let thread = std::thread::Builder::new().name("mirror-journal".into());
+        let spawned = thread.spawn(move || {
+            let mut next = Some(is_due);
+            while let Some(is_due) = next {
+                if is_due && self.copy.tuning().get().keeps_journal {
+                    self.checkpoint();
+                }
+                next = self
+                    .dialogue
+                    .pause(CHECKPOINT_EVERY)
+                    .map(|is_wanted| is_wanted || !self.copy.journal.is_clean());
+            }
+        });
+        if let Err(error) = spawned {
+            tracing::warn!(%error, "could not start a thread for checkpoints: the next reintegration takes longer");
+        }
+    }
+
+    fn checkpoint(&self) {
+        let journal = &self.copy.journal;
+        if self.copy.is_doubted() || !self.copy.is_fit_for_checkpoint(&|| self.dialogue.is_over()) {
+            return;
+        }
+        let Some(generation) = journal.begin(|| self.replicator.session() == self.session) else {
+            return;
+        };
+        let stamp = match self.copy.sync_for(generation) {
+            Ok(Some(stamp)) => stamp,
+            Ok(None) => return,
+            Err(errno) => return self.fs.note_failed_sync(errno),
+        };
+        self.fs.sweep_times();
+        let id = CheckpointId(rand::random());
+        if journal.announce(generation, id, stamp)
+            && self
+                .replicator
+                .notify(self.session, &ToSecondary::Checkpoint(id))
+            && self.dialogue.has_checkpoint(id)
+        {
+            journal.complete(generation, id);
+        }
+    }
+}

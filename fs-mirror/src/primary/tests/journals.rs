@@ -1,0 +1,247 @@
+//! Coming back costs what changed (R9).
+
+use super::*;
+use crate::testing::PATIENCE;
+
+impl Pair {
+    /// Two copies that are equal and share a checkpoint.
+    fn in_sync(fill: &str) -> Option<Pair> {
+        let mut pair = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, fill)?;
+        assert!(!pair.come_back().is_from_journals);
+        Some(pair)
+    }
+
+    /// Reintegrates, and makes the two checkpoints after which no coarse mark is left.
+    fn come_back(&mut self) -> Progress {
+        self.follow();
+        self.primary().set_equal();
+        self.primary().checkpoint(PATIENCE);
+        self.primary().checkpoint(PATIENCE);
+        self.primary().progress()
+    }
+
+    /// Ends both daemons without a checkpoint. Only what is in their files is left.
+    fn crash(mut self) -> (TestCopy, TestCopy) {
+        self.primary.take().unwrap().stop(Unmount::Abort).unwrap();
+        drop(self.secondary.take());
+        (self.ours.reopened(), self.theirs.reopened())
+    }
+
+    fn assert_equal(&self) {
+        self.primary().drain(PATIENCE).unwrap();
+        let below = |copy: &TestCopy| {
+            let root = std::os::fd::AsRawFd::as_raw_fd(&copy.copy.root());
+            std::path::PathBuf::from(format!("/proc/self/fd/{root}/"))
+        };
+        assert_equal(&below(&self.ours), &below(&self.theirs));
+    }
+}
+
+#[test]
+fn only_what_changed_after_an_orderly_leave_is_compared() {
+    let Some(mut pair) = Pair::in_sync(TREE) else {
+        return;
+    };
+    pair.sh("seq 900000 > a/table");
+    pair.secondary.as_ref().unwrap().take_leave();
+    eventually("the checkpoint is complete", || {
+        pair.ours.copy.journal.checkpoints().len() == 1
+    });
+    pair.stop_secondary();
+    pair.sh("printf X | dd of=a/table bs=1 seek=5000000 conv=notrunc status=none; rm d/e/f3");
+    let progress = pair.come_back();
+    assert_eq!(
+        (progress.entries, progress.bytes_total, progress.bytes_sent),
+        (4, 4096, 4096)
+    );
+    pair.sh(CHANGES);
+    pair.finish_equal();
+}
+
+#[test]
+fn each_kind_of_change_is_sent_or_taken_back() {
+    let changes = [
+        CHANGES,
+        "echo more >> a/big; rm a/big",
+        "mv a moved",
+        "mv a moved; mkdir a; echo other > a/big",
+        "cp a/big copy; mv copy d/hard",
+        "ln a/big third",
+        "truncate -s 0 a/sparse; truncate -s 6M a/sparse",
+        "rm a/sparse; truncate -s 6M a/sparse",
+        "rm -r d; echo file > d; rm s; mkdir s",
+        "chmod 700 . d/e; chown 3:4 d/e/f1",
+        "exec 3<> d/e/f1; echo 1 >&3; mv d/e/f1 a/b/f; seq 400000 >&3",
+    ];
+    for (change, is_taken_back) in changes
+        .iter()
+        .flat_map(|change| [(change, false), (change, true)])
+    {
+        println!("{change}; taken back: {is_taken_back}");
+        let Some(mut pair) = Pair::in_sync(TREE) else {
+            return;
+        };
+        pair.stop_secondary();
+        pair.sh(change);
+        if is_taken_back {
+            let (former, new) = pair.crash();
+            pair = Pair::of(new, former, false, "true").unwrap();
+        }
+        assert!(pair.come_back().is_from_journals);
+        pair.finish_equal();
+    }
+}
+
+#[test]
+fn a_file_that_was_changed_below_a_stopped_module_is_found() {
+    const BY_HAND: &str = "printf X | dd of=a/sparse bs=1 seek=4500000 conv=notrunc status=none";
+    // The application's own write to the file hides the time of the change.
+    for (on_primary, application) in [
+        (false, "true"),
+        (true, "true"),
+        (true, "chmod 600 a/sparse"),
+    ] {
+        let Some(pair) = Pair::in_sync(TREE) else {
+            return;
+        };
+        let (ours, theirs) = pair.crash();
+        sh_in(
+            if on_primary { &ours } else { &theirs },
+            &format!("stat a/sparse; sleep 0.02; {BY_HAND}"),
+        );
+        let mut pair = Pair::of(ours, theirs, false, "true").unwrap();
+        pair.sh(application);
+        assert!(!pair.come_back().is_from_journals);
+        pair.finish_equal();
+    }
+}
+
+#[test]
+fn a_peer_without_a_journal_is_compared_as_a_whole() {
+    let Some(mut pair) = Pair::in_sync(TREE) else {
+        return;
+    };
+    for (is_peer_old, is_from_journals) in [(true, false), (false, false), (false, true)] {
+        pair.stop_secondary();
+        pair.sh("echo more >> d/e/f1");
+        pair.is_peer_old = is_peer_old;
+        assert_eq!(pair.come_back().is_from_journals, is_from_journals);
+        pair.assert_equal();
+    }
+}
+
+#[test]
+fn a_checkpoint_does_not_show_in_the_times_of_the_directory() {
+    let Some(pair) = Pair::in_sync("true") else {
+        return;
+    };
+    let changed = || {
+        let stat = pair
+            .primary()
+            .fs
+            .attributes(crate::fs::NodeId::ROOT)
+            .unwrap()
+            .stat;
+        (stat.st_ctime, stat.st_ctime_nsec)
+    };
+    let before = changed();
+    pair.primary().checkpoint(PATIENCE);
+    assert_eq!(changed(), before);
+}
+
+/// Goal: the journals never say less than differs. Method: random changes with the secondary, without it, and after a takeover by it;
+/// more of them while it comes back. The trees are compared byte by byte after each round.
+#[test]
+fn random_histories_end_with_equal_copies() {
+    const ROUNDS: u64 = 6;
+    let mut from_journals = 0;
+    for seed in 0..seeds() {
+        let Some(mut pair) = Pair::in_sync(
+            "mkdir -p d{0,1,2}/d{0,1}; for f in {.,d?,d?/d?}/; do seq 3000 | tee $f/f{0..7} >/dev/null; done",
+        ) else {
+            return;
+        };
+        for round in seed * ROUNDS..(seed + 1) * ROUNDS {
+            println!("round {round}");
+            let change = |pair: &Pair, step: u64| {
+                load::run(&pair.ours.path(), round * 4 + step, 5 + round * 7 % 90)
+            };
+            change(&pair, 0);
+            pair.stop_secondary();
+            change(&pair, 1);
+            if round % 3 == 0 {
+                let (former, new) = pair.crash();
+                pair = Pair::of(new, former, false, "true").unwrap();
+                change(&pair, 2);
+            }
+            let load = load::Load::start(&pair.ours.path(), round % 2 * 2, round);
+            pair.attach(false);
+            while !matches!(pair.next_event(), PrimaryEvent::Resynced { .. }) {
+                println!("again");
+                pair.attach(false);
+            }
+            pair.primary().checkpoint(PATIENCE);
+            load.stop();
+            from_journals += u64::from(pair.primary().progress().is_from_journals);
+            pair.secondary.as_ref().unwrap().set_whole();
+            pair.primary().set_equal();
+            pair.assert_equal();
+        }
+    }
+    println!("{from_journals} rounds were from the journals");
+    assert!(from_journals >= seeds() * ROUNDS / 2);
+}
+
+/// Goal: files lose their numbers at any moment without harm. Method: it happens all the time during a whole comparison with a copy in which
+/// they are all one file.
+#[test]
+fn files_that_are_unbound_stay_equal_and_are_synced() {
+    const DIRECTORIES: &str =
+        "mkdir -p d{0..3}/d{0..3} x{0..99}; seq 9 > kept; for d in d?/d? x*; do";
+    let fill = format!("{DIRECTORIES} echo $d > $d/f1; : > $d/f2; done");
+    let Some(mut pair) = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, &fill)
+    else {
+        return;
+    };
+    sh_in(
+        &pair.theirs,
+        &format!("{DIRECTORIES} ln kept $d/f1; ln kept $d/f2; done"),
+    );
+    pair.attach(false);
+    while pair.primary().progress().phase != crate::primary::resync::ResyncPhase::Done {
+        assert_ne!(pair.primary().replicator.session(), 0);
+        pair.primary().fs.unbind_parked();
+    }
+    pair.primary().fs.unbind_parked();
+    let shipped = || pair.primary().stats().frames_shipped;
+    let before = shipped();
+    pair.sh("sync kept");
+    assert_eq!(shipped(), before + 2, "a Bind and a Sync");
+    load::run(&pair.ours.path(), 1, 2000);
+    pair.finish_equal();
+}
+
+#[test]
+fn regression_a_change_by_hand_during_a_switchover_outlasts_the_checkpoints() {
+    for (on_primary, has_journals) in [(false, true), (true, true), (false, false), (true, false)] {
+        let Some(pair) = Pair::in_sync(TREE) else {
+            return;
+        };
+        let (ours, theirs) = pair.crash();
+        if !has_journals {
+            ours.copy.journal.give_up("it is damaged").unwrap();
+            theirs.copy.journal.give_up("it is damaged").unwrap();
+        }
+        sh_in(
+            if on_primary { &ours } else { &theirs },
+            "sleep 0.02; echo by hand > d/e/f1",
+        );
+        let mut pair = Pair::of(ours, theirs, true, "true").unwrap();
+        pair.attach(true);
+        pair.primary().checkpoint(PATIENCE);
+        pair.secondary.as_ref().unwrap().end_session();
+        pair.wait_lost();
+        assert!(!pair.come_back().is_from_journals);
+        pair.finish_equal();
+    }
+}

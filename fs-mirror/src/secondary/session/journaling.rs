@@ -1,0 +1,153 @@
+//! The secondary's half of the dialogue about the journals.
+//!
+//! Searching the tree and syncing it may take minutes. A thread of its own does that, and nobody waits for its end, so it delays no
+//! change. After a takeover only a sync of the whole copy waits for the one that is under way here.
+
+use std::io;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
+use rustix::io::Errno;
+
+use super::receiver::SessionState;
+use crate::Copy;
+use crate::copy::apply_error::{ApplyError, during};
+use crate::journal::marks::Part;
+use crate::journal::{CheckpointId, Generation};
+use crate::stream::notice::{MARKS_IN_NOTICE_MAX, ToPrimary, ToSecondary};
+use crate::stream::wire::{WireError, tag};
+
+/// The state of the dialogue in one session.
+#[derive(Debug, Default)]
+pub(super) struct Answering {
+    state: Mutex<AnsweringState>,
+    answered: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct AnsweringState {
+    /// The primary asks one thing at a time.
+    is_busy: bool,
+    checkpoints: u64,
+}
+
+/// The notices that concern the journal.
+enum Asked {
+    Marks(Vec<CheckpointId>),
+    Checkpoint(CheckpointId),
+}
+
+impl SessionState {
+    /// Begins the answer. The channel of `applied` closes when every change before the notice has been applied.
+    pub(super) fn on_notice(
+        self: &Arc<Self>,
+        copy: &Arc<Copy>,
+        notice: ToSecondary,
+        applied: impl FnOnce() -> mpsc::Receiver<()>,
+    ) -> Result<(), WireError> {
+        let notice = match notice {
+            ToSecondary::AskMarks(theirs) => Asked::Marks(theirs),
+            ToSecondary::Checkpoint(id) => Asked::Checkpoint(id),
+            ToSecondary::Probes(probes) => return self.on_probes(copy, probes),
+            ToSecondary::ProbeInOrder(probe) => {
+                self.on_probe_in_order(copy, &probe);
+                return Ok(());
+            }
+        };
+        // A probe must not take it, because the next checkpoint waits for the changes before the probe too.
+        let applied = applied();
+        if std::mem::replace(&mut self.answering.state.lock().is_busy, true) {
+            return Err(WireError::Unexpected(tag::NOTICE));
+        }
+        let generation = copy.journal.next_generation();
+        let (session, copy) = (Arc::clone(self), Arc::clone(copy));
+        let thread = std::thread::Builder::new().name("mirror-journal".into());
+        let answer = move || {
+            let _closed = applied.recv();
+            session.answer(&copy, notice, generation);
+        };
+        if let Err(error) = thread.spawn(answer) {
+            self.fail(0, of_journal(error));
+        }
+        Ok(())
+    }
+
+    fn answer(&self, copy: &Copy, notice: Asked, generation: Generation) {
+        let answer = match &notice {
+            Asked::Marks(theirs) => self
+                .send_marks(copy, theirs)
+                .map(ToPrimary::MarksEnd)
+                .map_err(of_journal),
+            Asked::Checkpoint(id)
+                if self.has_failed() || !copy.is_fit_for_checkpoint(&|| self.is_over()) =>
+            {
+                Ok(ToPrimary::Checkpointed {
+                    id: *id,
+                    is_durable: false,
+                })
+            }
+            Asked::Checkpoint(id) => checkpoint(copy, *id, generation),
+        };
+        let mut state = self.answering.state.lock();
+        match answer {
+            Ok(answer) => self.outbox.notify(&answer),
+            Err(_) if self.is_over() => {}
+            Err(error) => self.fail(0, error),
+        }
+        state.is_busy = false;
+        state.checkpoints += u64::from(matches!(notice, Asked::Checkpoint(_)));
+        self.answering.answered.notify_all();
+    }
+
+    fn send_marks(&self, copy: &Copy, theirs: &[CheckpointId]) -> io::Result<Option<CheckpointId>> {
+        let ours = copy.journal.checkpoints();
+        let shared = ours.into_iter().find(|id| theirs.contains(id));
+        match shared {
+            Some(id) => copy.journal.keep_only(id)?,
+            None => copy.journal.give_up("the copies share no checkpoint")?,
+        }
+        copy.examine(&|| self.is_over())?;
+        copy.resolve_links(&|| self.is_over())?;
+        let Some(mut marks) = copy.journal.marks().map(|marks| marks.list()) else {
+            return Ok(None);
+        };
+        marks.retain(|mark| !matches!(mark.part, Part::Inode(_)));
+        for some in marks.chunks(MARKS_IN_NOTICE_MAX) {
+            self.outbox.notify(&ToPrimary::Marks(some.to_vec()));
+            self.outbox.kick();
+        }
+        Ok(shared)
+    }
+
+    /// Asks for a checkpoint, and waits until one is complete that began after this call.
+    pub(super) fn ask_for_checkpoint(&self, patience: Duration) {
+        let mut state = self.answering.state.lock();
+        let wanted = state.checkpoints + 1 + u64::from(state.is_busy);
+        self.outbox.notify(&ToPrimary::Leaving);
+        let is_waiting = |state: &mut AnsweringState| state.checkpoints < wanted && !self.is_over();
+        self.answering
+            .answered
+            .wait_while_for(&mut state, is_waiting, patience);
+    }
+
+    /// Ends the wait for a checkpoint, because the session is over.
+    pub(super) fn end_dialogue(&self) {
+        let _state = self.answering.state.lock();
+        self.answering.answered.notify_all();
+    }
+}
+
+fn checkpoint(
+    copy: &Copy,
+    id: CheckpointId,
+    generation: Generation,
+) -> Result<ToPrimary, ApplyError> {
+    let stamp = copy.sync_for(generation).map_err(ApplyError::NotSynced)?;
+    let is_durable = stamp.is_some_and(|stamp| copy.journal.restart_at(generation, id, stamp));
+    Ok(ToPrimary::Checkpointed { id, is_durable })
+}
+
+pub(super) fn of_journal(error: io::Error) -> ApplyError {
+    during("keep the journal")(Errno::from_io_error(&error).unwrap_or(Errno::IO))
+}

@@ -1,0 +1,88 @@
+//! The dialogue about journals and probes. A notice has its place in the order of the stream, but no number: its answer may take minutes,
+//! and no change waits for it. Only `ProbeInOrder` holds later changes back until it is answered. New variants go to the end.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::journal::CheckpointId;
+use crate::journal::marks::Mark;
+use crate::stream::outbox::Outbox;
+use crate::stream::probe::{Finding, Probe};
+use crate::stream::wire::{Message, WireError, tag};
+
+/// Marks in one notice. So many fit a frame with the longest paths.
+pub(crate) const MARKS_IN_NOTICE_MAX: usize = 64;
+
+/// From the primary.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum ToSecondary {
+    /// Begins a resync: the primary has marks since these checkpoints, and asks for those of the secondary.
+    AskMarks(Vec<CheckpointId>),
+    /// The primary has everything before this notice on its disk.
+    Checkpoint(CheckpointId),
+    /// A verification asks. Changes go on while the secondary looks.
+    Probes(Vec<Probe>),
+    /// The same at this point of the order: after every change before it, and before every later one.
+    ProbeInOrder(Probe),
+}
+
+/// From the secondary.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum ToPrimary {
+    /// Some of its marks.
+    Marks(Vec<Mark>),
+    /// These were all its marks since this checkpoint. `None`: everything must be compared.
+    MarksEnd(Option<CheckpointId>),
+    /// The answer to `Checkpoint`.
+    Checkpointed { id: CheckpointId, is_durable: bool },
+    /// It is about to stop, and asks for a checkpoint.
+    Leaving,
+    /// One answer for each probe.
+    Findings(Vec<Finding>),
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
+    postcard::from_bytes(bytes).map_err(|_| WireError::Truncated(tag::NOTICE))
+}
+
+impl Outbox {
+    /// Sends a notice after everything that was appended before. Does not block.
+    pub(crate) fn notify(&self, notice: &impl Serialize) {
+        let bytes = postcard::to_stdvec(notice).expect("a notice has only numbers and lists");
+        self.append(0, &Message::Notice(&bytes));
+        self.wake_pulse();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::marks::Part;
+
+    #[test]
+    fn samples_of_version_3_are_understood() {
+        assert!(
+            matches!(decode(&[0, 1, 7]), Ok(ToSecondary::AskMarks(ids)) if ids == [CheckpointId(7)])
+        );
+        assert!(matches!(
+            decode(&[1, 7]),
+            Ok(ToSecondary::Checkpoint(CheckpointId(7)))
+        ));
+        let mark = Mark {
+            path: b"f".to_vec(),
+            part: Part::Bytes(2..5),
+        };
+        assert!(
+            matches!(decode(&[0, 1, 1, b'f', 0, 2, 5]), Ok(ToPrimary::Marks(marks)) if marks == [mark])
+        );
+        assert!(matches!(decode(&[1, 0]), Ok(ToPrimary::MarksEnd(None))));
+        assert!(matches!(
+            decode(&[2, 7, 1]),
+            Ok(ToPrimary::Checkpointed {
+                id: CheckpointId(7),
+                is_durable: true
+            })
+        ));
+        assert!(matches!(decode(&[3]), Ok(ToPrimary::Leaving)));
+    }
+}
