@@ -37,7 +37,7 @@ use crate::paths::{self, Paths};
 use crate::recall::{Recalled, recall};
 use crate::renewal::{keep_renewed, renew_alone};
 use crate::security::{Identity, Security};
-use crate::shell::addresses::remove_leftovers;
+use crate::shell::addresses::{pin_neighbours, remove_leftovers};
 use crate::shell::cgroup::Cgroup;
 use crate::shell::scripts::write_safekit;
 use crate::shell::watchdog::{Before, Watchdog};
@@ -66,6 +66,16 @@ pub struct Services {
     pub for_members: fn(&Arc<Daemon>, &Arc<Member>, &Arc<Security>) -> Routes,
     /// How agents ask another server about their module.
     pub ask_server: fn() -> AskServer,
+    /// Adds the console to the routes for operators.
+    pub with_console: fn(&Arc<Daemon>, Routes) -> LocalRoutes,
+}
+
+/// The routes of the two sockets of this machine.
+pub struct LocalRoutes {
+    /// For `skcli`.
+    pub control: Routes,
+    /// For `skconsole`.
+    pub console: Routes,
 }
 
 /// One daemon.
@@ -77,6 +87,7 @@ pub struct Daemon {
     services: Services,
     watchdog: Watchdog,
     member: ArcSwapOption<Member>,
+    has_joined: watch::Sender<bool>,
     agents: Mutex<BTreeMap<ModuleName, AgentHandle>>,
     stopping: watch::Sender<bool>,
     /// Why this server takes no part although it has an identity.
@@ -166,6 +177,7 @@ impl Daemon {
             services,
             watchdog,
             member: ArcSwapOption::empty(),
+            has_joined: watch::Sender::new(false),
             agents: Mutex::new(BTreeMap::new()),
             stopping: watch::Sender::new(false),
             unfit: ArcSwapOption::empty(),
@@ -184,6 +196,8 @@ impl Daemon {
     /// # Errors
     /// The control socket cannot be bound, or this server's identity or log is damaged.
     pub async fn run(self: Arc<Self>) -> anyhow::Result<End> {
+        // This one comes first, because the console takes a control socket without it for a daemon of the first release.
+        let console = ControlSocket::bind_console(&self.paths.console_socket());
         let control = ControlSocket::bind(&self.paths.control_socket())?;
         if !self.is_witness {
             tokio::spawn(self.watchdog.clone().keep_beating());
@@ -196,8 +210,9 @@ impl Daemon {
             make_state_dirs(&self.paths)?;
             tracing::info!("in no cluster yet: skcli cluster init, or skcli cluster join");
         }
-        let router =
-            tonic::transport::Server::builder().add_routes((self.services.for_operators)(&self));
+        let routes = (self.services.with_console)(&self, (self.services.for_operators)(&self));
+        self.serve_console(console.map_err(anyhow::Error::new), routes.console);
+        let router = tonic::transport::Server::builder().add_routes(routes.control);
         if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
             tracing::debug!(%error, "nobody waits for this daemon to be ready");
         }
@@ -224,6 +239,23 @@ impl Daemon {
             return Ok(End::LeftCluster);
         }
         Ok(End::Stopped)
+    }
+
+    /// Modules run without the console when its socket cannot be made.
+    fn serve_console(&self, socket: anyhow::Result<ControlSocket>, routes: Routes) {
+        let socket = match socket {
+            Ok(socket) => socket,
+            Err(error) => {
+                return tracing::warn!(
+                    error = format!("{error:#}"),
+                    "the console cannot reach this daemon"
+                );
+            }
+        };
+        let router = tonic::transport::Server::builder().add_routes(routes);
+        tokio::spawn(
+            router.serve_with_incoming_shutdown(socket.incoming(), is_set(self.ended.subscribe())),
+        );
     }
 
     /// Why this server takes no part although it has an identity.
@@ -286,6 +318,13 @@ impl Daemon {
     /// This server as a member; `None` while it is in no cluster.
     pub fn member(&self) -> Option<Arc<Member>> {
         self.member.load_full()
+    }
+
+    /// Waits until this server is a member.
+    pub async fn until_member(&self) -> Arc<Member> {
+        is_set(self.has_joined.subscribe()).await;
+        self.member()
+            .expect("the flag is set after the member, which stays")
     }
 
     /// The agent of a module on this server.
@@ -359,6 +398,7 @@ impl Daemon {
             }
         };
         self.member.store(Some(Arc::clone(&member)));
+        self.has_joined.send_replace(true);
         tokio::spawn(Arc::clone(self).take_part(Arc::clone(&member), answered, how));
         tokio::spawn(end_when_failed(Arc::clone(self), member.consensus.clone()));
         tokio::spawn(Arc::clone(self).end_when_removed(Arc::clone(&member)));
@@ -410,6 +450,7 @@ impl Daemon {
             .flat_map(|module| module.addresses.clone())
             .collect();
         remove_leftovers(&addresses)?;
+        pin_neighbours(&[], |_| true)?;
         remove_filters(&self.paths)
     }
 
@@ -596,12 +637,18 @@ async fn end_when_failed(daemon: Arc<Daemon>, consensus: Consensus) {
         daemon.failed.send_replace(true);
         return;
     }
+    end_without_log(&daemon.paths, &why);
+}
+
+/// Ends the applications, the mounts and the process, without touching the state directory.
+pub(crate) fn end_without_log(paths: &Paths, why: &str) -> ! {
     tracing::error!(
         why,
         "this member cannot keep its log: the daemon ends, so that another server may take over; see to the disk of the state directory, then start it again"
     );
     // The kernel would show them cached pages although another server leads.
-    end_processes(daemon.paths.root(), LAST_KILL_MAX);
+    end_processes(paths.root(), LAST_KILL_MAX);
+    fs_mirror::mount::abort_all();
     std::process::exit(LOG_FAILED);
 }
 

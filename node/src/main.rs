@@ -142,7 +142,7 @@ fn start_anew() -> anyhow::Result<()> {
 }
 
 fn start_log(format: LogFormat) {
-    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let lines = tracing_subscriber::fmt::layer().with_writer(|| node::daemon_log::LogWriter);
     let log = tracing_subscriber::registry().with(log_filter(std::env::var("SIDEKICK_LOG").ok()));
     match format {
         LogFormat::Text => log.with(lines.with_ansi(false)).init(),

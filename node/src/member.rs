@@ -14,9 +14,12 @@ use fs_mirror::Link;
 use fs_mirror::stream::link::LinkError;
 use tokio::sync::watch;
 
+use crate::core::troubles::Reported;
 use crate::lease_watch::LeaseWatch;
 use crate::listener::MemberDialer;
+use crate::on_demand::OnDemand;
 use crate::paths::Paths;
+use crate::seats::Seats;
 use crate::security::{Identity, Security};
 use crate::shell::watchdog::Watchdog;
 use crate::starts::Starts;
@@ -44,6 +47,10 @@ pub struct Member {
     pub lease_watch: LeaseWatch,
     /// When the applications started that run here.
     pub starts: Starts,
+    /// What only one module may do here at a time.
+    pub seats: Seats,
+    /// What it says of itself while somebody watches.
+    pub reported: OnDemand<Reported>,
     fresh: watch::Sender<bool>,
     out: watch::Sender<bool>,
     sessions: AtomicU64,
@@ -89,6 +96,8 @@ impl Member {
             incarnation,
             watchdog,
             starts: Starts::default(),
+            seats: Seats::default(),
+            reported: OnDemand::default(),
             fresh: watch::Sender::new(false),
             out: watch::Sender::new(false),
             sessions: AtomicU64::new(incarnation.0 << 32),

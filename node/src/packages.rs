@@ -1,6 +1,7 @@
 //! Packages by hash: every server of a module keeps them, and fetches missing ones from another member.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use api::peer::v1::FetchPackageRequest;
@@ -45,12 +46,16 @@ pub async fn keep(member: &Arc<Member>, bytes: Bytes) -> Result<PackageHash, Pac
     .await
 }
 
-/// The bytes of a package this server keeps.
+/// The bytes of the package at `path`; `None` when this server lacks it. It blocks.
 ///
 /// # Errors
-/// It is not here.
-pub fn read(member: &Member, hash: &PackageHash) -> io::Result<Vec<u8>> {
-    std::fs::read(member.paths.package(hash))
+/// The file cannot be read.
+pub fn read(path: &Path) -> io::Result<Option<Bytes>> {
+    match std::fs::read(path) {
+        Ok(bytes) => Ok(Some(Bytes::from(bytes))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// The bytes of a package: from this server, or fetched from another member and saved here.
@@ -58,11 +63,13 @@ pub fn read(member: &Member, hash: &PackageHash) -> io::Result<Vec<u8>> {
 /// # Errors
 /// No member that answers has it.
 pub async fn bytes(member: &Arc<Member>, hash: &PackageHash) -> Result<Bytes, PackageUnavailable> {
-    match read(member, hash) {
-        Ok(bytes) => Ok(Bytes::from(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => fetch(member, hash).await,
-        Err(error) => Err(error.into()),
+    let path = member.paths.package(hash);
+    if let Some(bytes) = blocking(move || read(&path)).await? {
+        return Ok(bytes);
     }
+    let bytes = fetch(member, hash).await?;
+    keep(member, bytes.clone()).await?;
+    Ok(bytes)
 }
 
 /// The package, unpacked for `module` on this server; fetched from another member when it is not here.
@@ -88,7 +95,11 @@ pub async fn unpacked(
     .await
 }
 
-async fn fetch(member: &Arc<Member>, hash: &PackageHash) -> Result<Bytes, PackageUnavailable> {
+/// The bytes of a package from another member. It touches no disk here.
+///
+/// # Errors
+/// No member that answers has it.
+pub async fn fetch(member: &Arc<Member>, hash: &PackageHash) -> Result<Bytes, PackageUnavailable> {
     let state = member.state();
     let others = state
         .members
@@ -111,7 +122,10 @@ async fn fetch(member: &Arc<Member>, hash: &PackageHash) -> Result<Bytes, Packag
         match client.fetch_package(request).await {
             Ok(reply) => {
                 let bytes = reply.into_inner().package;
-                if keep(member, bytes.clone()).await? == *hash {
+                let sent = bytes.clone();
+                let found =
+                    blocking(move || Package::read(&sent).ok().map(|package| package.hash()));
+                if found.await == Some(hash.0) {
                     return Ok(bytes);
                 }
                 tracing::warn!("server {} sent another package than {hash}", other.id);

@@ -36,6 +36,11 @@ impl Paths {
         self.state().join("raft")
     }
 
+    /// Events and logins, for longer than the cluster state keeps them.
+    pub fn history(&self) -> PathBuf {
+        self.state().join("history")
+    }
+
     /// The state of former memberships.
     pub fn left(&self) -> PathBuf {
         self.state().join("left")
@@ -84,6 +89,11 @@ impl Paths {
     /// The socket through which skcli reaches this daemon.
     pub fn control_socket(&self) -> PathBuf {
         self.run().join("control.sock")
+    }
+
+    /// The socket through which skconsole reaches this daemon.
+    pub fn console_socket(&self) -> PathBuf {
+        self.run().join("console.sock")
     }
 
     /// The lock file of a running daemon, which makes a second one fail.

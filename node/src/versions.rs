@@ -120,4 +120,13 @@ mod tests {
         assert_eq!(entries(dir.path())?, [9]);
         Ok(())
     }
+
+    #[test]
+    fn a_stored_list_is_read() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let stored = r#"[{"entry":7,"at_unix_ms":9,"author":"ann","package":"0f"}]"#;
+        fs::write(dir.path().join("versions.json"), stored)?;
+        assert_eq!(load(dir.path())?, [version(7, 9, "0f")]);
+        Ok(())
+    }
 }

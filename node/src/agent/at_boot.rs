@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::PROPOSAL_DEADLINE;
 use super::open_addition::replace_durably;
 use super::other_server::{AskServer, OwnWord};
+use crate::core::past::BY_BOOT;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
 
@@ -102,7 +103,10 @@ async fn decide(
         server: me,
         wanted,
     });
-    let proposal = member.proposal(command, &format!("boot=\"{word}\" of the configuration"));
+    let proposal = member.proposal(
+        command,
+        &format!("{BY_BOOT}\"{word}\" of the configuration"),
+    );
     let noted = member
         .consensus
         .propose_and_apply(proposal, PROPOSAL_DEADLINE, PROPOSAL_DEADLINE)

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::{Agent, STEP_RETRY, blocking};
+use crate::core::goal::Goal;
 use crate::shell::holders::{Holder, find_holder};
 
 /// Limit for the search through all processes, because a server with very many of them must still serve.
@@ -15,7 +16,13 @@ const SEARCH_DEADLINE: Duration = Duration::from_secs(2);
 impl Agent {
     /// True when no process uses the bare directory. Otherwise the agent names the process and the module waits until it ends. A secondary
     /// that takes over does not search again, because its directory was covered until a moment ago.
-    pub(super) async fn is_directory_free(&mut self) -> bool {
+    pub(super) async fn is_directory_free(&mut self, goal: Goal) -> bool {
+        self.end_asked_scripts().await;
+        if self.may_wait_for_helpers(goal) {
+            self.installed.application.evict_helpers().await;
+        } else {
+            self.installed.application.hold_helpers().await;
+        }
         self.excuse_prestart().await;
         if self.is_directory_checked {
             return true;
@@ -27,6 +34,7 @@ impl Agent {
                 return true;
             }
         };
+        self.installed.application.hold_helpers().await;
         let said = format!(
             "{} (process {}) uses {} without the module, and what it writes there would be lost. Type: {}; the module goes on by itself then",
             holder.name,
@@ -36,7 +44,7 @@ impl Agent {
         );
         if self.report.borrow().trouble.as_ref() != Some(&said) {
             tracing::warn!(module = %self.module, "{said}");
-            self.installed.application.note(&said);
+            self.installed.application.note(&format!("warning: {said}"));
             let trouble = Some(said.clone());
             self.report.send_modify(|report| report.trouble = trouble);
         }

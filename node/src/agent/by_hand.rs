@@ -56,6 +56,16 @@ impl ByHand {
         self.is_settled
     }
 
+    /// True while the copy is searched.
+    pub(super) fn is_looking(&self) -> bool {
+        self.look.as_ref().is_some_and(|look| !look.is_finished())
+    }
+
+    /// Makes the peer set its differing files aside in the next reintegration.
+    pub(super) fn keep_differing(&mut self) {
+        (self.is_settled, self.look) = (false, None);
+    }
+
     /// Notes that both copies are the same: changes by hand are on both.
     pub(super) fn settle(&mut self) {
         self.is_settled = true;
@@ -94,7 +104,7 @@ async fn ask_to_keep(me: &Member, module: &ModuleName, peer: ServerId) -> bool {
     };
     match PeerClient::new(channel).control(request).await {
         Ok(_) => {
-            tracing::info!(%module, "the copy of this server was changed by hand: {} sets its differing files aside", member.name);
+            tracing::info!(%module, "the copy of this server was changed by hand, or a repair begins: {} sets its differing files aside", member.name);
             true
         }
         Err(status) if status.code() == Code::InvalidArgument => {

@@ -46,10 +46,26 @@ impl Agent {
         let has_failed = if record.in_sync.contains(&me) {
             is_shared(record, me) && record.primary != Some(me) && self.failures().disk.is_some()
         } else {
-            self.disk_failure.is_noted()
+            self.disk_failure.is_noted() || self.copy_trouble.stall().is_some()
         };
         if has_failed {
             secondary.end_session();
+        }
+    }
+
+    /// Tells operators when the secondary begins to hold writers up, and when that ends.
+    pub(super) fn report_slow_peer(&self) {
+        let is_slow = matches!(&self.local, Local::Leading(leading) if leading.is_peer_slow());
+        if self.report.borrow().is_peer_slow == is_slow {
+            return;
+        }
+        self.report
+            .send_modify(|report| report.is_peer_slow = is_slow);
+        let module = &self.module;
+        if is_slow {
+            tracing::warn!(%module, "the secondary is slow, and writers wait for it: see to its disk and its link, or type `skcli module stop -m {module} --server NAME` with its name");
+        } else {
+            tracing::info!(%module, "writers do not wait for a slow secondary any more");
         }
     }
 
@@ -62,10 +78,14 @@ impl Agent {
 
     pub(super) fn failures(&self) -> Failures {
         Failures {
-            disk: self.disk_failure.text().or_else(|| {
-                let is_doubted = self.installed.copy.is_doubted();
-                is_doubted.then(|| "an earlier write or sync failed".to_owned())
-            }),
+            disk: self
+                .disk_failure
+                .text()
+                .or(self.copy_trouble.stall())
+                .or_else(|| {
+                    let is_doubted = self.installed.copy.is_doubted();
+                    is_doubted.then(|| "an earlier write or sync failed".to_owned())
+                }),
             not_applied: self.copy_trouble.failure(),
         }
     }

@@ -10,6 +10,9 @@ use tokio::time::Instant;
 /// A session that ended because the disk was full would end so again, so the primary has to wait this long for the next one.
 const ROOM_PATIENCE: Duration = Duration::from_secs(5);
 
+/// Calls that hung with a disk get this time to end before the copy is compared.
+const AFTER_STALL: Duration = Duration::from_secs(3);
+
 /// Shared between the agent and the threads of its sessions.
 #[derive(Clone, Default)]
 pub(super) struct CopyTrouble(Arc<Mutex<Troubles>>);
@@ -19,6 +22,8 @@ struct Troubles {
     told: Option<ReportedTrouble>,
     /// Why a received change was not applied.
     failure: Option<String>,
+    /// Says which disk hangs right now.
+    stall: Option<String>,
 }
 
 struct ReportedTrouble {
@@ -54,6 +59,25 @@ impl CopyTrouble {
         self.set(text.to_owned(), Duration::ZERO);
     }
 
+    /// A disk of this copy hangs. Unlike a failure, that loses nothing, and counts only while it lasts.
+    pub(super) fn note_stall(&self, text: &str) {
+        self.0.lock().stall = Some(text.to_owned());
+    }
+
+    pub(super) fn end_stall(&self) {
+        if self.stall().is_some() {
+            self.set(
+                "its disk has hung, and answers again".to_owned(),
+                AFTER_STALL,
+            );
+            self.0.lock().stall = None;
+        }
+    }
+
+    pub(super) fn stall(&self) -> Option<String> {
+        self.0.lock().stall.clone()
+    }
+
     fn set(&self, text: String, wait: Duration) {
         let not_before = Instant::now() + wait;
         self.0.lock().told = Some(ReportedTrouble { text, not_before });
@@ -67,15 +91,17 @@ impl CopyTrouble {
     /// True while it is too early for another session.
     pub(super) fn is_fresh(&self) -> bool {
         let troubles = self.0.lock();
-        troubles
-            .told
-            .as_ref()
-            .is_some_and(|told| Instant::now() < told.not_before)
+        troubles.stall.is_some()
+            || troubles
+                .told
+                .as_ref()
+                .is_some_and(|told| Instant::now() < told.not_before)
     }
 
     /// The text for operators.
     pub(super) fn text(&self) -> Option<String> {
-        self.0.lock().told.as_ref().map(|told| told.text.clone())
+        self.stall()
+            .or_else(|| self.0.lock().told.as_ref().map(|told| told.text.clone()))
     }
 
     /// Why this copy may lack acknowledged writes, so that it must not lead while another one counts. Kept in memory only, because a copy
@@ -101,6 +127,20 @@ mod tests {
             seq: 7,
             error: ApplyError::System { operation, errno },
         }
+    }
+
+    #[test]
+    fn a_disk_that_hangs_keeps_sessions_out_and_leaves_no_failure() {
+        let trouble = CopyTrouble::default();
+        trouble.end_stall();
+        assert!(!trouble.is_fresh());
+        trouble.note_stall("it hangs");
+        trouble.clear();
+        assert!(trouble.is_fresh());
+        assert_eq!(trouble.text().as_deref(), Some("it hangs"));
+        trouble.end_stall();
+        assert!(trouble.is_fresh());
+        assert_eq!((trouble.stall(), trouble.failure()), (None, None));
     }
 
     /// Goal: `skcli` stops showing the trouble at the next look at a record that names this copy, but the copy still must not lead.

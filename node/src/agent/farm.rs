@@ -29,7 +29,7 @@ use super::{
     AskServer, CheckerSwitch, Report, Request, RestartRefused, SCRIPTS_LOOK, at_boot, removal,
 };
 use crate::core::farm_plan::{FarmGoal, FarmPlan, FarmStep, FarmView, Liveliness};
-use crate::core::script_order::ScriptState;
+use crate::core::script_order::{ScriptState, StopAction};
 use crate::core::wait_rules::WaitRules;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
@@ -188,11 +188,13 @@ impl FarmAgent {
         let wanted = record.and_then(|farm| Some(farm.servers.get(&me)?.wanted));
         self.supervision().watch_wanted(wanted);
         self.take_configuration(record);
+        self.watching.show_own(&self.configuration, self.moment());
         self.watching
             .look_alone(now, self.moment(), self.traffic.strangers());
         self.stops_first &= !self.is_at_rest();
         let goal = self.goal(wanted);
         if goal == FarmGoal::Wait {
+            self.application.stop_for(StopAction::StopWait);
             self.count_passing_wait();
         }
         if goal != FarmGoal::Up {

@@ -8,10 +8,12 @@ use crate::core::address_times::EXPIRY_ALONE;
 use crate::core::ladder::{FencingOutcome, Rungs, judge};
 use crate::shell::addresses::remove_all;
 
+/// How long the abort of the mount waits for killed processes. One whose request hangs on the disk dies only with that abort.
+const KILL_DEADLINE: Duration = Duration::from_secs(1);
 /// How long the mount may take to be aborted; the file system bounds each of its steps.
 const ABORT_DEADLINE: Duration = Duration::from_secs(15);
 /// How long processes may take to die after the mount that may have held them is gone.
-const KILL_AGAIN_DEADLINE: Duration = Duration::from_secs(3);
+const KILL_AGAIN_DEADLINE: Duration = Duration::from_secs(12);
 
 impl Agent {
     /// Stops answering, drops the addresses, runs the stop script, kills the processes and aborts the mount. When none of that is sure to
@@ -25,23 +27,33 @@ impl Agent {
         tracing::warn!(module = %self.module, "fencing: this server may not act as primary any more");
         leading.fence();
         leading.drop_addresses();
-        let was_killed = self.installed.application.kill().await;
+        self.installed.application.kill().await;
+        let killed = self.installed.application.kill_rest(KILL_DEADLINE).await;
+        self.end_asked_scripts().await;
         self.installed.watching.end_role();
         let aborted = tokio::time::timeout(ABORT_DEADLINE, leading.abort()).await;
         let aborted = aborted.unwrap_or_else(|_| Err(anyhow::anyhow!("aborting the mount hangs")));
         let rungs = Rungs {
             addresses_gone: self.are_addresses_gone().await,
             // Processes that waited for the mount can die now.
-            processes_gone: was_killed
-                || self
-                    .installed
-                    .application
-                    .kill_again(KILL_AGAIN_DEADLINE)
-                    .await,
+            processes_gone: killed.is_ok() || self.kill_again().await,
             mount_gone: aborted.is_ok(),
         };
         self.follow_verdict(judge(rungs)).await;
         aborted
+    }
+
+    /// False when processes survive.
+    async fn kill_again(&self) -> bool {
+        let killed = self
+            .installed
+            .application
+            .kill_rest(KILL_AGAIN_DEADLINE)
+            .await;
+        if let Err(error) = &killed {
+            tracing::error!(module = %self.module, %error, "processes of the module survive");
+        }
+        killed.is_ok()
     }
 
     async fn follow_verdict(&self, verdict: FencingOutcome) {

@@ -10,7 +10,7 @@ use super::open_addition::OpenAddition;
 use super::other_server::AskServer;
 use super::report::{CopyReport, Report};
 use super::{Agent, PROPOSAL_DEADLINE};
-use crate::core::giving_way::{candidate, proposal};
+use crate::core::giving_way::{StoppedRole, candidate, proposal, stop};
 use crate::member::Member;
 use crate::shell::blocking::blocking;
 
@@ -37,9 +37,11 @@ impl GivingWay<'_> {
     /// Reports why the module cannot run here, then lets the other server lead.
     pub(super) async fn on_failure(&self, error: NotReady, report: &watch::Sender<Report>) {
         let lacks_copy = matches!(&error, NotReady::Copy(why) if why.lacks_copy());
+        let is_of_copy = matches!(&error, NotReady::Copy(_));
         let reason = match &error {
             NotReady::Copy(_) | NotReady::State(_) => StepDownReason::DiskFailed,
             NotReady::Package(_)
+            | NotReady::Unfinished(_)
             | NotReady::Address(_)
             | NotReady::Cgroup(_)
             | NotReady::Boot(_) => StepDownReason::ApplicationFailed,
@@ -55,7 +57,21 @@ impl GivingWay<'_> {
             };
             report.trouble = Some(why.clone());
         });
-        self.propose(reason, self.used().await, &why).await;
+        let used = self.used().await;
+        let role = stop(&self.member.state(), self.module, self.member.id(), used)
+            .filter(|_| is_of_copy && self.may_propose());
+        report.send_modify(|report| report.keeps_role = role == Some(StoppedRole::Stays));
+        match role {
+            Some(StoppedRole::Ends(step_down)) => {
+                self.submit(Command::StepDown(step_down), &why).await
+            }
+            Some(StoppedRole::Stays) => {}
+            None => self.propose(reason, used, &why).await,
+        }
+    }
+
+    fn may_propose(&self) -> bool {
+        *self.member.fresh().borrow() && !*self.member.out().borrow()
     }
 
     /// Steps down if the other server can lead at once. Proposes to count its copy again if that copy missed nothing.
@@ -66,7 +82,7 @@ impl GivingWay<'_> {
         let Some(peer) = record.and_then(|record| candidate(&state, record, me)) else {
             return;
         };
-        if !*member.fresh().borrow() || *member.out().borrow() {
+        if !self.may_propose() {
             return;
         }
         let Some(word) = (self.ask)(Arc::clone(member), module.clone(), peer).await else {
@@ -87,7 +103,12 @@ impl GivingWay<'_> {
                 member.name()
             );
         }
-        let proposed = member.proposal(command, &evidence);
+        self.submit(command, &evidence).await;
+    }
+
+    async fn submit(&self, command: Command, evidence: &str) {
+        let (member, module) = (self.member, self.module);
+        let proposed = member.proposal(command, evidence);
         if let Err(error) = member.consensus.propose(proposed, PROPOSAL_DEADLINE).await {
             tracing::info!(%module, %error, "could not give the role away yet, trying again");
         }

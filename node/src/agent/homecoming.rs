@@ -1,12 +1,15 @@
 //! A primary hands its role to the server that `defaultprim` names, once that server is ready.
+//!
+//! The modules of one server go one after the other, so that only one application is out of service at a time.
 
 use consensus::state::{Event, MirrorRecord, ServerId};
 use tokio::sync::oneshot;
 
 use super::{Agent, Local};
-use crate::core::default_primary::{EVENTS_WITHOUT_PAST, last_primary, stays};
+use crate::core::default_primary::{EVENTS_WITHOUT_PAST, WayHome, last_primary, stays};
 use crate::core::goal::Goal;
 use crate::member::unix_ms;
+use crate::seats::Purpose;
 
 impl Agent {
     /// The other server, when `defaultprim` names it and this one leads.
@@ -41,12 +44,30 @@ impl Agent {
         if !self.homecoming.is_due(now, is_ready) {
             return false;
         }
-        let Some(record) = record else {
+        let Some((record, home)) = record.zip(named) else {
             return false;
         };
+        let Some(turn) = self.member.seats.take(Purpose::Homecoming, &self.module) else {
+            self.homecoming.put_off();
+            return false;
+        };
+        let way = WayHome {
+            home,
+            epoch: record.epoch,
+            began: now,
+        };
+        self.way_home = Some((way, turn));
         tracing::info!(module = %self.module, "the server that defaultprim names is ready: it leads from now on");
         self.swap = Some((record.epoch, oneshot::channel().0));
         true
+    }
+
+    /// Lets the next module go once this one has arrived, or will not arrive.
+    pub(super) fn look_at_way_home(&mut self, record: Option<&MirrorRecord>) {
+        let (now, state) = (self.now(), self.member.state());
+        self.way_home.take_if(|(way, _)| {
+            record.is_none_or(|record| way.is_over(now, record, &state.events))
+        });
     }
 
     fn could_hand_over(&mut self, record: Option<&MirrorRecord>, named: ServerId) -> bool {

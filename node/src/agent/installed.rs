@@ -8,6 +8,7 @@ use fs_mirror::{CopyConfig, CopyGroup, LocalFiles, state_of_directory};
 use module::Configuration;
 
 use super::at_boot::{self, AtBootError};
+use super::heart::HeartWords;
 use super::open_addition::OpenAddition;
 use super::other_server::AskServer;
 use super::scripts::Application;
@@ -16,11 +17,14 @@ use super::watching::Watching;
 use crate::member::Member;
 use crate::packages;
 use crate::shell::blocking::blocking;
+use crate::unfinished;
 use crate::versions::{self, Version};
 
 /// Why a module cannot run on this server for now.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NotReady {
+    #[error("{why}; next: {next}", why = unfinished::WHY, next = unfinished::next(.0))]
+    Unfinished(ModuleName),
     #[error("package")]
     Package(#[from] packages::PackageUnavailable),
     #[error("replicated directory")]
@@ -43,6 +47,7 @@ pub(super) struct Installed {
     pub(super) package: PackageHash,
     pub(super) configuration: Configuration,
     pub(super) copy: Arc<CopyGroup>,
+    pub(super) heart: HeartWords,
     pub(super) tuning: MirrorTuning,
     pub(super) addition: Arc<OpenAddition>,
     pub(super) application: Application,
@@ -65,6 +70,9 @@ impl Installed {
         let Some(record) = state.modules.get(module) else {
             return Ok(None);
         };
+        if unfinished::is_unfinished(record) {
+            return Err(NotReady::Unfinished(module.clone()));
+        }
         let installation = record.installation;
         let module_dir = member.module_dir(module)?;
         let (package, unpacked) = packages::unpacked(member, module, &record.package).await?;
@@ -79,7 +87,8 @@ impl Installed {
         for config in &mut configs {
             config.tuning = Arc::clone(&tuning.of_copies);
             let local = configuration.rfs.not_replicated.get(&config.directory);
-            config.local_files = local.map(|local| LocalFiles::new(local.matcher()));
+            config.local_files = local
+                .map(|local| LocalFiles::new(local.matcher()).described_as(&format!("{local:?}")));
         }
         let scripts = member.paths.scripts(module);
         let version = Version::in_force(&state, &record.outline());
@@ -100,6 +109,7 @@ impl Installed {
         );
         blocking(move || crate::shell::scripts::note_directories(&folder, &opened)).await;
         Ok(Some(Installed {
+            heart: HeartWords::follow(member, module, &configuration.heart)?,
             installation,
             package: record.package,
             configuration,

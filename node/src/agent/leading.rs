@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use consensus::Lease;
 use consensus::state::{Epoch, ModuleName};
-use fs_mirror::{CopyGroup, Gate, PrimaryEvent, PrimaryGroup, PrimaryOptions, Progress, Unmount};
+use fs_mirror::{CopyGroup, Gate, PrimaryEvent, PrimaryGroup, PrimaryOptions, Unmount};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
@@ -19,12 +19,14 @@ use super::disk_failure::DiskFailure;
 use super::freezing::Freezer;
 use super::moving::Moving;
 use super::open_addition::OpenAddition;
-use super::partnership::{Partnership, StreamHistory};
+use super::partnership::{Duties, Partnership, StreamHistory};
 use super::tuning::MirrorTuning;
+use super::upkeep::Upkeep;
 use super::warden::Warden;
 use crate::core::address_times::AddressTimes;
 use crate::core::peer_stream::PeerStream;
 use crate::core::plan::Stage;
+use crate::core::reintegration::{Reintegration, ShownProgress};
 use crate::member::Member;
 use crate::shell::addresses::{
     AddressError, AddressHolder, AddressTrouble, Manners, Repeats, Urgency, VirtualAddress,
@@ -66,6 +68,8 @@ pub(super) struct Leading {
     addresses: Vec<AddressHolder>,
     /// No address before this time: the former primary's may still be in its kernel.
     addresses_from: Instant,
+    reintegration: Arc<Mutex<Reintegration>>,
+    pub(super) upkeep: Upkeep,
     tasks: Tasks,
 }
 
@@ -172,6 +176,7 @@ impl Leading {
             primary: Arc::clone(&primary),
         };
         let partnership = Partnership {
+            duties: Duties::new(parts.copy, &parts.tuning),
             tuning: parts.tuning,
             member: parts.member,
             module: parts.module.clone(),
@@ -182,6 +187,7 @@ impl Leading {
             stream: PeerStream::new(parts.is_first_tenure),
             started: Instant::now(),
             disk_failure: parts.disk_failure,
+            reintegration: Arc::default(),
             told: StreamHistory::default(),
             by_hand: ByHand::of(&primary, parts.was_covered),
         };
@@ -191,6 +197,8 @@ impl Leading {
             gate,
             addresses,
             addresses_from,
+            reintegration: Arc::clone(&partnership.reintegration),
+            upkeep: partnership.duties.upkeep.clone(),
             tasks: Tasks([
                 tokio::spawn(warden.run(freezer)),
                 tokio::spawn(moving.run(quiet)),
@@ -215,14 +223,25 @@ impl Leading {
         partnership.is_finished()
     }
 
+    pub(super) fn stats(&self) -> Vec<fs_mirror::stream::stats::ReplicationStats> {
+        self.primary.stats()
+    }
+
+    /// True when writers often wait long for the secondary.
+    pub(super) fn is_peer_slow(&self) -> bool {
+        self.primary.is_peer_slow()
+    }
+
     /// True when somebody else unmounted the mirror: the application may be writing to the bare directory.
     pub(super) fn has_lost_mount(&self) -> bool {
         self.primary.has_lost_mount()
     }
 
-    /// The peer's reintegration.
-    pub(super) fn progress(&self) -> Progress {
-        self.primary.progress()
+    /// The peer's reintegration. `counts`: the record names the peer.
+    pub(super) fn progress(&self, counts: bool) -> Option<ShownProgress> {
+        self.reintegration
+            .lock()
+            .look(self.primary.progress(), counts)
     }
 
     /// Adds the virtual addresses and announces them to the neighbours. An address that cannot be added, or that another machine has, is

@@ -80,7 +80,7 @@ impl Agent {
     /// Does one thing; true when the situation should be looked at again at once.
     pub(super) async fn act(&mut self, view: &View<'_>, goal: Goal) -> bool {
         match self.brain.next(view, goal) {
-            Next::Wait => false,
+            Next::Wait => self.tend_helpers(goal).await,
             Next::EndStart => {
                 self.end_start();
                 true
@@ -94,7 +94,7 @@ impl Agent {
                 if self.looks_before_prestart(view.record, goal).await {
                     return false;
                 }
-                self.run_state_scripts(view.record, goal) || self.is_directory_free().await
+                self.run_state_scripts(view.record, goal) || self.is_directory_free(goal).await
             }
             Next::TakeOver { epoch } => self.propose_take_over(epoch).await,
             Next::LeaveCopy { epoch, failure } => self.leave_failed_disk(epoch, &failure).await,
@@ -108,6 +108,7 @@ impl Agent {
                 self.pause(SCRIPTS_LOOK);
                 false
             }
+            Next::InOrder(Some(Step::AddAddresses)) if !self.take_seat() => false,
             Next::InOrder(Some(step)) => {
                 tracing::info!(module = %self.module, ?goal, ?step, "next step");
                 self.perform(step).await
@@ -115,7 +116,7 @@ impl Agent {
             Next::InOrder(None) => {
                 // The step that failed before is not needed any more.
                 self.report.send_modify(|report| report.trouble = None);
-                false
+                self.tend_helpers(goal).await
             }
         }
     }

@@ -5,6 +5,7 @@
 
 mod at_boot;
 mod bare_directory;
+mod built_in;
 mod by_hand;
 mod checker_switch;
 mod configured;
@@ -12,12 +13,15 @@ mod copy_health;
 mod copy_trouble;
 mod deaths;
 mod disk_failure;
+mod disk_watch;
 mod displaced;
+mod exclusion;
 mod farm;
 mod fencing;
 mod freezing;
 mod giving_way;
 mod handle;
+mod heart;
 mod homecoming;
 mod installed;
 mod leading;
@@ -41,7 +45,10 @@ mod script_states;
 mod scripts;
 mod stopping_last;
 mod supervisor;
+mod swapping;
 mod tuning;
+mod upkeep;
+mod verifications;
 mod warden;
 mod watching;
 
@@ -52,7 +59,11 @@ pub(crate) use installed::copy_configs;
 pub use other_server::{AskServer, OwnWord};
 pub use report::{CopyReport, Report};
 pub use requests::{Request, RestartRefused, SwapRefused};
+pub(crate) use scripts::ask_script;
 pub(crate) use stopping_last::StopLastNote;
+pub use swapping::Asker;
+pub use upkeep::{Upkeep, UpkeepError};
+pub use verifications::Verifications;
 pub use watching::RuleReport;
 
 use std::sync::Arc;
@@ -64,7 +75,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::core::address_times::wait_before_adding;
-use crate::core::default_primary::Homecoming;
+use crate::core::default_primary::{Homecoming, WayHome};
 use crate::core::goal::Goal;
 use crate::core::hand_over::Ending;
 use crate::core::module_agent::{ModuleAgent, STEP_RETRY};
@@ -72,6 +83,7 @@ use crate::core::plan::{Running, Stage, Step};
 use crate::core::right::{DaemonFacts, Right};
 use crate::core::wait_rules::WaitingRole;
 use crate::member::Member;
+use crate::seats::Seat;
 use configured::Configured;
 use copy_trouble::CopyTrouble;
 use disk_failure::DiskFailure;
@@ -150,7 +162,8 @@ async fn run(
         let Some(installed) = until_ready(&mut kept.requests, attempt, drop).await else {
             return;
         };
-        kept.report.send_modify(|report| report.trouble = None);
+        kept.report
+            .send_modify(|report| (report.trouble, report.keeps_role) = (None, false));
         tracing::info!(module = %module, directories = ?installed.directories(), "module ready on this server");
         let (member, module) = (Arc::clone(&member), module.clone());
         let other = OtherServer::new(Arc::clone(&ask), Arc::clone(&member), module.clone());
@@ -192,6 +205,7 @@ struct Agent {
     fresh: watch::Receiver<bool>,
     out: watch::Receiver<bool>,
     swap: Option<(Epoch, oneshot::Sender<Result<Epoch, SwapRefused>>)>,
+    hand_over: swapping::HandOverNotes,
     leaving: Option<oneshot::Sender<()>>,
     is_leave_overdue: bool,
     /// Whether this server led last; kept while `failover` is off.
@@ -225,6 +239,12 @@ struct Agent {
     reconfiguring: Reconfiguring,
     /// How long the server that `defaultprim` names has been ready to lead.
     homecoming: Homecoming,
+    /// The module is on its way there, and the other modules of this server wait for their turn.
+    way_home: Option<(WayHome, Seat)>,
+    /// The seat of the `exclusive` group.
+    seat: Option<Seat>,
+    /// The last tenure in which that seat was occupied.
+    refused_at: Option<Epoch>,
     supervisor: Supervisor,
 }
 
@@ -257,6 +277,7 @@ impl Agent {
             report: kept.report,
             local: Local::Nothing,
             swap: None,
+            hand_over: swapping::HandOverNotes::default(),
             leaving: None,
             is_leave_overdue: false,
             led_last: LedLast::load(&module_dir),
@@ -274,6 +295,9 @@ impl Agent {
             is_displaced: false,
             reconfiguring: Reconfiguring::default(),
             homecoming: Homecoming::default(),
+            way_home: None,
+            seat: None,
+            refused_at: None,
         }
     }
 
@@ -283,6 +307,7 @@ impl Agent {
         let mut lease = self.member.consensus.lease().changed();
         let mut shortened = self.member.lease_watch.shortened();
         let mut disk_failed = self.disk_failure.changed();
+        let _disk_watch = self.watch_disks();
         loop {
             applied.borrow_and_update();
             lease.borrow_and_update();
@@ -292,18 +317,22 @@ impl Agent {
             self.end_setting_aside(record.as_ref());
             self.tell_what_counts(record.as_ref());
             self.end_failed_session(record.as_ref());
+            self.report_slow_peer();
             let wanted = record
                 .as_ref()
                 .map(|record| record.wanted_on(self.member.id()));
             self.supervision().watch_wanted(wanted);
             self.end_wishes(record.as_ref());
             self.take_configuration(record.as_ref());
+            self.follow_group();
+            self.look_at_way_home(record.as_ref());
             self.note_choice(record.as_ref());
             self.look_at_resources(record.as_ref());
             let failures = self.failures();
             let view = self.view(record.as_ref(), &failures);
             let goal = self.look(&view);
             self.publish(record.as_ref(), goal);
+            self.log_differences();
             if self.brain.has_left(&view) && self.says_that_it_left() {
                 return None;
             }
@@ -316,6 +345,7 @@ impl Agent {
             }
             let looks_again = self.act(&view, goal).await
                 || self.follow_rules(record.as_ref(), goal)
+                || self.pass_on_refused(record.as_ref(), goal)
                 || self.return_role(record.as_ref(), goal)
                 || self.reboot_once_left(&view);
             if looks_again {
@@ -376,6 +406,7 @@ impl Agent {
         if self.is_displaced_before(step).await {
             return true;
         }
+        self.hold_helpers_for(step).await;
         let outcome = match step {
             Step::StartFollowing => self.start_following().await,
             Step::StopFollowing => self.stop_following().await,
@@ -390,6 +421,7 @@ impl Agent {
             Step::ProposeHandOver { epoch, to } => self.propose_hand_over(epoch, to).await,
             Step::Fence => self.fence().await,
         };
+        self.release_helpers_after(step).await;
         match outcome {
             Ok(()) => {
                 self.report.send_modify(|report| report.trouble = None);
@@ -429,10 +461,27 @@ impl Agent {
         Ok(())
     }
 
+    /// True when this server stops as planned while the other one leads, so that nobody waits for it.
+    fn is_leaving_a_primary(&self) -> bool {
+        let me = self.member.id();
+        self.record().is_some_and(|record| {
+            let is_planned =
+                self.leaving.is_some() || record.wanted_on(me) != consensus::state::Wanted::Started;
+            is_planned && record.primary.is_some_and(|primary| primary != me)
+        })
+    }
+
     async fn stop_following(&mut self) -> anyhow::Result<()> {
         if let Local::Following(secondary) = std::mem::replace(&mut self.local, Local::Nothing) {
             let was_covered = !secondary.has_lost_mount();
-            blocking(move || secondary.stop()).await??;
+            let is_leaving = self.is_leaving_a_primary();
+            blocking(move || {
+                if is_leaving {
+                    secondary.take_leave();
+                }
+                secondary.stop()
+            })
+            .await??;
             self.was_covered = was_covered;
         }
         Ok(())
@@ -440,6 +489,7 @@ impl Agent {
 
     async fn mount_primary(&mut self, epoch: Epoch, counts_peer: bool) -> anyhow::Result<()> {
         self.becoming_since.get_or_insert_with(Instant::now);
+        self.hand_over.stop_began = None;
         let is_first_tenure = self.brain.begin_tenure(epoch);
         self.arm_watchdog().await;
         let parts = LeadingParts {
@@ -517,9 +567,14 @@ impl Agent {
     }
 
     fn publish(&self, record: Option<&MirrorRecord>, goal: Goal) {
-        let (progress, address_trouble) = match &self.local {
-            Local::Leading(leading) => (Some(leading.progress()), leading.address_trouble()),
-            Local::Following(_) | Local::Nothing => (None, None),
+        let peer_counts = record.is_some_and(|record| record.in_sync.len() > 1);
+        let (progress, address_trouble, stats) = match &self.local {
+            Local::Leading(leading) => (
+                leading.progress(peer_counts),
+                leading.address_trouble(),
+                leading.stats(),
+            ),
+            Local::Following(_) | Local::Nothing => (None, None, Vec::new()),
         };
         let running = self.local.running();
         let right_is_lost = self.brain.is_right_lost();
@@ -536,6 +591,7 @@ impl Agent {
             .application
             .slow_start(Instant::now().into_std());
         let is_bystander = self.is_bystander();
+        let next_sync = self.next_sync();
         let watching = &self.installed.watching;
         self.report.send_modify(|report| {
             report.look(running, wanted);
@@ -548,16 +604,22 @@ impl Agent {
             report.slow_start = slow_start;
             report.waits = watching.waits_noticeably();
             report.is_bystander = is_bystander;
+            report.excluded_by = self.excluded_by();
             report.resources = Some(watching.resources());
             report.rules = watching.rules(self.now());
             report.are_checkers_off = watching.is_off();
             report.failures = failures;
+            report.copies = Arc::downgrade(&self.installed.copy);
+            report.service = Some(self.installed.configuration.service.clone());
             report.aside = Some(self.installed.copy.aside());
             report.copy = match self.installed.copy.was_equal() {
                 true => CopyReport::Equal,
                 false => CopyReport::Open,
             };
             report.resync = progress;
+            report.stats = stats;
+            report.next_sync = next_sync;
+            report.upkeep = self.upkeep().cloned();
             report.address_trouble = address_trouble.or_else(|| self.configured.trouble());
             report.epoch = record.map(|record| record.epoch);
             report.at = Instant::now();

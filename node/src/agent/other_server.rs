@@ -31,6 +31,8 @@ pub struct OwnWord {
     pub is_ready: bool,
     /// The condition of a `wait` rule holds there.
     pub must_wait: bool,
+    /// The module of the same `exclusive` group that runs there.
+    pub excluded_by: Option<String>,
     /// When the application started there; `None`: it does not run.
     pub started_unix_ms: Option<u64>,
     /// It is the primary, and its copy is mounted.
@@ -97,6 +99,11 @@ impl OtherServer {
     /// The newest answer; `None`: the other server does not answer, or nobody asks.
     pub(super) fn word(&self) -> Option<OwnWord> {
         self.answers.as_ref()?.borrow().word.clone()
+    }
+
+    /// The module because of which the other server would refuse this one.
+    pub(super) fn excluded_by(&self) -> Option<String> {
+        self.word()?.excluded_by
     }
 
     /// True when the other server was asked and does not answer.

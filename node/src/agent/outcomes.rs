@@ -13,6 +13,7 @@ use crate::core::plan::Stage;
 
 impl Agent {
     pub(super) fn start_application(&mut self) -> anyhow::Result<()> {
+        self.hand_over.stop_began = None;
         let state = leading_state(self.record().as_ref());
         self.installed.application.start(state);
         Ok(())
@@ -30,6 +31,9 @@ impl Agent {
     }
 
     pub(super) fn stop_application(&mut self) -> anyhow::Result<()> {
+        self.hand_over
+            .stop_began
+            .get_or_insert_with(tokio::time::Instant::now);
         self.installed.application.stop();
         Ok(())
     }

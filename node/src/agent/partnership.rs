@@ -3,6 +3,10 @@
 //! Each tenure has one such task. Only this task proposes `DropSecondary` (R4) and `AddSecondary` (R10), and only this task tells the
 //! mounted copy which record is in force.
 
+mod duties;
+
+pub(super) use duties::Duties;
+
 use consensus::state::command::{AddSecondary, DropSecondary};
 use std::sync::Arc;
 
@@ -10,6 +14,7 @@ use consensus::ProposeError;
 use consensus::state::{Command, Epoch, MirrorRecord, ModuleName, ServerId};
 use fs_mirror::{Hello, PrimaryEvent, PrimaryGroup, Start};
 use futures_util::future::try_join_all;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -23,6 +28,7 @@ use crate::core::partnership::{
     Facts, HOLD_PATIENCE, Move, StreamState, prepares_addition, syncs_before_dropping,
 };
 use crate::core::peer_stream::{ATTACH_RETRY, HANDOVER_DIAL_MAX, PeerStream};
+use crate::core::reintegration::Reintegration;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
 
@@ -52,6 +58,10 @@ pub(super) struct Partnership {
     pub told: StreamHistory,
     /// Says if the peer has to set its own files aside; not known at first.
     pub by_hand: ByHand,
+    /// The orders of operators, and the schedules.
+    pub duties: Duties,
+    /// The progress that operators see.
+    pub reintegration: Arc<Mutex<Reintegration>>,
 }
 
 /// The history of the stream, as evidence for proposals.
@@ -60,7 +70,7 @@ pub(super) struct StreamHistory {
     /// When and why the stream was last lost.
     lost: Option<(Instant, String)>,
     /// The amount of data that the last resynchronisation moved.
-    resynced: String,
+    resynced: Option<String>,
 }
 
 impl Partnership {
@@ -83,6 +93,7 @@ impl Partnership {
             let peer = record.peer_of(self.member.id());
             if std::mem::replace(&mut partner, peer) != peer {
                 self.stream.on_new_peer();
+                *self.reintegration.lock() = Reintegration::default();
             }
             let is_fresh = *fresh.borrow_and_update();
             if let Some(peer) = peer
@@ -104,6 +115,7 @@ impl Partnership {
                     Some(event) => self.on_event(event),
                     None => return,
                 },
+                order = self.duties.next() => if let Some(order) = order { self.on_order(order) },
                 () = retry, if retry_at.is_some() => {}
             }
         }
@@ -127,8 +139,15 @@ impl Partnership {
         if facts.stream == StreamState::CaughtUp && record.in_sync.contains(&peer) {
             self.primary.set_equal();
             self.by_hand.settle();
+            self.reintegration
+                .lock()
+                .look(self.primary.progress(), true);
+        }
+        if self.do_duties(record, peer, facts).await {
+            return true;
         }
         match self.stream.due_move(self.started.elapsed(), record, facts) {
+            Move::Attach { .. } if self.duties.rests() => return false,
             Move::Attach { identical } => self.attach(record, peer, identical).await,
             Move::DropPeer => self.drop_peer(record, peer).await,
             Move::AddPeer => self.add_peer(record, peer).await,
@@ -180,6 +199,7 @@ impl Partnership {
             PrimaryEvent::SessionLost { session, cause } => {
                 if let Some(wait) = self.stream.on_lost(self.started.elapsed(), session) {
                     self.primary.end_session();
+                    self.reintegration.lock().on_lost(self.primary.progress());
                     let losses = self.stream.losses();
                     tracing::info!(module = %self.module, %cause, losses, ?wait, "the stream to the secondary ended");
                     self.told.lost = Some((Instant::now(), cause.to_string()));
@@ -192,10 +212,14 @@ impl Partnership {
                 took,
             } => {
                 tracing::info!(module = %self.module, bytes_total, bytes_sent, ?took, "the secondary has caught up");
-                self.told.resynced = format!(
-                    "; {bytes_sent} of {bytes_total} bytes were sent, in {} ms",
+                let scope = match self.primary.progress().is_from_journals {
+                    true => "what the journals had marked was compared",
+                    false => "every directory listed, every block compared",
+                };
+                self.told.resynced = Some(format!(
+                    "{scope}, in lock-step; {bytes_sent} of {bytes_total} bytes were sent, in {} ms",
                     took.as_millis()
-                );
+                ));
                 self.stream.on_caught_up(session);
             }
             // Other tasks handle these events, because this one may be waiting for the log.
@@ -208,6 +232,9 @@ impl Partnership {
     /// Starts a session. With `in_sync` the peer counts at once, because a switchover left both copies equal. Otherwise the session begins
     /// with a resync.
     async fn attach(&mut self, record: &MirrorRecord, peer: ServerId, in_sync: bool) {
+        if !in_sync && self.by_hand.is_looking() {
+            self.reintegration.lock().begin();
+        }
         if !in_sync
             && !self
                 .by_hand
@@ -227,6 +254,9 @@ impl Partnership {
             Ok(()) => {
                 tracing::info!(module = %self.module, peer = peer.0, in_sync, "attached the secondary");
                 self.stream.on_attached(id, in_sync);
+                if !in_sync {
+                    self.reintegration.lock().on_attached();
+                }
             }
             Err(error) => {
                 tracing::debug!(module = %self.module, %error, "server {peer} did not take the stream");
@@ -247,17 +277,7 @@ impl Partnership {
         Ok(blocking(move || primary.attach(links, &hello)).await?)
     }
 
-    /// Proposes to drop the peer. Waiting writes stay unacknowledged until this server has applied that (R4). The task repeats the proposal
-    /// until it has applied a newer record; Raft orders the drop against a promotion of the peer.
-    ///
-    /// A copy that leads with writes that it had only received is synced to disk before the other copy stops counting (R16).
     async fn drop_peer(&self, record: &MirrorRecord, peer: ServerId) {
-        if syncs_before_dropping(record, self.member.id()) && !self.sync_copy().await {
-            return self.wait_for_news(record).await;
-        }
-        if self.warden.gate.is_fenced() {
-            return;
-        }
         let evidence = match self.stream.state() {
             StreamState::Down => self.how_lost(),
             StreamState::Attached | StreamState::CaughtUp => {
@@ -265,13 +285,27 @@ impl Partnership {
                     .to_owned()
             }
         };
+        self.drop_peer_because(record, peer, &evidence).await;
+    }
+
+    /// Proposes to drop the peer. Waiting writes stay unacknowledged until this server has applied that (R4). The task repeats the proposal
+    /// until it has applied a newer record; Raft orders the drop against a promotion of the peer.
+    ///
+    /// A copy that leads with writes that it had only received is synced to disk before the other copy stops counting (R16).
+    async fn drop_peer_because(&self, record: &MirrorRecord, peer: ServerId, evidence: &str) {
+        if syncs_before_dropping(record, self.member.id()) && !self.sync_copy().await {
+            return self.wait_for_news(record).await;
+        }
+        if self.warden.gate.is_fenced() {
+            return;
+        }
         let command = Command::DropSecondary(DropSecondary {
             module: self.module.clone(),
             epoch: record.epoch,
             primary: self.member.id(),
             server: peer,
         });
-        self.propose(command, &evidence).await;
+        self.propose(command, evidence).await;
         self.wait_for_news(record).await;
     }
 
@@ -312,11 +346,12 @@ impl Partnership {
             primary: self.member.id(),
             server: peer,
         });
-        let evidence = format!(
-            "every directory listed, every block compared, in lock-step{}",
-            self.told.resynced
-        );
-        self.propose(command, &evidence).await;
+        let evidence = self
+            .told
+            .resynced
+            .as_deref()
+            .unwrap_or("the copies are in lock-step");
+        self.propose(command, evidence).await;
         self.wait_for_news(record).await;
     }
 

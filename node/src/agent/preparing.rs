@@ -123,7 +123,10 @@ mod tests {
         );
         let (done, swapped) = oneshot::channel();
         asking
-            .send(Request::Swap { done, script: None })
+            .send(Request::Swap {
+                done,
+                asker: crate::agent::Asker::default(),
+            })
             .await
             .unwrap();
         let swapped = timeout(SOON, swapped).await.unwrap().unwrap();

@@ -3,11 +3,11 @@
 use consensus::state::command::{DropSecondary, StepDown, Switchover, TakeOver};
 use std::sync::Arc;
 
-use consensus::state::{Command, Epoch, MirrorRecord, ServerId, StepDownReason};
+use consensus::state::{Command, Epoch, MirrorRecord, Proposal, ServerId, StepDownReason};
 use fs_mirror::DrainError;
 
 use super::{Agent, PROPOSAL_DEADLINE, STEP_RETRY, blocking};
-use crate::core::default_primary::GIVEN_AWAY;
+use crate::core::default_primary::{GIVEN_AWAY, MOVED_BY_FAILURE};
 use crate::core::hand_over::{Ending, HandOver, hand_over};
 use crate::core::module_agent::MayLead;
 
@@ -47,21 +47,45 @@ impl Agent {
                 },
             }),
         };
+        self.commit(self.explained(command, epoch)).await
+    }
+
+    /// The proposal that ends `epoch`, in the name of the person who has asked for that, if one has.
+    fn explained(&self, command: Command, epoch: Epoch) -> Proposal {
         let ended = if self.brain.ending(epoch) == Ending::default() {
-            "nothing of the module runs here any more"
+            "nothing of the module runs here any more".to_owned()
         } else {
-            "application stopped, drained, unmounted"
+            self.hand_over.ended()
         };
-        let forbidden = self.installed.watching.waits();
-        let forbidden = forbidden.filter(|_| self.may_lead() == MayLead::No);
-        let evidence = match forbidden {
-            Some(rule) => format!("{GIVEN_AWAY}{rule}; {ended}"),
-            None if self.supervisor.reboot.is_wanted() => {
-                format!("{GIVEN_AWAY}automatic_reboot; {ended}")
-            }
-            None => ended.to_owned(),
+        let evidence = match self.cause_of_move(epoch) {
+            Some(cause) => format!("{cause}; {ended}"),
+            None => ended,
         };
-        self.propose(command, &evidence).await
+        match self.hand_over.person(epoch) {
+            Some(asker) => self.member.proposal_by(
+                command,
+                &asker.author,
+                &format!("{evidence}{}", asker.postscript),
+            ),
+            None => self.member.proposal(command, &evidence),
+        }
+    }
+
+    /// Why the role of `epoch` leaves this server; `None`: it was planned.
+    fn cause_of_move(&self, epoch: Epoch) -> Option<String> {
+        if let Some(rule) = self.installed.watching.waits()
+            && self.may_lead() == MayLead::No
+        {
+            return Some(format!("{GIVEN_AWAY}{rule}"));
+        }
+        if self.supervisor.reboot.is_wanted() {
+            return Some(format!("{GIVEN_AWAY}automatic_reboot"));
+        }
+        if let Some(why) = self.supervisor.why_given_up() {
+            return Some(format!("{MOVED_BY_FAILURE}{why}"));
+        }
+        let (at, cause) = self.supervisor.moves_because.as_ref()?;
+        (*at == epoch).then(|| cause.clone())
     }
 
     /// The record that is about to end; `None` when it has ended already. The secondary may have acknowledged under a newer record that
@@ -147,9 +171,12 @@ impl Agent {
 
     /// Commits the command, then waits until this server has applied it, because the next look must not see the old record.
     pub(super) async fn propose(&self, command: Command, evidence: &str) -> anyhow::Result<()> {
+        self.commit(self.member.proposal(command, evidence)).await
+    }
+
+    async fn commit(&self, proposal: Proposal) -> anyhow::Result<()> {
         let mut applied = self.member.consensus.watch();
         let epoch = self.record().map(|record| record.epoch);
-        let proposal = self.member.proposal(command, evidence);
         self.member
             .consensus
             .propose(proposal, PROPOSAL_DEADLINE)

@@ -10,6 +10,7 @@ use module::Package;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::heart::HeartWords;
 use super::scripts::Application;
 use super::watching::Watching;
 use super::{Agent, Local};
@@ -104,6 +105,8 @@ impl Agent {
             let lease = self.member.consensus.lease();
             leading.change_addresses(&configuration.virtual_addresses, &lease)?;
         }
+        self.installed.heart =
+            HeartWords::follow(&self.member, &self.module, &configuration.heart)?;
         self.installed.tuning.set(&configuration);
         self.installed.configuration = configuration;
         self.installed.package = PackageHash(package.hash());

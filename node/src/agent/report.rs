@@ -1,15 +1,19 @@
 //! The state of a module on this server: what its agent reports, and what operators see.
 
+use std::sync::Weak;
+
 use checkers::Resources;
-use consensus::state::{Epoch, MirrorRecord, ServerId, Wanted};
-use fs_mirror::{AsideGroup, Progress};
+use consensus::state::{Epoch, MirrorRecord, ModuleName, ServerId, Wanted};
+use fs_mirror::stream::stats::ReplicationStats;
+use fs_mirror::{AsideGroup, CopyGroup};
 use tokio::time::Instant;
 
 use api::v1::{ModuleState, Quality};
 
-use super::{FarmReport, RuleReport};
+use super::{FarmReport, RuleReport, Upkeep};
 use crate::core::failed_copy::Failures;
 use crate::core::plan::{Running, Stage};
+use crate::core::reintegration::ShownProgress;
 use crate::shell::addresses::{AddressTrouble, Urgency};
 
 /// The directory of this server's copy.
@@ -41,12 +45,20 @@ pub struct Report {
     pub addition_open: bool,
     /// Why this copy cannot be brought up to date.
     pub copy_trouble: Option<String>,
+    /// Writers often wait long for the secondary.
+    pub is_peer_slow: bool,
     /// Failures of this copy.
     pub failures: Failures,
     /// Files of this copy that were set aside.
     pub aside: Option<AsideGroup>,
     /// The directory of this copy.
     pub copy: CopyReport,
+    /// This server was stopped without its copy, and the record goes on naming it primary.
+    pub keeps_role: bool,
+    /// The copies, while they are open.
+    pub copies: Weak<CopyGroup>,
+    /// `<service>` of a mirror, as it is in force here.
+    pub service: Option<module::Service>,
     /// Why the last step failed; `None` when nothing is wrong.
     pub trouble: Option<String>,
     /// Why the application does not run; cleared when it runs, or when an operator starts the module again.
@@ -63,6 +75,8 @@ pub struct Report {
     pub waits: Option<String>,
     /// `failover="off"`, and another server led last: this one does not take over.
     pub is_bystander: bool,
+    /// The module of the same `exclusive` group that runs here.
+    pub excluded_by: Option<ModuleName>,
     /// What is watched; `None`: the module is not ready on this server.
     pub resources: Option<Resources>,
     /// The failover rules in force.
@@ -70,7 +84,13 @@ pub struct Report {
     /// An operator has switched the rules off.
     pub are_checkers_off: bool,
     /// The running or last reintegration of the peer, on a primary.
-    pub resync: Option<Progress>,
+    pub resync: Option<ShownProgress>,
+    /// The figures of each directory, on a primary.
+    pub stats: Vec<ReplicationStats>,
+    /// The next time of `syncat`, on a secondary without a stream.
+    pub next_sync: Option<String>,
+    /// Takes orders about the peer, on a primary.
+    pub upkeep: Option<Upkeep>,
     /// The state of a farm or light module.
     pub farm: Option<FarmReport>,
     /// The epoch the agent has seen.
@@ -88,9 +108,13 @@ impl Default for Report {
             waits_for_majority: false,
             addition_open: false,
             copy_trouble: None,
+            is_peer_slow: false,
             failures: Failures::default(),
             aside: None,
             copy: CopyReport::Unknown,
+            keeps_role: false,
+            copies: Weak::new(),
+            service: None,
             trouble: None,
             application_trouble: None,
             wanted: Wanted::Stopped,
@@ -99,10 +123,14 @@ impl Default for Report {
             slow_start: None,
             waits: None,
             is_bystander: false,
+            excluded_by: None,
             resources: None,
             rules: Vec::new(),
             are_checkers_off: false,
             resync: None,
+            stats: Vec::new(),
+            next_sync: None,
+            upkeep: None,
             farm: None,
             epoch: None,
             at: Instant::now(),
@@ -122,9 +150,32 @@ pub struct ShownState {
 }
 
 impl Report {
+    /// Begins the detail of a secondary that waits for its schedule.
+    pub const WAITS_FOR_SYNC: &str = "not up to date: waits by syncat until";
+    /// Begins the detail of a stopped server that keeps its role.
+    pub const KEEPS_ROLE: &str = "stopped, but stays the primary on record";
+
     /// True when the mirror runs here as a secondary, whatever a failover rule says.
     pub fn follows(&self) -> bool {
         self.running == Running::Following && self.trouble.is_none()
+    }
+
+    /// True when a balancer may send clients here.
+    pub fn takes_clients(&self) -> bool {
+        match &self.farm {
+            Some(farm) => farm.takes_clients,
+            // A primary with a warning still is the only server that can answer.
+            None => {
+                self.running == Running::Leading(Stage::Serving)
+                    && !(self.is_leaving || self.right_is_lost || self.is_script_running)
+            }
+        }
+    }
+
+    /// True when this server has stopped the module, because the application failed too often.
+    pub fn is_given_up(&self) -> bool {
+        let said = self.application_trouble.as_ref();
+        said.is_some_and(|said| said.starts_with(super::supervisor::GIVEN_UP))
     }
 
     /// Notes what runs here and what operators want. A failure to start is cleared where the application is not to run, and when an
@@ -192,6 +243,22 @@ impl Report {
                 quality,
                 detail,
             },
+            Some(trouble) if self.keeps_role && state == ModuleState::Stop => ShownState {
+                state,
+                quality,
+                detail: format!("{}: {trouble}", Self::KEEPS_ROLE),
+            },
+            // The next start would clear a failure of the application, so say first what keeps it from starting.
+            Some(trouble)
+                if self.trouble.is_none()
+                    && (state, quality) == (ModuleState::Wait, Quality::NotReady) =>
+            {
+                ShownState {
+                    state,
+                    quality,
+                    detail: format!("{detail}; before that: {trouble}"),
+                }
+            }
             Some(trouble) => ShownState {
                 state,
                 quality: Quality::NotReady,
@@ -237,6 +304,18 @@ impl Report {
         if is_outdated && let Some(trouble) = &self.copy_trouble {
             return (ModuleState::Second, Quality::NotReady, trouble.clone());
         }
+        let can_be_synced = record.primary.is_some_and(|primary| !is_down(primary));
+        if is_outdated
+            && can_be_synced
+            && !record.unfilled.contains(&me)
+            && let Some(next) = &self.next_sync
+        {
+            return (
+                ModuleState::Wait,
+                Quality::NotReady,
+                format!("{} {next}", Self::WAITS_FOR_SYNC),
+            );
+        }
         following(record, me, name, is_down)
     }
 
@@ -264,6 +343,10 @@ impl Report {
     }
 
     fn leading(&self, stage: Stage, record: &MirrorRecord) -> (ModuleState, Quality, String) {
+        if let Some(other) = self.excluded_by.as_ref().filter(|_| !self.is_leaving) {
+            let detail = format!("refused, because {other} of the same exclusive group runs here");
+            return (ModuleState::Wait, Quality::NotReady, detail);
+        }
         let is_alone = record.in_sync.len() < 2;
         let state = if is_alone {
             ModuleState::Alone
@@ -295,6 +378,9 @@ impl Report {
                 "the only copy in sync, and its disk failed: another server leads as soon as its copy is in sync",
             ),
             Stage::Serving if is_alone => (Quality::Ready, "the only copy in sync"),
+            Stage::Serving if self.is_peer_slow => {
+                (Quality::Ready, "up to date, but the secondary is slow")
+            }
             Stage::Serving => (Quality::Ready, "up to date"),
         };
         (state, quality, detail.to_owned())
@@ -414,6 +500,20 @@ mod tests {
         report.application_trouble = Some(WHY.to_owned());
         report.look(Running::Following, Wanted::Started);
         assert_eq!(shown(&report, &led).1, Quality::Ready);
+    }
+
+    #[test]
+    fn regression_an_earlier_failure_does_not_hide_why_a_module_waits() {
+        let report = Report {
+            application_trouble: Some("failure 1 of 3".to_owned()),
+            waits: Some("module_failure".to_owned()),
+            ..Report::default()
+        };
+        let (_, _, detail) = shown(&report, &record(7, Some(PEER), &[ME, PEER]));
+        assert_eq!(
+            detail,
+            "waits by the rule module_failure; before that: failure 1 of 3"
+        );
     }
 
     /// Goal: an application that is being restarted does not look as if it ran.

@@ -8,7 +8,8 @@ use fs_mirror::{Hello, Link, RefusalReason, Start, StreamName};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{Agent, Local};
+use super::{Agent, Asker, Local};
+use crate::core::default_primary::MOVED_BY_FAILURE;
 use crate::core::plan::Stage;
 
 /// How long a stream may wait until this server has applied the record that its primary has.
@@ -20,15 +21,15 @@ pub enum Request {
     Swap {
         /// Receives the new epoch when the role has moved, or the reason why it did not.
         done: oneshot::Sender<Result<Epoch, SwapRefused>>,
-        /// The name of the script of the module that asks. `maxloop` counts that, and begins anew when a person asks.
-        script: Option<String>,
+        /// Who asks.
+        asker: Asker,
     },
     /// Stop and start the application here.
     Restart {
         /// Receives the result once the application was started again.
         done: oneshot::Sender<Result<(), RestartRefused>>,
-        /// As for `Swap`.
-        script: Option<String>,
+        /// Who asks.
+        asker: Asker,
     },
     /// The daemon stops: end the application in order, let the other server lead.
     Leave {
@@ -87,6 +88,9 @@ pub enum SwapRefused {
     /// No server could take over without losing writes.
     #[error("no secondary is in sync")]
     NoSecondary,
+    /// The other server would not start the application.
+    #[error("the other server would refuse it, because {0} of the same exclusive group runs there")]
+    Excluded(String),
     /// Scripts of the module have asked too often, so it stops here, and the other server takes over.
     #[error(
         "the module stops on this server, because it has failed more often than maxloop allows"
@@ -95,6 +99,14 @@ pub enum SwapRefused {
     /// The role moved, or the application came back here, before the switchover was committed.
     #[error("the role changed before the switchover was committed")]
     Overtaken,
+    /// Somebody else was faster.
+    #[error("a switchover is under way already")]
+    UnderWay {
+        /// The epoch that it ends.
+        at: Epoch,
+        /// The person who asked for it, or this server.
+        by: String,
+    },
 }
 
 /// Why the application was not restarted.
@@ -111,8 +123,8 @@ pub enum RestartRefused {
 impl Agent {
     pub(super) fn on_request(&mut self, request: Request) {
         match request {
-            Request::Swap { done, script } => self.on_swap(done, script),
-            Request::Restart { done, script } => self.on_restart(done, script),
+            Request::Swap { done, asker } => self.on_swap(done, asker),
+            Request::Restart { done, asker } => self.on_restart(done, asker),
             Request::Leave { done } => self.leaving = Some(done),
             Request::LeaveAtOnce { done } => {
                 tracing::warn!(module = %self.module, "the application did not end in time: ending it by force");
@@ -137,21 +149,41 @@ impl Agent {
         }
     }
 
-    fn on_swap(
-        &mut self,
-        done: oneshot::Sender<Result<Epoch, SwapRefused>>,
-        script: Option<String>,
-    ) {
+    fn on_swap(&mut self, done: oneshot::Sender<Result<Epoch, SwapRefused>>, asker: Asker) {
         let me = self.member.id();
         let refused = match self.record() {
+            Some(record) if asker.is_stale_at(record.epoch) => SwapRefused::Overtaken,
             Some(record) if record.primary != Some(me) => SwapRefused::NotPrimary,
             Some(record) if record.in_sync.len() < 2 => SwapRefused::NoSecondary,
+            Some(record)
+                if self
+                    .swap
+                    .as_ref()
+                    .is_some_and(|(at, _)| *at == record.epoch) =>
+            {
+                let person = self.hand_over.person(record.epoch);
+                SwapRefused::UnderWay {
+                    at: record.epoch,
+                    by: person.map_or_else(
+                        || format!("server {}", self.member.name()),
+                        |first| first.author.clone(),
+                    ),
+                }
+            }
             Some(record) => {
+                let script = asker.script();
+                self.supervisor.moves_because = script.as_ref().map(|script| {
+                    (
+                        record.epoch,
+                        format!("{MOVED_BY_FAILURE}the script {script} asks"),
+                    )
+                });
                 if self
                     .supervision()
                     .counts(script, "the other server takes over")
                 {
                     self.swap = Some((record.epoch, done));
+                    self.hand_over.asked = Some((record.epoch, asker));
                     return;
                 }
                 SwapRefused::GivenUp
@@ -161,11 +193,13 @@ impl Agent {
         answer(done, Err(refused));
     }
 
-    fn on_restart(
-        &mut self,
-        done: oneshot::Sender<Result<(), RestartRefused>>,
-        script: Option<String>,
-    ) {
+    fn on_restart(&mut self, done: oneshot::Sender<Result<(), RestartRefused>>, asker: Asker) {
+        if self
+            .record()
+            .is_some_and(|record| asker.is_stale_at(record.epoch))
+        {
+            return answer(done, Err(RestartRefused::NotServing));
+        }
         match &self.local {
             Local::Leading(leading)
                 if leading.stage() == Stage::Serving && !self.installed.application.is_busy() =>
@@ -173,7 +207,7 @@ impl Agent {
                 self.supervisor.restart = Some(done);
                 if self
                     .supervision()
-                    .counts(script, "the application is started again")
+                    .counts(asker.script(), "the application is started again")
                 {
                     self.installed.application.stop();
                 }

@@ -8,8 +8,10 @@ use tokio::sync::oneshot;
 use super::supervisor::Remedy;
 use super::watching::Watching;
 use super::{Agent, Local};
+use crate::core::default_primary::{GIVEN_AWAY, MOVED_BY_FAILURE};
 use crate::core::goal::Goal;
 use crate::core::module_agent::View;
+use crate::core::script_order::StopAction;
 use crate::core::wait_rules::{Part, Situation, Successor, WaitRules};
 
 impl Agent {
@@ -30,6 +32,17 @@ impl Agent {
             rules: wait_rules(watching),
             successor: self.successor(record),
         });
+        if self.swap.is_none() && !self.waiting_role.is_passing_on() {
+            // A move that was called off does not explain a later one at the same epoch.
+            self.supervisor.moves_because = None;
+        }
+        if begins && let Some((record, rule)) = record.zip(watching.waits()) {
+            self.supervisor.moves_because = Some((record.epoch, format!("{GIVEN_AWAY}{rule}")));
+            self.installed.application.stop_for(StopAction::StopWait);
+            self.installed
+                .application
+                .note(&format!("warning: {GIVEN_AWAY}{rule}"));
+        }
         // The successor may find the same as soon as it leads, and the role must not go to and fro for ever.
         if begins && let Some(because) = self.installed.watching.waits_as_primary() {
             self.supervision()
@@ -77,9 +90,13 @@ impl Agent {
     ) -> bool {
         let is_leading = matches!(self.local, Local::Leading(_));
         // A server that must wait would give the role back.
-        let is_welcome = self.other.word().is_none_or(|word| !word.must_wait);
+        let is_welcome = self
+            .other
+            .word()
+            .is_none_or(|word| !word.must_wait && word.excluded_by.is_none());
         // With `failover="off"` only a rule that names it moves the role.
-        let may_move = matches!(remedy, Remedy::Swap) || !self.keeps_role() && is_welcome;
+        let may_move = matches!(remedy, Remedy::Swap) && self.other.excluded_by().is_none()
+            || !self.keeps_role() && is_welcome;
         let successor = record.filter(|record| is_leading && may_move && record.in_sync.len() >= 2);
         match (remedy, successor) {
             (Remedy::Done, _) => {}
@@ -89,6 +106,8 @@ impl Agent {
                     .supervision()
                     .count_failure(because, "the other server takes over")
                 {
+                    self.supervisor.moves_because =
+                        Some((record.epoch, format!("{MOVED_BY_FAILURE}{because}")));
                     self.swap = Some((record.epoch, oneshot::channel().0));
                 }
             }

@@ -1,5 +1,7 @@
 //! Runs the application of a module and the scripts that belong to its states, beside the agent. The module's cgroup ends them.
 
+mod asking;
+mod helpers;
 mod life;
 mod runner;
 mod services;
@@ -18,11 +20,12 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use crate::core::module_agent::ScriptActivity;
-use crate::core::script_order::ScriptState;
+use crate::core::script_order::{ScriptState, StopAction};
 use crate::member::Member;
 use crate::paths;
 use crate::shell::cgroup::{Cgroup, CgroupError};
 use crate::shell::scripts::{ScriptEnvironment, ScriptOutcome, Scripts, write_wrappers};
+pub(crate) use asking::ask_script;
 use life::{Elsewhere, Life, Watched};
 use runner::{Runner, left_running};
 use updates::Updates;
@@ -48,7 +51,7 @@ pub(super) enum ScriptEnd {
     Started,
     /// The application does not run; the text tells operators why.
     StartFailed(String),
-    /// No process of the module is left.
+    /// No process of the role is left.
     Stopped,
     /// The scripts that belong to a change of state have ended.
     Changed,
@@ -111,6 +114,9 @@ pub(super) struct Application {
     beside: Option<JoinHandle<()>>,
     /// The script `update`, which changes no state.
     updating: Updates,
+    /// The scripts of `<rfs scripts="on">`, and the last one that was due in this role.
+    replication: Updates,
+    replication_told: Option<&'static str>,
     /// Notices the end of the application.
     watched: Watched,
     /// When the start script of the application began last.
@@ -134,9 +140,12 @@ impl Application {
     ) -> Result<Self, CgroupError> {
         let (environment, log_bytes_max) = environment_of(member, module, configuration, unpacked);
         let me = member.state().name_of(member.id());
-        if configuration.mode == module::Mode::Mirror
-            && let Err(error) = write_wrappers(&environment, &configuration.virtual_addresses, &me)
-        {
+        if let Err(error) = write_wrappers(
+            &environment,
+            configuration.mode,
+            &configuration.virtual_addresses,
+            &me,
+        ) {
             tracing::warn!(%module, %error, "there are no scripts for maintenance");
         }
         let cgroup = Cgroup::of_root(member.paths.root())?.child(module.as_ref())?;
@@ -156,11 +165,16 @@ impl Application {
                 user,
                 present: Arc::new(present),
                 last_begun: Arc::default(),
+                helpers: Arc::default(),
+                has_tried_preparing: Arc::default(),
+                action: StopAction::Stop,
             },
             state: ScriptState::Stop,
             under_way: None,
             beside: None,
             updating: Updates::default(),
+            replication: Updates::default(),
+            replication_told: None,
             watched: Watched::new(Life::Unwatched),
             started_at: Instant::now(),
             has_died: false,
@@ -173,11 +187,13 @@ impl Application {
         self.runner = Runner {
             scripts: Arc::new(scripts),
             last_begun: Arc::clone(&self.runner.last_begun),
+            helpers: Arc::clone(&self.runner.helpers),
+            action: self.runner.action,
             ..next.runner
         };
         let (runner, state) = (self.runner.clone(), self.state);
         if !self.is_busy() && !matches!(state, ScriptState::Stop | ScriptState::Wait) {
-            self.updating.push(runner, state);
+            self.updating.push(runner, "update", state);
         }
     }
 
@@ -246,6 +262,7 @@ impl Application {
     /// Runs the start scripts of a primary beside the agent.
     pub(super) fn start(&mut self, state: ScriptState) {
         self.state = state;
+        self.stop_for(StopAction::Stop);
         self.started_at = Instant::now();
         let (runner, had_died) = (self.runner.clone(), self.has_died);
         let elsewhere = self.elsewhere();
@@ -261,6 +278,11 @@ impl Application {
         });
     }
 
+    /// Sets the action that stop scripts get, until the module takes its next role.
+    pub(super) fn stop_for(&mut self, action: StopAction) {
+        self.runner.action = action;
+    }
+
     /// Runs the stop scripts beside the agent: gently, then with force. Then kills the remaining processes. A start that is under way is
     /// abandoned.
     pub(super) fn stop(&mut self) {
@@ -268,7 +290,7 @@ impl Application {
         self.state = ScriptState::Wait;
         self.begin(Work::Stop, async move {
             runner.leave(from, ScriptState::Wait, None).await;
-            runner.kill().await;
+            runner.kill_role().await;
             (ScriptEnd::Stopped, Life::Unwatched)
         });
     }
@@ -308,8 +330,10 @@ impl Application {
         let runner = self.runner.clone();
         self.begin(work, async move {
             runner.leave(from, to, limit).await;
-            if from != ScriptState::Stop {
+            if to == ScriptState::Stop {
                 runner.kill().await;
+            } else if from != ScriptState::Stop {
+                runner.kill_role().await;
             }
             (ScriptEnd::Changed, Life::Unwatched)
         });
@@ -322,11 +346,17 @@ impl Application {
             return;
         }
         let from = std::mem::replace(&mut self.state, to);
+        if from == ScriptState::Wait {
+            self.stop_for(StopAction::Stop);
+        }
         if !self.runner.has_scripts_between(from, to) {
             return;
         }
         let runner = self.runner.clone();
         self.beside = Some(tokio::spawn(async move {
+            if from == ScriptState::Wait {
+                runner.catch_up().await;
+            }
             runner.leave(from, to, None).await;
             runner.enter(from, to).await;
         }));
@@ -384,6 +414,7 @@ impl Application {
     /// Stops waiting for scripts. Each script is killed; the cgroup ends the processes that it started.
     fn abandon(&mut self) {
         self.updating = Updates::default();
+        (self.replication, self.replication_told) = (Updates::default(), None);
         self.watched = Watched::new(Life::Unwatched);
         if let Some(under_way) = self.under_way.take() {
             under_way.task.abort();
@@ -406,21 +437,20 @@ impl Application {
         self.has_died = has_died;
     }
 
-    /// Puts a line into the module's log.
+    /// Puts a line into the module's log. `warning: ` or `error: ` at its beginning is its level.
     pub(super) fn note(&self, text: &str) {
         self.runner.note(text);
     }
 
-    /// Ends the application now, whatever scripts run. Then the stop script gets a moment, for processes outside the cgroup. False when
-    /// processes survive.
-    pub(super) async fn kill(&mut self) -> bool {
+    /// Ends the application now, whatever scripts run. Then the stop script gets a moment, for processes outside the cgroup.
+    pub(super) async fn kill(&mut self) {
         self.abandon();
         self.state = ScriptState::Wait;
+        self.renew_helpers();
         self.runner.kill_application().await;
         if self.runner.user.is_some() {
             self.stop_fenced().await;
         }
-        self.runner.kill().await
     }
 
     /// Runs the stop script on a thread of its own, because a disk that hangs may keep the script from starting. The agent then leaves the
@@ -444,9 +474,9 @@ impl Application {
         }
     }
 
-    /// Kills the remaining processes, without the stop script; false when some survive.
-    pub(super) async fn kill_again(&self, deadline: Duration) -> bool {
-        self.runner.scripts.cgroup().kill(deadline).await.is_ok()
+    /// Kills the remaining processes, without the stop script, and waits for their end.
+    pub(super) async fn kill_rest(&self, deadline: Duration) -> Result<(), CgroupError> {
+        self.runner.scripts.cgroup().kill(deadline).await
     }
 
     /// Returns when the scripts under way end, or else the application; never returns when there is neither.

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 
 use super::open_addition::replace_durably;
 use super::{Agent, PROPOSAL_DEADLINE, STEP_RETRY};
+use crate::core::past::STOPPED_LAST;
 use crate::core::stop_last::StopLast;
 
 /// How long the log may take to commit the stop of the primary.
@@ -77,8 +78,7 @@ impl Agent {
             server: self.member.id(),
             wanted: Wanted::Stopped,
         });
-        let why = "the module is stopped everywhere, and its primary has ended";
-        let proposal = self.member.proposal(command, why);
+        let proposal = self.member.proposal(command, STOPPED_LAST);
         let proposed = self.member.consensus.propose(proposal, PROPOSAL_DEADLINE);
         if let Err(error) = proposed.await {
             tracing::warn!(module = %self.module, %error, "could not record yet that the module is stopped on this server");

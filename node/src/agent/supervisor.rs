@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api::v1::{Counting, FailuresReply};
 use consensus::state::command::SetWanted;
-use consensus::state::{Command, ModuleName, Wanted};
+use consensus::state::{Command, Epoch, ModuleName, Wanted};
 use futures_util::FutureExt;
 use module::Service;
 use tokio::sync::{oneshot, watch};
@@ -23,12 +23,13 @@ use super::watching::Watching;
 use super::{PROPOSAL_DEADLINE, Report};
 use crate::core::deaths::{DeathResponse, Limit};
 use crate::core::given_up::{Follows, GivenUp};
+use crate::core::script_order::StopAction;
 use crate::member::Member;
 
 /// Starts that may fail before the module stops on this server.
 const START_FAILURES_MAX: u32 = 3;
 /// The words before the reason why a module was given up, and behind it.
-const GIVEN_UP: &str = "stopped on this server: ";
+pub(super) const GIVEN_UP: &str = "stopped on this server: ";
 const WAY_OUT: &str = "; mend that, then type: ";
 
 /// What an agent remembers of the failures of its application.
@@ -40,6 +41,8 @@ pub(super) struct Supervisor {
     pub(super) restart: Option<oneshot::Sender<Result<(), RestartRefused>>>,
     pub(super) given_up: GivenUp,
     pub(super) reboot: Reboot,
+    /// Why this server gives away the role that it has at this epoch, when no person has asked.
+    pub(super) moves_because: Option<(Epoch, String)>,
     start_failures: u32,
     /// How often the application died here, and why it was given up.
     deaths: DeathNotes,
@@ -60,6 +63,15 @@ pub(super) struct Supervision<'a> {
 }
 
 impl Supervisor {
+    /// Why the module was stopped on this server, if it was given up.
+    pub(super) fn why_given_up(&self) -> Option<&str> {
+        let said = self.deaths.given_up()?;
+        said.strip_prefix(GIVEN_UP)
+            .unwrap_or(said)
+            .split(WAY_OUT)
+            .next()
+    }
+
     /// Goes on from the notes of an earlier daemon.
     pub(super) fn load(
         member: &Arc<Member>,
@@ -74,6 +86,7 @@ impl Supervisor {
             restart: None,
             given_up: deaths.state(),
             reboot: Reboot::default(),
+            moves_because: None,
             start_failures: 0,
             deaths,
             has_seen_record: false,
@@ -127,6 +140,8 @@ impl Supervision<'_> {
         let script = self.application.state().application().0.start;
         self.kept.start_failures += 1;
         tracing::error!(module = %self.kept.module, failures = self.kept.start_failures, "{script} failed: {why}");
+        self.application
+            .note(&format!("error: {script} failed: {why}"));
         self.say_of_application(Some(format!("{script} failed: {why}")));
         self.answer_restart(Err(RestartRefused::Failed));
         self.application.stop();
@@ -160,13 +175,12 @@ impl Supervision<'_> {
                     limit.restarts_max
                 );
                 self.answer_restart(Err(RestartRefused::Failed));
-                self.application.stop();
                 self.give_up(&why);
+                self.application.stop();
                 return false;
             }
         };
-        tracing::error!(module = %self.kept.module, "{said}");
-        self.application.note(&said);
+        self.log_error(&said);
         self.say_of_application(Some(said));
         true
     }
@@ -174,13 +188,13 @@ impl Supervision<'_> {
     /// Stops the module on this server, for a reason that stays until an operator starts it again.
     fn give_up(&mut self, why: &str) {
         self.kept.given_up.begin();
+        self.application.stop_for(StopAction::Stop);
         let said = format!(
             "{GIVEN_UP}{why}{WAY_OUT}skcli module start -m {} --server {}",
             self.kept.module,
             self.kept.member.name()
         );
-        tracing::error!(module = %self.kept.module, "{said}");
-        self.application.note(&said);
+        self.log_error(&said);
         self.kept.deaths.give_up(&said);
         self.say_of_application(Some(said));
     }
@@ -188,6 +202,9 @@ impl Supervision<'_> {
     /// Follows what operators want here. A module that was given up stays so, with its reason, until somebody starts it again.
     pub(super) fn watch_wanted(&mut self, wanted: Option<Wanted>) {
         self.kept.is_started = wanted == Some(Wanted::Started);
+        if !self.kept.is_started {
+            self.application.stop_for(StopAction::Stop);
+        }
         self.review_reboot();
         let ended = self.kept.stop_proposed.take_if(|task| task.is_finished());
         if ended
@@ -224,9 +241,7 @@ impl Supervision<'_> {
             server: member.id(),
             wanted: Wanted::Stopped,
         });
-        let said = self.kept.deaths.given_up().unwrap_or_default();
-        let why = said.strip_prefix(GIVEN_UP).unwrap_or(said);
-        let why = why.split(WAY_OUT).next().unwrap_or(why);
+        let why = self.kept.why_given_up().unwrap_or_default();
         let proposal = member.proposal(command, why);
         self.kept.stop_proposed = Some(tokio::spawn(async move {
             let consensus = &member.consensus;
@@ -240,6 +255,11 @@ impl Supervision<'_> {
                 }
             }
         }));
+    }
+
+    fn log_error(&self, said: &str) {
+        tracing::error!(module = %self.kept.module, "{said}");
+        self.application.note(&format!("error: {said}"));
     }
 
     fn say_of_application(&self, trouble: Option<String>) {
@@ -256,6 +276,7 @@ impl Supervision<'_> {
 
     /// Counts the request of a script for `maxloop`; false when it was one too many. The request of a person begins the count anew.
     pub(super) fn counts(&mut self, script: Option<String>, consequence: &str) -> bool {
+        self.application.stop_for(StopAction::Stop);
         match script {
             Some(script) => self.count_failure(&format!("the script {script} asks"), consequence),
             None => {

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use checkers::{Judge, Moment, Reason, Resources, RuleState, Runner, States, Verdict};
 use consensus::state::{MirrorRecord, ModuleName};
-use module::{Action, Checker, Configuration, Origin, ResourceName, Rule, When};
+use module::{Action, BuiltIn, Checker, Configuration, Origin, Probe, ResourceName, Rule, When};
 use tokio::sync::watch;
 
 use super::other_server::AskServer;
@@ -34,6 +34,7 @@ const DECIDES_SOON: Duration = Duration::from_secs(5);
 /// The checkers and rules of one module on this server.
 pub(super) struct Watching {
     resources: Resources,
+    pub(super) built_in: BuiltIn,
     changed: watch::Receiver<u64>,
     programs: Arc<ModulePrograms>,
     runner: Runner,
@@ -80,7 +81,8 @@ impl Watching {
     ) -> Result<Watching, CgroupError> {
         let checkers = configuration.watching.checkers.clone();
         let rules = configuration.watching.rules.clone();
-        let resources = Resources::new(names_of(&checkers, &rules));
+        let built_in = BuiltIn::of(configuration.mode, &configuration.heart);
+        let resources = Resources::new(names_of(&checkers, &rules, &built_in));
         resources.set_classes(&configuration.watching.classes);
         let programs = Arc::new(ModulePrograms::new(
             member,
@@ -96,6 +98,7 @@ impl Watching {
         );
         Ok(Watching {
             changed: resources.changed(),
+            built_in,
             resources,
             programs,
             runner,
@@ -114,7 +117,7 @@ impl Watching {
     /// Follows a new configuration. A resource keeps its state if its checker is the same.
     pub(super) fn replace(&mut self, next: Watching) {
         let is_kept = |checker: &&Checker| self.checkers.contains(checker);
-        let names = names_of(&next.checkers, &next.rules);
+        let names = names_of(&next.checkers, &next.rules, &next.built_in);
         let anew = next.checkers.iter().filter(|checker| !is_kept(checker));
         let anew: BTreeSet<&ResourceName> = anew.map(|checker| &checker.resource).collect();
         let kept = names.iter().filter(|name| !anew.contains(name));
@@ -135,6 +138,7 @@ impl Watching {
         );
         self.runner.arm(self.moment);
         self.judge = std::mem::take(&mut self.judge).with_checkers(&next.checkers);
+        self.built_in = next.built_in;
         (self.programs, self.rules, self.checkers) = (next.programs, next.rules, next.checkers);
     }
 
@@ -326,12 +330,35 @@ impl Watching {
         }
     }
 
+    /// True when the reason may be a process that `prestart` has started.
+    pub(super) fn may_name_helper(&self, reason: &Reason) -> bool {
+        self.of_helpers(reason).next().is_some()
+    }
+
+    fn of_helpers(&self, reason: &Reason) -> impl Iterator<Item = &Checker> {
+        self.checkers.iter().filter(|checker| {
+            let sees_processes = matches!(
+                checker.probe,
+                Probe::Process(_) | Probe::Tcp { .. } | Probe::Custom { .. }
+            );
+            sees_processes
+                && checker.when == When::Pre
+                && reason.resources.contains(&checker.resource)
+        })
+    }
+
     /// True when the checkers have looked since the module came into its present state, or since the last action. Without that, one old
-    /// finding would count again and again. A rule with a stability time has waited for newer ones anyway.
+    /// finding would count again and again. A rule with a stability time has waited for newer ones anyway, unless it watches a helper that
+    /// has just been started again.
     fn has_news(&self, reason: &Reason) -> bool {
         let is_hasty = |rule: &&Rule| rule.label == reason.label && rule.holds_for.is_zero();
         if !self.rules.iter().any(|rule| is_hasty(&rule)) {
-            return true;
+            // A program may speak only when something changes.
+            let polled = self
+                .of_helpers(reason)
+                .filter(|checker| !matches!(checker.probe, Probe::Custom { .. }));
+            let polled: Vec<_> = polled.map(|checker| checker.resource.clone()).collect();
+            return self.resources.have_news(&polled, self.settled_at);
         }
         self.resources.have_news(&reason.resources, self.settled_at)
     }
@@ -351,6 +378,7 @@ impl Agent {
             && (self.installed.watching.needs_other_server()
                 || self.installed.watching.verdict.waits.is_some()
                 || self.waiting_role.is_passing_on()
+                || self.group().is_some() && matches!(self.local, Local::Leading(_))
                 || self.default_primary(record).is_some());
         self.other
             .set_period(self.installed.configuration.watching.period);
@@ -358,8 +386,17 @@ impl Agent {
         let word = self.other.word();
         let remote = word.as_ref().map(|word| &word.states);
         let has_successor = record.is_some_and(|record| record.in_sync.len() >= 2);
-        self.installed.watching.judge.set_may_swap(has_successor);
+        let may_swap = has_successor && self.other.excluded_by().is_none();
+        self.installed.watching.judge.set_may_swap(may_swap);
+        if let Some(record) = record {
+            let right = self.standing().right(record);
+            self.installed.watching.programs.note_right(right);
+            self.show_built_in(record, moment);
+        }
         self.installed.watching.look(now, moment, remote);
+        if let Some(record) = record {
+            self.tell_replication(record);
+        }
         self.look_at_wait_rules(record);
     }
 
@@ -413,64 +450,13 @@ fn is_of_primary(reason: &Reason, checkers: &[Checker]) -> bool {
     of_primary.any(|checker| reason.resources.contains(&checker.resource))
 }
 
-/// The resources that checkers and programs set.
-fn names_of(checkers: &[Checker], rules: &[Rule]) -> BTreeSet<ResourceName> {
+/// The resources that checkers, programs and the daemon set.
+fn names_of(checkers: &[Checker], rules: &[Rule], built_in: &BuiltIn) -> BTreeSet<ResourceName> {
     let mut names = checkers::set_by_programs(rules);
+    names.extend(built_in.names().cloned());
     names.extend(checkers.iter().map(|checker| checker.resource.clone()));
     names
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Goal: a role that is given away because of the application counts for `maxloop`, one that is given away because of the server does not.
-    #[test]
-    fn regression_what_only_a_primary_sees_counts() {
-        let text = r#"<safe><service mode="mirror" defaultprim="alone" maxloop="3" loop_interval="24">
-            <rfs><replicated dir="/data/app"/></rfs>
-            <check>
-              <tcp ident="db"><to addr="10.0.0.1" port="80"/></tcp>
-              <ping ident="gateway"><to addr="10.0.0.1"/></ping>
-            </check></service></safe>"#;
-        let checkers = Configuration::parse(text).unwrap().0.watching.checkers;
-        let counts = |class: &str, id: &str| {
-            let (class, id) = (class.to_owned(), id.to_owned());
-            let reason = Reason {
-                label: "lost".to_owned(),
-                text: String::new(),
-                resources: vec![ResourceName { class, id }],
-            };
-            is_of_primary(&reason, &checkers)
-        };
-        assert!(counts("tcp", "db") && !counts("ping", "gateway"));
-    }
-
-    /// Goal: while an operator mends something, people see what the rules think of it, and nothing follows.
-    #[test]
-    fn rules_that_are_off_are_shown_and_have_no_consequence() {
-        let reason = Reason {
-            label: "gate".to_owned(),
-            text: "custom.gate is down".to_owned(),
-            resources: Vec::new(),
-        };
-        let rule = |acts_at| RuleState {
-            label: "gate".to_owned(),
-            text: "if (custom.gate == down) then wait();".to_owned(),
-            holds_since: Some(Duration::from_secs(1)),
-            acts_at,
-        };
-        let verdict = Verdict {
-            waits: Some(reason.clone()),
-            is_deciding: true,
-            action: Some((Action::StopStart, reason)),
-            look_again_at: Some(Duration::from_secs(2)),
-            rules: vec![rule(Some(Duration::from_secs(2)))],
-        };
-        let expected = Verdict {
-            rules: vec![rule(None)],
-            ..Verdict::default()
-        };
-        assert_eq!(without_consequences(verdict, &[], &States::new()), expected);
-    }
-}
+mod tests;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use consensus::state::{Event, EventKind, ServerId};
+use consensus::state::{Epoch, Event, EventKind, MirrorRecord, ServerId};
 
 /// The named server must have been a secondary in sync, and ready, for this time without a break.
 pub const READY_FOR: Duration = Duration::from_secs(15);
@@ -11,6 +11,9 @@ pub const READY_FOR: Duration = Duration::from_secs(15);
 pub const STAYS_FOR: Duration = Duration::from_secs(600);
 /// The beginning of the evidence when a failover rule makes a primary step down. The record has no other word for it.
 pub const GIVEN_AWAY: &str = "a failover rule forbids this server to lead: ";
+
+/// The same when a rule, a script or `maxloop` moves the role.
+pub const MOVED_BY_FAILURE: &str = "a failure on the primary: ";
 
 /// The history may have dropped what led to so many of its oldest events.
 pub const EVENTS_WITHOUT_PAST: usize = 100;
@@ -37,6 +40,45 @@ impl Homecoming {
             self.was_due = Some(now);
         }
         is_due
+    }
+
+    /// Notes that it was due but not tried, because it was another module's turn.
+    pub fn put_off(&mut self) {
+        self.was_due = None;
+    }
+}
+
+/// A module that is slower than this on its way home no longer holds up the others.
+const WAY_HOME_MAX: Duration = Duration::from_secs(300);
+
+/// A switchover that `defaultprim` has asked for.
+#[derive(Clone, Copy, Debug)]
+pub struct WayHome {
+    /// The server that gets the role.
+    pub home: ServerId,
+    /// The epoch at which it was asked for.
+    pub epoch: Epoch,
+    /// The time of that.
+    pub began: Duration,
+}
+
+impl WayHome {
+    /// True when the application runs at home, or when there is no point in waiting for that.
+    pub fn is_over<'a>(
+        &self,
+        now: Duration,
+        record: &MirrorRecord,
+        events: impl IntoIterator<Item = &'a Event>,
+    ) -> bool {
+        let has_failed = record.epoch != self.epoch && record.primary != Some(self.home);
+        let is_arrival = |event: &Event| {
+            event.module.as_ref() == Some(&record.name)
+                && event.epoch > Some(self.epoch)
+                && matches!(event.kind, EventKind::ApplicationStarted { .. })
+        };
+        has_failed
+            || now.saturating_sub(self.began) >= WAY_HOME_MAX
+            || events.into_iter().any(is_arrival)
     }
 }
 
@@ -137,6 +179,45 @@ mod tests {
         for (second, is_ready, expected) in looks {
             let now = Duration::from_secs(second);
             assert_eq!(homecoming.is_due(now, is_ready), expected, "at {second} s");
+        }
+    }
+
+    #[test]
+    fn the_next_module_waits_until_this_one_runs_at_home_or_cannot() {
+        let way = WayHome {
+            home: NAMED,
+            epoch: Epoch(7),
+            began: Duration::ZERO,
+        };
+        let table = [
+            (1, 7, OTHER, ("test", 7), false),
+            (1, 8, NAMED, ("test", 7), false),
+            (1, 8, NAMED, ("other", 8), false),
+            (1, 8, NAMED, ("test", 8), true),
+            (1, 9, OTHER, ("test", 7), true),
+            (300, 8, NAMED, ("test", 7), true),
+        ];
+        for row @ (second, epoch, primary, (module, started_at), expected) in table {
+            let record = crate::core::goal::tests::record(epoch, Some(primary), &[NAMED, OTHER]);
+            let started = Event {
+                id: EventId(1),
+                entry: 1,
+                at_unix_ms: 0,
+                module: module.parse().ok(),
+                epoch: Some(Epoch(started_at)),
+                kind: EventKind::ApplicationStarted {
+                    server: who(primary),
+                    after_ms: 1,
+                },
+                author: String::new(),
+                evidence: String::new(),
+                cause: None,
+            };
+            assert_eq!(
+                way.is_over(Duration::from_secs(second), &record, [&started]),
+                expected,
+                "{row:?}"
+            );
         }
     }
 

@@ -57,5 +57,40 @@ pub fn proposal(
     })
 }
 
+/// What becomes of the role of a primary that is stopped without its copy.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StoppedRole {
+    /// It ends with this proposal. The same copies count afterwards.
+    Ends(StepDown),
+    /// It stays on record, because its end would lose what is known about the other copy.
+    Stays,
+}
+
+/// `None` unless `me` is a primary that is stopped while nobody can lead instead.
+pub fn stop(
+    state: &ClusterState,
+    module: &ModuleName,
+    me: ServerId,
+    used: Option<Epoch>,
+) -> Option<StoppedRole> {
+    let record = state.modules.get(module)?;
+    let is_stopped = record.primary == Some(me) && record.wanted_on(me) == Wanted::Stopped;
+    if !is_stopped || candidate(state, record, me).is_some() {
+        return None;
+    }
+    // Only this tenure can count that copy again.
+    let has_uncounted = used.is_some_and(|used| state.uncounted_copy(module, me, used).is_some());
+    // A stop claims that no copy has its newest writes in memory only (R16).
+    if has_uncounted || !record.received_only.is_empty() {
+        return Some(StoppedRole::Stays);
+    }
+    Some(StoppedRole::Ends(StepDown {
+        module: module.clone(),
+        epoch: record.epoch,
+        server: me,
+        reason: StepDownReason::Stopped,
+    }))
+}
+
 #[cfg(test)]
 mod tests;

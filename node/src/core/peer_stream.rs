@@ -129,7 +129,7 @@ impl PeerStream {
         })
     }
 
-    /// Forgets the session, because it belongs to a server that is not the peer any more.
+    /// Forgets the session, because it belongs to a server that is not the peer any more, or because the primary has ended it.
     pub fn on_new_peer(&mut self) {
         self.session = PeerSession::None {
             retry_at: Duration::ZERO,

@@ -16,7 +16,7 @@ use super::goal::Goal;
 /// The part of one module that runs on this server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Running {
-    /// Nothing is mounted, no process of the module lives.
+    /// Nothing is mounted. Only what `prestart` left running may live.
     Nothing,
     /// The copy is mounted read-only and takes the primary's stream.
     Following,
@@ -53,7 +53,7 @@ pub enum Step {
     AddAddresses,
     /// Run the start script.
     StartApplication,
-    /// Run the stop script, then empty the cgroup.
+    /// Run the stop script, then kill every process that `prestart` has not started.
     StopApplication,
     /// Remove the virtual addresses.
     DropAddresses,

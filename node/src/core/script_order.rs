@@ -45,6 +45,38 @@ impl ScriptState {
     }
 }
 
+/// Why the module leaves its role: the last argument of stop scripts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StopAction {
+    /// Any other reason.
+    Stop,
+    /// A rule with the action `stopstart`.
+    StopStart,
+    /// A rule with the action `wait`.
+    StopWait,
+}
+
+impl StopAction {
+    /// The word that scripts get on the way to the state `to`.
+    pub fn word(self, to: ScriptState) -> &'static str {
+        match self {
+            StopAction::StopStart if matches!(to, ScriptState::Wait | ScriptState::Stop) => {
+                "stopstart"
+            }
+            StopAction::StopWait if to == ScriptState::Wait => "stopwait",
+            StopAction::Stop | StopAction::StopStart | StopAction::StopWait => "stop",
+        }
+    }
+
+    /// The next state, as the stop script of the application gets it.
+    pub fn next_state(self) -> ScriptState {
+        match self {
+            StopAction::Stop | StopAction::StopStart => ScriptState::Stop,
+            StopAction::StopWait => ScriptState::Wait,
+        }
+    }
+}
+
 /// One pair of scripts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pair {

@@ -16,6 +16,8 @@ use tokio_stream::wrappers::UnixListenerStream;
 
 /// Its members may command the daemon.
 const GROUP: &str = "sidekick";
+/// The group of `skconsole`, whose calls are checked one by one.
+const CONSOLE_GROUP: &str = "sidekick-console";
 
 /// Why there is no control socket.
 #[derive(Debug, thiserror::Error)]
@@ -53,6 +55,18 @@ impl ControlSocket {
     /// # Errors
     /// `InUse`; `Io`.
     pub fn bind(path: &Path) -> Result<ControlSocket, ControlError> {
+        ControlSocket::bind_for(path, GROUP)
+    }
+
+    /// As `bind`, for `skconsole`.
+    ///
+    /// # Errors
+    /// As `bind`.
+    pub fn bind_console(path: &Path) -> Result<ControlSocket, ControlError> {
+        ControlSocket::bind_for(path, CONSOLE_GROUP)
+    }
+
+    fn bind_for(path: &Path, group: &str) -> Result<ControlSocket, ControlError> {
         let failed = |action| {
             move |source| ControlError::Io {
                 action,
@@ -69,7 +83,7 @@ impl ControlSocket {
         let fresh = path.with_file_name(".new");
         remove(&fresh).map_err(failed("replace the unfinished socket beside"))?;
         let listener = UnixListener::bind(&fresh).map_err(failed("create"))?;
-        protect(&fresh, group_id(GROUP))
+        protect(&fresh, group_id(group))
             .and_then(|()| fs::rename(&fresh, path))
             .map_err(failed("protect"))?;
         Ok(ControlSocket {

@@ -19,11 +19,11 @@ use super::{SecurityError, random, sha256};
 /// A certificate of a member is good for this long.
 const MEMBER_VALID: Duration = days(90);
 /// The authority is valid for longer than the machines live.
-const AUTHORITY_VALID: Duration = days(20 * 365);
+pub(super) const AUTHORITY_VALID: Duration = days(20 * 365);
 /// Certificates are valid from a day ago, because the clocks of two servers differ.
 const CLOCK_TOLERANCE: Duration = days(1);
 
-const fn days(count: u64) -> Duration {
+pub(super) const fn days(count: u64) -> Duration {
     Duration::from_secs(count * 24 * 3600)
 }
 
@@ -145,7 +145,10 @@ fn belong_together(certificate: &CertificateDer<'_>, key: &KeyPair) -> bool {
 }
 
 /// Parameters that contain only a random serial number and a validity that starts a little before `now`.
-fn valid_for(length: Duration, now: SystemTime) -> Result<CertificateParams, SecurityError> {
+pub(super) fn valid_for(
+    length: Duration,
+    now: SystemTime,
+) -> Result<CertificateParams, SecurityError> {
     let since_1970 = now
         .duration_since(UNIX_EPOCH)
         .map_err(|_| SecurityError::NoClock)?;

@@ -27,7 +27,7 @@ pub(super) fn make_folder(folder: &Path) -> Result<(), SecurityError> {
 }
 
 /// Writes `folder/name` durably: after a power loss the file has the old content or the new one.
-pub(super) fn write(folder: &Path, name: &str, content: &[u8]) -> Result<(), SecurityError> {
+pub(crate) fn write(folder: &Path, name: &str, content: &[u8]) -> Result<(), SecurityError> {
     let path = folder.join(name);
     replace(folder, &path, content).map_err(SecurityError::io("write", &path))
 }

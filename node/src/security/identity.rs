@@ -207,12 +207,7 @@ impl Identity {
     /// The authority's fingerprint in the form that operators compare.
     #[must_use]
     pub fn ca_fingerprint_text(&self) -> String {
-        let pairs: Vec<String> = self
-            .ca_fingerprint
-            .iter()
-            .map(|byte| format!("{byte:02X}"))
-            .collect();
-        pairs.join(":")
+        super::in_pairs(&self.ca_fingerprint)
     }
 
     /// Saves a changed name or changed addresses.

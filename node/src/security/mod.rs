@@ -6,15 +6,17 @@
 //! token, so nobody in between can take the token or imitate the cluster.
 //!
 //! **Invariant:** a private key is made where it is used and never leaves. Only the authority's key travels, to a joining server, over the
-//! connection that the server's token has verified.
+//! connection that the server's token has verified. The keys of the console travel sealed, and open nothing between members.
 
 mod authority;
+pub(crate) mod console_certificate;
 mod enrolment;
 mod error;
-mod files;
+pub(crate) mod files;
 mod identity;
 mod peer;
 mod pinned;
+mod sealing;
 mod shown;
 mod tls;
 mod token;
@@ -24,6 +26,7 @@ pub use error::SecurityError;
 pub use identity::{Founding, Identity, Known};
 pub use peer::PeerIdentity;
 pub(crate) use pinned::is_other_authority;
+pub(crate) use sealing::ServerSecret;
 pub use shown::Validity;
 pub use tls::{ALPN_GRPC, ALPN_MIRROR, Security, join_config};
 pub use token::{JoinToken, TokenError};
@@ -34,11 +37,16 @@ pub(crate) mod test_members;
 mod tests;
 
 /// SHA-256, which identifies certificates and secrets.
-fn sha256(bytes: &[u8]) -> [u8; 32] {
+pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
     let mut hash = [0; 32];
     hash.copy_from_slice(digest.as_ref());
     hash
+}
+
+/// A fingerprint in the form that operators compare.
+fn in_pairs(fingerprint: &[u8; 32]) -> String {
+    fingerprint.map(|byte| format!("{byte:02X}")).join(":")
 }
 
 /// Fresh random bytes.

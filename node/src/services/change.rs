@@ -142,7 +142,7 @@ impl<'a> VerbChange<'a> {
             None => self.propose(proposal).await,
             Some(trial) => trial
                 .apply(&proposal)
-                .map_err(|rejection| Refusal::not_now(self.what, rejection.to_string())),
+                .map_err(|rejection| Refusal::rejected(self.what, &rejection)),
         }
     }
 
@@ -334,6 +334,8 @@ fn risk_of(command: &Command, name: impl Fn(ServerId) -> String) -> Option<Strin
         | Command::SetPresence(_)
         | Command::ConfirmRevoked(_)
         | Command::SetDrained(_)
+        | Command::WriteDocument(_)
+        | Command::NoteOnModule(_)
         | Command::ApplicationStarted(_) => None,
     }
 }

@@ -8,9 +8,10 @@ use std::time::{Duration, SystemTime};
 
 use api::v1::cluster_server::{Cluster, ClusterServer};
 use api::v1::{
-    ChangeReply, ClusterStateReply, ClusterStateRequest, CreateTokenReply, CreateTokenRequest,
-    EventReply, EventsRequest, InitReply, InitRequest, JoinReply, JoinRequest, LanReply,
-    LeaveRequest, MemberReply, RemoveRequest, RenewCertificateRequest, SetMemberRequest,
+    ChangeReply, ClusterPlanReply, ClusterPlanRequest, ClusterStateReply, ClusterStateRequest,
+    CreateTokenReply, CreateTokenRequest, EventReply, EventsRequest, InitReply, InitRequest,
+    JoinReply, JoinRequest, LanReply, LeaveRequest, MemberReply, RemoveRequest,
+    RenewCertificateRequest, SetMemberRequest,
 };
 use consensus::Applied;
 use consensus::state::{ClusterState, Command, Event, EventId, MemberKind, ModuleName, ServerId};
@@ -22,7 +23,7 @@ use super::arguments::{millis, parse};
 use super::change::VerbChange;
 use super::lookup::require_member;
 use super::refusal::{Refusal, chain};
-use super::{joining, members};
+use super::{joining, members, planning};
 use crate::core::voter_change::{OpenChange, advice, not_voting_yet};
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
@@ -147,6 +148,17 @@ impl Cluster for ClusterService {
             member.hear_majority(FIRST_WORD_MAX).await;
         }
         Ok(Response::new(cluster_state(&member)))
+    }
+
+    async fn plan(
+        &self,
+        _: Request<ClusterPlanRequest>,
+    ) -> Result<Response<ClusterPlanReply>, Status> {
+        let member = require_member(&self.daemon, "there is no plan to show")?;
+        let members = cluster_state(&member).members;
+        Ok(Response::new(
+            planning::plan(&self.daemon, &member, &members).await,
+        ))
     }
 
     type EventsStream = Pin<Box<dyn Stream<Item = Result<EventReply, Status>> + Send>>;
@@ -314,7 +326,7 @@ fn reply(event: &Event) -> EventReply {
             .map(ToString::to_string)
             .unwrap_or_default(),
         epoch: event.epoch.map_or(0, |epoch| epoch.0),
-        text: event.kind.to_string(),
+        text: super::explain::headline(event),
         author: event.author.clone(),
         evidence: event.evidence.clone(),
         cause: event.cause.map_or(0, |cause| cause.0),

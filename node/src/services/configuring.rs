@@ -16,12 +16,16 @@ use module::{Configuration, Package};
 
 use super::change::VerbChange;
 use super::difference::{changed_files, difference};
+use super::disk_threads::STATE;
+use super::expecting::check_package;
 use super::lookup::{newest_outline, require_member, require_outline};
 use super::refusal::{Refusal, chain};
 use super::{farm_commands, module_leases, preflight};
+use crate::agent::open_addition::replace_durably;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::packages;
+use crate::unfinished;
 use crate::versions::{self, Version};
 
 /// Returns the package in force, or the earlier one that the caller asked for, and lists the versions that are kept.
@@ -32,7 +36,7 @@ pub(super) async fn show(
     const WHAT: &str = "there is no configuration to show";
     let member = require_member(daemon, WHAT)?;
     let (state, record) = require_outline(&member, WHAT, &request.module).await?;
-    let versions = kept(&member, &state, &record);
+    let versions = kept(&member, WHAT, &state, &record).await?;
     let hash = match request.version {
         0 => record.package,
         version => package_of(WHAT, &record.name, &versions, version)?,
@@ -59,10 +63,11 @@ pub(super) async fn change(
     const WHAT: &str = "the configuration was not changed";
     let member = require_member(daemon, WHAT)?;
     let (state, record) = newest_outline(&member, WHAT, &request.module).await?;
+    check_package(&state, WHAT, &record, &request.replaces_hash)?;
     let bytes = match request.version {
         0 => request.package,
         version => {
-            let versions = kept(&member, &state, &record);
+            let versions = kept(&member, WHAT, &state, &record).await?;
             let hash = package_of(WHAT, &record.name, &versions, version)?;
             bytes_of(&member, WHAT, &hash).await?
         }
@@ -88,6 +93,11 @@ pub(super) async fn change(
         Some(farm) => farm_commands::reconfigure(WHAT, &state, farm, &old, &new)?,
         None => command(record.name.clone(), hash, new.configuration()),
     };
+    if !request.replaces_hash.is_empty() {
+        // Somebody may have been faster while the servers fetched the package.
+        let (state, record) = newest_outline(&member, WHAT, &request.module).await?;
+        check_package(&state, WHAT, &record, &request.replaces_hash)?;
+    }
     change.make(command).await?;
 
     let mut lines = difference(&old, &new);
@@ -140,10 +150,10 @@ pub(super) fn unknown_default_primary(
 
 fn command(name: ModuleName, package: PackageHash, configuration: &Configuration) -> Command {
     Command::ReconfigureModule(ReconfigureModule {
+        directories: directories_of(&name, configuration),
         name,
         package,
         ack: ack_of(configuration),
-        directories: directories_of(configuration),
         addresses: configuration.addresses(),
         heart_timeout_ms: module_leases::asked_ms(&configuration.heart),
     })
@@ -158,9 +168,20 @@ pub(super) fn ack_of(configuration: &Configuration) -> AckMode {
 }
 
 /// The replicated directories, in the type of the cluster state.
-pub(super) fn directories_of(configuration: &Configuration) -> Vec<String> {
+pub(super) fn directories_of(name: &ModuleName, configuration: &Configuration) -> Vec<String> {
+    if configuration.rfs.directories.is_empty() {
+        return vec![unfinished::placeholder(name)];
+    }
     let directories = configuration.rfs.directories.iter();
     directories.map(|each| each.display().to_string()).collect()
+}
+
+/// Refuses to start a module that names no directory yet.
+pub(super) fn refuse_unfinished(what: &str, record: &MirrorRecord) -> Result<(), Refusal> {
+    if unfinished::is_unfinished(record) {
+        return Err(Refusal::not_now(what, unfinished::WHY).next(unfinished::next(&record.name)));
+    }
+    Ok(())
 }
 
 fn refuse_other_mode(
@@ -187,7 +208,9 @@ fn refuse_other_directories(
     record: &MirrorRecord,
     configuration: &Configuration,
 ) -> Result<(), Refusal> {
-    if directories_of(configuration) == record.directories {
+    if unfinished::is_unfinished(record)
+        || directories_of(&record.name, configuration) == record.directories
+    {
         return Ok(());
     }
     let why = format!(
@@ -204,7 +227,8 @@ fn refuse_other_local_files(
     old: &Package,
     new: &Package,
 ) -> Result<(), Refusal> {
-    if old.configuration().rfs.not_replicated == new.configuration().rfs.not_replicated {
+    let old = &old.configuration().rfs;
+    if old.directories.is_empty() || old.not_replicated == new.configuration().rfs.not_replicated {
         return Ok(());
     }
     let why = "<notreplicated> stays as it is while the module is installed, because each server has its own version of those files; uninstalling the module leaves the files in place, and `skcli module prim` then says whose count";
@@ -218,10 +242,18 @@ fn installing_anew(name: &ModuleName) -> String {
 }
 
 /// The versions that this server knows, newest first. The first one is in force.
-fn kept(member: &Member, state: &ClusterState, record: &Outline) -> Vec<Version> {
+async fn kept(
+    member: &Member,
+    what: &str,
+    state: &ClusterState,
+    record: &Outline,
+) -> Result<Vec<Version>, Refusal> {
     let directory = member.paths.module(&record.name);
-    let mut versions = versions::load(&directory).unwrap_or_else(|error| {
-        tracing::warn!(%error, "cannot read the list of earlier configurations in {}", directory.display());
+    let loaded = STATE
+        .run(what, move || Ok(versions::load(&directory)))
+        .await?;
+    let mut versions = loaded.unwrap_or_else(|error| {
+        tracing::warn!(module = %record.name, %error, "cannot read the list of earlier configurations");
         Vec::new()
     });
     // The list may lack the version in force: a server without a copy keeps no list, and one with a copy adds it a moment
@@ -230,7 +262,7 @@ fn kept(member: &Member, state: &ClusterState, record: &Outline) -> Vec<Version>
         versions.push(Version::in_force(state, record));
     }
     versions.reverse();
-    versions
+    Ok(versions)
 }
 
 fn package_of(
@@ -257,8 +289,20 @@ pub(super) async fn read_package(
 }
 
 async fn bytes_of(member: &Arc<Member>, what: &str, hash: &PackageHash) -> Result<Bytes, Refusal> {
-    let bytes = packages::bytes(member, hash).await;
-    bytes.map_err(|error| Refusal::unavailable(what, chain(error)).next("skcli cluster state"))
+    let path = member.paths.package(hash);
+    if let Some(bytes) = STATE.run(what, move || packages::read(&path)).await? {
+        return Ok(bytes);
+    }
+    let bytes = packages::fetch(member, hash)
+        .await
+        .map_err(|error| Refusal::unavailable(what, chain(error)).next("skcli cluster state"))?;
+    let path = member.paths.package(hash);
+    STATE
+        .run(what, move || {
+            replace_durably(&path, &bytes)?;
+            Ok(bytes)
+        })
+        .await
 }
 
 /// Makes every server of the module that is up check the new addresses, and fetch the package when it is `given`. Returns the
@@ -273,8 +317,15 @@ async fn prepare(
 ) -> Result<(Vec<String>, BTreeSet<String>), Refusal> {
     let added = new.configuration().virtual_addresses.iter();
     let added = added.filter(|each| !record.addresses.contains(&each.addr));
+    let mut needs = preflight::request_of(new.configuration());
+    if !state
+        .modules
+        .get(&record.name)
+        .is_some_and(unfinished::is_unfinished)
+    {
+        needs.directories.clear();
+    }
     let request = CheckModuleRequest {
-        directories: Vec::new(),
         addresses: added
             .map(|each| CheckedAddress {
                 ip: each.addr.to_string(),
@@ -282,7 +333,7 @@ async fn prepare(
             })
             .collect(),
         package_hash: given.map_or_else(Bytes::new, |hash| hash.0.to_vec().into()),
-        ..preflight::request_of(new.configuration())
+        ..needs
     };
     let is_down = |server: &ServerId| state.members.get(server).is_some_and(|each| each.is_down);
     let (absent, present): (Vec<_>, Vec<_>) = record.hosts().partition(is_down);

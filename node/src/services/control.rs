@@ -1,29 +1,39 @@
 //! `swap` and `restart`: the primary of the module runs these verbs, wherever somebody types them.
 
 use consensus::state::command::Switchover;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::peer::v1::{ControlRequest, Verb};
 use api::v1::{ChangeReply, ModuleRequest};
-use consensus::state::{ClusterState, Command, Epoch, ModuleName, VACANT};
+use consensus::state::{ClusterState, Command, Epoch, ModuleName, Note, VACANT};
 use tokio::sync::oneshot;
 
+use super::access::note_on_module;
 use super::agents::ask_agent;
 use super::change::VerbChange;
+use super::expecting::{check_epoch, check_newest, under_way};
 use super::lookup::{newest_mirror_heard_of, require_member, require_module, require_outline};
+use super::once_only::OnceOnly;
 use super::refusal::Refusal;
 use super::waiting::{Until, WaitGoal, wait_until};
 use super::{once_only, reach};
-use crate::agent::{self, RestartRefused, SwapRefused};
+use crate::agent::{self, Asker, RestartRefused, SwapRefused};
 use crate::daemon::Daemon;
+use crate::member::Member;
 
 /// The longest wait for a switchover or restart. The scripts' own deadlines end it earlier.
 const CONTROL_DEADLINE: Duration = Duration::from_secs(900);
 /// The shortest wait for the application to start, even if stopping took all the time that the caller allowed.
 const START_WAIT_MIN: Duration = Duration::from_secs(1);
+/// How long the later of two callers waits for the switchover of the earlier one, so that it can be told the outcome.
+const OTHER_SWAP_WAIT: Duration = Duration::from_secs(5);
+const NOT_SWAPPED: &str = "the roles were not exchanged";
+
+/// The verbs that this server has run, whichever socket they came through.
+static ERRANDS: LazyLock<OnceOnly> = LazyLock::new(OnceOnly::default);
 
 /// Makes the primary of the module run `verb`. A farm or light module has none, and restarts on this server.
 pub(super) async fn at_primary(
@@ -34,18 +44,22 @@ pub(super) async fn at_primary(
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, what)?;
     let (state, module) = require_outline(&member, what, &request.module).await?;
+    let asked = errand(&request, verb);
     if verb == Verb::Restart && state.farm(&module.name).is_some() {
-        return restart_here(daemon, &errand(&request, verb)).await;
+        return once_here(daemon, asked).await;
     }
     let (state, record) = newest_mirror_heard_of(&member, what, &request.module).await?;
+    if let Some(reply) = done_before(&state, &record.name, &asked) {
+        return Ok(reply);
+    }
+    check_epoch(&state, what, &record.name, request.expected_epoch)?;
     let Some(primary) = record.primary else {
         return Err(Refusal::not_now(what, "the module has no primary")
             .next(format!("skcli module state -m {}", record.name)));
     };
-    let asked = errand(&request, verb);
     let began = Instant::now();
     let mut reply = if primary == member.id() {
-        control_here(daemon, &asked).await?
+        once_here(daemon, asked).await?
     } else {
         match reach::ask(&member, primary, Call::Control(asked), what).await? {
             Outcome::Changed(reply) => reply,
@@ -53,7 +67,9 @@ pub(super) async fn at_primary(
             | Outcome::Refused(_)
             | Outcome::Checked(_)
             | Outcome::Report(_)
-            | Outcome::Diverged(_) => return Err(reach::nonsense(what, &state.name_of(primary))),
+            | Outcome::Diverged(_)
+            | Outcome::Usage(_)
+            | Outcome::Verified(_) => return Err(reach::nonsense(what, &state.name_of(primary))),
         }
     };
     // A restart answers when the application runs again. A switchover answers earlier, because the former primary does not see
@@ -73,25 +89,90 @@ pub(super) async fn at_primary(
 }
 
 fn errand(request: &ModuleRequest, verb: Verb) -> ControlRequest {
+    let is_named = !request.errand.is_empty() && !request.dry_run;
+    let number = if is_named {
+        // The same name for another verb or module is another errand.
+        let named = [
+            verb.as_str_name().as_bytes(),
+            request.module.as_bytes(),
+            &request.errand,
+        ]
+        .join(&0);
+        blake3::hash(&named).as_bytes()[..8].to_vec().into()
+    } else if request.dry_run {
+        bytes::Bytes::new()
+    } else {
+        once_only::new_number()
+    };
     ControlRequest {
         verb: verb.into(),
         module: request.module.clone(),
         author: request.author.clone(),
         wait_s: request.wait_s,
         dry_run: request.dry_run,
-        errand: once_only::new_number(),
+        errand: number,
         from_script: request.from_script,
+        expected_epoch: request.expected_epoch,
+        records_errand: is_named,
     }
 }
 
-/// Runs the verb on this server.
-pub(super) async fn control_here(
+fn asker(request: &ControlRequest) -> Asker {
+    Asker {
+        author: request.author.clone(),
+        is_script: request.from_script,
+        expected: (request.expected_epoch != 0).then_some(Epoch(request.expected_epoch)),
+        postscript: postscript(request).unwrap_or_default(),
+    }
+}
+
+fn postscript(request: &ControlRequest) -> Option<String> {
+    request
+        .records_errand
+        .then(|| format!("; errand {}", hex::encode(&request.errand)))
+}
+
+/// The answer to a switchover that is on record under the same errand. The new primary would otherwise switch back.
+fn done_before(
+    state: &ClusterState,
+    module: &ModuleName,
+    request: &ControlRequest,
+) -> Option<ChangeReply> {
+    let postscript = postscript(request)?;
+    let epoch = state
+        .events
+        .iter()
+        .rfind(|event| event.evidence.ends_with(&postscript))?
+        .epoch?;
+    Some(ChangeReply {
+        lines: vec![swapped(state, module, epoch)],
+        epoch: epoch.0,
+    })
+}
+
+/// Runs the verb on this server, unless its errand has come before.
+pub(super) async fn once_here(
+    daemon: &Arc<Daemon>,
+    request: ControlRequest,
+) -> Result<ChangeReply, Refusal> {
+    if request.dry_run {
+        // It may run twice, and must not push a real errand out of the memory.
+        return control_here(daemon, &request).await;
+    }
+    let (daemon, number) = (Arc::clone(daemon), request.errand.clone());
+    ERRANDS
+        .run(number, async move { control_here(&daemon, &request).await })
+        .await
+}
+
+async fn control_here(
     daemon: &Arc<Daemon>,
     request: &ControlRequest,
 ) -> Result<ChangeReply, Refusal> {
     match request.verb() {
         Verb::Swap => swap_here(daemon, request).await,
         Verb::Restart => restart_here(daemon, request).await,
+        Verb::Resync => super::verifying::resync_here(daemon, request).await,
         Verb::Place => super::placing::here(daemon, request).await,
         Verb::StopLast | Verb::StayStarted => super::stopping::here(daemon, request).await,
         Verb::CheckersOn | Verb::CheckersOff => super::switching::here(daemon, request).await,
@@ -104,13 +185,20 @@ pub(super) async fn control_here(
 }
 
 async fn swap_here(daemon: &Arc<Daemon>, request: &ControlRequest) -> Result<ChangeReply, Refusal> {
-    const WHAT: &str = "the roles were not exchanged";
+    const WHAT: &str = NOT_SWAPPED;
     let member = require_member(daemon, WHAT)?;
-    let (_, record) = newest_mirror_heard_of(&member, WHAT, &request.module).await?;
+    let (state, record) = newest_mirror_heard_of(&member, WHAT, &request.module).await?;
+    check_epoch(&state, WHAT, &record.name, request.expected_epoch)?;
     let state_command = format!("skcli module state -m {}", record.name);
     if record.in_sync.len() < 2 {
+        return Err(Refusal::not_now(WHAT, SwapRefused::NoSecondary.to_string())
+            .kind("no_secondary")
+            .field("module", &record.name)
+            .next(state_command));
+    }
+    if let Some(other) = super::state::excluded_on_peer(daemon, &member, &record).await {
         return Err(
-            Refusal::not_now(WHAT, SwapRefused::NoSecondary.to_string()).next(state_command)
+            Refusal::not_now(WHAT, SwapRefused::Excluded(other).to_string()).next(state_command),
         );
     }
     if request.dry_run {
@@ -128,25 +216,80 @@ async fn swap_here(daemon: &Arc<Daemon>, request: &ControlRequest) -> Result<Cha
             epoch: record.epoch.0,
         });
     }
+    let epoch = hand_over(daemon, &member, &record.name, request)
+        .await
+        .map_err(|refusal| refusal.next(state_command))?;
+    Ok(ChangeReply {
+        lines: vec![swapped(&member.state(), &record.name, epoch)],
+        epoch: epoch.0,
+    })
+}
+
+/// Asks the agent, which takes one switchover for each epoch. Returns the new epoch.
+async fn hand_over(
+    daemon: &Daemon,
+    member: &Member,
+    module: &ModuleName,
+    request: &ControlRequest,
+) -> Result<Epoch, Refusal> {
     let (done, answer) = oneshot::channel();
-    let script = request.from_script.then(|| request.author.clone());
+    let asker = asker(request);
     ask_agent(
         daemon,
-        &record.name,
-        agent::Request::Swap { done, script },
-        WHAT,
+        module,
+        agent::Request::Swap { done, asker },
+        NOT_SWAPPED,
     )?;
     match tokio::time::timeout(CONTROL_DEADLINE, answer).await {
-        Ok(Ok(Ok(epoch))) => Ok(ChangeReply {
-            lines: vec![swapped(&member.state(), &record.name, epoch)],
-            epoch: epoch.0,
-        }),
+        Ok(Ok(Ok(epoch))) => Ok(epoch),
+        Ok(Ok(Err(SwapRefused::UnderWay { at, by }))) => {
+            after_other_swap(member, module, request.expected_epoch, at, &by).await
+        }
         Ok(Ok(Err(refused))) => {
-            Err(Refusal::not_now(WHAT, refused.to_string()).next(state_command))
+            check_epoch(&member.state(), NOT_SWAPPED, module, request.expected_epoch)?;
+            Err(Refusal::not_now(NOT_SWAPPED, refused.to_string()))
         }
-        Ok(Err(_)) | Err(_) => {
-            Err(Refusal::unavailable(WHAT, "the agent did not finish").next(state_command))
+        Ok(Err(_)) | Err(_) => Err(Refusal::unavailable(
+            NOT_SWAPPED,
+            "the agent did not finish",
+        )),
+    }
+}
+
+/// Waits for the switchover that `author` has asked for `at` this epoch. A caller that has `expected` no epoch shares its outcome.
+async fn after_other_swap(
+    member: &Member,
+    module: &ModuleName,
+    expected: u64,
+    at: Epoch,
+    author: &str,
+) -> Result<Epoch, Refusal> {
+    let patience = if expected == 0 {
+        CONTROL_DEADLINE
+    } else {
+        OTHER_SWAP_WAIT
+    };
+    let mut applied = member.consensus.watch();
+    let ended = applied.wait_for(|applied| {
+        applied
+            .state
+            .modules
+            .get(module)
+            .is_none_or(|record| record.epoch != at)
+    });
+    // The state tells how the wait has ended.
+    drop(tokio::time::timeout(patience, ended).await);
+    let state = member.state();
+    check_epoch(&state, NOT_SWAPPED, module, expected)?;
+    match state.modules.get(module) {
+        Some(record) if record.epoch == at => {
+            Err(under_way(NOT_SWAPPED, &record.outline(), author))
         }
+        Some(record) if record.primary != Some(member.id()) => Ok(record.epoch),
+        Some(_) | None => Err(Refusal::not_now(
+            NOT_SWAPPED,
+            SwapRefused::Overtaken.to_string(),
+        )),
     }
 }
 
@@ -178,6 +321,10 @@ async fn restart_here(
     const WHAT: &str = "the application was not restarted";
     let member = require_member(daemon, WHAT)?;
     let record = require_module(&member, WHAT, &request.module).await?;
+    // The epoch of a mirror was checked on the way here, and the only copy needs no majority for a restart (R6).
+    if !member.state().modules.contains_key(&record.name) {
+        check_newest(&member, WHAT, &request.module, request.expected_epoch).await?;
+    }
     let reply = |line: String| ChangeReply {
         lines: vec![line],
         epoch: record.epoch.0,
@@ -199,21 +346,28 @@ async fn restart_here(
         });
     }
     let (done, answer) = oneshot::channel();
-    let script = request.from_script.then(|| request.author.clone());
+    let asker = asker(request);
     ask_agent(
         daemon,
         &record.name,
-        agent::Request::Restart { done, script },
+        agent::Request::Restart { done, asker },
         WHAT,
     )?;
     let log_command = format!("skcli module log -m {}", record.name);
     match tokio::time::timeout(CONTROL_DEADLINE, answer).await {
-        Ok(Ok(Ok(()))) => Ok(reply(format!(
-            "module {}: restarted on {}",
-            record.name,
-            member.name()
-        ))),
+        Ok(Ok(Ok(()))) => {
+            let server = member.name();
+            let text = format!("restarted on {server}");
+            note_on_module(
+                &member,
+                &record.name,
+                &request.author,
+                Note::new("restarted", &[("server", server.as_str())], text.clone()),
+            );
+            Ok(reply(format!("module {}: {text}", record.name)))
+        }
         Ok(Ok(Err(refused @ RestartRefused::NotServing))) => {
+            check_epoch(&member.state(), WHAT, &record.name, request.expected_epoch)?;
             Err(Refusal::not_now(WHAT, refused.to_string())
                 .next(format!("skcli module start -m {} --wait 60", record.name)))
         }
@@ -230,6 +384,18 @@ async fn restart_here(
 mod tests {
     use super::super::story::{S1, S2, Story};
     use super::*;
+
+    #[test]
+    fn only_a_real_run_has_a_number() {
+        for (name, dry_run) in [("", false), ("", true), ("a", false), ("a", true)] {
+            let request = ModuleRequest {
+                errand: name.into(),
+                dry_run,
+                ..ModuleRequest::default()
+            };
+            assert_eq!(errand(&request, Verb::Swap).errand.is_empty(), dry_run);
+        }
+    }
 
     /// The answer to a switchover named its epoch, but the primary of a later one.
     #[test]

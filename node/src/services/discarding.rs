@@ -104,7 +104,9 @@ async fn discard_at(
             | Outcome::Refused(_)
             | Outcome::Checked(_)
             | Outcome::Report(_)
-            | Outcome::Diverged(_) => Err(reach::nonsense(WHAT, name)),
+            | Outcome::Diverged(_)
+            | Outcome::Usage(_)
+            | Outcome::Verified(_) => Err(reach::nonsense(WHAT, name)),
         }
     };
     match tokio::time::timeout(DISCARD_DEADLINE, asked).await {

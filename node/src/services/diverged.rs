@@ -12,6 +12,7 @@ use api::v1::{
 use consensus::state::{ClusterState, Epoch, EventKind, MirrorRecord, ServerId};
 use fs_mirror::{Amount, AsideFile, AsideGroup, AsideSet};
 
+use super::disk_threads::COPIES;
 use super::lookup::{require_member, require_mirror, require_mirror_in_state};
 use super::reach;
 use super::refusal::{Refusal, chain};
@@ -64,6 +65,8 @@ pub(super) async fn ask(
             | Outcome::Refused(_)
             | Outcome::Changed(_)
             | Outcome::Checked(_)
+            | Outcome::Usage(_)
+            | Outcome::Verified(_)
             | Outcome::Report(_) => None,
         }
     };
@@ -91,10 +94,7 @@ pub(super) async fn here(
     let sets = match aside {
         // The copy is not open, so nobody knows.
         None => Vec::new(),
-        Some(aside) => tokio::task::spawn_blocking(move || aside.sets(FILES_MAX))
-            .await
-            .map_err(|error| Refusal::failed(WHAT, chain(error)))?
-            .map_err(|error| Refusal::failed(WHAT, chain(error)))?,
+        Some(aside) => COPIES.run(WHAT, move || aside.sets(FILES_MAX)).await?,
     };
     Ok(DivergedServer {
         server: state.name_of(me),
@@ -119,12 +119,7 @@ pub(super) async fn foreign_here(
     let Some(aside) = aside_of(daemon, record) else {
         return Err(Refusal::not_now(WHAT, "the copy is not open"));
     };
-    let counting = tokio::task::spawn_blocking(move || aside.foreign());
-    tokio::time::timeout(LOOK_DEADLINE, counting)
-        .await
-        .map_err(|_| Refusal::unavailable(WHAT, "there are too many to count in time"))?
-        .map_err(|error| Refusal::failed(WHAT, chain(error)))?
-        .map_err(|error| Refusal::failed(WHAT, chain(error)))
+    COPIES.run(WHAT, move || aside.foreign()).await
 }
 
 /// Sets every file of this copy aside before it changes, until the copy is up to date. The primary asks for that when somebody
@@ -139,11 +134,21 @@ pub(super) async fn keep_all_here(
     let Some(aside) = aside_of(daemon, &record) else {
         return Err(Refusal::not_now(WHAT, "the copy is not open"));
     };
+    // An agent that takes its copy for whole would forget the note at once. The primary asks again.
+    let seen = daemon
+        .agent(&record.name)
+        .and_then(|agent| agent.report().borrow().epoch);
+    if record.in_sync.contains(&member.id()) || seen != Some(record.epoch) {
+        return Err(Refusal::not_now(
+            WHAT,
+            "this server has not learnt yet that its copy is out of date",
+        ));
+    }
     tokio::task::spawn_blocking(move || aside.keep_all())
         .await
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
-    tracing::info!(module = %record.name, "somebody changed the copy of the primary by hand: this server sets its own files aside before they change");
+    tracing::info!(module = %record.name, "somebody changed the copy of the primary by hand, or asks for a repair: this server sets its own files aside before they change");
     Ok(ChangeReply {
         lines: Vec::new(),
         epoch: record.epoch.0,

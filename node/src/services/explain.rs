@@ -7,10 +7,14 @@ use api::v1::{ExplainStep, ModuleState, ModuleStateReply, Quality, ServerModuleR
 use consensus::liveness::Timing;
 use consensus::state::{ClusterState, Event, EventId, EventKind, ModuleName, ServerId};
 
+use crate::core::past::{is_unplanned, stop_ms};
+
 /// Lines shown: one screen. The newest change is shown even if it needs more.
 const LINES_MAX: usize = 40;
 /// Lines of causes after which no earlier cause is shown.
 const CAUSES_MAX: usize = 8;
+/// A new primary learns of its role within this time. A greater difference comes from the clocks of the two servers.
+const LEARNING_MS_MAX: u64 = 2_000;
 
 /// Lines shown of what a server did without a change of roles.
 pub(super) const NOTES_MAX: usize = 8;
@@ -61,7 +65,7 @@ fn step(state: &ClusterState, event: &Event) -> ExplainStep {
         event: event.id.0,
         at_unix_ms: event.at_unix_ms,
         epoch: event.epoch.map_or(0, |epoch| epoch.0),
-        what: event.kind.to_string(),
+        what: headline(event),
         because: because(state, event),
         service_gap_ms,
         entry: event.entry,
@@ -70,10 +74,20 @@ fn step(state: &ClusterState, event: &Event) -> ExplainStep {
     }
 }
 
+/// What has happened. The log has one command for every switchover, so only the evidence tells whether it was planned.
+pub(super) fn headline(event: &Event) -> String {
+    if let EventKind::SwitchedOver { from, to } = &event.kind
+        && is_unplanned(event)
+    {
+        return format!("switchover after a failure: {to} is primary, {from} secondary");
+    }
+    event.kind.to_string()
+}
+
 /// The chain of causes with its evidence, without repetition.
 fn because(state: &ClusterState, event: &Event) -> Vec<String> {
     let mut lines = Vec::new();
-    if event.cause.is_none() {
+    if event.cause.is_none() || is_unplanned(event) {
         lines.extend(seen(event));
     }
     let mut told = BTreeSet::from([event.id]);
@@ -83,7 +97,7 @@ fn because(state: &ClusterState, event: &Event) -> Vec<String> {
             lines.push(format!("event #{cause} is not kept any more"));
             break;
         };
-        lines.push(format!("{} (entry {})", found.kind, found.entry));
+        lines.push(format!("{} (entry {})", headline(found), found.entry));
         lines.extend(seen(found));
         // The text of this event already contains what the voters saw.
         next = found
@@ -102,16 +116,21 @@ fn seen(event: &Event) -> Vec<String> {
     event.evidence.split(". ").map(str::to_owned).collect()
 }
 
+/// The time without service around a change of the primary, if it is known.
+pub(super) fn gap_ms(state: &ClusterState, event: &Event) -> Option<u64> {
+    Some(cost(state, event).1).filter(|gap_ms| *gap_ms > 0)
+}
+
 /// The cost of a change of the primary: as sentences, and as milliseconds without service. Zero when unknown.
 fn cost(state: &ClusterState, event: &Event) -> (Vec<String>, u64) {
     if !event.kind.moves_primary() {
         return (Vec::new(), 0);
     }
-    let later = |other: &&Event| other.module == event.module && other.id > event.id;
+    let later = state.events.partition_point(|other| other.id <= event.id);
     let started = state
         .events
-        .iter()
-        .filter(later)
+        .range(later..)
+        .filter(|other| other.module == event.module)
         .take_while(|other| !other.kind.moves_primary())
         .find_map(|other| {
             let EventKind::ApplicationStarted { server, after_ms } = &other.kind else {
@@ -127,10 +146,22 @@ fn cost(state: &ClusterState, event: &Event) -> (Vec<String>, u64) {
         seconds(after_ms),
         start.entry
     )];
-    let Some(first_missed) = first_missed_unix_ms(state, event) else {
+    let gap_ms = if let Some(first_missed) = first_missed_unix_ms(state, event) {
+        start.at_unix_ms.saturating_sub(first_missed)
+    } else if let Some(stop_ms) = stop_ms(event) {
+        let learning_ms = start
+            .at_unix_ms
+            .saturating_sub(event.at_unix_ms)
+            .saturating_sub(after_ms);
+        let learning_ms = if learning_ms > LEARNING_MS_MAX {
+            0
+        } else {
+            learning_ms
+        };
+        stop_ms.saturating_add(learning_ms).saturating_add(after_ms)
+    } else {
         return (lines, after_ms);
     };
-    let gap_ms = start.at_unix_ms.saturating_sub(first_missed);
     lines.push(format!("about {} without service in all", seconds(gap_ms)));
     (lines, gap_ms)
 }
@@ -231,6 +262,31 @@ mod tests {
         assert_eq!(last.cost[0], started);
         // A lease and its grace before the first voice, and the start.
         assert!(last.service_gap_ms >= 1815, "{}", last.service_gap_ms);
+    }
+
+    #[test]
+    fn the_pause_of_a_switchover_has_the_stop_but_no_difference_of_clocks() {
+        let mut story = Story::mirrored();
+        let (module, epoch) = (story.record().name.clone(), story.record().epoch);
+        story.apply(Command::Switchover(Switchover {
+            module: module.clone(),
+            epoch,
+            from: S1,
+            to: S2,
+        }));
+        let mut event = story.state.events.back().unwrap().clone();
+        event.evidence = "application stopped, drained, unmounted in 1500 ms; errand 07".to_owned();
+        assert_eq!(gap_ms(&story.state, &event), None);
+        story.apply(Command::ApplicationStarted(ApplicationStarted {
+            module,
+            epoch: epoch.next(),
+            server: S2,
+            after_ms: 800,
+        }));
+        for (earlier_ms, expected) in [(900, 2400), (0, 2300), (60_000, 2300)] {
+            event.at_unix_ms = story.state.events.back().unwrap().at_unix_ms - earlier_ms;
+            assert_eq!(gap_ms(&story.state, &event), Some(expected));
+        }
     }
 
     #[test]

@@ -30,6 +30,7 @@ pub(super) async fn force(
         error @ (ReadError::Stopped | ReadError::Removed { .. }) => not_read(WHAT, &error),
     })?;
     let record = state.modules.get(&record.name).cloned().unwrap_or(record);
+    super::configuring::refuse_unfinished(WHAT, &record)?;
     let servers = servers_named(
         member.id(),
         &state,
@@ -84,7 +85,7 @@ pub(super) async fn force(
         dry_run: request.dry_run,
         author: request.author.clone(),
         wait_s: request.wait_s,
-        from_script: false,
+        ..ModuleRequest::default()
     };
     let goal = WaitGoal {
         module: &record.name,

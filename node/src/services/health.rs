@@ -16,7 +16,6 @@ use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-use crate::core::plan::{Running, Stage};
 use crate::daemon::Daemon;
 
 /// Most open connections. One more ends the oldest, so that idle callers cannot lock a balancer out.
@@ -87,13 +86,5 @@ fn takes_clients(daemon: &Daemon, path: &str) -> Option<bool> {
         .strip_suffix("/ready.txt")?
         .parse()
         .ok()?;
-    let report = daemon.agent(&module)?.report().borrow().clone();
-    Some(match report.farm {
-        Some(farm) => farm.takes_clients,
-        // A primary with a warning still is the only server that can answer.
-        None => {
-            report.running == Running::Leading(Stage::Serving)
-                && !(report.is_leaving || report.right_is_lost || report.is_script_running)
-        }
-    })
+    Some(daemon.agent(&module)?.report().borrow().takes_clients())
 }

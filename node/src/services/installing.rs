@@ -80,11 +80,11 @@ fn mirror_command(
     };
     let configuration = package.configuration();
     Ok(Command::InstallModule(InstallModule {
+        directories: configuring::directories_of(&name, configuration),
         name,
         servers: pair,
         package: PackageHash(package.hash()),
         ack: configuring::ack_of(configuration),
-        directories: configuring::directories_of(configuration),
         addresses: configuration.addresses(),
         heart_timeout_ms: module_leases::asked_ms(&configuration.heart),
     }))
@@ -103,32 +103,12 @@ async fn farm_command(
         .make(command.clone())
         .await?;
     if !state.farms.were_used {
-        check_releases(member, &state).await?;
+        preflight::check_releases(member, WHAT, "farm or light module", |reply| {
+            reply.knows_farms
+        })
+        .await?;
     }
     Ok(command)
-}
-
-/// Asks every member before the first farm is installed, because one that cannot read the entry would follow the log no further.
-async fn check_releases(member: &Arc<Member>, state: &ClusterState) -> Result<(), Refusal> {
-    const EVERYBODY: &str = "the first farm or light module needs an answer from every member";
-    let nothing = CheckModuleRequest {
-        is_farm: true,
-        ..CheckModuleRequest::default()
-    };
-    for other in state.members.values().filter(|each| each.id != member.id()) {
-        let reply = preflight::check_there(member, WHAT, &nothing, other.id).await;
-        if !reply
-            .map_err(|refusal| refusal.also(EVERYBODY))?
-            .knows_farms
-        {
-            return Err(preflight::too_old(
-                WHAT,
-                other.name.as_str(),
-                "be in a cluster with a farm or light module",
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Gives a module one more server.
@@ -138,6 +118,7 @@ pub(super) async fn place(
 ) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = "no copy was placed";
     let member = require_member(daemon, WHAT)?;
+    super::expecting::check_newest(&member, WHAT, &request.module, request.expected_epoch).await?;
     let (state, module) = require_outline(&member, WHAT, &request.module).await?;
     match state.farm(&module.name) {
         Some(_) => add_to_farm(&member, &request).await,

@@ -1,13 +1,13 @@
 //! `skcli cluster init` and `join`: make this server a member of a cluster, or show what that would do.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::peer::v1::peer_client::PeerClient;
 use api::peer::v1::{EnrolReply, EnrolRequest};
 use api::v1::{InitReply, InitRequest, JoinReply, JoinRequest, LeaseProfile};
-use consensus::state::MemberName;
+use consensus::state::{MemberName, NAME_LENGTH_MAX};
 use tonic::Response;
 
 use super::arguments::{address_of_member, parse};
@@ -21,6 +21,8 @@ use crate::security::{Enrolment, Identity, JoinToken};
 
 /// How long a new member looks for a majority before it answers its operator.
 const FIRST_MAJORITY_MAX: Duration = Duration::from_secs(5);
+/// The port of a member that joins without an address.
+const PORT_DEFAULT: u16 = 9453;
 
 /// Makes this server the first member of a new cluster.
 pub(super) async fn init(daemon: &Arc<Daemon>, request: InitRequest) -> Result<InitReply, Refusal> {
@@ -100,7 +102,10 @@ fn init_plan(
 }
 
 /// Makes this server a member of the cluster to which the given address belongs.
-pub(super) async fn join(daemon: &Arc<Daemon>, request: JoinRequest) -> Result<JoinReply, Refusal> {
+pub(super) async fn join(
+    daemon: &Arc<Daemon>,
+    mut request: JoinRequest,
+) -> Result<JoinReply, Refusal> {
     const WHAT: &str = "this server did not join";
     refuse_if_member(daemon, WHAT)?;
     let token: JoinToken =
@@ -111,12 +116,13 @@ pub(super) async fn join(daemon: &Arc<Daemon>, request: JoinRequest) -> Result<J
                 Refusal::invalid(WHAT, error.to_string())
                     .next("skcli cluster token    # on a member")
             })?;
-    let server: MemberName = parse(WHAT, "server name", &request.server)?;
-    let addresses = parse_addresses(WHAT, &request.addresses)?;
     let contact = Contact {
         address: parse(WHAT, "address to join", &request.address)?,
         token: &token,
     };
+    fill_in(WHAT, &mut request, contact.address)?;
+    let server: MemberName = parse(WHAT, "server name", &request.server)?;
+    let addresses = parse_addresses(WHAT, &request.addresses)?;
     let doubts = look_at(WHAT, &addresses)?;
     let author = author_or(&request.author, &server);
     let enrol = EnrolRequest {
@@ -126,6 +132,7 @@ pub(super) async fn join(daemon: &Arc<Daemon>, request: JoinRequest) -> Result<J
         certificate_request_pem: String::new(),
         witness: daemon.is_witness,
         knows_farms: true,
+        knows_documents: true,
         replaces: request.replaces,
         accept_loss: request.accept_loss,
         author: author.clone(),
@@ -159,6 +166,57 @@ pub(super) async fn join(daemon: &Arc<Daemon>, request: JoinRequest) -> Result<J
         plan: Vec::new(),
         notices: unheard.into_iter().collect(),
     })
+}
+
+/// Chooses the name and the address that the caller has left open.
+fn fill_in(what: &str, request: &mut JoinRequest, contact: SocketAddr) -> Result<(), Refusal> {
+    if request.server.is_empty() {
+        request.server = host_name();
+    }
+    if request.addresses.is_empty() {
+        let own = address_towards(contact).map_err(|error| {
+            Refusal::not_now(
+                what,
+                format!("this machine has no way to {contact}: {error}"),
+            )
+            .next("--address HOST:9453")
+        })?;
+        request.addresses.push(own.to_string());
+    }
+    Ok(())
+}
+
+/// Asks the routing table; no packet is sent.
+fn address_towards(contact: SocketAddr) -> std::io::Result<SocketAddr> {
+    let socket = UdpSocket::bind(if contact.is_ipv4() {
+        "0.0.0.0:0"
+    } else {
+        "[::]:0"
+    })?;
+    socket.connect(contact)?;
+    let mut own = socket.local_addr()?;
+    own.set_port(PORT_DEFAULT);
+    Ok(own)
+}
+
+/// A valid name for this server, made from its host name.
+pub(super) fn host_name() -> String {
+    name_from(&std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default())
+}
+
+fn name_from(host: &str) -> String {
+    let label = host
+        .trim()
+        .split('.')
+        .next()
+        .unwrap_or_default()
+        .to_ascii_lowercase();
+    let mut name = label.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+    if !name.starts_with(|letter: char| letter.is_ascii_lowercase()) {
+        name.insert(0, 's');
+    }
+    name.truncate(NAME_LENGTH_MAX);
+    name
 }
 
 /// The member that is asked to add this server, and the token that it wants to see.
@@ -291,6 +349,18 @@ mod tests {
         let doubts = look_at("", &[free, elsewhere]).unwrap();
         assert!(doubts[0].contains("does not have"), "{doubts:?}");
         assert!(look_at("", &[elsewhere]).is_err());
+    }
+
+    #[test]
+    fn a_server_that_joins_finds_its_own_name_and_address() {
+        let mut request = JoinRequest::default();
+        fill_in("", &mut request, "127.0.0.1:7".parse().unwrap()).unwrap();
+        assert_eq!(request.addresses, ["127.0.0.1:9453"]);
+        assert!(request.server.parse::<MemberName>().is_ok());
+        assert_eq!(
+            ["DB_1.example.com\n", "4f2a", ""].map(name_from),
+            ["db-1", "s4f2a", "s"]
+        );
     }
 
     #[test]

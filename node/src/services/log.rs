@@ -4,13 +4,18 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use api::v1::LogLine;
+use api::v1::{LogLine, LogRequest};
 use futures_util::Stream;
+use futures_util::stream::BoxStream;
 use tonic::Status;
 
-use super::refusal::{Refusal, chain};
+use super::disk_threads::STATE;
+use super::lookup::{require_member, require_module};
+use super::refusal::Refusal;
+use crate::daemon::Daemon;
+use crate::shell::scripts::LineTimes;
 
 /// Lines sent when the caller gives no number.
 const LINES_DEFAULT: usize = 100;
@@ -21,6 +26,29 @@ const NOTES: &str = "sidekick";
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 /// Bytes read of one file at a time, so that a script that floods its log does not fill the memory.
 const READ_BYTES_MAX: u64 = 1 << 20;
+pub(super) const NO_LOG: &str = "there is no log to show";
+
+/// The log of a module on this server.
+pub(super) async fn here(
+    daemon: &Daemon,
+    request: LogRequest,
+) -> Result<BoxStream<'static, Result<LogLine, Status>>, Refusal> {
+    let member = require_member(daemon, NO_LOG)?;
+    let record = require_module(&member, NO_LOG, &request.module).await?;
+    let dir = member.paths.scripts(&record.name);
+    let newest = usize::try_from(request.newest).unwrap_or(usize::MAX);
+    // Note the positions before reading, so that a line written meanwhile is sent twice rather than never.
+    let (following, lines) = STATE
+        .run(NO_LOG, move || {
+            Ok((Following::from_now(&dir), lines(&dir, newest)?))
+        })
+        .await?;
+    Ok(if request.follow {
+        Box::pin(follow(following, lines))
+    } else {
+        Box::pin(futures_util::stream::iter(lines.into_iter().map(Ok)))
+    })
+}
 
 /// The newest lines of the scripts' output below `dir`, oldest first.
 ///
@@ -32,19 +60,30 @@ pub(super) fn lines(dir: &Path, newest: usize) -> io::Result<Vec<LogLine>> {
     } else {
         newest.min(LINES_MAX)
     };
-    let mut lines = Vec::new();
-    for file in files(dir)?.into_iter().rev() {
-        let content = fs::read(&file)?;
-        let text = String::from_utf8_lossy(&content);
-        let made: Vec<LogLine> = text.lines().map(line_of(&file)?).collect();
-        lines.extend(made.into_iter().rev());
-        if lines.len() >= newest {
+    newest_of(files(dir)?, newest)
+}
+
+/// Merges the lines of the files by their times. A file that was deleted after it was listed has none.
+fn newest_of(files: Vec<PathBuf>, newest: usize) -> io::Result<Vec<LogLine>> {
+    let mut files: Vec<_> = files
+        .into_iter()
+        .filter_map(|file| Some((LineTimes::of(&file).ok()?, file)))
+        .collect();
+    files.sort_by_key(|(times, _)| times.last);
+    let mut lines: Vec<Timed> = Vec::new();
+    for (times, file) in files.iter().rev() {
+        if lines.len() == newest && lines.first().is_some_and(|(at, _)| *at >= times.last) {
             break;
         }
+        let content = match fs::read(file) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            read => read?,
+        };
+        lines.splice(..0, lines_of(file, times, 0, &content));
+        lines.sort_by_key(|(at, _)| *at);
+        lines.drain(..lines.len().saturating_sub(newest));
     }
-    lines.truncate(newest);
-    lines.reverse();
-    Ok(lines)
+    Ok(lines.into_iter().map(|(_, line)| line).collect())
 }
 
 /// The newest lines that the daemon itself wrote below `dir`, oldest first.
@@ -52,18 +91,9 @@ pub(super) fn lines(dir: &Path, newest: usize) -> io::Result<Vec<LogLine>> {
 /// # Errors
 /// The files cannot be read.
 pub(super) fn notes(dir: &Path, newest: usize) -> io::Result<Vec<LogLine>> {
-    let is_note = |file: &PathBuf| script_of(&file.to_string_lossy()) == NOTES;
-    let files: Vec<PathBuf> = files(dir)?.into_iter().filter(is_note).collect();
-    let mut lines = Vec::new();
-    for file in &files[files.len().saturating_sub(newest)..] {
-        let content = fs::read(file)?;
-        lines.extend(
-            String::from_utf8_lossy(&content)
-                .lines()
-                .map(line_of(file)?),
-        );
-    }
-    Ok(lines)
+    let mut files = files(dir)?;
+    files.retain(|file| script_of(file) == NOTES);
+    newest_of(files, newest)
 }
 
 /// Sends `first`, then every new line, until the caller goes away.
@@ -72,27 +102,19 @@ pub(super) fn follow(
     first: Vec<LogLine>,
 ) -> impl Stream<Item = Result<LogLine, Status>> + Send {
     let state = (following, first.into_iter());
-    futures_util::stream::unfold(state, |(mut following, mut batch)| async move {
+    futures_util::stream::try_unfold(state, |(mut following, mut batch)| async move {
         loop {
             if let Some(line) = batch.next() {
-                return Some((Ok(line), (following, batch)));
+                return Ok::<_, Status>(Some((line, (following, batch))));
             }
             tokio::time::sleep(LOOK_EVERY).await;
-            let looked = tokio::task::spawn_blocking(move || {
-                let lines = following.take_new();
-                (following, lines)
+            let looked = STATE.run("the log cannot be followed", move || {
+                let lines = following.take_new()?;
+                Ok((following, lines))
             });
-            match looked.await {
-                Ok((back, Ok(lines))) => {
-                    following = back;
-                    batch = lines.into_iter();
-                }
-                Ok((back, Err(error))) => {
-                    let refusal = Refusal::failed("the log cannot be followed", chain(error));
-                    return Some((Err(refusal.into()), (back, Vec::new().into_iter())));
-                }
-                Err(_) => return None,
-            }
+            let (back, lines) = looked.await?;
+            following = back;
+            batch = lines.into_iter();
         }
     })
 }
@@ -142,11 +164,15 @@ impl Following {
                 None if is_flooded => content.len(),
                 None => 0,
             };
+            if whole > 0
+                && let Ok(times) = LineTimes::of(&path)
+            {
+                lines.extend(lines_of(&path, &times, *from, &content[..whole]));
+            }
             *from += whole as u64;
-            let text = String::from_utf8_lossy(&content[..whole]);
-            lines.extend(text.lines().map(line_of(&path)?));
         }
-        Ok(lines)
+        lines.sort_by_key(|(at, _)| *at);
+        Ok(lines.into_iter().map(|(_, line)| line).collect())
     }
 }
 
@@ -167,25 +193,39 @@ fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Turns the lines of a file into log lines. They get the time of its last change.
-fn line_of(file: &Path) -> io::Result<impl Fn(&str) -> LogLine> {
-    let changed = fs::metadata(file)?.modified()?;
-    let at_unix_ms = changed.duration_since(UNIX_EPOCH).map_or(0, |since| {
-        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-    });
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let script = script_of(&name);
-    Ok(move |text: &str| LogLine {
-        at_unix_ms,
-        level: "info".to_owned(),
-        text: text.to_owned(),
-        script: script.clone(),
-    })
+/// A line with its exact time.
+type Timed = (SystemTime, LogLine);
+
+/// The lines of `content`, which stands at `offset` in its file.
+fn lines_of(file: &Path, times: &LineTimes, mut offset: u64, content: &[u8]) -> Vec<Timed> {
+    let script = script_of(file);
+    let line = |bytes: &[u8]| {
+        let at = times.at(offset);
+        offset += bytes.len() as u64;
+        let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let text = String::from_utf8_lossy(bytes);
+        let (level, text) = match text.split_once(": ") {
+            Some((level @ ("warning" | "error"), rest)) if script == NOTES => (level, rest),
+            Some(_) | None => ("info", text.as_ref()),
+        };
+        let line = LogLine {
+            at_unix_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
+            level: level.to_owned(),
+            text: text.trim_end_matches(['\r', '\n']).to_owned(),
+            script: script.clone(),
+        };
+        (at, line)
+    };
+    content
+        .split_inclusive(|byte| *byte == b'\n')
+        .map(line)
+        .collect()
 }
 
 /// `userlog_2026-01-31T120000_start_prim.ulog` is of `start_prim`, and `..._start_prim~2.ulog` as well.
-fn script_of(file: &str) -> String {
-    let stem = file.split('~').next().unwrap_or(file);
+fn script_of(file: &Path) -> String {
+    let file = file.file_name().unwrap_or_default().to_string_lossy();
+    let stem = file.split('~').next().unwrap_or(&file);
     let stem = stem.strip_suffix(".ulog").unwrap_or(stem);
     stem.splitn(3, '_').nth(2).unwrap_or(stem).to_owned()
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use api::v1::module_server::{Module, ModuleServer};
 use api::v1::{
-    ChangeReply, ConfigurationReply, ConfigurationRequest, ConfigureRequest, CopyPlace,
-    DiscardDivergedRequest, DivergedReply, DivergedRequest, ExplainReply, ForceRequest,
+    AskReply, AskRequest, ChangeReply, ConfigurationReply, ConfigurationRequest, ConfigureRequest,
+    CopyPlace, DiscardDivergedRequest, DivergedReply, DivergedRequest, ExplainReply, ForceRequest,
     InstallReply, InstallRequest, LogLine, LogRequest, ModuleListReply, ModuleListRequest,
     ModuleRequest, ModuleStateReply, ModuleStateRequest, NoteRequest, ServerModuleReply,
     SetResourceRequest, SwitchCheckersRequest,
@@ -16,15 +16,18 @@ use consensus::state::{Command, Wanted};
 use futures_util::Stream;
 use tonic::{Request, Response, Status};
 
+use super::access::gate::may_read;
 use super::change::VerbChange;
+use super::disk_threads::STATE;
+use super::expecting::{check_epoch, check_newest};
 use super::lookup::{
     newest_mirror, require_member, require_module, require_outline, servers_named,
 };
-use super::refusal::{Refusal, chain};
+use super::refusal::Refusal;
 use super::waiting::{Until, WaitGoal, settled};
 use super::{
-    configuring, control, discarding, diverged, explain, force, installing, log, state, stopping,
-    switching, watched,
+    asking, configuring, control, discarding, diverged, explain, force, installing, log, state,
+    stopping, switching, verifying, watched,
 };
 use crate::daemon::Daemon;
 use crate::packages;
@@ -55,6 +58,7 @@ impl ModuleService {
         what: &str,
     ) -> Result<ChangeReply, Refusal> {
         let member = require_member(&self.daemon, what)?;
+        check_newest(&member, what, &request.module, request.expected_epoch).await?;
         let (state, record) = require_outline(&member, what, &request.module).await?;
         let mut servers = servers_named(member.id(), &state, what, &record, &request.server)?;
         let mut change = VerbChange::new(&member, what, &request.author, request.dry_run).awaited();
@@ -63,6 +67,9 @@ impl ModuleService {
         }
         let mut done = Vec::new();
         let mirror = state.modules.get(&record.name);
+        if let Some(mirror) = mirror.filter(|_| wanted == Wanted::Started) {
+            configuring::refuse_unfinished(what, mirror)?;
+        }
         let last = match wanted {
             Wanted::Started => None,
             Wanted::Stopped => mirror.and_then(|mirror| stopping::stops_last(mirror, &servers)),
@@ -120,6 +127,8 @@ impl ModuleService {
     ) -> Result<ChangeReply, Refusal> {
         let member = require_member(&self.daemon, what)?;
         let (state, record) = newest_mirror(&member, what, &request.module).await?;
+        check_epoch(&state, what, &record.name, request.expected_epoch)?;
+        configuring::refuse_unfinished(what, &record)?;
         let servers = servers_named(
             member.id(),
             &state,
@@ -202,6 +211,7 @@ impl Module for ModuleService {
         const WHAT: &str = "the module was not uninstalled";
         let request = request.into_inner();
         let member = require_member(&self.daemon, WHAT)?;
+        check_newest(&member, WHAT, &request.module, request.expected_epoch).await?;
         let record = require_module(&member, WHAT, &request.module).await?;
         let name = record.name;
         let files = if member.state().modules.contains_key(&name) {
@@ -306,6 +316,23 @@ impl Module for ModuleService {
         Ok(Response::new(reply))
     }
 
+    async fn verify(
+        &self,
+        request: Request<api::v1::VerifyRequest>,
+    ) -> Result<Response<api::v1::VerifyReply>, Status> {
+        let reply = verifying::verify(&self.daemon, request.into_inner()).await?;
+        Ok(Response::new(reply))
+    }
+
+    async fn resync(
+        &self,
+        request: Request<ModuleRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        let (verb, what) = (api::peer::v1::Verb::Resync, verifying::NOT_RESYNCED);
+        let reply = control::at_primary(&self.daemon, request.into_inner(), verb, what).await?;
+        Ok(Response::new(reply))
+    }
+
     async fn prim(&self, request: Request<ModuleRequest>) -> Result<Response<ChangeReply>, Status> {
         let reply = self
             .claim_first(request.into_inner(), "no primary was made")
@@ -342,6 +369,7 @@ impl Module for ModuleService {
         let request = request.into_inner();
         let member = require_member(&self.daemon, WHAT)?;
         let (state, record) = newest_mirror(&member, WHAT, &request.module).await?;
+        check_epoch(&state, WHAT, &record.name, request.expected_epoch)?;
         let servers = servers_named(
             member.id(),
             &state,
@@ -368,21 +396,9 @@ impl Module for ModuleService {
     type LogStream = Pin<Box<dyn Stream<Item = Result<LogLine, Status>> + Send>>;
 
     async fn log(&self, request: Request<LogRequest>) -> Result<Response<Self::LogStream>, Status> {
-        const WHAT: &str = "there is no log to show";
-        let request = request.into_inner();
-        let member = require_member(&self.daemon, WHAT)?;
-        let record = require_module(&member, WHAT, &request.module).await?;
-        let dir = member.paths.scripts(&record.name);
-        // Note the positions before reading, so that a line written meanwhile is sent twice rather than never.
-        let following = log::Following::from_now(&dir);
-        let newest = usize::try_from(request.newest).unwrap_or(usize::MAX);
-        let lines =
-            log::lines(&dir, newest).map_err(|error| Refusal::failed(WHAT, chain(error)))?;
-        Ok(Response::new(if request.follow {
-            Box::pin(log::follow(following, lines))
-        } else {
-            Box::pin(futures_util::stream::iter(lines.into_iter().map(Ok)))
-        }))
+        Ok(Response::new(
+            log::here(&self.daemon, request.into_inner()).await?,
+        ))
     }
 
     async fn set_resource(
@@ -417,6 +433,11 @@ impl Module for ModuleService {
         Ok(Response::new(reply))
     }
 
+    async fn ask(&self, request: Request<AskRequest>) -> Result<Response<AskReply>, Status> {
+        let reply = asking::ask(&self.daemon, request.into_inner()).await?;
+        Ok(Response::new(reply))
+    }
+
     async fn note(&self, request: Request<NoteRequest>) -> Result<Response<ChangeReply>, Status> {
         let reply = watched::note(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
@@ -428,11 +449,18 @@ impl Module for ModuleService {
     ) -> Result<Response<ExplainReply>, Status> {
         const WHAT: &str = "there is nothing to explain";
         let member = require_member(&self.daemon, WHAT)?;
+        let shows_notes = may_read(&request, &request.get_ref().module);
         let module = request.into_inner().module;
         let (state, record) = require_outline(&member, WHAT, &module).await?;
-        let directory = member.paths.scripts(&record.name);
+        let notes = if shows_notes {
+            let directory = member.paths.scripts(&record.name);
+            let notes = STATE.run(WHAT, move || log::notes(&directory, explain::NOTES_MAX));
+            notes.await.unwrap_or_default()
+        } else {
+            Vec::new()
+        };
         Ok(Response::new(ExplainReply {
-            notes: log::notes(&directory, explain::NOTES_MAX).unwrap_or_default(),
+            notes,
             steps: explain::steps(&state, &record.name),
             now: explain::now(&state::of_module(&self.daemon, &member, &state, &record).await),
         }))

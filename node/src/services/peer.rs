@@ -8,7 +8,7 @@ use api::peer::v1::peer_server::{Peer, PeerServer};
 use api::peer::v1::{
     CheckModuleReply, CheckModuleRequest, ControlRequest, EnrolReply, EnrolRequest,
     FetchPackageReply, FetchPackageRequest, KnownMember, RecallReply, RecallRequest, RelayReply,
-    RelayRequest, RenewReply, RenewRequest, ReportRequest,
+    RelayRequest, RenewReply, RenewRequest, ReportRequest, UsageReply, UsageRequest,
 };
 use api::v1::{
     ChangeReply, DiscardDivergedRequest, DivergedRequest, DivergedServer, ServerModuleReply,
@@ -26,7 +26,6 @@ use super::lookup::{
     CATCH_UP_MAX, CHANGE_DEADLINE, member_named, newest_state, require_mirror_in_state,
     require_outline,
 };
-use super::once_only::OnceOnly;
 use super::refusal::{Refusal, chain, not_proposed};
 use super::{configuring, control, preflight, reach};
 use crate::daemon::Daemon;
@@ -39,11 +38,11 @@ const AUTHOR_MAX: usize = 200;
 const NOT_ANSWERED: &str = "not answered";
 
 /// The `Peer` service, on the common port.
+#[derive(Clone)]
 pub struct PeerService {
-    daemon: Arc<Daemon>,
-    member: Arc<Member>,
+    pub(super) daemon: Arc<Daemon>,
+    pub(super) member: Arc<Member>,
     security: Arc<Security>,
-    once_only: OnceOnly,
 }
 
 impl PeerService {
@@ -53,7 +52,6 @@ impl PeerService {
             daemon,
             member,
             security,
-            once_only: OnceOnly::default(),
         }
     }
 
@@ -63,7 +61,7 @@ impl PeerService {
     }
 
     /// Refuses callers that are not members. If a relay passes the call on, the member that asked it is checked too.
-    async fn require_peer(&self, caller: PeerCaller) -> Result<ServerId, Refusal> {
+    pub(super) async fn require_peer(&self, caller: PeerCaller) -> Result<ServerId, Refusal> {
         let peer = caller.shown().ok_or_else(nobody)?;
         self.require_member(peer).await?;
         if let Some(origin) = caller.origin() {
@@ -208,7 +206,7 @@ impl PeerService {
         if newest.tokens.contains_key(&hash) {
             return Ok(());
         }
-        Err(Refusal::not_now(what, Rejection::TokenUnknown.to_string())
+        Err(Refusal::rejected(what, &Rejection::TokenUnknown)
             .next("skcli cluster token    # on a member"))
     }
 
@@ -279,8 +277,11 @@ impl Peer for PeerService {
                 .next("skcli cluster join ADDRESS-OF-A-SERVER TOKEN ...")
                 .into());
         }
-        if !request.knows_farms && self.member.state().farms.were_used {
-            let why = "the log of this cluster names a farm or light module, which the release of the new member cannot read";
+        let state = self.member.state();
+        if !request.knows_farms && state.farms.were_used
+            || !request.knows_documents && !state.documents.is_empty()
+        {
+            let why = "the log of this cluster names a farm or light module or users of the console, which the release of the new member cannot read";
             return Err(Refusal::not_now("the server was not added", why)
                 .next("install the new release there, then join again")
                 .into());
@@ -343,7 +344,10 @@ impl Peer for PeerService {
             .as_ref()
             .try_into()
             .map_err(|_| Refusal::invalid(WHAT, "the hash of a package has 32 bytes"))?;
-        let package = packages::read(&self.member, &PackageHash(hash))
+        let path = self.member.paths.package(&PackageHash(hash));
+        let package = super::disk_threads::PEERS
+            .run(WHAT, move || Ok(std::fs::read(path)))
+            .await?
             .map_err(|error| Refusal::unknown(WHAT, error.to_string()))?;
         Ok(Response::new(FetchPackageReply {
             package: package.into(),
@@ -401,15 +405,35 @@ impl Peer for PeerService {
         Ok(Response::new(reply))
     }
 
+    async fn verify(
+        &self,
+        request: Request<api::v1::VerifyRequest>,
+    ) -> Result<Response<api::v1::VerifyReply>, Status> {
+        self.require_peer(PeerCaller::of(&request)).await?;
+        let reply = super::verifying::here(&self.daemon, request.get_ref()).await?;
+        Ok(Response::new(reply))
+    }
+
+    async fn usage(&self, request: Request<UsageRequest>) -> Result<Response<UsageReply>, Status> {
+        self.require_peer(PeerCaller::of(&request)).await?;
+        let usage = super::planning::here(&self.daemon, &self.member).await;
+        let unread = || {
+            Refusal::failed(
+                "there are no figures",
+                "/proc or the cgroups cannot be read",
+            )
+        };
+        Ok(Response::new(usage.ok_or_else(unread)?))
+    }
+
     async fn control(
         &self,
         request: Request<ControlRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
         self.require_peer(PeerCaller::of(&request)).await?;
-        let request = request.into_inner();
-        let (daemon, number) = (Arc::clone(&self.daemon), request.errand.clone());
-        let work = async move { control::control_here(&daemon, &request).await };
-        Ok(Response::new(self.once_only.run(number, work).await?))
+        Ok(Response::new(
+            control::once_here(&self.daemon, request.into_inner()).await?,
+        ))
     }
 
     async fn check_module(
@@ -425,6 +449,7 @@ impl Peer for PeerService {
             notices,
             reconfigures: true,
             knows_farms: true,
+            knows_documents: true,
         }))
     }
 

@@ -37,7 +37,7 @@ pub(super) async fn anew(
         wait_s: request.wait_s,
         dry_run: request.dry_run,
         errand: once_only::new_number(),
-        from_script: false,
+        ..ControlRequest::default()
     };
     if server == member.id() {
         return here(daemon, &request).await;
@@ -48,7 +48,9 @@ pub(super) async fn anew(
         | Outcome::Refused(_)
         | Outcome::Checked(_)
         | Outcome::Report(_)
-        | Outcome::Diverged(_) => Err(reach::nonsense(WHAT, &state.name_of(server))),
+        | Outcome::Diverged(_)
+        | Outcome::Usage(_)
+        | Outcome::Verified(_) => Err(reach::nonsense(WHAT, &state.name_of(server))),
     }
 }
 

@@ -11,6 +11,7 @@ use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::peer::v1::{CheckModuleReply, CheckModuleRequest, CheckedAddress};
 use consensus::state::{MemberName, ServerId};
+use fs_mirror::copy::MountInside;
 use module::{Configuration, Mode};
 
 use super::arguments::parse;
@@ -59,8 +60,36 @@ pub(super) async fn check_there(
         | Outcome::Refused(_)
         | Outcome::Changed(_)
         | Outcome::Report(_)
-        | Outcome::Diverged(_) => Err(reach::nonsense(what, &member.name_of(server))),
+        | Outcome::Diverged(_)
+        | Outcome::Usage(_)
+        | Outcome::Verified(_) => Err(reach::nonsense(what, &member.name_of(server))),
     }
+}
+
+/// Asks every member before the first entry about a `novelty`, because one that cannot read it would follow the log no further.
+pub(super) async fn check_releases(
+    member: &Arc<Member>,
+    what: &str,
+    novelty: &str,
+    knows: fn(&CheckModuleReply) -> bool,
+) -> Result<(), Refusal> {
+    let everybody = format!("the first {novelty} needs an answer from every member");
+    let nothing = CheckModuleRequest {
+        is_farm: true,
+        ..CheckModuleRequest::default()
+    };
+    let state = member.state();
+    for other in state.members.values().filter(|each| each.id != member.id()) {
+        let reply = check_there(member, what, &nothing, other.id).await;
+        if !knows(&reply.map_err(|refusal| refusal.also(&everybody))?) {
+            return Err(too_old(
+                what,
+                other.name.as_str(),
+                &format!("be in a cluster with a {novelty}"),
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// The refusal for a member whose release `cannot` do something.
@@ -94,6 +123,13 @@ pub(super) fn request_of(configuration: &Configuration) -> CheckModuleRequest {
         package_hash: bytes::Bytes::new(),
         is_farm: configuration.mode != Mode::Mirror,
         has_addresses: false,
+        local_paths: configuration
+            .rfs
+            .not_replicated
+            .iter()
+            .flat_map(|(directory, local)| local.paths().map(move |path| directory.join(path)))
+            .map(|path| path.display().to_string())
+            .collect(),
     }
 }
 
@@ -121,7 +157,13 @@ pub(super) async fn check_here(
             })
         })
         .collect::<Result<Vec<_>, Refusal>>()?;
-    check_directories(&name, what, directories_to_look_at(member, request)).await?;
+    check_directories(
+        &name,
+        what,
+        directories_to_look_at(member, request),
+        request.local_paths.clone(),
+    )
+    .await?;
     let (is_farm, has_addresses) = (request.is_farm, request.has_addresses);
     let probe_all = move || {
         if is_farm {
@@ -142,12 +184,19 @@ async fn check_directories(
     name: &MemberName,
     what: &str,
     directories: Vec<PathBuf>,
+    local_paths: Vec<String>,
 ) -> Result<(), Refusal> {
-    let look = move || directories.into_iter().find(|each| !each.is_dir());
+    let look = move || {
+        let mount = directories
+            .iter()
+            .find_map(|each| MountInside::unnamed(each, &local_paths));
+        (directories.into_iter().find(|each| !each.is_dir()), mount)
+    };
     let look = tokio::task::spawn_blocking(look);
     match tokio::time::timeout(DISK_DEADLINE, look).await {
-        Ok(Ok(None)) => Ok(()),
-        Ok(Ok(Some(missing))) => {
+        Ok(Ok((None, None))) => Ok(()),
+        Ok(Ok((None, Some(mount)))) => Err(Refusal::not_now(what, format!("on {name} {mount}"))),
+        Ok(Ok((Some(missing), _))) => {
             let missing = missing.display();
             let why = format!("{missing} is not a directory on this server");
             Err(Refusal::not_now(what, why).next(format!("mkdir -p {missing}    # on {name}")))

@@ -60,7 +60,9 @@ pub(super) async fn ask(
             answer @ (Outcome::Changed(_)
             | Outcome::Checked(_)
             | Outcome::Report(_)
-            | Outcome::Diverged(_)) => return Ok(answer),
+            | Outcome::Diverged(_)
+            | Outcome::Usage(_)
+            | Outcome::Verified(_)) => return Ok(answer),
         }
     }
     let refusal = Refusal::unavailable(
@@ -132,6 +134,14 @@ pub(super) async fn directly(
             .diverged(caller::request(request, origin))
             .await
             .map(|reply| Outcome::Diverged(reply.into_inner())),
+        Call::Usage(request) => client
+            .usage(caller::request(request, origin))
+            .await
+            .map(|reply| Outcome::Usage(reply.into_inner())),
+        Call::Verify(request) => client
+            .verify(caller::request(request, origin))
+            .await
+            .map(|reply| Outcome::Verified(reply.into_inner())),
         Call::DiscardDiverged(request) => client
             .discard_diverged(caller::request(request, origin))
             .await

@@ -1,13 +1,21 @@
 //! A refused call: what was not done, why, and what to type next. The details of the gRPC status carry it.
 
 use api::v1::Explained;
+use consensus::state::Rejection;
 use consensus::{ProposeError, ReadError};
 use prost::Message as _;
 use tonic::{Code, Status};
 
+use super::facts::Facts;
+
 /// The next command on a server that is no longer a member.
 pub(super) const REJOIN: &str = "skcli cluster leave --alone    then    skcli cluster join ADDRESS TOKEN --replaces ITS-NAME ...";
 pub(super) const NO_MAJORITY: &str = "no majority of the voters answers this server";
+
+/// A refusal may quote the request, and travels in headers. Beyond 16 KiB of those the caller gets a broken connection instead.
+const WHY_BYTES_MAX: usize = 4000;
+const LINE_BYTES_MAX: usize = 1000;
+const SHORT_BYTES_MAX: usize = 500;
 
 /// A call that was refused.
 #[derive(Debug, Clone)]
@@ -16,6 +24,7 @@ pub struct Refusal {
     what: String,
     why: String,
     next: String,
+    facts: Box<Facts>,
 }
 
 impl Refusal {
@@ -27,6 +36,14 @@ impl Refusal {
     /// The request could succeed in another state.
     pub fn not_now(what: impl Into<String>, why: impl Into<String>) -> Self {
         Self::new(Code::FailedPrecondition, what, why)
+    }
+
+    /// The cluster state refuses the command.
+    pub fn rejected(what: &str, rejection: &Rejection) -> Self {
+        Self {
+            facts: Box::new(Facts::of_rejection(rejection)),
+            ..Self::not_now(what, rejection.to_string())
+        }
     }
 
     /// The caller named something that does not exist.
@@ -44,6 +61,11 @@ impl Refusal {
         Self::new(Code::Internal, what, why)
     }
 
+    /// The cluster does not know who calls.
+    pub fn unauthenticated(what: impl Into<String>, why: impl Into<String>) -> Self {
+        Self::new(Code::Unauthenticated, what, why)
+    }
+
     /// The caller has no right to ask for this.
     pub fn forbidden(what: impl Into<String>, why: impl Into<String>) -> Self {
         Self::new(Code::PermissionDenied, what, why)
@@ -55,12 +77,25 @@ impl Refusal {
             .ok()
             .filter(|explained| !explained.what.is_empty());
         match explained {
-            Some(explained) => Self::new(
-                status.code(),
-                what,
-                format!("{server} says: {}", explained.why),
-            )
-            .next(explained.next_command),
+            Some(explained) => Self {
+                next: explained.next_command,
+                facts: Box::new(Facts {
+                    kind: explained.kind,
+                    fields: explained.fields.into_iter().collect(),
+                }),
+                ..Self::new(
+                    status.code(),
+                    what,
+                    format!("{server} says: {}", explained.why),
+                )
+            },
+            None if status.code() == Code::Unimplemented && status.message().is_empty() => {
+                Self::new(
+                    status.code(),
+                    what,
+                    format!("{server} runs an earlier release: update it first"),
+                )
+            }
             None => Self::new(
                 status.code(),
                 what,
@@ -75,12 +110,25 @@ impl Refusal {
             what: what.into(),
             why: why.into(),
             next: String::new(),
+            facts: Box::default(),
         }
     }
 
     /// Adds a reason.
     pub fn also(mut self, why: &str) -> Self {
         self.why = format!("{}; {why}", self.why);
+        self
+    }
+
+    /// Gives the reason a stable name, for programs and for other languages.
+    pub fn kind(mut self, kind: &str) -> Self {
+        kind.clone_into(&mut self.facts.kind);
+        self
+    }
+
+    /// Adds a fact of that kind.
+    pub fn field(mut self, name: &str, value: impl ToString) -> Self {
+        self.facts.fields.insert(name.to_owned(), value.to_string());
         self
     }
 
@@ -94,19 +142,35 @@ impl Refusal {
 impl From<Refusal> for Status {
     fn from(refusal: Refusal) -> Status {
         let text = format!("{}: {}", refusal.what, refusal.why);
+        let text = shortened(&text, LINE_BYTES_MAX);
+        let fields = refusal.facts.fields.into_iter();
+        let fields = fields.map(|(name, value)| (name, shortened(&value, SHORT_BYTES_MAX)));
         let details = Explained {
-            what: refusal.what,
-            why: refusal.why,
-            next_command: refusal.next,
+            what: shortened(&refusal.what, SHORT_BYTES_MAX),
+            why: shortened(&refusal.why, WHY_BYTES_MAX),
+            next_command: shortened(&refusal.next, LINE_BYTES_MAX),
+            kind: refusal.facts.kind,
+            fields: fields.collect(),
         };
         Status::with_details(refusal.code, text, details.encode_to_vec().into())
     }
 }
 
+/// Leaves out the middle of a long text, because the reason often follows the quotation.
+fn shortened(text: &str, bytes_max: usize) -> String {
+    if text.len() <= bytes_max {
+        return text.to_owned();
+    }
+    let half = bytes_max / 2;
+    let head = (0..=half).rev().find_map(|end| text.get(..end));
+    let tail = (text.len() - half..text.len()).find_map(|start| text.get(start..));
+    [head, tail].map(Option::unwrap_or_default).join("...")
+}
+
 /// The refusal after a proposal failed. `what` says what was not done.
 pub(super) fn not_proposed(what: &str, error: &ProposeError) -> Refusal {
     match error {
-        ProposeError::Rejected(rejection) => Refusal::not_now(what, rejection.to_string()),
+        ProposeError::Rejected(rejection) => Refusal::rejected(what, rejection),
         ProposeError::NoLeader { .. } => {
             Refusal::unavailable(what, error.to_string()).next("skcli cluster state")
         }

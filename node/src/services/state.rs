@@ -9,11 +9,11 @@ use api::peer::v1::relay_request::Call;
 use api::v1::{
     CopyPlace, FilterReply, ModuleState, ModuleStateReply, Quality, RuleReply, ServerModuleReply,
 };
-use consensus::state::{ClusterState, Outline, ServerId};
+use consensus::state::{ClusterState, MirrorRecord, Outline, ServerId};
 
 use super::arguments::millis;
 use super::{reach, watched};
-use crate::agent::{AskServer, CopyReport, OwnWord};
+use crate::agent::{AskServer, CopyReport, OwnWord, Report};
 use crate::core::giving_way::OtherCopy;
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -53,9 +53,7 @@ fn of_record(state: &ClusterState, record: &Outline) -> ModuleStateReply {
             .farm(&record.name)
             .map_or("mirror", |farm| farm.mode())
             .to_owned(),
-        last_cause: cause
-            .map(|event| event.kind.to_string())
-            .unwrap_or_default(),
+        last_cause: cause.map(super::explain::headline).unwrap_or_default(),
         ..ModuleStateReply::default()
     };
     let Some(record) = state.modules.get(&record.name) else {
@@ -96,7 +94,13 @@ fn show_resync_on_secondary(primary: &str, servers: &mut [ServerModuleReply]) {
         reply.resync_bytes_sent = moved.resync_bytes_sent;
         let is_catching_up =
             reply.state() == ModuleState::Second && reply.quality() == Quality::Transient;
-        if let Some(percent) = (100 * reply.resync_bytes_done).checked_div(reply.resync_bytes_total)
+        reply.reintegration = moved.reintegration;
+        let percent = match &reply.reintegration {
+            // 100 is that of the reintegration before.
+            Some(progress) => progress.percent.filter(|percent| *percent < 100),
+            None => (100 * reply.resync_bytes_done).checked_div(reply.resync_bytes_total),
+        };
+        if let Some(percent) = percent
             && is_catching_up
         {
             reply.detail = format!("reintegrating, {percent} %");
@@ -124,9 +128,15 @@ pub(super) async fn of_server(
             wanted: record.wanted_on(server).to_string(),
             detail: "does not answer".to_owned(),
             report_age_ms: u64::MAX,
+            drained: is_drained(state, record, server),
             ..ServerModuleReply::default()
         },
     }
+}
+
+fn is_drained(state: &ClusterState, record: &Outline, server: ServerId) -> bool {
+    state.farm(&record.name).is_some_and(|farm| !farm.is_light)
+        && state.farms.drained.contains(&server)
 }
 
 /// The figures of the filter that `server` has for a farm; `None` when it has none, or does not answer.
@@ -150,6 +160,24 @@ pub(super) async fn filter_of(
             |error| tracing::info!(module = %record.name, %error, "could not read the filter"),
         )
         .ok()
+}
+
+/// The module because of which the other server would refuse this one. Only a module with an `exclusive` group asks.
+pub(super) async fn excluded_on_peer(
+    daemon: &Daemon,
+    member: &Arc<Member>,
+    record: &MirrorRecord,
+) -> Option<String> {
+    let service = daemon
+        .agent(&record.name)?
+        .report()
+        .borrow()
+        .service
+        .clone()?;
+    let peer = service.exclusive.and(record.peer_of(member.id()))?;
+    of_server(daemon, member, &member.state(), &record.outline(), peer)
+        .await
+        .excluded_by
 }
 
 /// How agents learn what another server says of their module.
@@ -181,7 +209,8 @@ fn word_of(reply: &ServerModuleReply) -> OwnWord {
         states: watched::states(&reply.resources),
         started_unix_ms: Some(reply.started_unix_ms).filter(|at| *at > 0),
         must_wait: has_wait_rule,
-        is_ready: is_secondary && !has_wait_rule,
+        is_ready: is_secondary && !has_wait_rule && reply.excluded_by.is_none(),
+        excluded_by: reply.excluded_by.clone(),
         leads: matches!(reply.state(), ModuleState::Alone | ModuleState::Prim),
         copy: OtherCopy {
             is_ready: (follows || waits_by_rule && has_copy) && !misses_path,
@@ -207,7 +236,9 @@ async fn ask(
         | Outcome::Refused(_)
         | Outcome::Changed(_)
         | Outcome::Checked(_)
-        | Outcome::Diverged(_) => None,
+        | Outcome::Diverged(_)
+        | Outcome::Usage(_)
+        | Outcome::Verified(_) => None,
     }
 }
 
@@ -222,12 +253,26 @@ pub(super) fn own(
         .agent(&record.name)
         .map(|agent| agent.report().borrow().clone())
         .unwrap_or_default();
+    ServerModuleReply {
+        beside: beside(member, state, record, &report),
+        ..of_report(member, state, record, &report)
+    }
+}
+
+/// The part of that report which does not depend on other modules.
+pub(super) fn of_report(
+    member: &Member,
+    state: &ClusterState,
+    record: &Outline,
+    report: &Report,
+) -> ServerModuleReply {
     let is_down = |server| state.members.get(&server).is_some_and(|each| each.is_down);
     let shown = match state.modules.get(&record.name) {
         None => report.shown_of_farm(record.wanted_on(member.id())),
         mirror => report.shown(mirror, member.id(), |server| state.name_of(server), is_down),
     };
-    let resync = report.resync.unwrap_or_default();
+    let verifications = report.upkeep.as_ref().map(|upkeep| &upkeep.verifications);
+    let resync = report.resync.unwrap_or_default().reached;
     ServerModuleReply {
         server: state.name_of(member.id()),
         state: shown.state.into(),
@@ -252,7 +297,13 @@ pub(super) fn own(
         started_unix_ms: member.starts.of(record.name.as_ref()).unwrap_or(0),
         checkers_off: report.are_checkers_off,
         follows: report.follows(),
+        excluded_by: report.excluded_by.as_ref().map(ToString::to_string),
+        beside: Vec::new(),
         filter: None,
+        verification: verifications.and_then(|all| all.last()),
+        verifying: verifications.and_then(|all| all.running()),
+        reintegration: report.resync.map(super::progress::reply),
+        drained: is_drained(state, record, member.id()),
         copy: match report.copy {
             CopyReport::Unknown => CopyPlace::Unknown,
             CopyReport::Missing => CopyPlace::Missing,
@@ -261,6 +312,25 @@ pub(super) fn own(
         }
         .into(),
     }
+}
+
+/// The other mirrors that run here, if this server would take the module over.
+fn beside(member: &Member, state: &ClusterState, record: &Outline, report: &Report) -> Vec<String> {
+    let is_whole = state
+        .modules
+        .get(&record.name)
+        .is_some_and(|mirror| mirror.in_sync.contains(&member.id()));
+    if !is_whole || !report.follows() || report.is_bystander || report.excluded_by.is_some() {
+        return Vec::new();
+    }
+    let others = state
+        .modules
+        .keys()
+        .filter(|name| **name != record.name)
+        .map(ToString::to_string);
+    others
+        .filter(|name| member.starts.of(name).is_some())
+        .collect()
 }
 
 /// The name of the state in text for people.

@@ -108,7 +108,7 @@ async fn tell(
         wait_s: 0,
         dry_run: false,
         errand: once_only::new_number(),
-        from_script: false,
+        ..ControlRequest::default()
     };
     if server == member.id() {
         return here(daemon, &asked).await.map(drop);
@@ -119,7 +119,9 @@ async fn tell(
         | Outcome::Refused(_)
         | Outcome::Checked(_)
         | Outcome::Report(_)
-        | Outcome::Diverged(_) => Err(reach::nonsense(WHAT, &member.name_of(server))),
+        | Outcome::Diverged(_)
+        | Outcome::Usage(_)
+        | Outcome::Verified(_) => Err(reach::nonsense(WHAT, &member.name_of(server))),
     }
 }
 

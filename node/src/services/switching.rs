@@ -8,7 +8,7 @@ use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::peer::v1::{ControlRequest, Verb};
 use api::v1::{ChangeReply, SwitchCheckersRequest};
-use consensus::state::ServerId;
+use consensus::state::{Note, ServerId};
 
 use super::lookup::{require_member, require_module};
 use super::refusal::{Refusal, chain};
@@ -38,7 +38,7 @@ pub(super) async fn everywhere(
             wait_s: 0,
             dry_run: request.dry_run,
             errand: once_only::new_number(),
-            from_script: false,
+            ..ControlRequest::default()
         };
         at(daemon, &member, server, control)
     });
@@ -50,6 +50,14 @@ pub(super) async fn everywhere(
             Ok(reply) => lines.extend(reply.lines),
             Err(refusal) => refused = Some(refusal),
         }
+    }
+    if !request.dry_run && !lines.is_empty() {
+        let note = Note::new(
+            &format!("checkers_{word}"),
+            &[],
+            format!("the failover rules were switched {word}"),
+        );
+        super::access::note_on_module(&member, &record.name, &request.author, note);
     }
     if let Some(refusal) = refused {
         let refusal = lines.iter().fold(refusal, |all, line| all.also(line));
@@ -86,7 +94,9 @@ async fn at(
         | Outcome::Refused(_)
         | Outcome::Checked(_)
         | Outcome::Report(_)
-        | Outcome::Diverged(_) => Err(reach::nonsense(WHAT, &member.name_of(server))),
+        | Outcome::Diverged(_)
+        | Outcome::Usage(_)
+        | Outcome::Verified(_) => Err(reach::nonsense(WHAT, &member.name_of(server))),
     }
 }
 

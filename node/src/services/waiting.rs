@@ -10,6 +10,7 @@ use consensus::state::{ModuleName, Outline, ServerId, Wanted};
 use super::change::VerbChange;
 use super::refusal::Refusal;
 use super::state::{of_server, word};
+use crate::agent::Report;
 use crate::daemon::Daemon;
 use crate::member::Member;
 
@@ -39,14 +40,20 @@ impl Until {
         let is_ready = reply.quality() == Quality::Ready;
         match (self, reply.state()) {
             // A former primary has stopped only when the record says so, because the other server cannot go on before.
+            // One that keeps its role has nothing more to put on record.
             (Until::Stopped, state) => {
-                state == ModuleState::Stop && !record.active.contains(&server)
+                state == ModuleState::Stop
+                    && (!record.active.contains(&server)
+                        || reply.detail.starts_with(Report::KEEPS_ROLE))
             }
             (
                 Until::TakesPart | Until::Leads,
                 ModuleState::Alone | ModuleState::Prim | ModuleState::Up,
             )
             | (Until::TakesPart, ModuleState::Second) => is_ready,
+            (Until::TakesPart, ModuleState::Wait) => {
+                reply.detail.starts_with(Report::WAITS_FOR_SYNC)
+            }
             (
                 Until::TakesPart | Until::Leads,
                 ModuleState::Stop | ModuleState::Wait | ModuleState::Second | ModuleState::Unknown,
@@ -303,5 +310,27 @@ mod tests {
         }));
         let told = Some(Ok(vec!["s2: STOP (stopped)".to_owned()]));
         assert_eq!(look(&mut looks, &story, &stopped), told);
+    }
+
+    #[test]
+    fn regression_nobody_waits_for_a_role_that_stays_on_record() {
+        let mut story = Story::mirrored();
+        switch_over(&mut story, S1, S2);
+        let mut record = story.record().clone();
+        record.wanted.insert(S2, Wanted::Stopped);
+        for keeps_role in [false, true] {
+            let report = Report {
+                keeps_role,
+                trouble: Some("mount its disk".to_owned()),
+                ..Report::default()
+            };
+            let shown = report.shown(Some(&record), S2, |id| id.to_string(), |_| false);
+            assert!(shown.detail.ends_with("mount its disk"));
+            let seen = reply(shown.state, shown.quality, &shown.detail);
+            assert_eq!(
+                Until::Stopped.is_reached(&record.outline(), S2, &seen),
+                keeps_role
+            );
+        }
     }
 }

@@ -122,6 +122,18 @@ pub(super) async fn set(
         let why = format!("module {} has no resource {name}", record.name);
         return Err(Refusal::invalid(WHAT, why).next(list));
     }
+    if module::BuiltIn::CLASSES.contains(&name.class.as_str()) {
+        let why = format!("{name} shows what the cluster knows, so nobody can set it");
+        let next = if name.class == "rfs" {
+            format!(
+                "skcli module prim -m {} --force    # shows what it costs to lead with an older copy",
+                record.name
+            )
+        } else {
+            list
+        };
+        return Err(Refusal::invalid(WHAT, why).next(next));
+    }
     let said = format!("{name} of {} on {}: {state}", record.name, member.name());
     if request.dry_run {
         return Ok(ChangeReply {

@@ -16,6 +16,7 @@ mod holder;
 mod interfaces;
 mod keeper;
 mod lan;
+mod neighbours;
 mod netlink;
 mod probe;
 mod routes;
@@ -26,6 +27,7 @@ pub(crate) use connections::reset as reset_connections;
 pub use holder::{AddressHolder, AddressTrouble, Urgency};
 pub use interfaces::{Interface, common_interface, find_interface};
 pub use keeper::{AddressKeeper, RENEW_EVERY};
+pub(crate) use neighbours::pin_neighbours;
 pub use netlink::{Removed, remove_all, remove_configured, remove_leftovers};
 pub use probe::{PROBE_WAIT, ask_for_announcement, probe, probe_for_strangers};
 

@@ -121,6 +121,13 @@ impl Cgroup {
         Ok(Cgroup { path })
     }
 
+    /// The cgroup `name` below this one, if it exists.
+    #[must_use]
+    pub fn existing_child(&self, name: &str) -> Option<Cgroup> {
+        let path = self.path.join(name);
+        (is_plain_name(name) && path.is_dir()).then_some(Cgroup { path })
+    }
+
     /// The directory of the cgroup.
     #[must_use]
     pub fn path(&self) -> &Path {
@@ -243,6 +250,42 @@ impl Cgroup {
             }
         }
         Ok(())
+    }
+
+    /// True when no process here or below runs, because each has stopped after [`set_frozen`](Cgroup::set_frozen) or has ended.
+    #[must_use]
+    pub fn stands_still(&self) -> bool {
+        match fs::read_to_string(self.path.join("cgroup.events")) {
+            Ok(text) => text
+                .lines()
+                .any(|line| matches!(line, "frozen 1" | "populated 0")),
+            Err(error) => is_gone(&error),
+        }
+    }
+
+    /// As [`kill`](Cgroup::kill), but the [`children_of`](Cgroup::children_of) `spared` go on.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn kill_except(&self, spared: &str, deadline: Duration) -> Result<(), CgroupError> {
+        let (spared, start) = (self.children_of(spared)?, Instant::now());
+        if spared.is_empty() {
+            return self.kill(deadline).await;
+        }
+        let all = children(&self.path)?
+            .into_iter()
+            .map(|path| Cgroup { path });
+        let doomed: Vec<Cgroup> = all.filter(|child| !spared.contains(child)).collect();
+        blocking(move || {
+            // Signal all first, because one that hangs must not save the others. The second round reports the errors.
+            for child in &doomed {
+                let _ = child.kill_now();
+            }
+            doomed
+                .iter()
+                .try_for_each(|child| child.kill_blocking(deadline.saturating_sub(start.elapsed())))
+        })
+        .await
     }
 
     /// The cgroups directly below this one whose names are `name`, a dash, and more.

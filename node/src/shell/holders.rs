@@ -124,7 +124,20 @@ impl FileSystemPlace {
 /// # Errors
 /// The deadline passed, or `/proc` cannot be read.
 pub fn find_holder(directory: &Path, deadline: Duration) -> std::io::Result<Option<Holder>> {
-    find(directory, deadline, Access::Any, |_| true)
+    find(directory, all_processes()?, deadline, Access::Any, |_| true)
+}
+
+/// As [`find_holder`], but only these processes count.
+///
+/// # Errors
+/// The same.
+pub fn find_holder_among(
+    directory: &Path,
+    processes: &[i32],
+    deadline: Duration,
+) -> std::io::Result<Option<Holder>> {
+    let processes = processes.iter().map(|id| id.cast_unsigned()).collect();
+    find(directory, processes, deadline, Access::Any, |_| true)
 }
 
 /// The first application outside the cgroup `ours` that has files in `directory` open for writing, and whose control group's first process
@@ -149,7 +162,8 @@ pub fn find_application(
         let group = about(holder.process, "cgroup").unwrap_or_default();
         group.contains("/user.slice/")
     };
-    find(directory, deadline, Access::Writing, |holder| {
+    let processes = all_processes()?;
+    find(directory, processes, deadline, Access::Writing, |holder| {
         holder.is_of_unit
             && !holder.only_stands
             && is_young(holder)
@@ -158,8 +172,19 @@ pub fn find_application(
     })
 }
 
+/// All processes but this one.
+fn all_processes() -> std::io::Result<Vec<u32>> {
+    let mut processes = Vec::new();
+    for entry in fs::read_dir("/proc")? {
+        let process = entry?.file_name().to_string_lossy().parse::<u32>().ok();
+        processes.extend(process.filter(|id| *id != std::process::id()));
+    }
+    Ok(processes)
+}
+
 fn find(
     directory: &Path,
+    processes: Vec<u32>,
     deadline: Duration,
     access: Access,
     is_wanted: impl Fn(&Holder) -> bool,
@@ -178,16 +203,10 @@ fn find(
         ours,
         our_namespace: fs::read_link("/proc/self/ns/mnt").ok(),
     };
-    for entry in fs::read_dir("/proc")? {
+    for process in processes {
         if begun.elapsed() >= deadline {
             return Err(std::io::ErrorKind::TimedOut.into());
         }
-        let Ok(name) = entry?.file_name().into_string() else {
-            continue;
-        };
-        let Some(process) = name.parse().ok().filter(|id| *id != std::process::id()) else {
-            continue;
-        };
         let found = search.use_by(process, access);
         let holder = found.map(|found| search.describe(process, found));
         if let Some(holder) = holder.filter(&is_wanted) {

@@ -14,6 +14,7 @@ mod packet_socket;
 pub mod process;
 pub mod scripts;
 mod spawn;
+pub mod usage;
 pub mod watchdog;
 
 pub use frames::Mac;

@@ -3,31 +3,34 @@
 //! The output goes to a file and not through a pipe, because an application that a script started keeps the descriptor. The daemon must not
 //! wait for that application, and the application must survive the end of the daemon.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsString;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use module::{VirtualHost, When};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::cgroup::{Cgroup, CgroupError};
 use super::spawn::spawn_in;
+pub use environment::ScriptEnvironment;
 use log::ScriptLog;
+pub use times::LineTimes;
 pub use words::write_safekit;
 pub use wrappers::{note_directories, write_wrappers};
 
+mod environment;
 mod log;
 mod once;
 #[cfg(test)]
 pub(crate) mod test_module;
 #[cfg(test)]
 mod tests;
+mod times;
 mod words;
 mod wrappers;
 
@@ -43,105 +46,6 @@ const BUSY_RETRIES: u32 = 20;
 const BUSY_AGAIN: Duration = Duration::from_millis(10);
 /// The longest part of a script's name that the name of a cgroup or an output file has.
 const SHOWN_NAME_MAX: usize = 32;
-/// What SafeKit's scripts read to get the virtual host name.
-const ENV_FILE: &str =
-    "# Sidekick has given this script its host name already: nothing is left to do.\n";
-/// The directories in which scripts find programs, after the daemon's own.
-const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-
-/// The environment of scripts. They see these variables, the usual directories of programs, and nothing of the daemon's own environment.
-#[derive(Clone, Debug)]
-pub struct ScriptEnvironment {
-    /// The module's name: `SAFEMODULE`, `SK_MODULE`.
-    pub module: String,
-    /// The folder of the command `safekit`: `SAFE`.
-    pub safe: PathBuf,
-    /// The folder above all others of the daemon: `SIDEKICK_ROOT`, so that `skcli` finds it.
-    pub root: PathBuf,
-    /// The folder of `skcli` and `sknode`, first in `PATH`: `SAFEBIN`, `SK_BIN`.
-    pub programs: PathBuf,
-    /// The unpacked package: scripts are its `bin/NAME` (`SAFEUSERBIN`), and it is their directory.
-    pub package: PathBuf,
-    /// The daemon's state: `SAFEVAR`.
-    pub state: PathBuf,
-    /// The module's own state, where output files go too: `SAFEUSERVAR`.
-    pub module_state: PathBuf,
-    /// The replicated directories; the first one is `SK_DIRECTORY`.
-    pub directories: Vec<PathBuf>,
-    /// The variables of the configuration. They cannot replace the ones above.
-    pub variables: BTreeMap<String, String>,
-    /// The host name that scripts of some states see.
-    pub virtual_host: Option<VirtualHost>,
-}
-
-impl ScriptEnvironment {
-    fn bin(&self) -> PathBuf {
-        self.package.join("bin")
-    }
-
-    /// The host name for a script with these arguments: *present state*, *next state*, *action*, perhaps after `force`.
-    fn host_for(&self, arguments: &[&str]) -> Option<String> {
-        match arguments {
-            [.., _, to, "start"] => self.host_in(to),
-            [.., from, _, "stop"] => self.host_in(from),
-            _ => None,
-        }
-    }
-
-    /// The host name for programs that run while the module is in `state`.
-    fn host_in(&self, state: &str) -> Option<String> {
-        let host = self.virtual_host.as_ref()?;
-        let is_meant = match state {
-            "ALONE" | "PRIM" | "UP" => matches!(host.when, When::Prim | When::Both),
-            "SECOND" => matches!(host.when, When::Second | When::Both),
-            _ => false,
-        };
-        is_meant.then(|| host.name.clone())
-    }
-
-    /// Makes the file from which SafeKit's scripts read how to get the host name. Here they have it already.
-    fn write_env_file(&self) -> io::Result<()> {
-        let host = self.virtual_host.as_ref();
-        let Some(name) = host.and_then(|host| host.env_file.as_ref()) else {
-            return Ok(());
-        };
-        let path = self.module_state.join(name);
-        if let Some(folder) = path.parent() {
-            std::fs::create_dir_all(folder)?;
-        }
-        std::fs::write(path, ENV_FILE)
-    }
-
-    /// All variables of a script.
-    fn variables(&self) -> BTreeMap<String, OsString> {
-        let mut all: BTreeMap<String, OsString> = self
-            .variables
-            .iter()
-            .map(|(name, value)| (name.clone(), value.into()))
-            .collect();
-        let path = format!("{}:{SYSTEM_PATH}", self.programs.display());
-        let own: [(&str, OsString); 12] = [
-            ("SAFE", self.safe.clone().into()),
-            ("SIDEKICK_ROOT", self.root.clone().into()),
-            ("SAFEMODULE", self.module.clone().into()),
-            ("SAFEBIN", self.programs.clone().into()),
-            ("SAFEUSERBIN", self.bin().into()),
-            ("SAFEUSERCONF", self.package.join("conf").into()),
-            ("SAFEVAR", self.state.clone().into()),
-            ("SAFEUSERVAR", self.module_state.clone().into()),
-            ("SK_MODULE", self.module.clone().into()),
-            ("SK_BIN", self.programs.clone().into()),
-            (
-                "SK_DIRECTORY",
-                self.directories.first().cloned().unwrap_or_default().into(),
-            ),
-            ("PATH", path.into()),
-        ];
-        let own = own.into_iter().filter(|(_, value)| !value.is_empty());
-        all.extend(own.map(|(name, value)| (name.to_owned(), value)));
-        all
-    }
-}
 
 /// How a script ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -238,6 +142,8 @@ pub struct Scripts {
     environment: ScriptEnvironment,
     log_bytes_max: u64,
     runs: AtomicU64,
+    /// Held until a script has entered its cgroup, because another run would remove the empty one.
+    starting: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Scripts {
@@ -249,6 +155,7 @@ impl Scripts {
             environment,
             log_bytes_max,
             runs: AtomicU64::new(0),
+            starting: Arc::default(),
         }
     }
 
@@ -260,6 +167,7 @@ impl Scripts {
             environment: self.environment.clone(),
             log_bytes_max: self.log_bytes_max,
             runs: AtomicU64::new(former.runs.load(Ordering::Relaxed)),
+            starting: Arc::clone(&former.starting),
         }
     }
 
@@ -333,12 +241,14 @@ impl Scripts {
         if !path.is_file() {
             return Ok(Run::missing());
         }
+        let starting = self.starting.lock().await;
         self.cgroup.remove_empty_children()?;
         let number = self.runs.fetch_add(1, Ordering::Relaxed);
         // The numbers begin again with each daemon, so the process id separates its runs from those of a former daemon.
         let run = format!("{}-{}-{number}", name_of_runs(name), std::process::id());
         let cgroup = self.cgroup.child(&run)?;
         let log = self.create_log(name)?;
+        times::mark_begin(log.path());
         let log_path = log.path().to_owned();
         if begun.elapsed() >= deadline {
             // The disk took all of the time. The reason for this script may be over, and nobody waits for it.
@@ -355,6 +265,7 @@ impl Scripts {
                 source,
             })?;
         let child = self.start(&path, arguments, host, &cgroup, &log).await?;
+        drop(starting);
         let left = deadline.saturating_sub(begun.elapsed());
         let outcome = finish(child, &path, &cgroup, &log, left).await?;
         tokio::spawn(keep_small_while_alive(log, cgroup.clone()));
@@ -369,9 +280,9 @@ impl Scripts {
     ///
     /// # Errors
     /// `Log`.
-    pub fn note(&self, text: &str) -> Result<(), ScriptError> {
+    pub fn note(&self, text: &str, at: SystemTime) -> Result<(), ScriptError> {
         let log = self.create_log("sidekick")?;
-        log.write_line(text).map_err(|source| ScriptError::Log {
+        log.write_line(text, at).map_err(|source| ScriptError::Log {
             directory: self.environment.module_state.clone(),
             source,
         })
@@ -492,26 +403,21 @@ fn cut(log: &ScriptLog, pause: Duration) -> io::Result<Duration> {
 
 /// Limits the output of the processes that the script left running, until all have ended.
 async fn keep_small_while_alive(log: ScriptLog, cgroup: Cgroup) {
-    let mut pause = LOG_CHECK_SOON;
-    loop {
-        let step = cut(&log, pause)
-            .map_err(|error| error.to_string())
-            .and_then(|next| {
-                let is_empty = cgroup.is_empty().map_err(|error| error.to_string())?;
-                Ok((next, is_empty))
-            });
-        match step {
-            Ok((next, false)) => pause = next,
-            Ok((_, true)) => {
-                // If this does not remove it, the next run or the kill of the module does.
-                let _ = cgroup.remove();
-                return;
-            }
-            Err(error) => {
-                warn!(log = %log.path().display(), error, "no longer limiting script output");
-                return;
+    let limiting = async {
+        let (mut pause, mut emptied) = (LOG_CHECK_SOON, std::pin::pin!(cgroup.emptied()));
+        loop {
+            pause = cut(&log, pause)?;
+            let until = fs_mirror::tick::until_tick(pause);
+            if let Ok(ended) = tokio::time::timeout(until, &mut emptied).await {
+                return ended.and_then(|()| log.cut_to_limit());
             }
         }
-        tokio::time::sleep(pause).await;
+    };
+    match limiting.await {
+        // If this does not remove it, the next run or the kill of the module does.
+        Ok(_) => _ = cgroup.remove(),
+        Err(error) => {
+            warn!(log = %log.path().display(), %error, "no longer limiting script output")
+        }
     }
 }

@@ -86,7 +86,7 @@ impl Attached {
             module::Delivery::Directed => Delivery::Directed,
             module::Delivery::Flooded => Delivery::Flooded,
         };
-        let (filter, self_test) = attach_tested(Settings {
+        let (mut filter, self_test) = attach_tested(Settings {
             name: farm.name.to_string(),
             interface: lan.interface.name.clone(),
             virtual_mac: lan.virtual_mac,
@@ -95,6 +95,11 @@ impl Attached {
             rules: rules_of(farm, balancing),
             run_dir: lan.member.paths.run(),
         })?;
+        for each in &lan.addresses {
+            if let (IpAddr::V4(ip), Some(length)) = (each.addr, each.routes.prefix_length) {
+                filter.add_network(ip, length)?;
+            }
+        }
 
         tracing::info!(module = %farm.name, interface = lan.interface.name, hook = %filter.hook(), "the filter is attached");
         let now = Instant::now();
@@ -169,6 +174,9 @@ impl Attached {
 
     fn look_at_health(&self, filter: &Filter) {
         let module = &self.lan.module;
+        if let Err(error) = filter.keep_networks() {
+            tracing::debug!(%module, %error, "could not keep the routes of the farm");
+        }
         match filter.health() {
             Ok(health) => {
                 let before = std::mem::replace(&mut self.known.lock().health, health);

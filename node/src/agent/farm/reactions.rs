@@ -24,7 +24,7 @@ impl FarmAgent {
 
     pub(super) fn on_request(&mut self, request: Request) {
         match request {
-            Request::Restart { done, script } => self.on_restart(done, script),
+            Request::Restart { done, asker } => self.on_restart(done, asker.script()),
             Request::Leave { done } => self.leaving = Some(done),
             Request::LeaveAtOnce { done } => {
                 tracing::warn!(module = %self.module, "the application did not end in time: ending it by force");

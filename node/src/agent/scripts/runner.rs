@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant, SystemTime};
 
 use module::User;
 use parking_lot::Mutex;
 
 use super::super::bare_directory::{Occupancy, holder_of};
+use super::helpers::{Helpers, PRESTART};
 use super::{KILL_DEADLINE, ScriptEnd};
-use crate::core::script_order::{Pair, ScriptState, entered, left};
+use crate::core::script_order::{Pair, ScriptState, StopAction, entered, left};
 use crate::shell::cgroup::{Cgroup, CgroupError, Watch};
 use crate::shell::scripts::{Run, ScriptOutcome, Scripts};
 
@@ -29,6 +31,11 @@ pub(super) struct Runner {
     pub(super) present: Arc<BTreeSet<String>>,
     /// The start script that was begun last, and when.
     pub(super) last_begun: Arc<Mutex<Option<(String, Instant)>>>,
+    pub(super) helpers: Arc<Mutex<Helpers>>,
+    /// `config` and `postconfig` of this package have run since the module started here.
+    pub(super) has_tried_preparing: Arc<AtomicBool>,
+    /// Why the next stop scripts run.
+    pub(super) action: StopAction,
 }
 
 impl Runner {
@@ -39,14 +46,22 @@ impl Runner {
             .chain(left(from, to))
             .flat_map(|pair| [pair.start, pair.stop])
             .chain(["transition"])
-            .chain((from == ScriptState::Stop).then_some("prestart"))
-            .chain(
-                PREPARES
-                    .into_iter()
-                    .filter(|_| from == ScriptState::Stop && !self.scripts.is_prepared()),
-            )
+            .chain((from == ScriptState::Stop || self.has_lost_helpers()).then_some(PRESTART))
             .chain((to == ScriptState::Stop).then_some("poststop"));
-        names.any(|name| self.present.contains(name))
+        let starts = from == ScriptState::Stop || to == ScriptState::Second;
+        names.any(|name| self.present.contains(name)) || starts && self.is_unprepared()
+    }
+
+    fn is_unprepared(&self) -> bool {
+        PREPARES.iter().any(|name| self.present.contains(*name)) && !self.scripts.is_prepared()
+    }
+
+    /// Runs what has become due since the module started, before it takes a role.
+    pub(super) async fn catch_up(&self) {
+        self.prepare_once().await;
+        if self.has_lost_helpers() {
+            self.prestart().await;
+        }
     }
 
     fn note_begin(&self, script: &str) {
@@ -58,6 +73,7 @@ impl Runner {
         let Some(user) = &self.user else {
             return (ScriptEnd::Started, None);
         };
+        self.catch_up().await;
         self.optional("transition", ScriptState::Wait, state).await;
         self.enter(ScriptState::Wait, state).await;
         let limit = user.start_timeout;
@@ -95,8 +111,10 @@ impl Runner {
             return;
         };
         if from == ScriptState::Stop {
-            self.prepare_once(from, to).await;
-            self.optional("prestart", from, to).await;
+            *self.helpers.lock() = Helpers::None;
+            self.has_tried_preparing.store(false, Ordering::Relaxed);
+            self.prepare_once().await;
+            self.prestart().await;
         }
         self.optional("transition", from, to).await;
         let within = |timeout: Duration| limit.map_or(timeout, |limit| timeout.min(limit));
@@ -111,20 +129,26 @@ impl Runner {
             // The application goes on, so only the processes of the former state must end.
             self.kill_runs(left(from, to)).await;
         }
-        if to == ScriptState::Stop {
+        if to == ScriptState::Stop && self.present.contains("poststop") {
+            // It may ask the helpers to end, and wait for that.
+            self.release_helpers();
             self.optional("poststop", from, to).await;
         }
     }
 
-    /// Runs `config` and `postconfig` until both have succeeded once with this package.
-    async fn prepare_once(&self, from: ScriptState, to: ScriptState) {
-        if !PREPARES.iter().any(|name| self.present.contains(*name)) || self.scripts.is_prepared() {
+    /// Runs `config` and `postconfig` until both have succeeded once with this package. After a failure they wait for the next start of the
+    /// module, because they would hold up every takeover.
+    pub(super) async fn prepare_once(&self) {
+        if self.has_tried_preparing.load(Ordering::Relaxed) || !self.is_unprepared() {
             return;
         }
         let mut is_prepared = true;
         for name in PREPARES {
-            is_prepared &= self.optional(name, from, to).await;
+            is_prepared &= self
+                .optional(name, ScriptState::Stop, ScriptState::Wait)
+                .await;
         }
+        self.has_tried_preparing.store(true, Ordering::Relaxed);
         if is_prepared && let Err(error) = self.scripts.note_prepared() {
             tracing::warn!(%error, "config and postconfig will run again at the next start");
         }
@@ -137,8 +161,10 @@ impl Runner {
         };
         self.note_begin(name);
         let (action, limit) = match to {
-            ScriptState::Stop => ("stop", user.nice_stop_timeout),
-            ScriptState::Wait if from != ScriptState::Stop => ("stop", user.nice_stop_timeout),
+            ScriptState::Stop => (self.action.word(to), user.nice_stop_timeout),
+            ScriptState::Wait if from != ScriptState::Stop => {
+                (self.action.word(to), user.nice_stop_timeout)
+            }
             ScriptState::Wait
             | ScriptState::Alone
             | ScriptState::Prim
@@ -161,7 +187,7 @@ impl Runner {
         };
         let said = format!("{name} failed, the module goes on: {failure}");
         tracing::info!("{said}");
-        self.note(&said);
+        self.note(&format!("warning: {said}"));
         false
     }
 
@@ -169,9 +195,14 @@ impl Runner {
         let name = pair.stop;
         let (application, shown) = from.application();
         let arguments = if pair == application {
-            ["force", shown.word(), "STOP", "stop"]
+            [
+                "force",
+                shown.word(),
+                self.action.next_state().word(),
+                self.action.word(to),
+            ]
         } else {
-            ["force", from.word(), to.word(), "stop"]
+            ["force", from.word(), to.word(), self.action.word(to)]
         };
         let [nice, force] = limits;
         let gentle = self.scripts.run(name, &arguments[1..], nice).await;
@@ -191,6 +222,7 @@ impl Runner {
             return;
         }
         tracing::warn!("{name} failed: running it again with force");
+        self.note(&format!("warning: {name} failed: it runs again with force"));
         match self.scripts.run(name, &arguments, force).await {
             Ok(run) if run.outcome.is_success() => {}
             Ok(run) => {
@@ -222,12 +254,13 @@ impl Runner {
         matches!(holder_of(self.scripts.directories()).await, Occupancy::Free)
     }
 
-    /// Kills the application, without waiting for processes that hang in the file system.
+    /// Kills the application and the helpers, without waiting for processes that hang in the file system.
     pub(super) async fn kill_application(&self) {
         let scripts = Arc::clone(&self.scripts);
         let killed = tokio::task::spawn_blocking(move || {
-            for pair in entered(ScriptState::Wait, ScriptState::Alone) {
-                for run in scripts.cgroup().children_of(pair.start)? {
+            let starts = entered(ScriptState::Wait, ScriptState::Alone).map(|pair| pair.start);
+            for start in starts.chain([PRESTART]) {
+                for run in scripts.cgroup().children_of(start)? {
                     run.kill_now()?;
                 }
             }
@@ -261,21 +294,20 @@ impl Runner {
         !self.scripts.cgroup().is_empty().unwrap_or(false)
     }
 
-    /// Kills all processes of the module; false when some survive.
-    pub(super) async fn kill(&self) -> bool {
-        let killed = self.scripts.cgroup().kill(KILL_DEADLINE).await;
-        if let Err(error) = &killed {
+    /// Kills every process of the module.
+    pub(super) async fn kill(&self) {
+        if let Err(error) = self.scripts.cgroup().kill(KILL_DEADLINE).await {
             tracing::error!(%error, "processes of the module survive");
         }
-        killed.is_ok()
     }
 
     /// Puts a line into the module's log.
     pub(super) fn note(&self, text: &str) {
         let (scripts, text) = (Arc::clone(&self.scripts), text.to_owned());
+        let at = SystemTime::now();
         // Write in the background, because the disk with the log may hang.
         tokio::task::spawn_blocking(move || {
-            if let Err(error) = scripts.note(&text) {
+            if let Err(error) = scripts.note(&text, at) {
                 tracing::warn!(%error, "could not write a line to the module's log");
             }
         });

@@ -12,6 +12,8 @@ use super::*;
 use crate::shell::scripts::test_module::{LOG_BYTES, LONG, Module, eventually};
 
 const APPLICATION: &str = "(while :; do sleep 1; done) & exit 0";
+/// Leaves a process that ends when the test makes the file `end`.
+const HELPER: &str = "(until rm $SAFE/end 2>/dev/null; do sleep 0.01; done) & exit 0";
 
 fn user() -> User {
     User {
@@ -72,7 +74,7 @@ async fn service_beside(module: &Module) -> (PathBuf, Module) {
 /// that runs nowhere does. Method: a process of another control group that has a file of the directory open.
 #[tokio::test]
 async fn regression_the_end_of_a_helper_is_not_the_death_of_a_service() {
-    let Some((module, mut application)) = application("sleep 0.3 & exit 0", "") else {
+    let Some((module, mut application)) = application(HELPER, "") else {
         return;
     };
     let (data, service) = service_beside(&module).await;
@@ -85,6 +87,7 @@ async fn regression_the_end_of_a_helper_is_not_the_death_of_a_service() {
         // The start script would have started the service.
         application.started_at -= LONG;
         assert_eq!(end_of(&mut application).await, ScriptEnd::Started);
+        fs::write(module.folder().join("end"), "").unwrap();
         match end_of(&mut application).await {
             ScriptEnd::Elsewhere(said) => {
                 assert!(lives && said.contains("start_prim (process"), "{said}")
@@ -97,7 +100,7 @@ async fn regression_the_end_of_a_helper_is_not_the_death_of_a_service() {
 /// Goal: the death of an application that runs elsewhere is noticed. Method: as above.
 #[tokio::test]
 async fn regression_a_service_that_runs_elsewhere_is_missed_when_it_has_ended() {
-    let Some((module, mut application)) = application("sleep 0.3 & exit 0", "") else {
+    let Some((module, mut application)) = application(HELPER, "") else {
         return;
     };
     let (data, service) = service_beside(&module).await;
@@ -106,6 +109,7 @@ async fn regression_a_service_that_runs_elsewhere_is_missed_when_it_has_ended() 
     // The start script would have started the service.
     application.started_at -= LONG;
     assert_eq!(end_of(&mut application).await, ScriptEnd::Started);
+    fs::write(module.folder().join("end"), "").unwrap();
     let end = end_of(&mut application).await;
     assert!(matches!(end, ScriptEnd::Elsewhere(_)), "{end:?}");
     service.scripts.cgroup().kill(LONG).await.unwrap();
@@ -318,6 +322,9 @@ async fn a_server_is_prepared_once() {
         if application.prestart() {
             assert_eq!(end_of(&mut application).await, ScriptEnd::Changed);
         }
+        // A role does not try again.
+        application.start(ScriptState::Prim);
+        assert_eq!(end_of(&mut application).await, ScriptEnd::Started);
         assert_eq!(fs::read_to_string(&runs).unwrap().lines().count(), expected);
     }
 }

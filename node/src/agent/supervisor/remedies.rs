@@ -8,6 +8,7 @@ use module::Action;
 use super::super::rebooting::Reboot;
 use super::super::watching::Handler;
 use super::Supervision;
+use crate::core::script_order::StopAction;
 
 /// The part of a rule's action that is left to the agent.
 pub(in crate::agent) enum Remedy {
@@ -33,6 +34,14 @@ impl Supervision<'_> {
         }
         let (action, reason) = handled.or_else(|| self.watching.take_due(now))?;
         let because = format!("{}: {}", reason.label, reason.text);
+        if action == Action::StopStart {
+            self.application.stop_for(StopAction::StopStart);
+        }
+        if matches!(action, Action::Restart | Action::StopStart)
+            && self.watching.may_name_helper(&reason)
+        {
+            self.application.renew_helpers();
+        }
         match action {
             Action::Wait => return None,
             Action::StopStart
@@ -111,8 +120,7 @@ impl Supervision<'_> {
         } else {
             format!("this server does not reboot: {why}")
         };
-        tracing::error!(module = %self.kept.module, "{said}");
-        self.application.note(&said);
+        self.log_error(&said);
         self.say_of_application(None);
         true
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use super::super::other_server::AskServer;
 use super::super::scripts::environment_of;
+use crate::core::right::Right;
 use crate::member;
 use crate::shell::cgroup::{Cgroup, CgroupError};
 use crate::shell::scripts::{ScriptEnvironment, ScriptOutcome, Scripts};
@@ -38,6 +39,8 @@ pub(super) struct ModulePrograms {
     cgroup: Cgroup,
     /// Machines that have an address of this module, although it should be here alone.
     owners: Mutex<BTreeMap<IpAddr, String>>,
+    /// False while this server may serve without a majority.
+    needs_lease: AtomicBool,
 }
 
 impl ModulePrograms {
@@ -56,6 +59,7 @@ impl ModulePrograms {
             log_bytes_max,
             cgroup: cgroup.child(module.as_ref())?,
             owners: Mutex::default(),
+            needs_lease: AtomicBool::new(true),
         })
     }
 
@@ -92,6 +96,12 @@ impl ModulePrograms {
         ask?(Arc::clone(&self.member), record.name.clone(), leader)
             .await?
             .started_unix_ms
+    }
+
+    /// Notes the right of this server to serve.
+    pub(super) fn note_right(&self, right: Right) {
+        self.needs_lease
+            .store(right != Right::Forever, Ordering::Relaxed);
     }
 
     /// Notes which addresses another machine has, too.
@@ -165,6 +175,21 @@ impl checkers::Programs for ModulePrograms {
         });
         Ok(serving
             .any(|each| server.map_or(each.id == me, |place| is_place(place, &record, each, me))))
+    }
+
+    fn knows_module_at(&self, module: &str, server: &str) -> bool {
+        let (state, me) = (self.member.state(), self.member.id());
+        let record = module.parse().ok().and_then(|name| state.outline(&name));
+        record.is_some_and(|record| {
+            state
+                .members
+                .values()
+                .any(|each| is_place(server, &record, each, me))
+        })
+    }
+
+    fn may_serve(&self) -> bool {
+        !self.needs_lease.load(Ordering::Relaxed) || self.member.lease_remaining().is_some()
     }
 
     fn other_owner(&self, address: IpAddr) -> Option<String> {

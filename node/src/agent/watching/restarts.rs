@@ -31,7 +31,7 @@ impl Restarts {
         }
         let tasks = self.tasks.insert(JoinSet::new());
         for checker in checkers {
-            let Probe::Module { name, host } = checker.probe.clone() else {
+            let Probe::Module { name, host, .. } = checker.probe.clone() else {
                 continue;
             };
             let (programs, ask) = (Arc::clone(programs), self.ask.clone());

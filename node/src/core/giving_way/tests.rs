@@ -81,3 +81,45 @@ fn regression_the_role_stays_while_the_other_disk_is_missing_too() {
     story.want(S2, Wanted::Stopped);
     assert_eq!(proposed(&story, S1, READY, None), None);
 }
+
+/// `stop --all --wait` waited in vain, because the record went on naming the primary.
+#[test]
+fn regression_a_primary_without_its_copy_can_be_stopped() {
+    let mut story = Story::mirrored();
+    let module = story.record().name.clone();
+    // `Story::want` would also play the step-down of a healthy primary.
+    let want_stopped = |story: &mut Story, server: ServerId| {
+        let record = story.state.modules.get_mut(&module).unwrap();
+        record.wanted.insert(server, Wanted::Stopped);
+    };
+    want_stopped(&mut story, S1);
+    assert_eq!(stop(&story.state, &module, S1, None), None, "s2 may lead");
+    want_stopped(&mut story, S2);
+    assert_eq!(stop(&story.state, &module, S2, None), None);
+    let mut on_receipt = story.state.clone();
+    let record = on_receipt.modules.get_mut(&module).unwrap();
+    record.received_only.insert(S2);
+    assert_eq!(
+        stop(&on_receipt, &module, S1, None),
+        Some(StoppedRole::Stays)
+    );
+    let Some(StoppedRole::Ends(step_down)) = stop(&story.state, &module, S1, None) else {
+        panic!("no proposal");
+    };
+    story.apply(Command::StepDown(step_down));
+    assert_eq!(story.record().primary, None);
+    assert_eq!(story.record().in_sync, [S1, S2].into());
+}
+
+#[test]
+fn a_stopped_primary_keeps_its_role_while_it_can_count_the_other_copy_again() {
+    let mut story = Story::mirrored();
+    let (module, used) = (story.record().name.clone(), Some(story.record().epoch));
+    story.want(S2, Wanted::Stopped);
+    let record = story.state.modules.get_mut(&module).unwrap();
+    record.wanted.insert(S1, Wanted::Stopped);
+    assert_eq!(
+        stop(&story.state, &module, S1, used),
+        Some(StoppedRole::Stays)
+    );
+}

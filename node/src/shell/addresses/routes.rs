@@ -18,7 +18,7 @@ use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP};
 use super::netlink::Netlink;
 
 /// Marks our routes; no routing daemon uses this number.
-const PROTOCOL: RouteProtocol = RouteProtocol::Other(83);
+pub(super) const PROTOCOL: RouteProtocol = RouteProtocol::Other(83);
 /// The routes of the server change, and an address that expires for a moment takes ours along.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 

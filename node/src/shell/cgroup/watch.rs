@@ -47,6 +47,16 @@ fn is_populated(events: &File) -> bool {
 }
 
 impl Cgroup {
+    /// Returns when no process is left here or below.
+    pub(crate) async fn emptied(&self) -> io::Result<()> {
+        match File::open(self.path.join("cgroup.events")).and_then(register) {
+            Ok(events) => Watch { events }.emptied().await,
+            Err(error) if is_gone(&error) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
     /// Watches this cgroup. `None` when it has no process, or only processes that read the output of a script that has ended.
     ///
     /// # Errors

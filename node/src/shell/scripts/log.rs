@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use super::times;
+
 const PREFIX: &str = "userlog_";
 const SUFFIX: &str = ".ulog";
 /// Stands before the number of a run that began in the same second as another one. No name of a script has it, and it sorts behind the dot.
@@ -72,8 +74,9 @@ impl ScriptLog {
         self.file.try_clone().map(Stdio::from)
     }
 
-    pub(super) fn write_line(&self, text: &str) -> io::Result<()> {
-        (&self.file).write_all(format!("{text}\n").as_bytes())
+    pub(super) fn write_line(&self, text: &str, at: SystemTime) -> io::Result<()> {
+        (&self.file).write_all(format!("{text}\n").as_bytes())?;
+        self.file.set_modified(at)
     }
 
     /// Cuts a file that is over its limit: keeps the first half, with the beginning, and the newest quarter, with the latest events. Lines
@@ -88,6 +91,7 @@ impl ScriptLog {
         let tail_at = length - tail.len() as u64;
         self.file.read_exact_at(&mut tail, tail_at)?;
         self.file.set_len(head)?;
+        times::cut(&self.path, head);
         let cut = format!("\n[sidekick: {} bytes cut here]\n", tail_at - head);
         let mut file = &self.file;
         file.write_all(&[cut.as_bytes(), &tail].concat())?;
@@ -96,7 +100,7 @@ impl ScriptLog {
 }
 
 /// Removes the oldest output files in `directory` to make room for one more of at most `bytes_max`. The newest file of each script stays,
-/// because the application may still write to it, however often a checker reports meanwhile.
+/// because the application may still write to it, however often a checker reports meanwhile. Its length is marked.
 pub(super) fn prune(directory: &Path, bytes_max: u64) -> io::Result<()> {
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
@@ -120,6 +124,9 @@ pub(super) fn prune(directory: &Path, bytes_max: u64) -> io::Result<()> {
         let has_place = index + 1 < FILES_MAX
             && (bytes_max == 0 || bytes <= bytes_max.saturating_mul(FULL_FILES_MAX));
         let is_newest = scripts.insert(script_of(name));
+        if is_newest && *length > 0 {
+            times::mark(&directory.join(name), *length);
+        }
         if has_place || is_newest {
             continue;
         }

@@ -1,0 +1,208 @@
+//! The progress of a reintegration as operators see it, over all its sessions.
+//!
+//! A session that follows a cut compares from the beginning. The figures stand still until it has passed them, and the time left
+//! includes that way.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use fs_mirror::{Progress, ResyncLimit, ResyncPhase};
+
+/// Speed and limit are those of the last samples, which lie at least this far apart.
+const SAMPLE_EVERY: Duration = Duration::from_millis(500);
+const SAMPLES_MAX: usize = 30;
+
+/// What operators see.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct ShownProgress {
+    /// The furthest that any session has come, and the bytes that all of them have sent.
+    pub reached: Progress,
+    /// `None` while the total still grows. 100 only when the copy counts.
+    pub percent: Option<u64>,
+    /// Until the last sync begins; `None` while the total or the speed is not known.
+    pub time_left: Option<Duration>,
+    /// What took most of the time lately.
+    pub limit: Option<ResyncLimit>,
+    /// Sessions that were lost.
+    pub interruptions: u64,
+    /// A session runs.
+    pub has_stream: bool,
+}
+
+/// The running or last reintegration of one tenure.
+#[derive(Debug, Default)]
+pub struct Reintegration {
+    shown: Option<ShownProgress>,
+    sent_before: u64,
+    samples: VecDeque<Progress>,
+}
+
+impl Reintegration {
+    /// Begins one, unless one is under way.
+    pub fn begin(&mut self) {
+        if self
+            .shown
+            .is_none_or(|shown| shown.reached.phase == ResyncPhase::Done)
+        {
+            self.shown = Some(ShownProgress::default());
+        }
+    }
+
+    /// A session has begun that compares.
+    pub fn on_attached(&mut self) {
+        self.begin();
+        self.samples.clear();
+        let shown = self.shown.get_or_insert_default();
+        (self.sent_before, shown.has_stream) = (shown.reached.bytes_sent, true);
+    }
+
+    /// The session has ended with these figures.
+    pub fn on_lost(&mut self, last: Progress) {
+        self.look(last, false);
+        if let Some(shown) = self.shown.as_mut().filter(|shown| shown.has_stream) {
+            shown.interruptions += 1;
+            (shown.has_stream, shown.time_left, shown.limit) = (false, None, None);
+        }
+    }
+
+    /// Takes the figures of the running session. `counts`: the record names the peer.
+    pub fn look(&mut self, now: Progress, counts: bool) -> Option<ShownProgress> {
+        let shown = self.shown.as_mut()?;
+        if !shown.has_stream {
+            return self.shown;
+        }
+        shown.raise(now, self.sent_before);
+        if self
+            .samples
+            .back()
+            .is_none_or(|last| now.elapsed >= last.elapsed + SAMPLE_EVERY)
+        {
+            self.samples.push_back(now);
+        }
+        if self.samples.len() > SAMPLES_MAX {
+            self.samples.pop_front();
+        }
+        let earlier = self.samples.front().filter(|earlier| {
+            now.phase < ResyncPhase::Done && now.elapsed >= earlier.elapsed + SAMPLE_EVERY
+        });
+        shown.limit = earlier.and_then(|earlier| limit(earlier, &now));
+        let comparing = self
+            .samples
+            .iter()
+            .find(|sample| sample.phase == ResyncPhase::Comparing);
+        shown.time_left = comparing.and_then(|earlier| time_left(earlier, &now));
+        if counts && now.phase == ResyncPhase::Done {
+            shown.complete();
+        }
+        self.shown
+    }
+}
+
+impl ShownProgress {
+    fn raise(&mut self, now: Progress, sent_before: u64) {
+        let reached = &mut self.reached;
+        reached.phase = reached.phase.max(now.phase.min(ResyncPhase::Finishing));
+        reached.bytes_total = reached.bytes_total.max(now.bytes_total);
+        reached.bytes_done = reached.bytes_done.max(now.bytes_done);
+        reached.bytes_sent = reached.bytes_sent.max(sent_before + now.bytes_sent);
+        reached.files_total = reached.files_total.max(now.files_total);
+        reached.files_done = reached.files_done.max(now.files_done);
+        if now.phase > ResyncPhase::Examining {
+            reached.is_from_journals = now.is_from_journals;
+        }
+        if now.phase > ResyncPhase::Listing {
+            let percent = now
+                .bytes_done
+                .saturating_mul(100)
+                .checked_div(now.bytes_total);
+            self.percent = self.percent.max(percent.map(|percent| percent.min(99)));
+        }
+    }
+
+    fn complete(&mut self) {
+        let reached = &mut self.reached;
+        reached.phase = ResyncPhase::Done;
+        (reached.bytes_done, reached.files_done) = (reached.bytes_total, reached.files_total);
+        (self.percent, self.has_stream) = (Some(100), false);
+    }
+}
+
+fn limit(earlier: &Progress, now: &Progress) -> Option<ResyncLimit> {
+    let lately = |limit: &ResyncLimit| {
+        now.spent[*limit as usize].saturating_sub(earlier.spent[*limit as usize])
+    };
+    [
+        ResyncLimit::Reading,
+        ResyncLimit::Peer,
+        ResyncLimit::Bandwidth,
+    ]
+    .into_iter()
+    .max_by_key(lately)
+}
+
+fn time_left(earlier: &Progress, now: &Progress) -> Option<Duration> {
+    let took = now.elapsed.saturating_sub(earlier.elapsed);
+    if now.phase != ResyncPhase::Comparing || took < SAMPLE_EVERY {
+        return None;
+    }
+    let left = now.bytes_total.saturating_sub(now.bytes_done);
+    let done = now.bytes_done.saturating_sub(earlier.bytes_done);
+    let ms = (took.as_millis() * u128::from(left)).checked_div(done.into())?;
+    u64::try_from(ms).ok().map(Duration::from_millis)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64, phase: ResyncPhase, bytes_done: u64) -> Progress {
+        let elapsed = Duration::from_secs(seconds);
+        Progress {
+            phase,
+            elapsed,
+            spent: [Duration::ZERO, elapsed, Duration::ZERO],
+            bytes_total: 1000,
+            bytes_done,
+            bytes_sent: bytes_done,
+            ..Progress::default()
+        }
+    }
+
+    #[test]
+    fn a_cut_takes_nothing_back_and_the_time_left_knows_of_it() {
+        let mut meter = Reintegration::default();
+        meter.on_attached();
+        let listing = meter.look(at(1, ResyncPhase::Listing, 100), false).unwrap();
+        assert_eq!((listing.percent, listing.time_left), (None, None));
+        meter.on_lost(at(6, ResyncPhase::Comparing, 600));
+        meter.on_attached();
+        meter.look(at(0, ResyncPhase::Comparing, 0), false);
+        let again = meter
+            .look(at(1, ResyncPhase::Comparing, 100), false)
+            .unwrap();
+        assert_eq!(
+            (
+                again.percent,
+                again.reached.bytes_done,
+                again.reached.bytes_sent
+            ),
+            (Some(60), 600, 700)
+        );
+        assert_eq!(
+            (again.time_left, again.limit),
+            (Some(Duration::from_secs(9)), Some(ResyncLimit::Peer))
+        );
+        let ends = [false, true].map(|counts| {
+            meter
+                .look(at(9, ResyncPhase::Done, 1000), counts)
+                .unwrap()
+                .percent
+        });
+        assert_eq!(ends, [Some(99), Some(100)]);
+        meter.on_attached();
+        assert_eq!(
+            meter.look(Progress::default(), false).unwrap().reached,
+            Progress::default()
+        );
+    }
+}

@@ -1,0 +1,238 @@
+//! The troubles of members and of the LANs between them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::console::v1::Trouble;
+use api::peer::v1::{MemberReport, Room};
+use consensus::state::{Member, ServerId};
+
+use super::{Finding, Findings, Sight, Sign, sentence};
+
+const NO_MAJORITY_DELAY_MS: u64 = 10_000;
+const SERVER_DOWN_DELAY_MS: u64 = 10_000;
+const LAN_SILENT_DELAY_MS: u64 = 30_000;
+/// By this time after its lease a lost server counts as down, so its LANs are not blamed.
+const DECLARED_WITHIN_MS: u64 = 3_000;
+const DAY_MS: u64 = 86_400_000;
+const CERTIFICATE_MS_MIN: u64 = 20 * DAY_MS;
+const SET_ASIDE_MS_MAX: u64 = 7 * DAY_MS;
+const CLUSTER_STATE: &str = "skcli cluster state";
+
+pub(super) fn judge(sight: &Sight<'_>, found: &mut Findings) {
+    if sight.has_majority {
+        found.troubles.extend(silent_lans(sight));
+    } else {
+        let what = sentence("no_majority", &[("member", &sight.name)]);
+        let since = sight
+            .majority_age_ms
+            .map(|age| sight.now_unix_ms.saturating_sub(age));
+        let finding = Finding::new(Sign::Down, &sight.name, what, CLUSTER_STATE);
+        found
+            .troubles
+            .push(finding.after(NO_MAJORITY_DELAY_MS, since));
+    }
+    let members = sight.state.members.values();
+    for member in members.filter(|member| sight.has_majority || member.id == sight.me) {
+        judge_member(sight, member, found);
+    }
+}
+
+fn judge_member(sight: &Sight<'_>, member: &Member, found: &mut Findings) {
+    let name = member.name.as_str();
+    if sight.is_down(member.id) {
+        let what = sentence("server_down", &[("member", name)]);
+        let finding = Finding::new(Sign::AtRisk, name, what, CLUSTER_STATE);
+        found
+            .troubles
+            .push(finding.after(SERVER_DOWN_DELAY_MS, sight.down_since(member.id)));
+    } else if sight.live(member.id).is_none() {
+        found
+            .remarks
+            .push((Sign::Unknown, sentence("not_known", &[("member", name)])));
+    }
+    if let Some(last) = sight.reports.get(&member.id) {
+        found.troubles.extend(disk_full(name, &last.member));
+        found
+            .troubles
+            .extend(certificate_late(name, &last.member, sight.now_unix_ms));
+        found
+            .troubles
+            .extend(set_aside(name, &last.member, sight.now_unix_ms));
+    }
+}
+
+/// The sign of a member, given all troubles.
+pub fn sign_of_member(sight: &Sight<'_>, member: &Member, troubles: &[Trouble]) -> Sign {
+    if sight.is_down(member.id) {
+        Sign::Down
+    } else if sight.live(member.id).is_none() || !sight.has_majority && member.id != sight.me {
+        Sign::Unknown
+    } else if troubles
+        .iter()
+        .any(|each| each.member == member.name.as_str() && each.kind != "one_copy")
+    {
+        Sign::AtRisk
+    } else {
+        Sign::Ready
+    }
+}
+
+fn disk_full(name: &str, report: &MemberReport) -> Option<Finding> {
+    let tight = |room: &Room| {
+        let percent = room
+            .free_bytes
+            .saturating_mul(100)
+            .checked_div(room.free_bytes.saturating_add(room.used_bytes))?;
+        // A small disk that is half empty is not full.
+        (percent < 10 || percent < 50 && room.free_bytes < 1 << 30)
+            .then(|| (percent, room.directory.clone()))
+    };
+    let (percent, directory) = report
+        .disks
+        .as_ref()?
+        .rooms
+        .iter()
+        .filter_map(tight)
+        .min()?;
+    let what = sentence(
+        "disk_full",
+        &[
+            ("member", name),
+            ("percent", &percent.to_string()),
+            ("directory", &directory),
+        ],
+    );
+    Some(Finding::new(
+        Sign::AtRisk,
+        name,
+        what,
+        &format!("df -h    # on {name}"),
+    ))
+}
+
+fn certificate_late(name: &str, report: &MemberReport, now_unix_ms: u64) -> Option<Finding> {
+    let until = report.certificate_until_unix_ms?;
+    let left_ms = until.saturating_sub(now_unix_ms);
+    (left_ms <= CERTIFICATE_MS_MIN).then(|| {
+        let days = (left_ms / DAY_MS).to_string();
+        let what = sentence(
+            "certificate_late",
+            &[
+                ("member", name),
+                ("days", &days),
+                ("until_unix_ms", &until.to_string()),
+            ],
+        );
+        Finding::new(
+            Sign::AtRisk,
+            name,
+            what,
+            &format!("skcli cluster renew    # on {name}"),
+        )
+        .after(0, until.checked_sub(CERTIFICATE_MS_MIN))
+    })
+}
+
+fn set_aside(name: &str, report: &MemberReport, now_unix_ms: u64) -> Vec<Finding> {
+    let mut overdue: BTreeMap<&str, u64> = BTreeMap::new();
+    for set in report.disks.iter().flat_map(|disks| &disks.set_aside) {
+        if now_unix_ms.saturating_sub(set.at_unix_ms) >= SET_ASIDE_MS_MAX {
+            let files = overdue.entry(&set.module).or_default();
+            *files = files.saturating_add(set.files);
+        }
+    }
+    let finding = |(module, files): (&str, u64)| {
+        let what = sentence(
+            "set_aside",
+            &[
+                ("module", module),
+                ("member", name),
+                ("files", &files.to_string()),
+            ],
+        );
+        Finding::new(
+            Sign::AtRisk,
+            &format!("{module}:{name}"),
+            what,
+            &format!("skcli module diverged -m {module}"),
+        )
+    };
+    overdue.into_iter().map(finding).collect()
+}
+
+/// The members that miss each other on one LAN.
+#[derive(Default)]
+struct Silence<'a> {
+    missed: BTreeMap<&'a str, BTreeSet<&'a str>>,
+    longest_ms: u64,
+}
+
+fn silent_lans(sight: &Sight<'_>) -> Vec<Finding> {
+    let up = || {
+        sight
+            .state
+            .members
+            .values()
+            .filter(|member| !member.is_down)
+    };
+    let patience_ms = sight.lease_ms() + DECLARED_WITHIN_MS;
+    let mut lans: BTreeMap<u32, Silence<'_>> = BTreeMap::new();
+    for listener in up() {
+        let hears = sight
+            .live(listener.id)
+            .into_iter()
+            .flat_map(|reported| &reported.member.hears);
+        for hearing in hears.filter(|hearing| hearing.age_ms.is_none_or(|age| age > patience_ms)) {
+            let Some(other) = up().find(|other| other.name.as_str() == hearing.member) else {
+                continue;
+            };
+            let ages = [
+                hearing.age_ms,
+                up_for_ms(sight, listener.id),
+                up_for_ms(sight, other.id),
+            ];
+            let silent_ms = ages
+                .into_iter()
+                .flatten()
+                .min()
+                .unwrap_or(LAN_SILENT_DELAY_MS);
+            if silent_ms > patience_ms {
+                let lan = lans.entry(hearing.lan).or_default();
+                lan.longest_ms = lan.longest_ms.max(silent_ms);
+                for (one, other) in [(listener, other), (other, listener)] {
+                    lan.missed
+                        .entry(one.name.as_str())
+                        .or_default()
+                        .insert(other.name.as_str());
+                }
+            }
+        }
+    }
+    lans.iter()
+        .filter_map(|(lan, silence)| silent_lan(&lan.to_string(), silence, sight.now_unix_ms))
+        .collect()
+}
+
+fn up_for_ms(sight: &Sight<'_>, server: ServerId) -> Option<u64> {
+    Some(
+        sight
+            .now_unix_ms
+            .abs_diff(sight.past.presence_of(server)?.at_unix_ms),
+    )
+}
+
+/// Names the member that misses the most others, because its cable is the first to look at.
+fn silent_lan(lan: &str, silence: &Silence<'_>, now_unix_ms: u64) -> Option<Finding> {
+    let (member, others) = silence
+        .missed
+        .iter()
+        .rev()
+        .max_by_key(|(_, others)| others.len())?;
+    let others = Vec::from_iter(others.iter().copied()).join(", ");
+    let what = sentence(
+        "lan_silent",
+        &[("lan", lan), ("member", member), ("others", &others)],
+    );
+    let since = now_unix_ms.checked_sub(silence.longest_ms);
+    Some(Finding::new(Sign::AtRisk, lan, what, CLUSTER_STATE).after(LAN_SILENT_DELAY_MS, since))
+}

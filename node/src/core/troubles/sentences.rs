@@ -1,0 +1,70 @@
+//! The sentences of troubles and of the headline. Other languages have a pattern for each kind.
+
+use api::console::v1::Sentence;
+
+/// Kind and English pattern. Of two troubles with the same weight, the headline tells the one that comes first here.
+pub(super) const PATTERNS: &[(&str, &str)] = &[
+    ("no_primary", "{module} is down"),
+    (
+        "application_failed",
+        "{module} does not start on {member}: {detail}",
+    ),
+    ("no_majority", "{member} hears no majority"),
+    (
+        "disk_failed",
+        "the disk of {member} failed under {module}: {detail}",
+    ),
+    ("one_copy", "{module} has only one copy, on {holder}"),
+    ("server_down", "{member} is silent"),
+    (
+        "lan_silent",
+        "LAN {lan} is silent between {member} and {others}",
+    ),
+    (
+        "disk_full",
+        "{member} has room for {percent} % more in {directory}",
+    ),
+    (
+        "certificate_late",
+        "the certificate of {member} was not renewed; days until the others refuse it: {days}",
+    ),
+    (
+        "set_aside",
+        "files of {module} that wait for you on {member}: {files}",
+    ),
+    ("not_ready", "{module} is not ready on {member}: {detail}"),
+    ("all_well", "all is well"),
+    ("all_off", "all modules are stopped"),
+    ("no_modules", "no module is installed yet"),
+    ("no_cluster", "{member} belongs to no cluster"),
+    ("unfit", "{member} takes part in nothing: {detail}"),
+    ("took_over", "{member} took over {module} from {from}"),
+    ("starting", "{module} is starting on {member}"),
+    ("stopping", "{module} is stopping on {member}"),
+    ("switching_over", "{module} is switching over to {member}"),
+    (
+        "reintegrating",
+        "the copy of {module} on {member} is being brought up to date",
+    ),
+    (
+        "copy_stopped",
+        "{module} has only one copy, because it is stopped on {member}",
+    ),
+    ("not_known", "{member} does not report"),
+    ("more", "further troubles: {count}"),
+];
+
+/// The sentence of this kind. Text of others goes last in `fields`, so that braces in it stay as they are.
+pub fn sentence(kind: &str, fields: &[(&str, &str)]) -> Sentence {
+    let pattern = PATTERNS.iter().find(|(known, _)| *known == kind);
+    let mut said = Sentence {
+        kind: kind.to_owned(),
+        text: pattern.map_or(kind, |(_, pattern)| pattern).to_owned(),
+        ..Sentence::default()
+    };
+    for &(name, value) in fields {
+        said.text = said.text.replace(&format!("{{{name}}}"), value);
+        said.fields.insert(name.to_owned(), value.to_owned());
+    }
+    said
+}

@@ -1,0 +1,103 @@
+//! Things that only one module of this server may do at a time.
+//!
+//! The agents decide under one lock. So two modules that get their roles from the same entry of the log cannot both find a seat free.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use consensus::state::ModuleName;
+use parking_lot::Mutex;
+
+/// The thing that a seat allows.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Purpose {
+    /// Running an application of this `exclusive` group.
+    Group(String),
+    /// Handing a role to the server that `defaultprim` names.
+    Homecoming,
+}
+
+/// The seats of this server, and who has them.
+#[derive(Clone, Default)]
+pub struct Seats(Arc<Mutex<BTreeMap<Purpose, BTreeSet<ModuleName>>>>);
+
+/// Free again when it is dropped.
+pub struct Seat {
+    seats: Seats,
+    purpose: Purpose,
+    module: ModuleName,
+}
+
+impl Seats {
+    /// Takes a seat; `None`: it is occupied.
+    pub fn take(&self, purpose: Purpose, module: &ModuleName) -> Option<Seat> {
+        self.take_if(purpose, module, BTreeSet::is_empty)
+    }
+
+    /// Takes a seat even if it is occupied, for an application that already ran when it got its group.
+    pub fn share(&self, purpose: Purpose, module: &ModuleName) -> Option<Seat> {
+        self.take_if(purpose, module, |holders| !holders.contains(module))
+    }
+
+    fn take_if(
+        &self,
+        purpose: Purpose,
+        module: &ModuleName,
+        is_free: impl Fn(&BTreeSet<ModuleName>) -> bool,
+    ) -> Option<Seat> {
+        let mut seats = self.0.lock();
+        let holders = seats.entry(purpose.clone()).or_default();
+        is_free(holders).then(|| {
+            holders.insert(module.clone());
+            Seat {
+                seats: self.clone(),
+                purpose,
+                module: module.clone(),
+            }
+        })
+    }
+
+    /// A module that has the seat.
+    pub fn holder(&self, purpose: &Purpose) -> Option<ModuleName> {
+        self.0.lock().get(purpose)?.first().cloned()
+    }
+}
+
+impl Seat {
+    /// The thing that it allows.
+    pub fn purpose(&self) -> &Purpose {
+        &self.purpose
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        self.seats.0.lock().retain(|purpose, holders| {
+            if *purpose == self.purpose {
+                holders.remove(&self.module);
+            }
+            !holders.is_empty()
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seat_is_free_when_its_last_holder_has_left() {
+        let seats = Seats::default();
+        let [shop, mail, wiki] = ["shop", "mail", "wiki"].map(|name| name.parse().unwrap());
+        let group = || Purpose::Group("big".to_owned());
+        let first = seats.take(group(), &shop).unwrap();
+        assert!(seats.take(Purpose::Homecoming, &shop).is_some());
+        assert!(seats.take(group(), &mail).is_none());
+        let second = seats.share(group(), &mail).unwrap();
+        drop(first);
+        assert_eq!(seats.holder(&group()), Some(mail));
+        assert!(seats.take(group(), &wiki).is_none());
+        drop(second);
+        assert!(seats.take(group(), &wiki).is_some());
+    }
+}

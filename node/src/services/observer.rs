@@ -1,0 +1,158 @@
+//! The `Observer` service: the picture of the cluster, the history of this server, and the logs of all.
+//!
+//! Each member keeps its own report (`own`, `disks`) and streams it to the others (`reporter`, `following`). `picture` draws the
+//! overview from them (`views`), and `updates` tells each watcher what has changed for it. All of that runs only while somebody
+//! watches; `recorder` alone runs always.
+
+mod disks;
+mod figures;
+mod following;
+mod own;
+mod picture;
+mod recorder;
+pub(super) mod reporter;
+mod updates;
+mod views;
+
+use std::sync::Arc;
+
+use api::console::v1::observer_server::{Observer, ObserverServer};
+use api::console::v1::{
+    DaemonLogReply, DaemonLogRequest, HistoryReply, HistoryRequest, Login, Noted, ServerLogRequest,
+    Update, WatchRequest,
+};
+use api::peer::v1::reporter_client::ReporterClient;
+use api::v1::{LogLine, LogRequest};
+use consensus::state::ServerId;
+use futures_util::stream::BoxStream;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+
+use super::log;
+use super::lookup::{member_named, require_member};
+use super::refusal::{Refusal, chain};
+use crate::daemon::Daemon;
+use crate::daemon_log;
+use crate::member::Member;
+use crate::on_demand::OnDemand;
+use picture::Picture;
+use recorder::Recorder;
+
+pub(super) struct ObserverService {
+    daemon: Arc<Daemon>,
+    picture: OnDemand<Picture>,
+    recorder: Arc<Recorder>,
+}
+
+impl ObserverService {
+    /// Begins to write the history, so a daemon has one such service.
+    pub(super) fn server(daemon: Arc<Daemon>) -> ObserverServer<Self> {
+        let recorder = Recorder::start(Arc::clone(&daemon));
+        ObserverServer::new(Self {
+            daemon,
+            picture: OnDemand::default(),
+            recorder,
+        })
+    }
+
+    /// A connection to the member of this name; `None` when it is this one.
+    async fn other(&self, name: &str) -> Result<Option<ReporterClient<Channel>>, Refusal> {
+        if name.is_empty() {
+            return Ok(None);
+        }
+        let member = require_member(&self.daemon, log::NO_LOG)?;
+        let server = member_named(&member.state(), log::NO_LOG, name)?;
+        if server == member.id() {
+            return Ok(None);
+        }
+        let channel = dial(&member, server).await.map_err(|error| {
+            Refusal::unavailable(
+                log::NO_LOG,
+                format!("{name} was not reached: {}", chain(error)),
+            )
+            .next("skcli cluster state")
+        })?;
+        Ok(Some(ReporterClient::new(channel)))
+    }
+}
+
+async fn dial(member: &Member, server: ServerId) -> Result<Channel, crate::listener::DialError> {
+    let addresses = member
+        .state()
+        .members
+        .get(&server)
+        .map(|each| each.addresses.clone());
+    member
+        .dialer
+        .channel(server, &addresses.unwrap_or_default())
+        .await
+}
+
+#[tonic::async_trait]
+impl Observer for ObserverService {
+    type WatchStream = BoxStream<'static, Result<Update, Status>>;
+
+    async fn watch(&self, _: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
+        let (daemon, recorder) = (Arc::clone(&self.daemon), Arc::clone(&self.recorder));
+        let pictures = self
+            .picture
+            .subscribe(|publisher| Box::pin(picture::keep_drawn(daemon, recorder, publisher)));
+        Ok(Response::new(updates::stream(pictures)))
+    }
+
+    async fn history(
+        &self,
+        request: Request<HistoryRequest>,
+    ) -> Result<Response<HistoryReply>, Status> {
+        Ok(Response::new(
+            self.recorder.read(request.into_inner()).await?,
+        ))
+    }
+
+    async fn note_login(&self, request: Request<Login>) -> Result<Response<Noted>, Status> {
+        self.recorder.note(request.get_ref());
+        Ok(Response::new(Noted {}))
+    }
+
+    type LogStream = BoxStream<'static, Result<LogLine, Status>>;
+
+    async fn log(
+        &self,
+        request: Request<ServerLogRequest>,
+    ) -> Result<Response<Self::LogStream>, Status> {
+        let ServerLogRequest {
+            module,
+            server,
+            newest,
+            follow,
+        } = request.into_inner();
+        let request = LogRequest {
+            module,
+            newest,
+            follow,
+        };
+        let Some(mut other) = self.other(&server).await? else {
+            return Ok(Response::new(log::here(&self.daemon, request).await?));
+        };
+        let lines = other
+            .log(request)
+            .await
+            .map_err(|status| Refusal::passed_on(log::NO_LOG, &server, &status))?;
+        Ok(Response::new(Box::pin(lines.into_inner())))
+    }
+
+    async fn daemon_log(
+        &self,
+        request: Request<DaemonLogRequest>,
+    ) -> Result<Response<DaemonLogReply>, Status> {
+        let server = request.into_inner().server;
+        let Some(mut other) = self.other(&server).await? else {
+            return Ok(Response::new(DaemonLogReply {
+                lines: daemon_log::lines(),
+            }));
+        };
+        let reply = other.daemon_log(DaemonLogRequest::default()).await;
+        let reply = reply.map_err(|status| Refusal::passed_on(log::NO_LOG, &server, &status))?;
+        Ok(Response::new(reply.into_inner()))
+    }
+}

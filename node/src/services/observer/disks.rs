@@ -1,0 +1,128 @@
+//! Measures the room on the disks of this member, and the files that a force has set aside. While a disk hangs, the last figures stay.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::path::Path;
+use std::sync::Weak;
+use std::time::{Duration, Instant};
+
+use api::peer::v1::{DiskReport, Room, SetAside};
+use fs_mirror::CopyGroup;
+use tokio::sync::{Semaphore, watch};
+
+use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::shell::blocking::blocking;
+
+const MEASURE_EVERY: Duration = Duration::from_secs(10);
+/// Counting reads every name, and its result matters only after days.
+const COUNT_EVERY: Duration = Duration::from_secs(3600);
+
+/// Limits the threads that a hanging disk can hold, however many watchers come and go.
+static MEASURING: Semaphore = Semaphore::const_new(2);
+
+/// For each module, when its sets were counted, and the result.
+type Counted = BTreeMap<String, (Instant, Vec<SetAside>)>;
+type Copies = BTreeMap<String, Weak<CopyGroup>>;
+
+pub(super) async fn keep_measured(
+    daemon: &Daemon,
+    member: &Member,
+    measured: watch::Sender<Option<DiskReport>>,
+) {
+    let mut counted = Counted::new();
+    while let Ok(permit) = MEASURING.acquire().await {
+        let (copies, state_directory, measured) = (
+            copies(daemon, member),
+            member.paths.state(),
+            measured.clone(),
+        );
+        counted = blocking(move || {
+            let _permit = permit;
+            count(&copies, &mut counted);
+            measured.send_replace(Some(DiskReport {
+                rooms: rooms(&state_directory, &copies),
+                set_aside: counted
+                    .values()
+                    .flat_map(|(_, sets)| sets.clone())
+                    .collect(),
+            }));
+            counted
+        })
+        .await;
+        tokio::time::sleep(MEASURE_EVERY).await;
+    }
+}
+
+fn copies(daemon: &Daemon, member: &Member) -> Copies {
+    let state = member.state();
+    let of = |name| Some(daemon.agent(name)?.report().borrow().copies.clone());
+    state
+        .modules
+        .keys()
+        .filter_map(|name| Some((name.to_string(), of(name)?)))
+        .collect()
+}
+
+fn rooms(state_directory: &Path, copies: &Copies) -> Vec<Room> {
+    let mut by_device = BTreeMap::new();
+    by_device.extend(
+        File::open(state_directory)
+            .ok()
+            .and_then(|open| room(state_directory, open.as_fd())),
+    );
+    for group in copies.values().filter_map(Weak::upgrade) {
+        by_device.extend(
+            group
+                .copies()
+                .iter()
+                .filter_map(|copy| room(copy.directory(), copy.root())),
+        );
+    }
+    by_device.into_values().collect()
+}
+
+/// The descriptor of a copy leads below its mount, so the daemon never waits for itself.
+fn room(directory: &Path, open: BorrowedFd<'_>) -> Option<(u64, Room)> {
+    let disk = rustix::fs::fstatvfs(open).ok()?;
+    let room = Room {
+        directory: directory.display().to_string(),
+        used_bytes: disk
+            .f_blocks
+            .saturating_sub(disk.f_bfree)
+            .saturating_mul(disk.f_frsize),
+        free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+    };
+    Some((rustix::fs::fstat(open).ok()?.st_dev, room))
+}
+
+fn count(copies: &Copies, counted: &mut Counted) {
+    counted.retain(|module, _| copies.contains_key(module));
+    for (module, group) in copies {
+        let is_current = counted.get(module).is_some_and(|(at, sets)| {
+            at.elapsed() < COUNT_EVERY && sets.iter().all(|set| Path::new(&set.directory).exists())
+        });
+        if !is_current && let Some(sets) = left_by_force(module, group) {
+            counted.insert(module.clone(), (Instant::now(), sets));
+        }
+    }
+}
+
+fn left_by_force(module: &str, group: &Weak<CopyGroup>) -> Option<Vec<SetAside>> {
+    let aside = group.upgrade()?.aside();
+    let forced = aside
+        .sets(1)
+        .ok()?
+        .into_iter()
+        .filter(|set| !set.is_foreign);
+    let sets = forced.filter_map(|set| {
+        Some(SetAside {
+            module: module.to_owned(),
+            directory: set.directory.display().to_string(),
+            files: set.files_total,
+            at_unix_ms: set.files.first()?.at_unix_ms,
+        })
+    });
+    Some(sets.collect())
+}

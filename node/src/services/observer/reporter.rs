@@ -1,0 +1,96 @@
+//! The `Reporter` service: what this member tells the observers of the others.
+
+use api::console::v1::{DaemonLogReply, DaemonLogRequest};
+use api::peer::v1::reporter_server::Reporter;
+use api::peer::v1::{ModuleReport, Reports, WatchReportsRequest};
+use api::v1::{LogLine, LogRequest};
+use futures_util::stream::{BoxStream, unfold};
+use std::sync::Arc;
+use tonic::{Request, Response, Status};
+
+use super::own;
+use crate::core::troubles::Reported;
+use crate::daemon_log;
+use crate::services::caller::PeerCaller;
+use crate::services::{PeerService, Refusal, log};
+
+#[tonic::async_trait]
+impl Reporter for PeerService {
+    type WatchReportsStream = BoxStream<'static, Result<Reports, Status>>;
+
+    async fn watch_reports(
+        &self,
+        request: Request<WatchReportsRequest>,
+    ) -> Result<Response<Self::WatchReportsStream>, Status> {
+        let caller = self.require_peer(PeerCaller::of(&request)).await?;
+        let start = (
+            own::subscribe(&self.daemon, &self.member),
+            Arc::<Reported>::default(),
+            Arc::clone(&self.member),
+        );
+        let reports = unfold(start, move |(mut own, sent, member)| async move {
+            let now = own.changed().await?;
+            let is_removed = member.state().removed.contains(&caller);
+            (!is_removed).then(|| (Ok(changes(&sent, &now)), (own, now, member)))
+        });
+        Ok(Response::new(Box::pin(reports)))
+    }
+
+    type LogStream = BoxStream<'static, Result<LogLine, Status>>;
+
+    async fn log(&self, request: Request<LogRequest>) -> Result<Response<Self::LogStream>, Status> {
+        self.require_servers(PeerCaller::of(&request)).await?;
+        Ok(Response::new(
+            log::here(&self.daemon, request.into_inner()).await?,
+        ))
+    }
+
+    async fn daemon_log(
+        &self,
+        request: Request<DaemonLogRequest>,
+    ) -> Result<Response<DaemonLogReply>, Status> {
+        self.require_servers(PeerCaller::of(&request)).await?;
+        Ok(Response::new(DaemonLogReply {
+            lines: daemon_log::lines(),
+        }))
+    }
+}
+
+impl PeerService {
+    /// Logs travel between servers alone, because a witness may serve other clusters too.
+    async fn require_servers(&self, caller: PeerCaller) -> Result<(), Refusal> {
+        let caller = self.require_peer(caller).await?;
+        let kind = self
+            .member
+            .state()
+            .members
+            .get(&caller)
+            .map(|each| each.kind);
+        if self.daemon.is_witness || kind != Some(consensus::state::MemberKind::Server) {
+            let why =
+                "a witness neither sends nor gets logs, because it may serve other clusters too";
+            return Err(Refusal::not_now(log::NO_LOG, why));
+        }
+        Ok(())
+    }
+}
+
+fn changes(sent: &Reported, now: &Reported) -> Reports {
+    let changed = now
+        .modules
+        .iter()
+        .filter(|(name, report)| sent.modules.get(*name) != Some(*report));
+    Reports {
+        member: Some(now.member.clone()),
+        modules: changed
+            .map(|(name, report)| (name.clone(), ModuleReport::clone(report)))
+            .collect(),
+        gone: sent
+            .modules
+            .keys()
+            .filter(|name| !now.modules.contains_key(*name))
+            .cloned()
+            .collect(),
+        revision: now.revision,
+    }
+}

@@ -1,0 +1,173 @@
+//! Members and modules as the overview shows them.
+
+use api::console::v1::{MemberView, MirrorFigures, ModuleServer, ModuleView, Trouble};
+use api::v1::ModuleState;
+use consensus::state::{
+    Event, EventKind, FarmRecord, Member, MemberKind, MirrorRecord, Outline, ServerId, Wanted,
+};
+
+use crate::core::farm_table::group_of;
+use crate::core::past::{is_by_daemon, stop_ms};
+use crate::core::troubles::{Sight, Sign, sign_of_member, sign_of_server};
+use crate::services::explain::gap_ms;
+use crate::services::facts;
+use crate::services::state::word;
+
+const PAUSES_MAX: usize = 3;
+
+pub(super) fn members(
+    sight: &Sight<'_>,
+    status: &consensus::Status,
+    troubles: &[Trouble],
+) -> Vec<MemberView> {
+    let view = |each: &Member| {
+        let last = sight.reports.get(&each.id).map(|last| &last.member);
+        MemberView {
+            id: each.id.0,
+            name: each.name.to_string(),
+            sign: sign_of_member(sight, each, troubles).word().to_owned(),
+            is_witness: each.kind == MemberKind::Witness,
+            is_voter: status.voters.contains(&each.id),
+            is_leader: sight.has_majority && status.leader == Some(each.id),
+            is_down: each.is_down,
+            is_drained: sight.state.farms.drained.contains(&each.id),
+            addresses: each.addresses.iter().map(ToString::to_string).collect(),
+            hears: sight
+                .live(each.id)
+                .map(|live| live.member.hears.clone())
+                .unwrap_or_default(),
+            silent_since_unix_ms: sight.silent_since(each.id),
+            certificate_until_unix_ms: last.and_then(|last| last.certificate_until_unix_ms),
+            version: last.map(|last| last.version.clone()).unwrap_or_default(),
+        }
+    };
+    sight.state.members.values().map(view).collect()
+}
+
+pub(super) fn module(
+    sight: &Sight<'_>,
+    record: &Outline,
+    sign: Sign,
+    figures: Option<&MirrorFigures>,
+) -> ModuleView {
+    let farm = sight.state.farm(&record.name);
+    let mut view = ModuleView {
+        name: record.name.to_string(),
+        mode: farm.map_or("mirror", FarmRecord::mode).to_owned(),
+        sign: sign.word().to_owned(),
+        epoch: record.epoch.0,
+        addresses: record.addresses.iter().map(ToString::to_string).collect(),
+        servers: record
+            .hosts()
+            .map(|host| server(sight, record, host))
+            .collect(),
+        stopped: stopped(sight, record, sign).map(facts::event),
+        package_hash: record.package.to_string(),
+        ..ModuleView::default()
+    };
+    if let Some(mirror) = sight.state.modules.get(&record.name) {
+        add_roles(sight, mirror, &mut view);
+        for (host, server) in mirror.hosts().zip(&mut view.servers) {
+            if mirror.primary == Some(host) && host == sight.me {
+                server.figures = figures.cloned();
+            } else if !mirror.in_sync.contains(&host) {
+                server.outdated = sight.past.outdated(&record.name, host).map(facts::event);
+                add_progress(sight, mirror, server);
+            }
+        }
+    }
+    if let Some(farm) = farm.filter(|farm| !farm.is_light && !record.addresses.is_empty()) {
+        add_buckets(farm, &mut view.servers);
+    }
+    view
+}
+
+fn server(sight: &Sight<'_>, record: &Outline, host: ServerId) -> ModuleServer {
+    let report = sight.report(&record.name, host);
+    let shown = report.and_then(|report| report.shown.as_ref());
+    ModuleServer {
+        name: sight.state.name_of(host),
+        sign: sign_of_server(sight, record, host).word().to_owned(),
+        state: word(shown.map_or(ModuleState::Unknown, |shown| shown.state())).to_owned(),
+        wanted: record.wanted_on(host).to_string(),
+        detail: shown
+            .map_or("details not known", |shown| &shown.detail)
+            .to_owned(),
+        takes_clients: report.is_some_and(|report| report.takes_clients),
+        unknown_since_unix_ms: shown
+            .is_none()
+            .then(|| sight.silent_since(host).unwrap_or(sight.now_unix_ms)),
+        checkers_off: shown.is_some_and(|shown| shown.checkers_off),
+        resources: shown
+            .map(|shown| shown.resources.clone())
+            .unwrap_or_default(),
+        ..ModuleServer::default()
+    }
+}
+
+/// The stop of a module that is stopped everywhere. After `stop --all` the secondary records the last stop, but a person has asked.
+fn stopped<'a>(sight: &Sight<'a>, record: &Outline, sign: Sign) -> Option<&'a Event> {
+    if record
+        .hosts()
+        .any(|host| record.wanted_on(host) == Wanted::Started)
+    {
+        return None;
+    }
+    let stops = || sight.past.stops(&record.name).map(|(event, _)| event);
+    stops()
+        .find(|event| sign != Sign::Down && !is_by_daemon(event))
+        .or_else(|| stops().next())
+}
+
+fn add_roles(sight: &Sight<'_>, mirror: &MirrorRecord, view: &mut ModuleView) {
+    let name = |server: &ServerId| sight.state.name_of(*server);
+    let last_move = sight.past.last_move(&mirror.name);
+    let events = sight.past.of_module(&mirror.name);
+    let switchovers = events.filter(|event| {
+        matches!(event.kind, EventKind::SwitchedOver { .. }) && stop_ms(event).is_some()
+    });
+    view.primary = mirror.primary.as_ref().map(name).unwrap_or_default();
+    view.in_sync = mirror.in_sync.iter().map(name).collect();
+    view.directories.clone_from(&mirror.directories);
+    view.last_move = last_move.map(facts::event);
+    view.last_gap_ms = last_move.and_then(|event| gap_ms(sight.state, event));
+    view.pauses_ms = switchovers
+        .filter_map(|event| gap_ms(sight.state, event))
+        .take(PAUSES_MAX)
+        .collect();
+}
+
+/// The primary knows how far the other copy is.
+fn add_progress(sight: &Sight<'_>, mirror: &MirrorRecord, server: &mut ModuleServer) {
+    let primary = mirror
+        .primary
+        .and_then(|primary| sight.report(&mirror.name, primary)?.shown.as_ref());
+    // One that is done is the one before.
+    if let Some(primary) = primary.filter(|_| server.state == word(ModuleState::Second))
+        && primary
+            .reintegration
+            .as_ref()
+            .is_none_or(|progress| progress.phase != "done")
+    {
+        server.reintegration.clone_from(&primary.reintegration);
+        server.reintegration_bytes = primary.resync_bytes_total;
+        server.reintegration_done_bytes = primary.resync_bytes_done;
+    }
+}
+
+/// Group 0 has the packets that no rule names.
+fn add_buckets(farm: &FarmRecord, servers: &mut [ModuleServer]) {
+    let has_groups = farm
+        .servers
+        .values()
+        .any(|each| each.share.powers.len() > 1);
+    let owners = group_of(farm, usize::from(has_groups)).owners;
+    for (each, server) in farm.servers.values().zip(servers) {
+        server.buckets = Some(
+            owners
+                .iter()
+                .map(|owner| u32::from(*owner == Some(each.share.slot)))
+                .sum(),
+        );
+    }
+}
