@@ -2,6 +2,7 @@
 
 pub(crate) mod calling;
 pub(crate) mod cluster;
+pub(crate) mod console;
 pub(crate) mod errd;
 pub(crate) mod farm;
 pub(crate) mod import;
@@ -22,6 +23,7 @@ Exit codes:
   3  the daemon cannot be reached
   4  refused: the cluster's rules or its present state do not allow it
   5  no answer: no majority, or not in time; what was asked may still happen (see: skcli cluster events)
+  6  module verify: the copies differ
   module state -q: STOP 0, WAIT 1, ALONE 2, UP 2, PRIM 3, SECOND 4; 255 when the state is not known
   module get -r: up 0, otherwise 1
 
@@ -65,6 +67,12 @@ impl Args {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
+    /// Whether all is well: one sentence, each trouble with the next command, and a line for each module
+    Status {
+        /// Show each change, until Ctrl-C; with --json one document a line
+        #[arg(long)]
+        watch: bool,
+    },
     /// Members of the cluster and what happened
     Cluster {
         #[command(subcommand)]
@@ -84,6 +92,11 @@ pub(crate) enum Verb {
     Node {
         #[command(subcommand)]
         verb: NodeVerb,
+    },
+    /// The web console: the first login, and its certificate
+    Console {
+        #[command(subcommand)]
+        verb: console::ConsoleVerb,
     },
     /// Run a command of SafeKit, as its users and its scripts type it
     Safekit(Safekit),

@@ -1,6 +1,8 @@
 //! Calls to the daemon over its unix socket.
 
 use crate::failure::Failure;
+use api::console::v1::access_client::AccessClient;
+use api::console::v1::observer_client::ObserverClient;
 use api::v1::cluster_client::ClusterClient;
 use api::v1::farm_client::FarmClient;
 use api::v1::module_client::ModuleClient;
@@ -34,8 +36,17 @@ impl DaemonClient {
         Ok(ClusterClient::new(connect(&self.socket).await?))
     }
 
+    pub(crate) async fn access(&self) -> Result<AccessClient<Channel>, Failure> {
+        Ok(AccessClient::new(connect(&self.socket).await?))
+    }
+
     pub(crate) async fn farm(&self) -> Result<FarmClient<Channel>, Failure> {
         Ok(FarmClient::new(connect(&self.socket).await?))
+    }
+
+    pub(crate) async fn observer(&self) -> Result<ObserverClient<Channel>, Failure> {
+        let client = ObserverClient::new(connect(&self.socket).await?);
+        Ok(client.max_decoding_message_size(REPLY_BYTES_MAX))
     }
 
     pub(crate) async fn module(&self) -> Result<ModuleClient<Channel>, Failure> {

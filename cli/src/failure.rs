@@ -18,6 +18,8 @@ pub(crate) const UNREACHABLE: u8 = 3;
 pub(crate) const REFUSED: u8 = 4;
 /// The change may have been made, or may still be made.
 pub(crate) const NO_ANSWER: u8 = 5;
+/// `module verify` has found differences, and they are still there.
+pub(crate) const DIFFERS: u8 = 6;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
@@ -59,7 +61,10 @@ pub(crate) enum Failure {
     Broken,
     /// The daemon answered with an error.
     #[error("{}", explained.what)]
-    Refused { code: Code, explained: Explained },
+    Refused {
+        code: Code,
+        explained: Box<Explained>,
+    },
 }
 
 impl Failure {
@@ -74,17 +79,17 @@ impl Failure {
             .filter(|explained| !explained.what.is_empty());
         match explained {
             Some(explained) => Failure::Refused {
-                code: status.code(),
-                explained,
+                code: status.code(), explained: Box::new(explained),
             },
             None if is_transport => Failure::Broken,
             None if status.code() == Code::Unimplemented => Failure::Refused {
                 code: status.code(),
-                explained: Explained {
+                explained: Box::new(Explained {
                     what: "the daemon on this server does not know this command".to_owned(),
                     why: "it has not been restarted since the update, so it still runs the earlier release; a restart hands its modules over".to_owned(),
                     next_command: "systemctl restart sidekick".to_owned(),
-                },
+                    ..Explained::default()
+                }),
             },
             None => {
                 let what = if status.message().is_empty() {
@@ -94,12 +99,10 @@ impl Failure {
                 };
                 let explained = Explained {
                     what: what.to_owned(),
-                    why: String::new(),
-                    next_command: String::new(),
+                    ..Explained::default()
                 };
                 Failure::Refused {
-                    code: status.code(),
-                    explained,
+                    code: status.code(), explained: Box::new(explained),
                 }
             }
         }

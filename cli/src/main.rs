@@ -2,7 +2,6 @@
 //!
 //! It decides nothing: most verbs make one call of the administration API, over the unix socket of the daemon, and print
 //! the reply. Each file imports only from files further up in this list:
-//! * `template`: what `module new` begins with
 //! * `args`: what an operator can type, with the help texts
 //! * `failure`: each way to fail, with its exit code
 //! * `render`: replies and failures as text and as JSON; pure functions
@@ -19,7 +18,6 @@ mod output;
 mod package;
 mod render;
 mod safekit;
-mod template;
 mod verbs;
 
 use args::calling::calling_module;
@@ -45,12 +43,14 @@ fn run(args: &Args, output: &Output) -> Result<u8, Failure> {
     let daemon = DaemonClient::at(args.socket());
     match &args.verb {
         Verb::Completions { shell } => output.bytes(&completions(*shell)).map(|()| 0),
+        Verb::Status { watch } => block_on(verbs::status::status(*watch, &daemon, output)),
         Verb::Cluster { verb } => block_on(verbs::cluster::run(verb, &daemon, output)),
         Verb::Module { verb } => block_on(verbs::module::run(verb, &daemon, output)),
         Verb::Farm { verb } => block_on(verbs::farm::run(verb, &daemon, output)),
         Verb::Node {
             verb: NodeVerb::Drain(drain),
         } => block_on(verbs::farm::drain(drain, &daemon, output)),
+        Verb::Console { verb } => block_on(verbs::console::run(verb, &daemon, output)),
         Verb::Safekit(old) => run_safekit(old, args, output),
     }
 }

@@ -48,6 +48,18 @@ impl Output {
         self.bytes(rendered.as_bytes())
     }
 
+    /// As `line`, but on a terminal the text takes the place of the one before.
+    pub(crate) fn screen(
+        &self,
+        json: impl FnOnce() -> Value,
+        text: impl FnOnce() -> String,
+    ) -> Result<(), Failure> {
+        if self.is_coloured && !self.is_json {
+            self.bytes(b"\x1b[H\x1b[J")?;
+        }
+        self.line(json, || text() + "\n")
+    }
+
     /// Removes control characters, because the text may come from scripts or other servers.
     fn dress(&self, text: &str) -> String {
         let clean = render::clean(text);

@@ -3,13 +3,18 @@
 pub(crate) mod check;
 pub(crate) mod cluster;
 pub(crate) mod configuration;
+pub(crate) mod console;
 pub(crate) mod errd;
 pub(crate) mod farm;
 pub(crate) mod json;
 pub(crate) mod module;
+pub(crate) mod placement;
+mod progress;
+pub(crate) mod status;
 mod table;
 pub(crate) mod template;
 mod time;
+pub(crate) mod verification;
 pub(crate) mod watching;
 
 use crate::failure::Failure;

@@ -29,6 +29,9 @@ pub(crate) fn translate(words: &[String], calling: Option<&str>) -> Result<Vec<S
     };
     let (verb, old, given) = find(words).ok_or_else(|| unknown_verb(words))?;
     let module = named(given).or(calling);
+    if words == ["level"] && module.or(hosts).is_none() {
+        return Ok(vec!["--version".to_owned()]);
+    }
     match &verb.answer {
         Answer::Runs(new, takes) => {
             let line = Line { old, new, takes };
@@ -182,20 +185,7 @@ impl Line {
 
 /// The command as a shell reads it.
 pub(crate) fn typed(command: &[String]) -> String {
-    format!("skcli {}", shell_words(command))
-}
-
-/// The words as a shell reads them, with quotes where they are needed.
-pub(crate) fn shell_words(words: &[String]) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
-    let words = words.iter().map(|word| {
-        if !word.is_empty() && word.chars().all(is_plain) {
-            word.clone()
-        } else {
-            format!("'{}'", word.replace('\'', "'\\''"))
-        }
-    });
-    words.collect::<Vec<_>>().join(" ")
+    format!("skcli {}", module::shell_words(command))
 }
 
 #[cfg(test)]

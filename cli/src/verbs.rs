@@ -1,7 +1,9 @@
 //! One function per verb. It makes the call, prints the reply and returns the exit code.
 
+mod asking;
 pub(crate) mod cluster;
 mod configuration;
+pub(crate) mod console;
 mod errd;
 pub(crate) mod farm;
 mod import;
@@ -9,4 +11,5 @@ mod local;
 pub(crate) mod module;
 mod new;
 mod state;
+pub(crate) mod status;
 mod watching;

@@ -24,6 +24,8 @@ pub(crate) enum ClusterVerb {
     Set(Set),
     /// Members, who leads, who hears whom
     State,
+    /// What each server carries, what it would carry after the loss of another one, and what would not suffice
+    Plan,
     /// What happened, newest last
     Events(Events),
 }
@@ -62,8 +64,13 @@ pub(crate) struct Join {
     pub(crate) address: String,
     /// From `skcli cluster token` on a member
     pub(crate) token: String,
-    #[command(flatten)]
-    pub(crate) me: Me,
+    /// Name of this server [default: its host name]
+    #[arg(long, value_name = "NAME", value_parser = member_name)]
+    pub(crate) server: Option<String>,
+    /// HOST:PORT of this server, once per LAN, in the same order on all servers [default: the address from which it reaches
+    /// that member, port 9453]
+    #[arg(long = "address", value_name = "HOST:PORT", value_delimiter = ',')]
+    pub(crate) addresses: Vec<String>,
     /// Take the place of this member, which is gone for good: its copies are made anew here
     #[arg(long, value_name = "NAME", value_parser = member_name)]
     pub(crate) replaces: Option<String>,

@@ -50,10 +50,16 @@ pub(crate) enum ModuleVerb {
     Log(Log),
     /// Put a line into the log of a module, on this server
     Note(Note),
+    /// Run the script state, level or confcheck of a module on this server; exits with 1 when it fails
+    Ask(Ask),
     /// Why the roles are as they are: each change, what led to it, what it cost
     Explain(Named),
     /// Files that were set aside, on both servers: what a force gave up, and what somebody changed beside replication
     Diverged(Diverged),
+    /// Compare both copies while the application runs; exits with 6 when they differ
+    Verify(Verify),
+    /// Reintegrate the secondary by a whole comparison, without the journals; it cannot take over meanwhile
+    Resync(Waited),
     /// Make the directory of a module from a template; needs no cluster
     New(New),
     /// Check a userconfig.xml, a package or a directory; needs no cluster
@@ -85,6 +91,12 @@ pub(crate) struct State {
     // People who know SafeKit type -lq.
     #[arg(short = 'q', long, short_alias = 'l', overrides_with = "quiet")]
     pub(crate) quiet: bool,
+    /// Add what the script bin/state of the module prints on this server
+    #[arg(short = 'v', long, conflicts_with = "quiet")]
+    pub(crate) verbose: bool,
+    /// Show it anew every second, until Ctrl-C; with --json one document a line
+    #[arg(long, conflicts_with_all = ["quiet", "verbose"])]
+    pub(crate) watch: bool,
     /// With -q: of this server [default: the one that answers]
     #[arg(long, value_name = "NAME", value_parser = member_name, requires = "quiet")]
     pub(crate) server: Option<String>,
@@ -142,6 +154,15 @@ pub(crate) struct Checkers {
     /// Say what would be done and what it risks, do nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Ask {
+    /// The script in bin/
+    #[arg(value_parser = module::ASKED_SCRIPTS)]
+    pub(crate) script: String,
+    #[command(flatten)]
+    pub(crate) name: Calling,
 }
 
 #[derive(Debug, Args)]
@@ -324,6 +345,15 @@ impl Config {
     }
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct Verify {
+    #[command(flatten)]
+    pub(crate) change: Change,
+    /// Make the secondary equal to the primary, and set its differing files aside
+    #[arg(long)]
+    pub(crate) repair: bool,
+}
+
 /// A change that may take long.
 #[derive(Debug, Args)]
 pub(crate) struct Waited {
@@ -332,6 +362,9 @@ pub(crate) struct Waited {
     /// Wait until it is done, at most so many seconds
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "0", hide_default_value = true)]
     pub(crate) wait: u64,
+    /// Refuse when the module is at another epoch than this one, which `module state` has shown
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) expect_epoch: Option<u64>,
 }
 
 /// A change on one server of the module, or on all.
@@ -352,7 +385,7 @@ pub(crate) struct Prim {
     #[command(flatten)]
     pub(crate) placed: Placed,
     /// Give up every acknowledged write that this copy lacks. Without --epoch and --reason: only show what that means
-    #[arg(long)]
+    #[arg(long, conflicts_with = "expect_epoch")]
     pub(crate) force: bool,
     /// With --force: the epoch as `module state` shows it now
     #[arg(long, value_name = "N", requires = "force")]

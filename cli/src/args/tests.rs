@@ -2,7 +2,6 @@
 
 use super::Args;
 use clap::CommandFactory;
-use clap::error::ContextKind;
 use std::path::{Path, PathBuf};
 
 #[test]
@@ -12,7 +11,9 @@ fn the_command_line_is_consistent() {
 
 /// Verbs that change nothing, or only add a line to a log. Every other verb needs `--dry-run`, and a case in `testbed/src/scenario/dry_runs.rs`.
 const READ_ONLY: &[&str] = &[
+    "status",
     "cluster state",
+    "cluster plan",
     "cluster events",
     "farm state",
     "farm explain",
@@ -21,6 +22,7 @@ const READ_ONLY: &[&str] = &[
     "module resources",
     "module rules",
     "module note",
+    "module ask",
     "module log",
     "module explain",
     "module check",
@@ -118,10 +120,11 @@ fn unknown_word(line: &str, at: usize) -> Option<String> {
         .map(|option| format!("--{option}"))
 }
 
-/// True when clap would ask "did you mean module?".
+/// True for a word that begins like a verb. Clap's own suggestions go too far: they take "that" for "status".
 fn resembles_a_group(word: &str) -> bool {
-    let parsed = Args::command().try_get_matches_from(["skcli", word]);
-    parsed.is_err_and(|error| error.get(ContextKind::SuggestedSubcommand).is_some())
+    Args::command()
+        .get_subcommands()
+        .any(|verb| verb.get_name().get(..4) == word.get(..4))
 }
 
 #[test]
@@ -133,6 +136,7 @@ fn misspelt_commands_are_found_and_sentences_are_not() {
         "the verbs of `skcli module`",
         "skcli finds the daemon",
         "what skcli has to say",
+        "the command of skcli that it stands for",
     ] {
         assert_eq!(unknown(good), None, "{good}");
     }
@@ -158,6 +162,7 @@ fn regression_every_command_that_people_are_told_to_type_exists() {
     }
     // This file has misspelt commands on purpose.
     files.retain(|file| !file.ends_with("cli/src/args/tests.rs"));
+    files.retain(|file| !file.starts_with(workspace.join("docs/pictures")));
     let mut commands = 0;
     for file in files {
         let text = std::fs::read_to_string(&file).unwrap();

@@ -52,6 +52,12 @@ pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
             "a primary that was stopped or lost, once it is in sync again (defaultprim)".to_owned(),
         );
     }
+    if let Some(group) = &configuration.service.exclusive {
+        line(
+            "exclusive",
+            format!("a server runs one module of the group {group} at most"),
+        );
+    }
     if configuration.service.reboots {
         line(
             "reboots",

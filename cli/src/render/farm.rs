@@ -3,9 +3,7 @@
 use super::module::status;
 use super::table::table;
 use super::time::{age, old};
-use api::v1::{
-    ChangeReply, FarmAnswer, FarmReply, FilterReply, GroupReply, ServerModuleReply, ShareReply,
-};
+use api::v1::{FarmAnswer, FarmReply, FilterReply, GroupReply, ServerModuleReply, ShareReply};
 use serde_json::{Value, json};
 
 const BUCKETS: u32 = 1024;
@@ -136,8 +134,4 @@ pub(crate) fn answers_json(answers: &[FarmAnswer]) -> Value {
         })
     };
     json!({ "answers": answers.iter().map(answer).collect::<Value>() })
-}
-
-pub(crate) fn drain_json(is_dry_run: bool, reply: &ChangeReply) -> Value {
-    json!({ "dry_run": is_dry_run, "lines": reply.lines })
 }

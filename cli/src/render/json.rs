@@ -2,13 +2,13 @@
 
 use super::check::{Checked, Packed, hex};
 use super::module::{quality_word, state_word};
-use crate::template::{Template, Word};
 use api::v1::{
     ChangeReply, ClusterStateReply, ConfigurationReply, CopyPlace, CreateTokenReply, DivergedFile,
     DivergedReply, DivergedSet, EventReply, ExplainReply, InitReply, InitRequest, InstallReply,
     JoinReply, JoinRequest, LogLine, MemberReply, ModuleState, ModuleStateReply, ServerModuleReply,
 };
 use module::Package;
+use module::template::{Template, Word};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -135,9 +135,15 @@ fn server(server: &ServerModuleReply) -> Value {
         "quality": quality_word(server.quality()),
         "wanted": server.wanted,
         "checkers_off": server.checkers_off,
+        "drained": server.drained,
+        "excluded_by": server.excluded_by,
+        "beside": server.beside,
         "copy": copy_word(server.copy()),
         "detail": server.detail,
         "report_age_ms": age_or_null(server.report_age_ms),
+        "reintegration": server.reintegration.as_ref().map(super::progress::json),
+        "verification": server.verification.as_ref().map(super::verification::figures_json),
+        "verifying": server.verifying.as_ref().map(super::verification::figures_json),
         "resync_bytes_total": server.resync_bytes_total,
         "resync_bytes_done": server.resync_bytes_done,
         "resync_bytes_sent": server.resync_bytes_sent,
@@ -287,4 +293,8 @@ pub(crate) fn made(directory: &Path, files: &[&str], next: &[String; 2]) -> Valu
 
 pub(crate) fn packed(packed: &Packed<'_>) -> Value {
     json!({ "file": packed.file.display().to_string(), "bytes": packed.bytes, "package_hash": hex(packed.hash) })
+}
+
+pub(crate) fn lines(is_dry_run: bool, reply: &ChangeReply) -> Value {
+    json!({ "dry_run": is_dry_run, "lines": reply.lines })
 }

@@ -99,13 +99,36 @@ pub(crate) fn state(reply: &ModuleStateReply) -> String {
         ));
     }
     text.push('\n');
-    let rows = reply.servers.iter().map(server_row).collect();
-    text.push_str(&table(
-        &["SERVER", "STATE", "WANTED", "DETAIL", "COPIED", "REPORTED"],
-        rows,
-    ));
+    let mut rows: Vec<_> = reply.servers.iter().map(server_row).collect();
+    let mut head = vec!["SERVER", "STATE", "WANTED", "DETAIL", "COPIED", "REPORTED"];
+    if !has_roles(&reply.mode) {
+        const COPIED: usize = 4;
+        head.remove(COPIED);
+        for row in &mut rows {
+            row.remove(COPIED);
+        }
+    }
+    text.push_str(&table(&head, rows));
+    text.extend(reply.servers.iter().filter_map(super::progress::line));
+    text.extend(reply.servers.iter().filter_map(second_module));
+    text.push_str(&super::verification::in_state(reply));
     text.push_str(&switched_off(reply));
     text
+}
+
+/// Whether a server that runs another mirror takes this one too.
+fn second_module(server: &ServerModuleReply) -> Option<String> {
+    let name = &server.server;
+    match (&server.excluded_by, server.beside.as_slice()) {
+        (Some(other), _) => Some(format!(
+            "WARN {name} refuses this module while it runs {other} (exclusive)\n"
+        )),
+        (None, []) => None,
+        (None, others) => Some(format!(
+            "{name} would take this module beside {}\n",
+            others.join(", ")
+        )),
+    }
 }
 
 fn acknowledgement(ack: &str) -> &str {
@@ -153,10 +176,10 @@ pub(crate) fn list(modules: &[ModuleStateReply]) -> String {
         return NO_MODULES.to_owned();
     }
     let rows = modules.iter().map(|module| {
-        let servers = module
-            .servers
-            .iter()
-            .map(|server| format!("{} {}", server.server, status(server)));
+        let servers = module.servers.iter().map(|server| {
+            let drained = if server.drained { " drained" } else { "" };
+            format!("{} {}{drained}", server.server, status(server))
+        });
         let role = |text: String| {
             if has_roles(&module.mode) {
                 text
@@ -224,7 +247,7 @@ pub(crate) fn log_line(line: &LogLine) -> String {
     format!(
         "{}  {:5}  {script}{}\n",
         moment(line.at_unix_ms),
-        line.level.to_uppercase(),
+        line.level.replace("warning", "warn").to_uppercase(),
         line.text.replace('\n', " ")
     )
 }

@@ -1,6 +1,6 @@
 //! Results of `module new`, for people.
 
-use crate::template::{Template, Word};
+use module::template::{Template, Word};
 use std::path::Path;
 
 /// The templates with their words.

@@ -296,16 +296,22 @@ fn json_names_are_stable() {
     assert_eq!(server["state"], "SECOND");
     assert_eq!(server["quality"], "Transient");
     let expected = [
+        "beside",
         "checkers_off",
         "copy",
         "detail",
+        "drained",
+        "excluded_by",
         "quality",
+        "reintegration",
         "report_age_ms",
         "resync_bytes_done",
         "resync_bytes_sent",
         "resync_bytes_total",
         "server",
         "state",
+        "verification",
+        "verifying",
         "wanted",
     ];
     assert_eq!(names(server).unwrap(), expected);
@@ -358,4 +364,17 @@ fn colours_do_not_move_columns() {
         plain = plain.replace(code, "");
     }
     assert_eq!(plain, text);
+}
+
+#[test]
+fn a_farm_shows_drained_servers_and_copies_nothing() {
+    let mut servers = ["s1", "s2"].map(|name| server(name, ModuleState::Up, Quality::Ready, ""));
+    servers[0].drained = true;
+    let farm = ModuleStateReply {
+        mode: "farm".to_owned(),
+        servers: servers.into(),
+        ..ModuleStateReply::default()
+    };
+    assert!(module::state(&farm).contains("DETAIL  REPORTED"));
+    assert!(module::list(&[farm]).contains("s1 UP (Ready) drained, s2 UP (Ready)  "));
 }

@@ -61,7 +61,7 @@ use Takes::{Always, Class, Everywhere, File, Flag, Module, Not, Placed, Text, Va
 const WHO: Takes = Value("-i", "-i", "WHO");
 const NO_FULLSYNC: Takes = Not(
     "fullsync",
-    "a reintegration compares whole trees, so it finds every difference by itself",
+    "leave it out, then type skcli module resync, which compares everything without the journals",
 );
 
 const fn verb(old: &'static [&'static str], answer: Answer) -> Verb {
@@ -150,12 +150,7 @@ pub(super) const TABLE: &[Verb] = &[
         &["state"],
         Runs(
             "module state",
-            &[
-                Module,
-                Flag("-lq", "-q"),
-                Not("-v", "`skcli module resources` shows what is watched"),
-                Everywhere,
-            ],
+            &[Module, Flag("-lq", "-q"), Flag("-v", "-v"), Everywhere],
         ),
     ),
     verb(
@@ -272,13 +267,7 @@ pub(super) const TABLE: &[Verb] = &[
         ),
     ),
     verb(&["confinfo"], Runs("module config --history", &[Module])),
-    verb(
-        &["confcheck"],
-        Type(
-            "skcli module check DIRECTORY",
-            "it checks files before they are installed",
-        ),
-    ),
+    verb(&["confcheck"], Runs("module ask confcheck", &[Module])),
     // Cluster
     verb(&["cluster state"], Runs("cluster state", &[Everywhere])),
     verb(
@@ -317,7 +306,10 @@ pub(super) const TABLE: &[Verb] = &[
             "webserver",
             "webservercfg",
         ],
-        Needless("there is no web server: skcli talks to the daemon of its own server"),
+        Type(
+            "systemctl status sidekick-console",
+            "the web console is a unit of its own, and `skcli console open` lets you in",
+        ),
     ),
     verb(
         &["errd on", "checker on"],
@@ -360,15 +352,24 @@ pub(super) const TABLE: &[Verb] = &[
         Runs("module failures --reset", &[Module, WHO]),
     ),
     // Replication
+    verb(&["rfsverify"], Runs("module verify", &[Module])),
+    verb(&["rfssync full"], Runs("module resync", &[Module])),
     verb(
-        &["rfsverify", "rfsdiff", "rfssync"],
-        Needless("a server that returns compares whole trees and copies what differs"),
+        &["rfssync"],
+        Type(
+            "skcli module resync -m NAME",
+            "it compares everything and sends what differs, also to a copy that was filled from a backup",
+        ),
+    ),
+    verb(
+        &["rfsdiff"],
+        Type(
+            "skcli module state -m NAME --watch",
+            "it shows the files, the bytes and the time left once the secondary is started",
+        ),
     ),
     // Product
-    verb(
-        &["level"],
-        Type("skcli --version", "modules have no version"),
-    ),
+    verb(&["level"], Runs("module ask level", &[Module])),
     verb(
         &["shutdown"],
         Type(
@@ -383,8 +384,8 @@ pub(super) const TABLE: &[Verb] = &[
     verb(
         &["notification"],
         Type(
-            "skcli cluster events --follow --json",
-            "Sidekick sends no mail, but a program can read the events as they happen",
+            "skcli console open",
+            "the console sends mail; set that up under Notifications",
         ),
     ),
     verb(

@@ -106,11 +106,6 @@ fn what_has_no_translation_is_refused_and_never_guessed() {
             "skcli module swap --help",
         ),
         (
-            "state -v",
-            "\"-v\" of SafeKit's \"state\" has no translation, and nothing was done",
-            "skcli module state --help",
-        ),
-        (
             "set -r custom.x -v up -n",
             "\"-n\" of SafeKit's \"set\" has no translation, and nothing was done",
             "skcli module set --help",

@@ -9,10 +9,11 @@ use crate::confirm::confirm;
 use crate::connection::{DaemonClient, answer};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::render::{cluster as text, json};
+use crate::render::{cluster as text, json, placement};
 use api::v1::{
-    ChangeReply, ClusterStateRequest, CreateTokenRequest, EventsRequest, InitRequest, JoinRequest,
-    LeaseProfile, LeaveRequest, RemoveRequest, RenewCertificateRequest, SetMemberRequest,
+    ChangeReply, ClusterPlanRequest, ClusterStateRequest, CreateTokenRequest, EventsRequest,
+    InitRequest, JoinRequest, LeaseProfile, LeaveRequest, RemoveRequest, RenewCertificateRequest,
+    SetMemberRequest,
 };
 use std::fs;
 use tokio_stream::StreamExt;
@@ -37,6 +38,7 @@ pub(crate) async fn run(
         ClusterVerb::Renew(args) => renew(args, daemon, output).await,
         ClusterVerb::Set(args) => set(args, daemon, output).await,
         ClusterVerb::State => state(daemon, output).await,
+        ClusterVerb::Plan => plan(daemon, output).await,
         ClusterVerb::Events(args) => events(args, daemon, output).await,
     }
 }
@@ -79,8 +81,8 @@ async fn join(args: &Join, daemon: &DaemonClient, output: &Output) -> Result<u8,
     let request = JoinRequest {
         address: checked_address(&args.address)?,
         token: args.token.clone(),
-        server: server_name(args.me.server.as_deref())?,
-        addresses: checked_addresses(&args.me.addresses)?,
+        server: server_name(args.server.as_deref())?,
+        addresses: checked_addresses(&args.addresses)?,
         replaces: args.replaces.clone().unwrap_or_default(),
         accept_loss: args.accept_loss,
         author: author(),
@@ -169,6 +171,11 @@ async fn set(args: &Set, daemon: &DaemonClient, output: &Output) -> Result<u8, F
 async fn state(daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
     let reply = answer(0, daemon.cluster().await?.state(ClusterStateRequest {})).await?;
     output.answer(|| json::cluster(&reply), || text::state(&reply))
+}
+
+async fn plan(daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
+    let reply = answer(0, daemon.cluster().await?.plan(ClusterPlanRequest {})).await?;
+    output.answer(|| placement::json(&reply), || placement::text(&reply))
 }
 
 async fn events(args: &Events, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {

@@ -47,6 +47,7 @@ pub(super) async fn config(
         version: args.restore.unwrap_or(0),
         dry_run: args.dry_run,
         author: author(),
+        replaces_hash: String::new(),
     };
     configure(request, daemon, output).await
 }

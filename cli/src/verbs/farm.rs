@@ -81,7 +81,7 @@ pub(crate) async fn drain(
     };
     let reply = answer(request.wait_s, daemon.farm().await?.drain(request)).await?;
     output.answer(
-        || farm::drain_json(args.dry_run, &reply),
+        || json::lines(args.dry_run, &reply),
         || text::change(args.dry_run, &reply),
     )
 }

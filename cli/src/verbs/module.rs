@@ -1,20 +1,22 @@
 //! The verbs of `skcli module`.
 
-use super::{configuration, errd, local, new, state, watching};
+use super::{asking, configuration, errd, local, new, state, watching};
 use crate::args::module::{
-    Change, Diverged, Install, Log, ModuleVerb, Named, Placed, Prim, Waited,
+    Change, Diverged, Install, Log, ModuleVerb, Named, Placed, Prim, Verify, Waited,
 };
 use crate::author::author;
 use crate::connection::{DaemonClient, PACKAGE_WAIT_S, answer};
-use crate::failure::{Failure, REFUSED};
+use crate::failure::{DIFFERS, Failure, REFUSED};
 use crate::output::Output;
 use crate::package;
-use crate::render::{json, module as text};
+use crate::render::{json, module as text, verification};
+use api::console::v1::DaemonLogRequest;
 use api::v1::{
     ChangeReply, DiscardDivergedRequest, DivergedRequest, ForceRequest, InstallRequest, LogRequest,
-    ModuleListRequest, ModuleRequest,
+    ModuleListRequest, ModuleRequest, VerifyRequest,
 };
 use tokio_stream::StreamExt;
+use tonic::Code;
 
 /// A server may take this long to read, or to remove, the files that it set aside.
 const DIVERGED_WAIT_S: u64 = 60;
@@ -44,9 +46,12 @@ pub(crate) async fn run(
         ModuleVerb::Errd(args) => errd::errd(args, daemon, output).await,
         ModuleVerb::Failures(args) => errd::failures(args, daemon, output).await,
         ModuleVerb::Note(args) => watching::note(args, daemon, output).await,
+        ModuleVerb::Ask(args) => asking::ask(args, daemon, output).await,
         ModuleVerb::Log(args) => log(args, daemon, output).await,
         ModuleVerb::Explain(args) => explain(args, daemon, output).await,
         ModuleVerb::Diverged(args) => diverged(args, daemon, output).await,
+        ModuleVerb::Verify(args) => verify(args, daemon, output).await,
+        ModuleVerb::Resync(args) => resync(args, daemon, output).await,
         ModuleVerb::New(args) => new::new(args, output),
         ModuleVerb::Check(args) => local::check(args, output),
         ModuleVerb::Pack(args) => local::pack(args, output),
@@ -87,13 +92,13 @@ async fn list(daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
 }
 
 async fn start(args: &Placed, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = placed_request(args);
+    let request = placed_request(args, daemon).await?;
     let reply = answer(request.wait_s, daemon.module().await?.start(request)).await?;
     changed(&args.waited.change, &reply, output)
 }
 
 async fn stop(args: &Placed, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let mut request = placed_request(args);
+    let mut request = placed_request(args, daemon).await?;
     // The state names a script that stops a module, also one that does not name itself.
     if let Ok(script) = std::env::var("SK_SCRIPT")
         && !request.from_script
@@ -105,13 +110,13 @@ async fn stop(args: &Placed, daemon: &DaemonClient, output: &Output) -> Result<u
 }
 
 async fn restart(args: &Waited, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = waited_request(args);
+    let request = waited_request(args, daemon).await?;
     let reply = answer(request.wait_s, daemon.module().await?.restart(request)).await?;
     changed(&args.change, &reply, output)
 }
 
 async fn swap(args: &Waited, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = waited_request(args);
+    let request = waited_request(args, daemon).await?;
     let reply = answer(request.wait_s, daemon.module().await?.swap(request)).await?;
     changed(&args.change, &reply, output)
 }
@@ -120,7 +125,7 @@ async fn prim(args: &Prim, daemon: &DaemonClient, output: &Output) -> Result<u8,
     if args.force {
         return force(args, daemon, output).await;
     }
-    let request = placed_request(&args.placed);
+    let request = placed_request(&args.placed, daemon).await?;
     let reply = answer(request.wait_s, daemon.module().await?.prim(request)).await?;
     changed(&args.placed.waited.change, &reply, output)
 }
@@ -157,13 +162,13 @@ async fn force(args: &Prim, daemon: &DaemonClient, output: &Output) -> Result<u8
 }
 
 async fn second(args: &Placed, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = placed_request(args);
+    let request = placed_request(args, daemon).await?;
     let reply = answer(request.wait_s, daemon.module().await?.second(request)).await?;
     changed(&args.waited.change, &reply, output)
 }
 
 async fn place(args: &Placed, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = placed_request(args);
+    let request = placed_request(args, daemon).await?;
     let reply = answer(request.wait_s, daemon.module().await?.place(request)).await?;
     changed(&args.waited.change, &reply, output)
 }
@@ -223,6 +228,46 @@ async fn diverged(args: &Diverged, daemon: &DaemonClient, output: &Output) -> Re
     )
 }
 
+/// Has no deadline, because it reads every byte of both copies.
+async fn verify(args: &Verify, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
+    let ModuleRequest {
+        module,
+        dry_run,
+        author,
+        ..
+    } = request(&args.change);
+    let request = VerifyRequest {
+        module: module.clone(),
+        repair: args.repair,
+        dry_run,
+        author,
+    };
+    let mut client = daemon.module().await?;
+    output.hint(&format!(
+        "comparing; skcli module state -m {module} shows how far it is"
+    ));
+    let reply = client
+        .verify(request)
+        .await
+        .map_err(Failure::from_status)?
+        .into_inner();
+    output.answer(
+        || verification::json(&module, &reply),
+        || verification::text(&module, &reply),
+    )?;
+    Ok(if verification::is_equal(&reply) {
+        0
+    } else {
+        DIFFERS
+    })
+}
+
+async fn resync(args: &Waited, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
+    let request = waited_request(args, daemon).await?;
+    let reply = answer(request.wait_s, daemon.module().await?.resync(request)).await?;
+    changed(&args.change, &reply, output)
+}
+
 /// The request of a verb that acts at once, and on no particular server.
 fn request(change: &Change) -> ModuleRequest {
     ModuleRequest {
@@ -232,27 +277,52 @@ fn request(change: &Change) -> ModuleRequest {
         author: change.by.clone().unwrap_or_else(author),
         wait_s: 0,
         from_script: change.by.is_some() && std::env::var("SK_MODULE").is_ok(),
+        ..ModuleRequest::default()
     }
 }
 
-fn waited_request(waited: &Waited) -> ModuleRequest {
-    ModuleRequest {
+async fn waited_request(waited: &Waited, daemon: &DaemonClient) -> Result<ModuleRequest, Failure> {
+    if waited.expect_epoch.is_some() {
+        require_epoch_check(daemon).await?;
+    }
+    Ok(ModuleRequest {
         wait_s: waited.wait,
+        expected_epoch: waited.expect_epoch.unwrap_or(0),
         ..request(&waited.change)
+    })
+}
+
+/// A daemon without the service `Observer` ignores an expected epoch. The call that finds this out needs no disk and no majority.
+async fn require_epoch_check(daemon: &DaemonClient) -> Result<(), Failure> {
+    let mut observer = daemon.observer().await?;
+    match answer(0, observer.daemon_log(DaemonLogRequest::default())).await {
+        Err(Failure::Refused {
+            code: Code::Unimplemented,
+            mut explained,
+        }) => {
+            explained.what = "nothing was done: the daemon does not know --expect-epoch".to_owned();
+            Err(Failure::Refused {
+                code: Code::FailedPrecondition,
+                explained,
+            })
+        }
+        // The verb itself explains any other refusal better.
+        Ok(_) | Err(Failure::Refused { .. }) => Ok(()),
+        Err(failure) => Err(failure),
     }
 }
 
 /// The daemon reads the server "*" as all servers of the module, and "" as the one that answers.
-fn placed_request(placed: &Placed) -> ModuleRequest {
+async fn placed_request(placed: &Placed, daemon: &DaemonClient) -> Result<ModuleRequest, Failure> {
     let server = if placed.all {
         "*"
     } else {
         placed.server.as_deref().unwrap_or_default()
     };
-    ModuleRequest {
+    Ok(ModuleRequest {
         server: server.to_owned(),
-        ..waited_request(&placed.waited)
-    }
+        ..waited_request(&placed.waited, daemon).await?
+    })
 }
 
 /// Prints the answer to a change, or to its dry run.

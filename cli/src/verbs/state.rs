@@ -9,6 +9,8 @@ use api::v1::{
     ClusterStateRequest, ModuleListRequest, ModuleState, ModuleStateReply, ModuleStateRequest,
 };
 
+const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
+
 pub(super) async fn state(
     args: &State,
     daemon: &DaemonClient,
@@ -23,6 +25,12 @@ pub(super) async fn state(
                 text::state_number(ModuleState::Unknown)
             }));
     }
+    if args.verbose {
+        return super::asking::verbose_state(args, daemon, output).await;
+    }
+    if args.watch {
+        return watch(args, daemon, output).await;
+    }
     let mut client = daemon.module().await?;
     match args.name.get() {
         Some(module) => {
@@ -36,6 +44,20 @@ pub(super) async fn state(
                 || text::states(&reply.modules),
             )
         }
+    }
+}
+
+async fn watch(args: &State, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
+    let mut client = daemon.module().await?;
+    loop {
+        if let Some(module) = args.name.get() {
+            let reply = answer(0, client.state(ModuleStateRequest { module })).await?;
+            output.screen(|| json::module(&reply), || text::state(&reply))?;
+        } else {
+            let all = answer(0, client.list(ModuleListRequest {})).await?.modules;
+            output.screen(|| json::modules(&all), || text::states(&all))?;
+        }
+        tokio::time::sleep(WATCH_EVERY).await;
     }
 }
 

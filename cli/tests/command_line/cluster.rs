@@ -100,3 +100,26 @@ fn events_are_one_json_document_per_line() {
     assert_eq!(lines[1]["text"], "event 1 of pg");
     assert_eq!(lines[1]["cause"], Value::Null);
 }
+
+#[test]
+fn the_plan_tells_a_shortage_from_what_is_not_known() {
+    let daemon = FakeDaemon::start();
+    let output = skcli(daemon.root(), "cluster plan");
+    assert_eq!(
+        stdout(&output).rsplit("\n\n").next().unwrap(),
+        "after the loss of s1\n\
+         SERVER  MEMORY     PROCESSORS  DISK  CARRIES\n\
+         s2      not known  2.5 of 2.0        db\n\
+         WARN s2 has too little processor time\n"
+    );
+    let plan = json_of(&skcli(daemon.root(), "cluster plan --json"));
+    let spare = &plan["losses"][0]["servers"][0];
+    assert_eq!(
+        spare["millicores"],
+        json!({ "needed": 2500, "capacity": 2000, "suffices": false })
+    );
+    assert_eq!(
+        spare["memory_bytes"],
+        json!({ "needed": null, "capacity": null, "suffices": null })
+    );
+}

@@ -49,9 +49,10 @@ fn up(probe: &Probe) -> String {
         Probe::Address { address } => format!("no other machine has {address}"),
         Probe::OwnAddress { address } => format!("its server has {address}"),
         Probe::Connections { address } => format!("the connections of {address} are counted"),
+        Probe::Mount { path } => format!("{} answers", path.display()),
         Probe::Path { path } => format!("{} exists at the start", path.display()),
         Probe::Custom { program, .. } => format!("bin/{program} says up"),
-        Probe::Module { name, host } => match host {
+        Probe::Module { name, host, .. } => match host {
             Some(host) => format!("module {name} runs on {host}"),
             None => format!("module {name} runs on this server"),
         },

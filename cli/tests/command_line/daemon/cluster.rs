@@ -3,9 +3,10 @@
 use super::{Stream, said, stream};
 use api::v1::cluster_server::Cluster;
 use api::v1::{
-    ChangeReply, ClusterStateReply, ClusterStateRequest, CreateTokenReply, CreateTokenRequest,
-    EventReply, EventsRequest, InitReply, InitRequest, JoinReply, JoinRequest, LeaveRequest,
-    MemberReply, RemoveRequest, RenewCertificateRequest, SetMemberRequest,
+    ChangeReply, ClusterPlanReply, ClusterPlanRequest, ClusterStateReply, ClusterStateRequest,
+    CreateTokenReply, CreateTokenRequest, EventReply, EventsRequest, Forecast, InitReply,
+    InitRequest, JoinReply, JoinRequest, LeaveRequest, MemberReply, Need, RemoveRequest,
+    RenewCertificateRequest, ServerForecast, SetMemberRequest,
 };
 use tonic::{Request, Response, Status};
 
@@ -108,6 +109,31 @@ impl Cluster for Calls {
             answered_by: 1,
             members: vec![member],
             ..ClusterStateReply::default()
+        }))
+    }
+
+    async fn plan(
+        &self,
+        _: Request<ClusterPlanRequest>,
+    ) -> Result<Response<ClusterPlanReply>, Status> {
+        let spare = ServerForecast {
+            server: "s2".into(),
+            carries: vec!["db".into()],
+            processor: Some(Need {
+                needed: Some(2500),
+                capacity: Some(2000),
+                suffices: Some(false),
+            }),
+            ..ServerForecast::default()
+        };
+        let loss = Forecast {
+            lost: Some("s1".into()),
+            servers: vec![spare],
+            outages: Vec::new(),
+        };
+        Ok(Response::new(ClusterPlanReply {
+            losses: vec![loss],
+            ..ClusterPlanReply::default()
         }))
     }
 

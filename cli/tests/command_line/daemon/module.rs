@@ -3,12 +3,12 @@
 use super::{Stream, said, stream};
 use api::v1::module_server::Module;
 use api::v1::{
-    ChangeReply, ConfigurationReply, ConfigurationRequest, ConfigurationVersion, ConfigureRequest,
-    DiscardDivergedRequest, DivergedFile, DivergedReply, DivergedRequest, DivergedServer,
-    DivergedSet, ExplainReply, Explained, ForceRequest, InstallReply, InstallRequest, LogLine,
-    LogRequest, ModuleListReply, ModuleListRequest, ModuleRequest, ModuleState, ModuleStateReply,
-    ModuleStateRequest, NoteRequest, ResourceReply, RuleReply, ServerModuleReply,
-    SetResourceRequest, SwitchCheckersRequest,
+    AskReply, AskRequest, ChangeReply, ConfigurationReply, ConfigurationRequest,
+    ConfigurationVersion, ConfigureRequest, DiscardDivergedRequest, DivergedFile, DivergedReply,
+    DivergedRequest, DivergedServer, DivergedSet, ExplainReply, Explained, ForceRequest,
+    InstallReply, InstallRequest, LogLine, LogRequest, ModuleListReply, ModuleListRequest,
+    ModuleRequest, ModuleState, ModuleStateReply, ModuleStateRequest, NoteRequest, ResourceReply,
+    RuleReply, ServerModuleReply, SetResourceRequest, SwitchCheckersRequest,
 };
 use prost::Message;
 use tonic::{Code, Request, Response, Status};
@@ -20,6 +20,7 @@ fn refuse(code: Code, what: &str, why: String) -> Status {
         what: what.into(),
         why,
         next_command: "skcli module list".into(),
+        ..Explained::default()
     };
     Status::with_details(code, "not shown", explained.encode_to_vec().into())
 }
@@ -33,6 +34,7 @@ fn echo(verb: &str, request: Request<ModuleRequest>) -> Result<Response<ChangeRe
         author,
         wait_s,
         from_script,
+        ..
     } = request.into_inner();
     let who = if from_script { "script " } else { "" };
     let line =
@@ -177,6 +179,25 @@ impl Module for Calls {
     async fn swap(&self, request: Request<ModuleRequest>) -> Result<Response<ChangeReply>, Status> {
         let why = format!("there is no module {}", request.into_inner().module);
         Err(refuse(Code::NotFound, "nothing was swapped", why))
+    }
+
+    async fn verify(
+        &self,
+        request: Request<api::v1::VerifyRequest>,
+    ) -> Result<Response<api::v1::VerifyReply>, Status> {
+        let why = format!("module {} has no primary", request.into_inner().module);
+        Err(refuse(
+            Code::FailedPrecondition,
+            "nothing was compared",
+            why,
+        ))
+    }
+
+    async fn resync(
+        &self,
+        request: Request<ModuleRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        echo("resync", request)
     }
 
     async fn prim(&self, request: Request<ModuleRequest>) -> Result<Response<ChangeReply>, Status> {
@@ -344,6 +365,14 @@ impl Module for Calls {
             failures_max: 3,
             within_s: 3600,
             plan: Vec::new(),
+        }))
+    }
+
+    async fn ask(&self, request: Request<AskRequest>) -> Result<Response<AskReply>, Status> {
+        Ok(Response::new(AskReply {
+            ran: true,
+            output: request.into_inner().script,
+            failure: String::new(),
         }))
     }
 

@@ -1,0 +1,50 @@
+//! The verbs of `skcli console`.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConsoleVerb {
+    /// Print a link that makes an administrator or resets a password; it works once, for 15 minutes
+    Open(Open),
+    /// Print the certificate of the consoles, or put your own in its place on all servers
+    Certificate(Certificate),
+    /// Make all consoles read-only, or end that
+    Set(Set),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Open {
+    /// The port at which skconsole listens
+    #[arg(long, default_value_t = 9454)]
+    pub(crate) port: u16,
+    /// Show what would be done, do nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Certificate {
+    /// Your certificate in PEM, followed by those of its issuers
+    #[arg(requires = "key")]
+    pub(crate) chain: Option<PathBuf>,
+    /// Its private key in PEM, without a passphrase
+    pub(crate) key: Option<PathBuf>,
+    /// Let the cluster make the certificate again
+    #[arg(long, conflicts_with = "chain")]
+    pub(crate) reset: bool,
+    /// Show what would be done, do nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Set {
+    /// Whether the page and the REST API may change anything
+    #[arg(long, value_parser = ["on", "off"])]
+    pub(crate) changes: String,
+    /// Show what would be done, do nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}

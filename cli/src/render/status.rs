@@ -1,0 +1,80 @@
+//! The overview: its headline, its troubles, and a line for each module.
+
+use super::table::table;
+use super::time::duration;
+use api::console::v1::{ModuleServer, ModuleView, Overview, Trouble};
+use serde_json::Value;
+
+/// The same as the REST API answers.
+pub(crate) fn json(overview: &Overview) -> Value {
+    serde_json::to_value(overview).unwrap_or_default()
+}
+
+pub(crate) fn text(overview: &Overview) -> String {
+    let headline = overview.headline.clone().unwrap_or_default();
+    let sentences: Vec<String> = headline
+        .sentences
+        .into_iter()
+        .map(|said| said.text.replace('\n', " "))
+        .collect();
+    let mut parts = vec![format!(
+        "{}: {}.\n",
+        headline.sign.replace('_', " "),
+        sentences.join(". ")
+    )];
+    if !overview.troubles.is_empty() {
+        parts.push(
+            overview
+                .troubles
+                .iter()
+                .map(|each| trouble(each, overview.at_unix_ms))
+                .collect(),
+        );
+    }
+    if !overview.modules.is_empty() {
+        parts.push(table(
+            &["MODULE", "SIGN", "SERVERS"],
+            overview.modules.iter().map(module).collect(),
+        ));
+    }
+    parts.join("\n")
+}
+
+fn trouble(trouble: &Trouble, now_unix_ms: u64) -> String {
+    let what = trouble
+        .what
+        .as_ref()
+        .map_or(&trouble.kind, |said| &said.text)
+        .replace('\n', " ");
+    let lasted = duration(now_unix_ms.saturating_sub(trouble.since_unix_ms));
+    format!(
+        "{} for {lasted}: {what}\n  next: {}\n",
+        trouble.weight, trouble.next_command
+    )
+}
+
+fn module(module: &ModuleView) -> Vec<String> {
+    let mut servers: Vec<String> = module.servers.iter().map(server).collect();
+    servers.extend(
+        module
+            .stopped
+            .iter()
+            .map(|event| format!("stopped by {}", event.author)),
+    );
+    vec![
+        module.name.clone(),
+        module.sign.replace('_', " "),
+        servers.join(", "),
+    ]
+}
+
+fn server(server: &ModuleServer) -> String {
+    let mut text = format!("{} {}", server.name, server.state);
+    if let Some(progress) = &server.reintegration {
+        text += &match (progress.percent, progress.time_left_ms) {
+            (Some(percent), Some(left)) => format!(" ({percent} %, {} left)", duration(left)),
+            (Some(_) | None, _) => format!(" ({})", progress.phase),
+        };
+    }
+    text
+}

@@ -1,0 +1,75 @@
+//! `skcli status`.
+
+use crate::connection::{DaemonClient, answer};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::render::status::{json, text};
+use api::console::v1::update::Change;
+use api::console::v1::{Overview, WatchRequest};
+use std::time::Duration;
+
+/// The daemon sends a beat every two seconds. An old picture must not stay on the screen as if it were true.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+const EVENTS_MAX: usize = 50;
+
+pub(crate) async fn status(
+    watches: bool,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let mut updates = answer(0, daemon.observer().await?.watch(WatchRequest {})).await?;
+    let (mut overview, mut shown) = (Overview::default(), None);
+    loop {
+        let next = tokio::time::timeout(SILENCE_MAX, updates.message()).await;
+        let update = next.map_err(|_| Failure::Silent { after: SILENCE_MAX })?;
+        let Some(change) = update.ok().flatten().ok_or(Failure::Broken)?.change else {
+            continue;
+        };
+        let is_whole = matches!(change, Change::Beat(_));
+        apply(&mut overview, change);
+        if !is_whole {
+            continue;
+        }
+        if !watches {
+            return output.answer(|| json(&overview), || text(&overview));
+        }
+        let now = Some((
+            text(&overview),
+            overview.events.first().map(|event| event.id),
+        ));
+        if now != shown {
+            output.screen(|| json(&overview), || text(&overview))?;
+            shown = now;
+        }
+    }
+}
+
+fn apply(overview: &mut Overview, change: Change) {
+    match change {
+        Change::Overview(whole) => *overview = whole,
+        Change::Module(module) => put(&mut overview.modules, module, |each| &each.name),
+        Change::Member(member) => put(&mut overview.members, member, |each| &each.name),
+        Change::Trouble(trouble) => put(&mut overview.troubles, trouble, |each| &each.id),
+        Change::Event(event) => {
+            overview.events.insert(0, event);
+            overview.events.truncate(EVENTS_MAX);
+        }
+        Change::Gone(gone) => match gone.kind.as_str() {
+            "module" => overview.modules.retain(|each| each.name != gone.id),
+            "member" => overview.members.retain(|each| each.name != gone.id),
+            "trouble" => overview.troubles.retain(|each| each.id != gone.id),
+            _of_a_later_release => {}
+        },
+        Change::Beat(beat) => {
+            (overview.at_unix_ms, overview.age_ms) = (beat.at_unix_ms, beat.age_ms);
+            (overview.has_majority, overview.headline) = (beat.has_majority, beat.headline);
+        }
+    }
+}
+
+fn put<T>(all: &mut Vec<T>, new: T, id: fn(&T) -> &String) {
+    match all.iter_mut().find(|each| id(each) == id(&new)) {
+        Some(old) => *old = new,
+        None => all.push(new),
+    }
+}
