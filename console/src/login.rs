@@ -1,0 +1,8 @@
+//! Who is calling. The console checks passwords, tickets and tokens; the daemon decides what the caller may do.
+
+pub(crate) mod guessing;
+pub(crate) mod notes;
+pub(crate) mod password;
+pub(crate) mod person;
+pub(crate) mod session;
+pub(crate) mod ticket;

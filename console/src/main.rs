@@ -1,0 +1,146 @@
+//! `skconsole`: the web console and the REST API of Sidekick. It runs without root, writes no file, and decides nothing about modules.
+//!
+//! A request passes `listener` (connections and TLS), `headers` (the policy of every answer) and `gate` (login, role and limits). Then a
+//! handler in `routes` answers it from `picture` or `setup`, or with a call to `daemon`.
+
+mod answers;
+mod app;
+mod change;
+mod daemon;
+mod directory;
+mod extract;
+mod gate;
+mod headers;
+mod history;
+mod listener;
+mod login;
+mod metrics;
+mod notify;
+mod openapi;
+mod outbound;
+mod outcome;
+mod package;
+mod pages;
+mod picture;
+mod problem;
+mod quota;
+mod routes;
+mod setup;
+mod stream;
+mod support;
+mod text;
+
+use anyhow::Context as _;
+use app::App;
+use axum::Router;
+use axum::middleware::from_fn_with_state;
+use clap::Parser;
+use gate::Gate;
+use pages::Pages;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
+
+const CERTIFICATE_POLL: Duration = Duration::from_millis(100);
+const WORKER_THREADS: usize = 2;
+/// For passwords, packages and name lookups. Further work waits.
+const BLOCKING_THREADS_MAX: usize = 32;
+
+/// The web console and the REST API of Sidekick. `skcli console open` prints the link for the first login.
+#[derive(Parser)]
+#[command(name = "skconsole", version)]
+struct Args {
+    /// The root directory of the daemon
+    #[arg(long, value_name = "DIR", default_value = "/")]
+    root: PathBuf,
+    /// The address and port for HTTPS
+    #[arg(long, value_name = "ADDR", default_value = "[::]:9454")]
+    listen: SocketAddr,
+    /// Serve the page from this directory, for work on it
+    #[arg(long, value_name = "DIR")]
+    pages: Option<PathBuf>,
+}
+
+fn main() -> ExitCode {
+    let args = Args::parse();
+    start_log();
+    match run(args) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            tracing::error!("{error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(args: Args) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        !rustix::process::geteuid().is_root(),
+        "skconsole does not run as root, because anybody on the network can talk to it; next: systemctl start sidekick-console"
+    );
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(WORKER_THREADS)
+        .max_blocking_threads(BLOCKING_THREADS_MAX)
+        .enable_all()
+        .build();
+    runtime
+        .context("cannot start threads")?
+        .block_on(serve(args))
+}
+
+async fn serve(args: Args) -> anyhow::Result<()> {
+    let pages = Pages::new(args.pages).context("cannot read the directory of --pages")?;
+    let app = App::start(args.root, pages);
+    tokio::select! {
+        ended = listen(args.listen, Arc::clone(&app)) => ended,
+        () = app.setup.until_witness() => {
+            tracing::info!("skconsole ends, because a witness has no console");
+            Ok(())
+        }
+    }
+}
+
+/// The port opens once there is a certificate. An older daemon gives none, and then plain HTTP says what to do.
+async fn listen(address: SocketAddr, app: Arc<App>) -> anyhow::Result<()> {
+    while app.setup.now().key_pem.is_empty() && !app.daemon.is_older() {
+        tokio::time::sleep(CERTIFICATE_POLL).await;
+    }
+    let socket = listener::bind(address).with_context(|| {
+        format!("cannot listen on {address} (--listen chooses another address)")
+    })?;
+    tracing::info!("listening on https://{}", socket.local_addr()?);
+    tokio::spawn(notify::run(Arc::clone(&app)));
+    listener::serve(socket, router(&app), app).await
+}
+
+fn router(app: &Arc<App>) -> Router {
+    let (routes, described) = routes::all().split_for_parts();
+    let gate = Gate::new(Arc::clone(app), openapi::rules(&described));
+    routes
+        .route_layer(from_fn_with_state(Arc::new(gate), gate::check))
+        .fallback(pages::serve)
+        .with_state(Arc::clone(app))
+}
+
+/// `SIDEKICK_LOG` has the form `LEVEL,TARGET=LEVEL,...`, as for the daemon.
+fn start_log() {
+    let wanted = std::env::var("SIDEKICK_LOG")
+        .ok()
+        .and_then(|wanted| wanted.parse().ok());
+    let filter = wanted.unwrap_or_else(|| {
+        Targets::new()
+            .with_default(tracing::Level::INFO)
+            .with_target("rustls", None)
+    });
+    let lines = tracing_subscriber::fmt::layer()
+        .with_writer(std::io::stderr)
+        .with_ansi(false);
+    tracing_subscriber::registry()
+        .with(filter)
+        .with(lines)
+        .init();
+}

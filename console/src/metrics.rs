@@ -1,0 +1,223 @@
+//! `/metrics` for Prometheus. Each server tells what it knows itself; what is not known is left out, never shown as good.
+
+mod exposition;
+
+use std::sync::Arc;
+
+use api::console::v1::{MirrorFigures, ModuleServer, ModuleView, Overview};
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use utoipa_axum::routes;
+
+use crate::app::App;
+use crate::routes::Routes;
+use exposition::Exposition;
+
+const STATES: [&str; 7] = ["STOP", "WAIT", "ALONE", "PRIM", "SECOND", "UP", "UNKNOWN"];
+
+pub(crate) fn routes() -> Routes {
+    Routes::default().routes(routes!(metrics))
+}
+
+/// The figures of this server, for Prometheus
+#[utoipa::path(get, path = "/metrics", security(("bearer" = ["reader"])), responses((status = 200, body = String, content_type = "text/plain")))]
+async fn metrics(State(app): State<Arc<App>>) -> Response {
+    let seen = app.picture.now();
+    let console = ConsoleFigures {
+        has_daemon: seen.silence().is_none(),
+        streams: app.streams.taken() as u64,
+        logins_refused: app.logins.refused_total(),
+        notifications_failed: app.notifier.failed_totals(),
+    };
+    let text = write(&seen.overview.unwrap_or_default(), &console);
+    (
+        [(
+            http::header::CONTENT_TYPE,
+            "text/plain; version=0.0.4; charset=utf-8",
+        )],
+        text,
+    )
+        .into_response()
+}
+
+struct ConsoleFigures {
+    has_daemon: bool,
+    streams: u64,
+    logins_refused: u64,
+    notifications_failed: Vec<(String, u64)>,
+}
+
+fn write(overview: &Overview, console: &ConsoleFigures) -> String {
+    let mut out = Exposition::new(&[
+        ("cluster", &overview.cluster),
+        ("server", &overview.answered_by),
+    ]);
+    out.flag("daemon_up", &[], console.has_daemon);
+    out.number("console_streams", &[], console.streams);
+    out.number("logins_refused_total", &[], console.logins_refused);
+    for (channel, count) in &console.notifications_failed {
+        out.number(
+            "notifications_failed_total",
+            &[("channel", channel)],
+            *count,
+        );
+    }
+    if console.has_daemon {
+        of_cluster(&mut out, overview);
+        overview
+            .modules
+            .iter()
+            .for_each(|module| of_module(&mut out, overview, module));
+    }
+    out.text()
+}
+
+fn of_cluster(out: &mut Exposition, overview: &Overview) {
+    out.flag("build_info", &[("version", &overview.version)], true);
+    out.flag("has_majority", &[], overview.has_majority);
+    out.age("state_age_seconds", &[], overview.age_ms);
+    for member in overview.members.iter().filter(|_| overview.has_majority) {
+        out.flag("member_down", &[("member", &member.name)], member.is_down);
+    }
+    if let Some(own) = overview
+        .members
+        .iter()
+        .find(|member| member.name == overview.answered_by)
+    {
+        out.seconds(
+            "certificate_expiry_timestamp_seconds",
+            &[],
+            own.certificate_until_unix_ms,
+        );
+        for hearing in &own.hears {
+            out.age(
+                "lan_heard_age_seconds",
+                &[
+                    ("member", &hearing.member),
+                    ("lan", &hearing.lan.to_string()),
+                ],
+                hearing.age_ms,
+            );
+        }
+    }
+    for trouble in overview.troubles.iter().filter(|trouble| trouble.is_open) {
+        out.flag(
+            "trouble",
+            &[
+                ("kind", &trouble.kind),
+                ("module", &trouble.module),
+                ("member", &trouble.member),
+            ],
+            true,
+        );
+    }
+}
+
+fn of_module(out: &mut Exposition, overview: &Overview, module: &ModuleView) {
+    let Some(own) = module
+        .servers
+        .iter()
+        .find(|server| server.name == overview.answered_by)
+    else {
+        return;
+    };
+    let name = ("module", module.name.as_str());
+    for state in STATES {
+        out.flag(
+            "module_state",
+            &[name, ("state", state)],
+            own.state == state,
+        );
+    }
+    out.flag(
+        "module_ready",
+        &[name],
+        own.takes_clients || own.sign == "ready",
+    );
+    match module.mode.as_str() {
+        "mirror" => {
+            of_mirror(out, module, own);
+            if overview.has_majority {
+                out.number(
+                    "module_in_sync_copies",
+                    &[name],
+                    module.in_sync.len() as u64,
+                );
+            }
+        }
+        "farm" => {
+            out.flag("farm_open", &[name], own.takes_clients);
+            out.number(
+                "farm_buckets",
+                &[name],
+                own.buckets.unwrap_or_default().into(),
+            );
+        }
+        _ => {}
+    }
+}
+
+fn of_mirror(out: &mut Exposition, module: &ModuleView, own: &ModuleServer) {
+    let name = ("module", module.name.as_str());
+    out.flag(
+        "module_primary",
+        &[name],
+        matches!(own.state.as_str(), "PRIM" | "ALONE"),
+    );
+    for kind in ["failover", "switchover", "force"] {
+        out.number(
+            "module_role_changes_total",
+            &[name, ("kind", kind)],
+            module.role_changes.get(kind).copied().unwrap_or_default(),
+        );
+    }
+    out.seconds("module_last_gap_seconds", &[name], module.last_gap_ms);
+    if let Some(reintegration) = &own.reintegration {
+        out.number(
+            "module_reintegration_bytes",
+            &[name],
+            own.reintegration_bytes,
+        );
+        out.number(
+            "module_reintegration_done_bytes",
+            &[name],
+            own.reintegration_done_bytes,
+        );
+        out.seconds(
+            "module_reintegration_left_seconds",
+            &[name],
+            reintegration.time_left_ms,
+        );
+    }
+    if let Some(figures) = &own.figures {
+        out.number("module_sent_bytes_total", &[name], figures.sent_bytes);
+        out.number(
+            "module_unacknowledged_bytes",
+            &[name],
+            figures.unacknowledged_bytes,
+        );
+        of_acknowledgements(out, name, figures);
+    }
+}
+
+fn of_acknowledgements(out: &mut Exposition, name: (&str, &str), figures: &MirrorFigures) {
+    const FAMILY: &str = "module_acknowledge_seconds";
+    let seconds = |us: u64| (us as f64 / 1e6).to_string();
+    let buckets = figures
+        .acknowledge_buckets
+        .iter()
+        .map(|bucket| (seconds(bucket.up_to_us), bucket.count));
+    for (limit, count) in buckets.chain([("+Inf".to_owned(), figures.acknowledge_count)]) {
+        out.sample(FAMILY, "_bucket", &[name, ("le", &limit)], &count);
+    }
+    out.sample(
+        FAMILY,
+        "_sum",
+        &[name],
+        &seconds(figures.acknowledge_sum_us),
+    );
+    out.sample(FAMILY, "_count", &[name], &figures.acknowledge_count);
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,164 @@
+use std::collections::BTreeSet;
+
+use api::console::v1::{Bucket, Hearing, MemberView, Trouble};
+use api::v1::ReintegrationReply;
+
+use super::*;
+
+const ALERTS: &str = include_str!("../../../packaging/monitoring/alerts.yml");
+const DASHBOARD: &str = include_str!("../../../packaging/monitoring/dashboard.json");
+const MANUAL: &str = include_str!("../../../docs/monitoring.md");
+
+/// From the table in the manual, because the console does not know the code of the daemon.
+pub(crate) fn kinds_of_troubles() -> Vec<&'static str> {
+    let rows = include_str!("../../../docs/troubles.md")
+        .lines()
+        .filter(|row| row.ends_with("| critical |") || row.ends_with("| warning |"));
+    let kinds: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();
+    assert!(kinds.contains(&"no_primary"), "{kinds:?}");
+    kinds
+}
+
+/// A picture in which every metric has a value.
+fn overview() -> Overview {
+    let server = ModuleServer {
+        name: "s1".into(),
+        state: "PRIM".into(),
+        reintegration: Some(ReintegrationReply {
+            time_left_ms: Some(1),
+            ..ReintegrationReply::default()
+        }),
+        figures: Some(MirrorFigures {
+            acknowledge_buckets: vec![Bucket {
+                up_to_us: 250,
+                count: 3,
+            }],
+            acknowledge_count: 4,
+            ..MirrorFigures::default()
+        }),
+        ..ModuleServer::default()
+    };
+    let module = |(name, mode): (&str, &str)| ModuleView {
+        name: name.into(),
+        mode: mode.into(),
+        servers: vec![server.clone()],
+        last_gap_ms: Some(1900),
+        ..ModuleView::default()
+    };
+    let trouble = |(kind, is_open): (&str, bool)| Trouble {
+        kind: kind.into(),
+        is_open,
+        ..Trouble::default()
+    };
+    let hears = vec![Hearing {
+        member: "s2".into(),
+        lan: 1,
+        age_ms: None,
+    }];
+    Overview {
+        cluster: "lab".into(),
+        answered_by: "s1".into(),
+        has_majority: true,
+        members: vec![MemberView {
+            name: "s1".into(),
+            hears,
+            certificate_until_unix_ms: Some(1),
+            ..MemberView::default()
+        }],
+        modules: [("shop", "mirror"), ("www", "farm")].map(module).into(),
+        troubles: [
+            ("lan_silent", true),
+            ("lan_silent", true),
+            ("one_copy", false),
+        ]
+        .map(trouble)
+        .into(),
+        ..Overview::default()
+    }
+}
+
+fn written(overview: &Overview, has_daemon: bool) -> String {
+    let console = ConsoleFigures {
+        has_daemon,
+        streams: 0,
+        logins_refused: 0,
+        notifications_failed: vec![("ops".into(), 2)],
+    };
+    write(overview, &console).replace(r#"cluster="lab",server="s1","#, "")
+}
+
+fn names_in(text: &str) -> BTreeSet<&str> {
+    let words = text.split(|sign: char| !sign.is_ascii_alphanumeric() && sign != '_');
+    words
+        .filter_map(|word| word.strip_prefix("sidekick_"))
+        .collect()
+}
+
+#[test]
+fn alerts_dashboard_and_manual_name_only_metrics_that_exist() {
+    let text = written(&overview(), true);
+    let existing = names_in(&text);
+    for file in [ALERTS, DASHBOARD, MANUAL] {
+        assert_eq!(&names_in(file) - &existing, BTreeSet::new());
+    }
+    assert_eq!(
+        names_in(MANUAL),
+        exposition::families().map(|(name, ..)| name).collect()
+    );
+    let alerted = ALERTS
+        .split("kind=\"")
+        .skip(1)
+        .filter_map(|rest| rest.split('"').next());
+    assert_eq!(
+        alerted.collect::<BTreeSet<_>>(),
+        kinds_of_troubles().into_iter().collect()
+    );
+}
+
+#[test]
+fn values_have_the_units_of_prometheus() {
+    let text = written(&overview(), true);
+    for line in [
+        r#"sidekick_module_last_gap_seconds{module="shop"} 1.9"#,
+        r#"sidekick_module_acknowledge_seconds_bucket{module="shop",le="0.00025"} 3"#,
+        r#"sidekick_module_acknowledge_seconds_bucket{module="shop",le="+Inf"} 4"#,
+        r#"sidekick_lan_heard_age_seconds{member="s2",lan="1"} +Inf"#,
+    ] {
+        assert!(text.lines().any(|each| each == line), "{line} in {text}");
+    }
+    assert_eq!(text.matches("sidekick_trouble{").count(), 1);
+}
+
+#[test]
+fn an_old_picture_is_not_shown_as_good() {
+    let own = [
+        "console_streams",
+        "daemon_up",
+        "logins_refused_total",
+        "notifications_failed_total",
+    ];
+    assert_eq!(names_in(&written(&overview(), false)), own.into());
+    let cut_off = written(
+        &Overview {
+            has_majority: false,
+            ..overview()
+        },
+        true,
+    );
+    assert!(!cut_off.contains("member_down") && !cut_off.contains("in_sync"));
+}
+
+#[test]
+fn a_label_cannot_end_itself() {
+    let text = written(
+        &Overview {
+            version: "\\\"} 1\nup 0\u{1b}".into(),
+            ..overview()
+        },
+        true,
+    );
+    assert!(
+        text.contains(r#"version="\\\"} 1"#) && !text.contains("\nup") && !text.contains('\u{1b}'),
+        "{text}"
+    );
+}

@@ -1,0 +1,172 @@
+//! The members of the cluster.
+
+use super::Routes;
+use super::overview::live;
+use crate::change::Change;
+use crate::daemon::{CHANGE_DEADLINE, answer, answer_within};
+use crate::extract::{JsonBody, flag};
+use crate::outcome::{Done, Outcome, option, skcli};
+use crate::problem::Problem;
+use api::v1::{CreateTokenRequest, DrainRequest, RemoveRequest, SetMemberRequest};
+use axum::extract::Path;
+use http::Uri;
+use serde::Deserialize;
+use utoipa::ToSchema;
+use utoipa_axum::routes;
+
+const VALID_DEFAULT_S: u64 = 15 * 60;
+const VALID_MAX_S: u64 = 30 * 86_400;
+
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .routes(routes!(invite))
+        .routes(routes!(set_member, remove_member))
+        .routes(routes!(drain))
+}
+
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+struct Invitation {
+    witness: bool,
+    /// At most 30 days. The default is 15 minutes.
+    valid_s: Option<u64>,
+    /// A member that is gone for good. The command of the answer gives its copies to the new one.
+    replaces: String,
+}
+
+/// Lets one server or witness join
+#[utoipa::path(post, path = "/api/v1/cluster/tokens", security(("bearer" = ["Cluster/CreateToken"])), request_body = Invitation)]
+async fn invite(change: Change, JsonBody(body): JsonBody<Invitation>) -> Result<Outcome, Problem> {
+    const WHAT: &str = "no token was made";
+    let valid_for_s = body.valid_s.unwrap_or(VALID_DEFAULT_S);
+    if !(1..=VALID_MAX_S).contains(&valid_for_s) {
+        return Err(Problem::invalid(
+            WHAT,
+            format!("valid_s must be from 1 to {VALID_MAX_S}"),
+        ));
+    }
+    change.require_fresh()?;
+    let overview = live(&change.app).await?;
+    let member = |name: &str| overview.members.iter().find(|member| member.name == name);
+    let replaced = member(&body.replaces);
+    if replaced.is_none() && !body.replaces.is_empty() {
+        return Err(Problem::unknown(
+            WHAT,
+            format!("the cluster has no member {:?}", body.replaces),
+        )
+        .next("skcli cluster state"));
+    }
+    let witness = body.witness || replaced.is_some_and(|member| member.is_witness);
+    let request = change.person.request(CreateTokenRequest {
+        witness,
+        valid_for_s,
+        author: change.person.author(),
+        dry_run: change.is_dry_run,
+    });
+    let reply = answer(change.app.daemon.cluster().create_token(request)).await?;
+    if change.is_dry_run {
+        let valid = body
+            .valid_s
+            .map(|seconds| seconds.to_string())
+            .unwrap_or_default();
+        let mut command = [vec!["cluster", "token"], option("--valid", &valid)].concat();
+        command.extend(witness.then_some("--witness"));
+        return Ok(Outcome::of_lines(reply.plan, true, &command));
+    }
+    let address = member(&overview.answered_by).and_then(|me| me.addresses.first());
+    let join = vec![
+        "cluster",
+        "join",
+        address.map_or("ADDRESS", String::as_str),
+        &reply.token,
+    ];
+    Ok(Outcome::Done(Done {
+        lines: vec![format!("the token is good once, for {valid_for_s} s")],
+        command: Some(skcli(
+            &[join, option("--replaces", &body.replaces)].concat(),
+        )),
+        token: Some(reply.token),
+        ..Done::default()
+    }))
+}
+
+/// What is left out stays as it is.
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+struct MemberChange {
+    name: String,
+    /// HOST:PORT, one for each LAN.
+    addresses: Vec<String>,
+}
+
+/// Gives a member another name or other addresses
+#[utoipa::path(patch, path = "/api/v1/cluster/members/{member}", security(("bearer" = ["Cluster/Set"])), request_body = MemberChange)]
+async fn set_member(
+    change: Change,
+    Path(member): Path<String>,
+    JsonBody(body): JsonBody<MemberChange>,
+) -> Result<Outcome, Problem> {
+    let addresses = body.addresses.join(",");
+    let request = change.person.request(SetMemberRequest {
+        member: member.clone(),
+        name: body.name.clone(),
+        addresses: body.addresses,
+        dry_run: change.is_dry_run,
+        author: change.person.author(),
+    });
+    let reply = answer_within(CHANGE_DEADLINE, change.app.daemon.cluster().set(request)).await?;
+    let command = [
+        vec!["cluster", "set", &member],
+        option("--name", &body.name),
+        option("--address", &addresses),
+    ];
+    Ok(Outcome::new(reply, change.is_dry_run, &command.concat()))
+}
+
+/// Removes a member that is gone for good
+#[utoipa::path(delete, path = "/api/v1/cluster/members/{member}", security(("bearer" = ["Cluster/Remove"])),
+    params(("accept_loss" = Option<bool>, Query, description = "Also when it has the only whole copy of a module.")))]
+async fn remove_member(
+    change: Change,
+    Path(member): Path<String>,
+    uri: Uri,
+) -> Result<Outcome, Problem> {
+    let accept_loss = flag(&uri, "accept_loss")?;
+    let request = change.person.request(RemoveRequest {
+        member: member.clone(),
+        accept_loss,
+        dry_run: change.is_dry_run,
+        author: change.person.author(),
+    });
+    let reply = answer_within(CHANGE_DEADLINE, change.app.daemon.cluster().remove(request)).await?;
+    let mut command = vec!["cluster", "remove", &member];
+    command.extend(accept_loss.then_some("--accept-loss"));
+    Ok(Outcome::new(reply, change.is_dry_run, &command))
+}
+
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+struct Drain {
+    /// New clients come again.
+    undo: bool,
+}
+
+/// Keeps new clients of all farms away from a server
+#[utoipa::path(post, path = "/api/v1/cluster/members/{member}/drain", security(("bearer" = ["Farm/Drain"])), request_body = Drain)]
+async fn drain(
+    change: Change,
+    Path(member): Path<String>,
+    JsonBody(Drain { undo }): JsonBody<Drain>,
+) -> Result<Outcome, Problem> {
+    let request = change.person.request(DrainRequest {
+        server: member.clone(),
+        undo,
+        wait_s: if undo { 0 } else { change.daemon_wait_s() },
+        dry_run: change.is_dry_run,
+        author: change.person.author(),
+    });
+    let reply = answer_within(CHANGE_DEADLINE, change.app.daemon.farm().drain(request)).await?;
+    let mut command = vec!["node", "drain", &member];
+    command.extend(undo.then_some("--undo"));
+    Ok(Outcome::new(reply, change.is_dry_run, &command))
+}

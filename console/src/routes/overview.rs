@@ -1,0 +1,100 @@
+//! The picture of the cluster. These routes make no call, so the daemon does not notice how many people watch.
+
+use super::Routes;
+use crate::app::App;
+use crate::login::person::Person;
+use crate::problem::Problem;
+use crate::setup::people;
+use crate::stream::{self, Frames, frame};
+use api::console::v1::Overview;
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use std::sync::Arc;
+use utoipa_axum::routes;
+
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .routes(routes!(overview))
+        .routes(routes!(watch))
+        .routes(routes!(ready))
+        .routes(routes!(openapi))
+}
+
+/// The whole picture
+#[utoipa::path(get, path = "/api/v1/overview", security(("bearer" = ["reader"])),
+    responses((status = 200, body = Overview)))]
+async fn overview(State(app): State<Arc<App>>) -> Result<Response, Problem> {
+    Ok(Json(&*live(&app).await?).into_response())
+}
+
+/// The picture, or why the daemon gives none.
+pub(super) async fn live(app: &App) -> Result<Arc<Overview>, Problem> {
+    match app.picture.now().live() {
+        Some(overview) => Ok(overview),
+        None => Err(app.daemon.absence().await),
+    }
+}
+
+/// The whole picture, then each change
+///
+/// The events are `overview`, `module`, `member`, `event`, `trouble`, `gone`, `beat`, `daemon`, `setup` and `problem`.
+#[utoipa::path(get, path = "/api/v1/watch", security(("bearer" = ["reader"])),
+    responses((status = 200, body = String, content_type = "text/event-stream")))]
+async fn watch(State(app): State<Arc<App>>, person: Person) -> Result<Response, Problem> {
+    stream::open(&app, person, None, |frames| {
+        Box::pin(copy_changes(Arc::clone(&app), frames))
+    })
+}
+
+async fn copy_changes(app: Arc<App>, frames: Frames) {
+    let mut setups = app.setup.subscribe();
+    let mut known = setups.borrow_and_update().clone();
+    let (mut next, mut batches) = app.picture.frames();
+    while frames.send(next).await.is_ok() {
+        let other = setups.wait_for(|setup| {
+            people(setup) != people(&known) || setup.notifications != known.notifications
+        });
+        let other = async { other.await.map(|setup| setup.clone()) };
+        tokio::select! {
+            batch = batches.recv() => match batch {
+                Ok(batch) => next = batch,
+                Err(_behind) => (next, batches) = app.picture.frames(),
+            },
+            Ok(setup) = other => {
+                known = setup;
+                next = frame("setup", &serde_json::json!({})).into();
+            }
+        }
+    }
+}
+
+/// For load balancers: does this server serve the module?
+#[utoipa::path(get, path = "/ready/{module}", responses(
+    (status = 200, description = "It does."),
+    (status = 503, description = "It does not, the module is unknown, or the daemon is silent.")))]
+async fn ready(State(app): State<Arc<App>>, Path(module): Path<String>) -> StatusCode {
+    match app.picture.now().live() {
+        Some(overview) if takes_clients(&overview, &module) => StatusCode::OK,
+        Some(_) | None => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}
+
+fn takes_clients(overview: &Overview, module: &str) -> bool {
+    let named = overview.modules.iter().filter(|each| each.name == module);
+    named
+        .flat_map(|module| &module.servers)
+        .any(|server| server.name == overview.answered_by && server.takes_clients)
+}
+
+/// This API as an OpenAPI 3.1 document
+#[utoipa::path(get, path = "/api/v1/openapi.json", security(("bearer" = ["reader"])),
+    responses((status = 200, body = Object)))]
+async fn openapi() -> Response {
+    (
+        [("content-type", "application/json")],
+        crate::openapi::text(),
+    )
+        .into_response()
+}

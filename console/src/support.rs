@@ -1,0 +1,168 @@
+//! The support file: what somebody else needs to understand this cluster, without its passwords. It exists only in memory.
+
+mod archive;
+mod collect;
+mod contents;
+mod learn;
+mod scrub;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use http::{Method, StatusCode};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::routes;
+
+use crate::app::{App, random, sha256};
+use crate::extract::{DryRun, JsonBody};
+use crate::login::person::Person;
+use crate::problem::{Problem, REFUSED};
+use crate::routes::Routes;
+use contents::SupportPart;
+
+const WHAT: &str = "no support file was made";
+const FILE_NAME: &str = "sidekick-support.zip";
+const LINK_LIFE: Duration = Duration::from_secs(60);
+/// A further file ends the oldest link.
+const LINKS_MAX: usize = 2;
+
+#[derive(Default)]
+pub(crate) struct SupportFiles {
+    /// Held while a file is made.
+    making: Arc<tokio::sync::Mutex<()>>,
+    /// Each with the SHA-256 of the secret in its link.
+    ready: Mutex<VecDeque<(String, Vec<u8>)>>,
+}
+
+impl SupportFiles {
+    fn take(&self, secret: &str) -> Option<Vec<u8>> {
+        let (mut ready, wanted) = (self.ready.lock(), sha256(secret.as_bytes()));
+        let place = ready.iter().position(|(hash, _)| *hash == wanted)?;
+        ready.remove(place).map(|(_, file)| file)
+    }
+}
+
+pub(crate) fn routes() -> Routes {
+    Routes::default()
+        .routes(routes!(make_support_file))
+        .routes(routes!(download))
+}
+
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+struct SupportOrder {
+    /// Hosts, people and addresses get aliases.
+    hide_names: bool,
+}
+
+/// A support file, or with `dry_run` what would go into it.
+#[derive(Serialize, ToSchema)]
+struct SupportFile {
+    /// `files` in words.
+    plan: Vec<String>,
+    files: Vec<SupportPart>,
+    /// What is left out, and why.
+    missing: Vec<String>,
+    /// A path on this server that needs no login, and is good once, for a minute.
+    download: Option<String>,
+    name: &'static str,
+    bytes: usize,
+}
+
+/// Makes a support file
+#[utoipa::path(post, path = "/api/v1/support", security(("bearer" = ["Observer/DaemonLog"])), request_body = SupportOrder,
+    params(("dry_run" = Option<bool>, Query, description = "Only lists what would go in.")), responses((status = 200, body = SupportFile)))]
+async fn make_support_file(
+    State(app): State<Arc<App>>,
+    person: Person,
+    DryRun(dry_run): DryRun,
+    JsonBody(order): JsonBody<SupportOrder>,
+) -> Result<Json<SupportFile>, Problem> {
+    let Some(overview) = app.picture.now().live() else {
+        return Err(app.daemon.absence().await);
+    };
+    let mut contents = contents::Contents::of(&overview);
+    let (mut download, mut bytes) = (None, 0);
+    if !dry_run {
+        let making = Arc::clone(&app.support.making)
+            .try_lock_owned()
+            .map_err(|_| Problem::slow_down(WHAT, "this server is making another one"))?;
+        tracing::info!(author = person.author(), "a support file is made");
+        let source = collect::Source::new(Arc::clone(&app), person, overview);
+        // Searching and packing take seconds, so they get a thread of their own.
+        let made = tokio::task::spawn_blocking(move || {
+            let _making = making;
+            archive::make(&source, contents, order.hide_names)
+        });
+        let file;
+        (file, contents) = made
+            .await
+            .unwrap_or_else(|error| Err(error.into()))
+            .map_err(|error| Problem::failed(WHAT, format!("{error:#}")))?;
+        bytes = file.len();
+        download = Some(offer(&app, file));
+    }
+    let plan = contents.parts.iter().map(SupportPart::line).collect();
+    Ok(Json(SupportFile {
+        plan,
+        files: contents.parts,
+        missing: contents.missing,
+        download,
+        name: FILE_NAME,
+        bytes,
+    }))
+}
+
+/// Returns the link.
+fn offer(app: &Arc<App>, file: Vec<u8>) -> String {
+    let secret = hex::encode(random::<32>());
+    let link = format!("/api/v1/downloads/{secret}");
+    let mut ready = app.support.ready.lock();
+    ready.push_front((sha256(secret.as_bytes()), file));
+    ready.truncate(LINKS_MAX);
+    let app = Arc::clone(app);
+    tokio::spawn(async move {
+        tokio::time::sleep(LINK_LIFE).await;
+        app.support.take(&secret);
+    });
+    link
+}
+
+/// Fetches a support file, once
+#[utoipa::path(get, path = "/api/v1/downloads/{secret}", responses((status = 200, content_type = "application/zip")))]
+async fn download(
+    State(app): State<Arc<App>>,
+    Path(secret): Path<String>,
+    method: Method,
+) -> Result<Response, Problem> {
+    if method == Method::HEAD {
+        let why = "this path takes only GET, because the link is good once";
+        return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, REFUSED, why));
+    }
+    let gone = || {
+        Problem::unknown(
+            "the link leads to no file",
+            "it was used, is older than a minute, or comes from another server",
+        )
+    };
+    let file = app
+        .support
+        .take(&secret)
+        .ok_or_else(|| gone().next("make the support file again"))?;
+    let disposition = format!("attachment; filename=\"{FILE_NAME}\"");
+    Ok((
+        [
+            (CONTENT_TYPE, "application/zip"),
+            (CONTENT_DISPOSITION, &disposition),
+        ],
+        file,
+    )
+        .into_response())
+}

@@ -1,0 +1,25 @@
+//! Text for files and messages.
+
+use time::OffsetDateTime;
+
+/// One line, in which control characters and those that change the direction of writing stand as escapes.
+pub(crate) fn visible(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        let steers = matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if steers || character.is_control() {
+            shown.extend(character.escape_default());
+        } else {
+            shown.push(character);
+        }
+    }
+    shown
+}
+
+/// Such as `2026-12-03 14:02:07 UTC`.
+pub(crate) fn utc(unix_ms: u64) -> String {
+    let at = OffsetDateTime::from_unix_timestamp((unix_ms / 1000) as i64)
+        .unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    let (hour, minute, second) = at.to_hms();
+    format!("{} {hour:02}:{minute:02}:{second:02} UTC", at.date())
+}

@@ -1,0 +1,46 @@
+"""A mail server that demands STARTTLS and a login, and prints each mail as a line of JSON.
+
+Usage: smtp.py ADDRESS PORT CERTIFICATE KEY PASSWORD. It ends with its standard input.
+"""
+
+import email
+import email.policy
+import json
+import logging
+import ssl
+import sys
+
+from aiosmtpd.controller import Controller
+from aiosmtpd.smtp import AuthResult
+
+address, port, certificate, key, password = sys.argv[1:]
+
+
+class Printer:
+    async def handle_DATA(self, server, session, envelope):
+        mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
+        headers = {name.lower(): str(value) for name, value in mail.items()}
+        print(json.dumps({**headers, "recipients": envelope.rcpt_tos, "text": mail.get_content()}), flush=True)
+        return "250 kept for the test"
+
+
+def check(server, session, envelope, mechanism, login):
+    return AuthResult(success=login.password == password.encode(), handled=False)
+
+
+logging.disable()
+tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+tls.load_cert_chain(certificate, key)
+Controller(
+    Printer(),
+    hostname=address,
+    port=int(port),
+    server_hostname="mail.test",
+    ready_timeout=30,
+    tls_context=tls,
+    require_starttls=True,
+    auth_required=True,
+    authenticator=check,
+).start()
+print("{}", flush=True)
+sys.stdin.read()

@@ -1,0 +1,504 @@
+// Made from the OpenAPI document by console/src/openapi/tests.rs.
+
+export interface Account {
+  modules: Array<string>;
+  name: string;
+  role: string;
+  until?: number | null;
+}
+
+export interface Beat {
+  age_ms?: number | null;
+  at_unix_ms: number;
+  has_majority: boolean;
+  headline?: Headline | null;
+}
+
+export interface Bucket {
+  count: number;
+  up_to_us: number;
+}
+
+export interface Channel {
+  ca_pem?: string;
+  from?: string;
+  kind?: string;
+  language?: string;
+  least?: string;
+  modules?: Array<string>;
+  name?: string;
+  secret?: string;
+  security?: string;
+  server?: string;
+  to?: string;
+  user?: string;
+}
+
+export interface ChannelFailure {
+  answer: string;
+  server: string;
+  since_unix_ms: number;
+}
+
+export interface ChannelTest {
+  answer: string;
+  delivered: boolean;
+  server: string;
+}
+
+export type ChannelView = Channel & {
+  failure?: ChannelFailure | null;
+  has_secret: boolean;
+  waiting: number;
+};
+
+export interface Checkers {
+  on: boolean;
+}
+
+export interface ConfigurationVersion {
+  at_unix_ms: number;
+  author: string;
+  package_hash: string;
+  version: number;
+}
+
+export interface Credentials {
+  name: string;
+  password: string;
+}
+
+export interface Directories {
+  ldap?: Ldap | null;
+  openid?: OpenId | null;
+}
+
+export interface DivergedFile {
+  kept_at_unix_ms: number;
+  path: string;
+  size: number;
+  why: string;
+}
+
+export interface DivergedServer {
+  answers: boolean;
+  copy_is_closed: boolean;
+  foreign_bytes?: number | null;
+  foreign_files?: number | null;
+  pending: number;
+  server: string;
+  sets: Array<DivergedSet>;
+}
+
+export interface DivergedSet {
+  bytes_total: number;
+  directory: string;
+  files: Array<DivergedFile>;
+  files_total: number;
+  id: number;
+  why: string;
+}
+
+export interface Done {
+  command?: string | null;
+  epoch: number;
+  hash?: string | null;
+  lines: Array<string>;
+  token?: string | null;
+}
+
+export interface Drain {
+  undo?: boolean;
+}
+
+export interface Entry {
+  link: string;
+  name?: string;
+  password?: string;
+}
+
+export interface Event {
+  at_unix_ms: number;
+  author: string;
+  cause: number;
+  epoch: number;
+  evidence: string;
+  fields: Record<string, string>;
+  id: number;
+  kind: string;
+  line: number;
+  module: string;
+  text: string;
+}
+
+export interface ExplainReply {
+  notes: Array<LogLine>;
+  now: Array<string>;
+  steps: Array<ExplainStep>;
+}
+
+export interface ExplainStep {
+  at_unix_ms: number;
+  author: string;
+  because: Array<string>;
+  cost: Array<string>;
+  entry: number;
+  epoch: number;
+  event: number;
+  service_gap_ms: number;
+  what: string;
+}
+
+export interface Force {
+  epoch?: number;
+  reason?: string;
+  server?: string;
+}
+
+export interface FromTemplate {
+  template: string;
+  words?: Record<string, string>;
+}
+
+export interface Gone {
+  id: string;
+  kind: string;
+}
+
+export interface Grant {
+  modules?: Array<string>;
+  role?: string;
+}
+
+export interface GroupGrant {
+  grant?: Grant | null;
+  group?: string;
+}
+
+export interface Headline {
+  module: string;
+  sentences: Array<Sentence>;
+  sign: string;
+}
+
+export interface Hearing {
+  age_ms?: number | null;
+  lan: number;
+  member: string;
+}
+
+export interface HistoryReply {
+  damage: string;
+  events: Array<Event>;
+}
+
+export interface Invitation {
+  replaces?: string;
+  valid_s?: number | null;
+  witness?: boolean;
+}
+
+export interface Joining {
+  address: string;
+  addresses?: Array<string>;
+  link: string;
+  replaces?: string;
+  server?: string;
+  token: string;
+}
+
+export interface Ldap {
+  base_dn?: string;
+  bind_dn?: string;
+  bind_password?: string;
+  ca_pem?: string;
+  groups?: Array<GroupGrant>;
+  name_attribute?: string;
+  url?: string;
+}
+
+export interface LogLine {
+  at_unix_ms: number;
+  level: string;
+  script: string;
+  text: string;
+}
+
+export interface LoginOptions {
+  has_cluster: boolean;
+  has_users: boolean;
+  openid: boolean;
+  page: string;
+  server: string;
+}
+
+export interface MemberChange {
+  addresses?: Array<string>;
+  name?: string;
+}
+
+export interface MemberView {
+  addresses: Array<string>;
+  certificate_until_unix_ms?: number | null;
+  hears: Array<Hearing>;
+  id: number;
+  is_down: boolean;
+  is_drained: boolean;
+  is_leader: boolean;
+  is_voter: boolean;
+  is_witness: boolean;
+  name: string;
+  sign: string;
+  silent_since_unix_ms?: number | null;
+  version: string;
+}
+
+export interface MirrorFigures {
+  acknowledge_buckets: Array<Bucket>;
+  acknowledge_count: number;
+  acknowledge_sum_us: number;
+  sent_bytes: number;
+  unacknowledged_bytes: number;
+}
+
+export interface ModuleServer {
+  buckets?: number | null;
+  checkers_off: boolean;
+  detail: string;
+  figures?: MirrorFigures | null;
+  name: string;
+  outdated?: Event | null;
+  reintegration?: ReintegrationReply | null;
+  reintegration_bytes: number;
+  reintegration_done_bytes: number;
+  resources: Array<ResourceReply>;
+  sign: string;
+  state: string;
+  takes_clients: boolean;
+  unknown_since_unix_ms?: number | null;
+  wanted: string;
+}
+
+export interface ModuleView {
+  addresses: Array<string>;
+  directories: Array<string>;
+  epoch: number;
+  in_sync: Array<string>;
+  last_gap_ms?: number | null;
+  last_move?: Event | null;
+  mode: string;
+  name: string;
+  package_hash: string;
+  pauses_ms: Array<number>;
+  primary: string;
+  role_changes: Record<string, number>;
+  servers: Array<ModuleServer>;
+  sign: string;
+  stopped?: Event | null;
+}
+
+export interface NewCluster {
+  addresses: Array<string>;
+  lease?: string;
+  link: string;
+  name: string;
+  server?: string;
+}
+
+export interface NewPassword {
+  new_password: string;
+  password: string;
+}
+
+export interface NewSettings {
+  files?: Record<string, string | null> | null;
+  version?: number;
+}
+
+export interface NewToken {
+  modules?: Array<string>;
+  role: string;
+  until?: number | null;
+}
+
+export interface NewUser {
+  modules?: Array<string>;
+  password?: string;
+  role: string;
+}
+
+export interface OpenId {
+  ca_pem?: string;
+  client_id?: string;
+  client_secret?: string;
+  groups?: Array<GroupGrant>;
+  groups_claim?: string;
+  issuer?: string;
+  scopes?: string;
+}
+
+export interface OpenIdAnswer {
+  code: string;
+  proof: string;
+}
+
+export interface OpenIdStart {
+  proof: string;
+  state: string;
+  url: string;
+}
+
+export type Outcome = Done | Plan;
+
+export interface Overview {
+  age_ms?: number | null;
+  answered_by: string;
+  at_unix_ms: number;
+  cluster: string;
+  events: Array<Event>;
+  has_majority: boolean;
+  headline?: Headline | null;
+  members: Array<MemberView>;
+  modules: Array<ModuleView>;
+  troubles: Array<Trouble>;
+  version: string;
+}
+
+export type PartKind = string;
+
+export interface Plan {
+  command: string;
+  difference: Array<string>;
+  epoch: number;
+  hash?: string | null;
+  notices: Array<string>;
+  pause_ms?: number | null;
+  plan: Array<string>;
+  risks: Array<string>;
+  scripts: Array<string>;
+}
+
+export interface Problem {
+  detail: string;
+  fields: Record<string, string>;
+  next: string;
+  status: number;
+  title: string;
+  type: string;
+}
+
+export interface QuietOrder {
+  modules?: Array<string>;
+  until_unix_ms?: number | null;
+}
+
+export interface QuietTime {
+  author: string;
+  modules: Array<string>;
+  until_unix_ms: number;
+}
+
+export interface ReintegrationReply {
+  files_done: number;
+  files_total: number;
+  from_journals?: boolean | null;
+  interruptions: number;
+  limited_by: string;
+  percent?: number | null;
+  phase: string;
+  time_left_ms?: number | null;
+}
+
+export interface ResourceChange {
+  at_unix_ms: number;
+  by: string;
+  value: string;
+}
+
+export interface ResourceReply {
+  by: string;
+  detail: string;
+  history: Array<ResourceChange>;
+  looked_at_unix_ms: number;
+  name: string;
+  since_unix_ms: number;
+  value: string;
+}
+
+export interface Sentence {
+  fields: Record<string, string>;
+  kind: string;
+  text: string;
+}
+
+export interface Session {
+  changes_off: boolean;
+  changes_until: number;
+  grants: Array<Grant>;
+  is_local: boolean;
+  name: string;
+  rights: Record<string, Array<string>>;
+  role: string;
+  ticket?: string | null;
+  until: number;
+}
+
+export interface Settings {
+  files: Record<string, string>;
+  hash: string;
+  other_files: Array<string>;
+  versions: Array<ConfigurationVersion>;
+}
+
+export interface SupportFile {
+  bytes: number;
+  download?: string | null;
+  files: Array<SupportPart>;
+  missing: Array<string>;
+  name: string;
+  plan: Array<string>;
+}
+
+export interface SupportOrder {
+  hide_names?: boolean;
+}
+
+export interface SupportPart {
+  kind: PartKind;
+  module: string;
+  path: string;
+  server: string;
+}
+
+export interface Target {
+  all?: boolean;
+  server?: string;
+}
+
+export interface TemplateView {
+  about: string;
+  mode: string;
+  name: string;
+  preparation: string;
+  words: Array<WordView>;
+}
+
+export interface Trouble {
+  cause: string;
+  id: string;
+  is_open: boolean;
+  kind: string;
+  member: string;
+  module: string;
+  next_command: string;
+  since_unix_ms: number;
+  weight: string;
+  what: Sentence | null;
+}
+
+export interface WordView {
+  default: string;
+  example: string;
+  meaning: string;
+  name: string;
+}

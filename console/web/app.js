@@ -1,0 +1,25 @@
+// Starts the page. lib/ holds its state, parts/ what screens share. Screens and dialogs are loaded when they are needed.
+
+import { html } from "./lib/html.js";
+import { isAtProvider, link } from "./lib/place.js";
+import { hasTicket } from "./lib/rest.js";
+import { loadLanguage, t } from "./lib/text.js";
+import { watch } from "./lib/watch.js";
+import { Frame } from "./parts/frame.js";
+import { Lazy, ReloadButton } from "./parts/loading.js";
+import { effect, render, useErrorBoundary } from "./vendor.js";
+
+function App() {
+  const [fault] = useErrorBoundary(reportError);
+  if (fault) return html`<main><h1>${t("pageFailed")}</h1><${ReloadButton} /></main>`;
+  if (link.value) return html`<${Lazy} key=${link.value} load=${() => import("./screens/welcome.js")} />`;
+  if (!hasTicket.value || isAtProvider.value)
+    return html`<${Lazy} key="login" load=${() => import("./screens/login.js")} />`;
+  return html`<${Frame} />`;
+}
+
+document.documentElement.dataset.theme = localStorage.getItem("theme") ?? "";
+effect(() => (hasTicket.value ? watch() : undefined));
+await loadLanguage(localStorage.getItem("language") ?? navigator.language);
+document.getElementById("unloaded")?.remove();
+render(html`<${App} />`, /** @type {Element} */ (document.getElementById("page")));

@@ -1,0 +1,2 @@
+/** An error that the page has found itself. Its message is in the reader's language. */
+export class Mistake extends Error {}

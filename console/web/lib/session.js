@@ -1,0 +1,47 @@
+// Who is logged in. The rights only hide buttons: the daemon checks each call.
+
+import { signal } from "../vendor.js";
+import { MINUTE_MS } from "./format.js";
+import { now } from "./picture.js";
+import { call, ticket } from "./rest.js";
+
+/** @import { Session } from "../api.js" */
+/** @import { Signal } from "../vendor.js" */
+
+const RENEW_WITHIN_MS = 14 * MINUTE_MS;
+
+/** @type {Signal<Session | undefined>} */
+export const session = signal();
+
+/** @param {string} right such as "Module/Swap" @param {string} [module] without it: for any */
+export const may = (right, module) =>
+  session.value?.rights[right]?.some((each) => !module || each === module || each === "*") ?? false;
+
+export const isAdministrator = () => session.value?.role === "administrator";
+
+/**
+ * "GET" reads the rights anew, "PUT" prolongs the right to change.
+ * @param {"GET" | "PUT"} method
+ */
+export async function refreshSession(method) {
+  const sent = ticket();
+  /** @type {Session} */
+  const answer = await call({ method, path: "/session" });
+  if (!ticket()) return;
+  // A login in between has made a better ticket.
+  if (answer.ticket && ticket() === sent) localStorage.setItem("ticket", answer.ticket);
+  session.value = answer;
+}
+
+let renewedAt = 0;
+
+function stayAwake() {
+  if (!session.value || session.value.changes_until - now.value > RENEW_WITHIN_MS || Date.now() - renewedAt < MINUTE_MS)
+    return;
+  renewedAt = Date.now();
+  // When it is too late, the next change asks for the password.
+  refreshSession("PUT").catch(console.debug);
+}
+
+addEventListener("pointerdown", stayAwake);
+addEventListener("keydown", stayAwake);
