@@ -1,0 +1,117 @@
+# promtool test rules alerts.test.yml
+rule_files: [alerts.yml]
+tests:
+  - name: each trouble is one alert while it is open
+    interval: 1m
+    input_series:
+      - series: 'sidekick_trouble{kind="no_primary",server="s1",cluster="lab",module="shop"}'
+        values: _x1 1 stale
+      - series: 'sidekick_trouble{kind="no_primary",server="s2",cluster="lab",module="shop"}'
+        values: _x1 1 stale
+      - series: 'sidekick_trouble{kind="application_failed",server="s2",cluster="lab",module="shop",member="s1"}'
+        values: _x2 1 stale
+      - series: 'sidekick_trouble{kind="no_majority",server="s2",cluster="lab",member="s1"}'
+        values: _x3 1 stale
+      - series: 'sidekick_trouble{kind="disk_failed",server="s2",cluster="lab",module="shop",member="s1"}'
+        values: _x4 1 stale
+      - series: 'sidekick_trouble{kind="one_copy",server="s2",cluster="lab",module="shop"}'
+        values: _x5 1 stale
+      - series: 'sidekick_trouble{kind="server_down",server="s2",cluster="lab",member="s1"}'
+        values: _x6 1 stale
+      - series: 'sidekick_trouble{kind="lan_silent",server="s2",cluster="lab",member="s1"}'
+        values: _x7 1 stale
+      - series: 'sidekick_trouble{kind="disk_full",server="s2",cluster="lab",member="s1"}'
+        values: _x8 1 stale
+      - series: 'sidekick_trouble{kind="certificate_late",server="s2",cluster="lab",member="s1"}'
+        values: _x9 1 stale
+      - series: 'sidekick_trouble{kind="set_aside",server="s2",cluster="lab",module="shop",member="s1"}'
+        values: _x10 1 stale
+      - series: 'sidekick_trouble{kind="not_ready",server="s2",cluster="lab",module="shop",member="s1"}'
+        values: _x11 1 stale
+    alert_rule_test:
+      - alertname: SidekickNoPrimary
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: lab, module: shop }
+            exp_annotations: { summary: "shop is down", next: "skcli module state -m shop" }
+      - alertname: SidekickApplicationFailed
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: lab, module: shop, member: s1 }
+            exp_annotations: { summary: "shop does not start on s1", next: "skcli module log -m shop" }
+      - alertname: SidekickNoMajority
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: lab, member: s1 }
+            exp_annotations: { summary: "s1 hears no majority", next: "skcli cluster state" }
+      - alertname: SidekickDiskFailed
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: lab, module: shop, member: s1 }
+            exp_annotations: { summary: "the disk of s1 failed under shop", next: "skcli module state -m shop" }
+      - alertname: SidekickOneCopy
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, module: shop }
+            exp_annotations: { summary: "shop has only one copy", next: "skcli module state -m shop" }
+      - alertname: SidekickServerDown
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, member: s1 }
+            exp_annotations: { summary: "s1 is silent", next: "skcli cluster state" }
+      - alertname: SidekickLanSilent
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, member: s1 }
+            exp_annotations: { summary: "a LAN of s1 is silent", next: "skcli cluster state" }
+      - alertname: SidekickDiskFull
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, member: s1 }
+            exp_annotations: { summary: "a disk of s1 is nearly full", next: "skcli status" }
+      - alertname: SidekickCertificateLate
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, member: s1 }
+            exp_annotations: { summary: "the certificate of s1 was not renewed", next: "skcli status" }
+      - alertname: SidekickSetAside
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, module: shop, member: s1 }
+            exp_annotations: { summary: "files of shop wait for you on s1", next: "skcli status" }
+      - alertname: SidekickNotReady
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, module: shop, member: s1 }
+            exp_annotations: { summary: "shop is not ready on s1", next: "skcli module state -m shop" }
+      - { alertname: SidekickNoPrimary, eval_time: 2m, exp_alerts: [] }
+  - name: a silence or a failure must last
+    interval: 1m
+    input_series:
+      - series: 'up{job="sidekick",instance="s1"}'
+        values: 1 0 0
+      - series: 'sidekick_daemon_up{instance="s2"}'
+        values: 1 0 0
+      - series: 'sidekick_notifications_failed_total{cluster="lab",channel="ops"}'
+        values: 0+1x20
+      - series: 'up{job="other",instance="s1"}'
+        values: 0 0 0
+    alert_rule_test:
+      - { alertname: SidekickConsoleSilent, eval_time: 1m, exp_alerts: [] }
+      - alertname: SidekickConsoleSilent
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: sidekick, instance: s1 }
+            exp_annotations: { summary: "s1 does not answer, or refuses the token", next: "systemctl status sidekick-console" }
+      - { alertname: SidekickDaemonSilent, eval_time: 1m, exp_alerts: [] }
+      - alertname: SidekickDaemonSilent
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: s2 }
+            exp_annotations: { summary: "the Sidekick daemon on s2 does not answer", next: "systemctl status sidekick" }
+      - { alertname: SidekickChannelFails, eval_time: 10m, exp_alerts: [] }
+      - alertname: SidekickChannelFails
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, channel: ops }
+            exp_annotations: { summary: "messages to ops are not delivered", next: "open Notifications in the console" }
