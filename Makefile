@@ -10,7 +10,7 @@ setup:
 	@tools/setup
 
 build: setup
-	@[ -e $(BIN)/testbed ] || echo "building all programs: about 5 minutes on 2 cores, once"
+	@[ -e $(BIN)/testbed ] || echo "building all programs: 5 to 10 minutes on 2 cores, once"
 	$(CARGO) build --locked --workspace --bins
 
 # KEEP=1 leaves the cluster up and prints how to talk to it.
@@ -18,6 +18,7 @@ demo: build
 	$(BIN)/testbed demo $(if $(KEEP),--keep)
 
 test: build
+	@tools/setup test
 	$(CARGO) nextest run --locked --workspace
 
 bench:
@@ -30,9 +31,11 @@ deb: setup
 	$(CARGO) build --locked --release --bins
 	packaging/check-deb "$$(packaging/deb $(FAST) dist)"
 
-lint: setup
+lint:
+	@tools/setup lint
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+	cd console && npm run --silent lint
 
 doc: setup
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps

@@ -1,11 +1,13 @@
 //! `testbed bench`: the cost of the mirror, as ratios against baselines measured in the same run: the plain directory, a
 //! do-nothing FUSE pass-through, and the round trip of a message over the same wire.
 //!
-//! Then comes what a hundred quiet modules cost, and last the filter of a farm.
+//! Then comes what a reintegration and a hundred quiet modules cost, and last the filter of a farm.
 //!
 //! Machines are shared and noisy: each line is measured several times, the targets in turn, and the middle value counts.
 
+mod coming_back;
 mod farm;
+mod gluster;
 pub mod load;
 mod many;
 pub mod pass_through;
@@ -33,6 +35,9 @@ pub struct Options {
     /// Only lines whose name contains this
     #[arg(long)]
     only: Option<String>,
+    /// Files in the tree of "coming back: many files"
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(10_000..))]
+    files: u64,
     /// When writes of the mirror are answered
     #[arg(long, value_enum, default_value = "disk")]
     ack: Acknowledgement,
@@ -43,6 +48,10 @@ pub struct Options {
 enum Figure {
     /// Middle latency: the mirror may add so many microseconds to pass-through + ping-pong.
     LatencyAdded(u32),
+    /// Middle latency: at most this multiple of the pass-through, which is one side alone, in hundredths.
+    LatencyFactor(u32),
+    /// Operations per second: at least this share of the plain directory, in hundredths. The pass-through cannot run the program.
+    PlainShare(u32),
     /// Operations per second: at least this share of the pass-through, in hundredths.
     RateShare(u32),
     /// MiB per second read here: at least this share of the pass-through, in hundredths.
@@ -62,6 +71,16 @@ struct TableLine {
     is_goal: bool,
 }
 
+impl TableLine {
+    fn runs_on(&self, place: MeasuredPlace) -> bool {
+        match place {
+            MeasuredPlace::Plain | MeasuredPlace::Mirror => true,
+            MeasuredPlace::PassThrough => !matches!(self.figure, Figure::PlainShare(_)),
+            MeasuredPlace::Gluster => gluster::is_installed(),
+        }
+    }
+}
+
 const LINES: &[TableLine] = &[
     TableLine {
         name: "4 KiB write, one at a time, direct",
@@ -78,37 +97,61 @@ const LINES: &[TableLine] = &[
     TableLine {
         name: "4 KiB write, 16 writers, direct",
         arguments: &["write", "--direct", "--writers", "16"],
-        figure: Figure::RateShare(40),
+        figure: Figure::RateShare(50),
         is_goal: true,
     },
     TableLine {
         name: "128 KiB sequential write, direct",
         arguments: &["write", "--direct", "--size", "131072", "--sequential"],
-        figure: Figure::ShippedShare(40),
+        figure: Figure::ShippedShare(50),
         is_goal: true,
     },
     TableLine {
         name: "128 KiB sequential write, cached",
         arguments: &["write", "--size", "131072", "--sequential"],
-        figure: Figure::ShippedShare(40),
+        figure: Figure::ShippedShare(50),
         is_goal: false,
     },
     TableLine {
         name: "create + 4 KiB + close",
         arguments: &["create"],
-        figure: Figure::RateShare(25),
+        figure: Figure::RateShare(40),
         is_goal: true,
     },
     TableLine {
         name: "4 KiB random read, cached",
         arguments: &["read"],
-        figure: Figure::RateShare(90),
+        figure: Figure::RateShare(95),
         is_goal: true,
     },
     TableLine {
         name: "128 KiB sequential read, direct",
         arguments: &["read", "--direct", "--size", "131072", "--sequential"],
-        figure: Figure::ThroughputShare(90),
+        figure: Figure::ThroughputShare(95),
+        is_goal: true,
+    },
+    TableLine {
+        name: "4 KiB write + fdatasync",
+        arguments: &["write", "--synced"],
+        figure: Figure::LatencyFactor(130),
+        is_goal: true,
+    },
+    TableLine {
+        name: "list 100 files with status, cached",
+        arguments: &["list"],
+        figure: Figure::RateShare(80),
+        is_goal: true,
+    },
+    TableLine {
+        name: "SQLite commits, WAL, full sync",
+        arguments: &["commit"],
+        figure: Figure::RateShare(60),
+        is_goal: true,
+    },
+    TableLine {
+        name: "pgbench, 8 clients",
+        arguments: &["pgbench", "--writers", "8"],
+        figure: Figure::PlainShare(70),
         is_goal: true,
     },
 ];
@@ -132,10 +175,11 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     if !options
         .only
         .as_deref()
-        .is_some_and(|part| part.starts_with("farm"))
+        .is_some_and(|part| part.starts_with("farm") || part.starts_with("coming back"))
     {
         measure_mirror(options, is_wanted, &mut report)?;
     }
+    report.coming_back(coming_back::measure(options.files, is_wanted)?);
     if is_wanted(AT_REST) {
         report.at_rest(many::measure()?);
     }
@@ -160,10 +204,13 @@ fn measure_mirror(
         report.trip(trip, &middle(&pings, |m| m.p50_us));
     }
     for line in LINES.iter().filter(|line| is_wanted(line.name)) {
-        let mut measured: [Vec<Measurement>; 3] = Default::default();
+        let mut measured: [Vec<Measurement>; 4] = Default::default();
         let mut cpu = Vec::new();
         for _ in 0..options.repeat {
             for (index, target) in MeasuredPlace::ALL.into_iter().enumerate() {
+                if !line.runs_on(target) {
+                    continue;
+                }
                 let before = stand.daemon_cpu_s();
                 let one = stand.load(target, line.arguments, &seconds)?;
                 if target == MeasuredPlace::Mirror && one.bytes > 0 {
@@ -174,17 +221,15 @@ fn measure_mirror(
             }
         }
         let key = |m: &Measurement| match line.figure {
-            Figure::LatencyAdded(_) => m.p50_us,
-            Figure::RateShare(_) => m.per_s,
+            Figure::LatencyAdded(_) | Figure::LatencyFactor(_) => m.p50_us,
+            Figure::RateShare(_) | Figure::PlainShare(_) => m.per_s,
             Figure::ThroughputShare(_) | Figure::ShippedShare(_) => m.mib_per_s,
         };
-        let [plain, pass, mirror] = measured.map(|all| middle(&all, key));
+        let middles = measured.map(|all| middle(&all, key));
         cpu.sort_by(f64::total_cmp);
         report.line(
             line,
-            &plain,
-            &pass,
-            &mirror,
+            &middles,
             cpu.get(cpu.len() / 2).copied().unwrap_or(0.0),
         );
     }

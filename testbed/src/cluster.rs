@@ -1,5 +1,6 @@
 //! A Sidekick cluster in a lab: formed with the real command line, observed through the real API.
 
+mod modules;
 pub mod observe;
 pub mod package;
 pub mod profile;
@@ -147,6 +148,11 @@ impl Cluster {
     /// When writes of the modules that are installed from now on are answered.
     pub fn set_acknowledgement(&mut self, given: Acknowledgement) {
         self.acknowledgement = given;
+    }
+
+    /// See [`Cluster::set_acknowledgement`].
+    pub fn acknowledgement(&self) -> Acknowledgement {
+        self.acknowledgement
     }
 
     /// Installs an application and starts it: first copy on `primary`, then the other server as secondary.

@@ -13,10 +13,10 @@ mod live;
 mod mutate;
 mod target;
 
-use crate::wait::boot_ns;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use mutate::Mutator;
+use rustix::time::{ClockId, clock_gettime};
 use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 pub use target::FuzzTarget;
 
-/// One input takes less than this.
+/// One input takes less processor time than this.
 const SLOW: Duration = Duration::from_secs(1);
 /// The process may grow by this over a run: the corpus, and the largest message.
 const GROWTH_KIB_MAX: u64 = 128 << 10;
@@ -169,9 +169,9 @@ pub fn perform(options: &Options, seed: u64) -> anyhow::Result<Tally> {
 }
 
 fn try_decode(target: FuzzTarget, input: &target::Input) -> anyhow::Result<bool> {
-    let began = boot_ns();
+    let began = processor_time()?;
     let decoded = catch_unwind(AssertUnwindSafe(|| target.decode(input)));
-    let took = Duration::from_nanos(boot_ns() - began);
+    let took = processor_time()?.saturating_sub(began);
     let understood = decoded.map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
@@ -179,6 +179,11 @@ fn try_decode(target: FuzzTarget, input: &target::Input) -> anyhow::Result<bool>
     })?;
     ensure!(took < SLOW, "took {} ms", took.as_millis());
     Ok(understood)
+}
+
+/// The time that this thread has run. Unlike a clock, it does not count the work of others on a busy machine.
+fn processor_time() -> anyhow::Result<Duration> {
+    Ok(clock_gettime(ClockId::ThreadCPUTime).try_into()?)
 }
 
 fn shown(input: &target::Input) -> String {

@@ -13,7 +13,8 @@ pub mod cgroup;
 pub mod clean;
 mod clocks;
 pub mod command_line;
-mod files;
+pub mod disk_faults;
+pub(crate) mod files;
 pub mod holder;
 pub mod namespaces;
 mod network;
@@ -156,6 +157,14 @@ impl Lab {
             .with_context(|| format!("no server {name} in this lab"))
     }
 
+    /// True when the daemon of a server has ended by itself.
+    ///
+    /// # Errors
+    /// No such server.
+    pub fn daemon_has_ended(&mut self, name: &str) -> anyhow::Result<bool> {
+        Ok(self.server_mut(name)?.daemon_has_ended())
+    }
+
     fn server_mut(&mut self, name: &str) -> anyhow::Result<&mut Server> {
         self.servers
             .iter_mut()
@@ -177,6 +186,11 @@ impl Lab {
     /// The namespace cannot be opened.
     pub fn switch_network(&self) -> anyhow::Result<namespaces::NetworkHandle> {
         namespaces::NetworkHandle::of(self.switch.pid())
+    }
+
+    /// Pid of the switch's holder.
+    pub fn switch_pid(&self) -> u32 {
+        self.switch.pid()
     }
 
     /// Pid of the client's holder.

@@ -3,21 +3,26 @@
 //! Laboratories and scenarios drive the finished programs (`sknode`, `skcli`) from outside, as an operator, an application and
 //! a power cut would. They never reach into their memory, so their results hold for the shipped programs. `fuzz` calls the
 //! decoders of messages from other members. [`exploration`], [`simulation`] and [`planted`] run the product's pure cores
-//! instead, millions of times as often.
+//! instead, millions of times as often. [`power_cuts`] runs the mirror without a daemon.
 
 pub mod bench;
 pub mod chaos;
 pub mod cluster;
+pub mod console;
 pub mod demo;
 pub mod exploration;
 pub mod fuzz;
+pub mod guest;
 pub mod lab;
 pub mod ledger;
 pub mod matrix;
 pub mod oracle;
 pub mod planted;
+pub mod posix;
+pub mod power_cuts;
 pub mod scenario;
 pub mod simulation;
+pub mod topology;
 mod trust;
 pub mod wait;
 

@@ -9,7 +9,8 @@ use testbed::planted::table::PlantedOptions;
 use testbed::scenario::command_line::ScenarioCommand;
 use testbed::simulation::command_line::SimulateOptions;
 use testbed::{
-    bench, chaos, demo, exploration, fuzz, lab, ledger, matrix, planted, scenario, simulation,
+    bench, chaos, console, demo, exploration, fuzz, guest, lab, ledger, matrix, planted, posix,
+    power_cuts, scenario, simulation,
 };
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -31,6 +32,10 @@ enum Action {
     /// Named fault scenarios: list, run
     #[command(subcommand)]
     Scenario(ScenarioCommand),
+    /// Faults and scenarios on guests of QEMU, which have kernels of their own: list, run, fault
+    Guests(guest::command_line::Options),
+    /// A test of the web console, in a lab with a console on each server
+    Console(console::Options),
     /// The control plane in virtual time, seed by seed
     Simulate(SimulateOptions),
     /// Every order of events of a small cluster, up to a bound
@@ -43,6 +48,10 @@ enum Action {
     Fuzz(fuzz::Options),
     /// Random faults under load, an audit after each
     Chaos(chaos::Options),
+    /// pjdfstest, fsx and git on the mount, both copies compared after each
+    Posix(posix::Options),
+    /// Unsynced data dropped at random points, a reintegration and an audit after each
+    PowerCuts(power_cuts::Options),
     /// The main job, narrated: a database that survives its primary
     Demo(demo::Options),
     /// The figures, as ratios against baselines measured in the same run
@@ -51,6 +60,8 @@ enum Action {
     Ledger(ledger::Options),
     #[command(name = "__hold", hide = true)]
     Hold { plan: String },
+    #[command(name = "__change-tree", hide = true)]
+    ChangeTree(power_cuts::load::Options),
     #[command(name = "__init", hide = true)]
     Init,
     #[command(name = "__enter", hide = true)]
@@ -90,12 +101,17 @@ fn run(action: Action) -> anyhow::Result<ExitCode> {
     match action {
         Action::Lab(command) => lab::command_line::run(command),
         Action::Scenario(command) => scenario::command_line::run(command),
+        Action::Guests(options) => guest::command_line::run(&options),
+        Action::Console(options) => console::run(&options),
         Action::Simulate(options) => simulation::command_line::run(&options),
         Action::Explore(options) => exploration::command_line::run(&options),
         Action::Planted(options) => planted::table::run(&options),
         Action::Matrix(options) => matrix::run(&options),
         Action::Fuzz(options) => fuzz::run(&options),
         Action::Chaos(options) => chaos::run(&options),
+        Action::Posix(options) => posix::run(&options),
+        Action::PowerCuts(options) => power_cuts::run(&options),
+        Action::ChangeTree(options) => power_cuts::load::run(&options),
         Action::Demo(options) => demo::run(&options),
         Action::Bench(options) => bench::run(&options),
         Action::Ledger(options) => ledger::run(&options),

@@ -1,6 +1,7 @@
 //! `testbed __load`: the workload generator of benches and tree scenarios. Runs inside a lab server; answers one JSON object.
 
 mod files;
+mod pgbench;
 mod ping;
 mod sqlite;
 
@@ -35,6 +36,9 @@ pub struct FileOptions {
     /// O_DIRECT
     #[arg(long)]
     direct: bool,
+    /// fdatasync after each write
+    #[arg(long)]
+    synced: bool,
     /// Concurrent threads
     #[arg(long, default_value_t = 1)]
     writers: u32,
@@ -70,6 +74,12 @@ enum LoadKind {
     Read(FileOptions),
     /// Create a file, write one block, close
     Create(FileOptions),
+    /// List a directory and ask for the status of each file
+    List(FileOptions),
+    /// Commit one row after the other to SQLite, with WAL and full sync
+    Commit(FileOptions),
+    /// pgbench with as many clients as writers
+    Pgbench(FileOptions),
     /// Several writers on one SQLite database, then an integrity check
     Sqlite(sqlite::Options),
     /// Answer each message
@@ -99,6 +109,9 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
         LoadKind::Write(options) => files::write(options)?,
         LoadKind::Read(options) => files::read(options)?,
         LoadKind::Create(options) => files::create(options)?,
+        LoadKind::List(options) => files::list(options)?,
+        LoadKind::Commit(options) => sqlite::commit(options)?,
+        LoadKind::Pgbench(options) => pgbench::run(options)?,
         LoadKind::Sqlite(options) => sqlite::run(options)?,
         LoadKind::PingServer { listen, sizes } => {
             ping::serve(*listen, *sizes)?;

@@ -179,6 +179,7 @@ impl Filesystem for PassThrough {
         _chgtime: Option<std::time::SystemTime>,
         _bkuptime: Option<std::time::SystemTime>,
         _flags: Option<fuser::BsdFileFlags>,
+        _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
         let done = size
@@ -199,6 +200,7 @@ impl Filesystem for PassThrough {
         name: &OsStr,
         mode: u32,
         _umask: u32,
+        _owner: fuser::Owner,
         reply: ReplyEntry,
     ) {
         match self.inodes.mkdir(parent.0, name, mode) {
@@ -221,7 +223,14 @@ impl Filesystem for PassThrough {
         }
     }
 
-    fn open(&self, _req: &Request, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(
+        &self,
+        _req: &Request,
+        ino: INodeNo,
+        flags: OpenFlags,
+        _kill_suid_gid: bool,
+        reply: ReplyOpen,
+    ) {
         // The page cache above us is the application's; the file below is used as the mirror uses it.
         let below = flags.0 & !(libc::O_DIRECT | libc::O_CREAT | libc::O_EXCL | libc::O_NOCTTY);
         match self.inodes.open(ino.0, below) {
@@ -238,6 +247,8 @@ impl Filesystem for PassThrough {
         mode: u32,
         _umask: u32,
         flags: i32,
+        _kill_suid_gid: bool,
+        _owner: fuser::Owner,
         reply: ReplyCreate,
     ) {
         match self.inodes.create(parent.0, name, mode) {
@@ -347,7 +358,10 @@ impl Filesystem for PassThrough {
             Ok(listing) => {
                 let handle = self.next_handle.fetch_add(1, Ordering::Relaxed);
                 self.listings.write().insert(handle, Arc::new(listing));
-                reply.opened(FileHandle(handle), FopenFlags::empty());
+                reply.opened(
+                    FileHandle(handle),
+                    FopenFlags::FOPEN_CACHE_DIR | FopenFlags::FOPEN_KEEP_CACHE,
+                );
             }
             Err(error) => reply.error(errno(&error)),
         }

@@ -1,5 +1,6 @@
 //! The table of the benches.
 
+use super::coming_back::CostLine;
 use super::farm::FarmLine;
 use super::load::Measurement;
 use super::many::{AtRest, MODULES};
@@ -21,6 +22,7 @@ pub(super) struct BenchReport {
     memory: Vec<(String, f64)>,
     at_rest: Vec<AtRest>,
     farm: Vec<FarmLine>,
+    coming_back: Vec<CostLine>,
 }
 
 #[derive(Debug)]
@@ -31,6 +33,8 @@ struct FigureRow {
     pass: f64,
     mirror: f64,
     verdict: String,
+    /// The speed of the mirror by that of GlusterFS, where that is installed.
+    times_gluster: Option<f64>,
     is_met: bool,
     is_goal: bool,
     cpu_s_per_gib: f64,
@@ -52,6 +56,10 @@ impl BenchReport {
         self.at_rest = servers;
     }
 
+    pub(super) fn coming_back(&mut self, lines: Vec<CostLine>) {
+        self.coming_back = lines;
+    }
+
     pub(super) fn farm(&mut self, lines: Vec<FarmLine>) {
         self.farm = lines;
     }
@@ -59,19 +67,18 @@ impl BenchReport {
     pub(super) fn line(
         &mut self,
         line: &TableLine,
-        plain: &Measurement,
-        pass: &Measurement,
-        mirror: &Measurement,
+        [plain, pass, mirror, gluster]: &[Measurement; 4],
         cpu_s_per_gib: f64,
     ) {
         type Key = fn(&Measurement) -> f64;
         let (unit, key): (_, Key) = match line.figure {
-            Figure::LatencyAdded(_) => ("us p50", |m| m.p50_us),
-            Figure::RateShare(_) => ("/s", |m| m.per_s),
+            Figure::LatencyAdded(_) | Figure::LatencyFactor(_) => ("us p50", |m| m.p50_us),
+            Figure::RateShare(_) | Figure::PlainShare(_) => ("/s", |m| m.per_s),
             Figure::ThroughputShare(_) | Figure::ShippedShare(_) => ("MiB/s", |m| m.mib_per_s),
         };
+        let times_gluster = (gluster.per_s > 0.0).then(|| mirror.per_s / gluster.per_s);
         let (plain, pass, mirror) = (key(plain), key(pass), key(mirror));
-        let (verdict, is_met) = self.judge(line.figure, pass, mirror);
+        let (verdict, is_met) = self.judge(line.figure, plain, pass, mirror);
         self.rows.push(FigureRow {
             name: line.name,
             unit,
@@ -79,13 +86,14 @@ impl BenchReport {
             pass,
             mirror,
             verdict,
+            times_gluster,
             is_met,
             is_goal: line.is_goal,
             cpu_s_per_gib,
         });
     }
 
-    fn judge(&self, figure: Figure, pass: f64, mirror: f64) -> (String, bool) {
+    fn judge(&self, figure: Figure, plain: f64, pass: f64, mirror: f64) -> (String, bool) {
         match figure {
             Figure::LatencyAdded(allowed) => {
                 let added = mirror - pass - self.ping_us;
@@ -95,6 +103,23 @@ impl BenchReport {
             Figure::RateShare(least) | Figure::ThroughputShare(least) => {
                 let share = Share::new(mirror, pass, least);
                 (format!("{share}"), share.is_met())
+            }
+            Figure::LatencyFactor(most) => {
+                let (factor, most) = (mirror / pass, f64::from(most) / 100.0);
+                (
+                    format!("{factor:.2} times pass-through (at most {most:.2})"),
+                    factor <= most,
+                )
+            }
+            Figure::PlainShare(least) => {
+                let share = Share::new(mirror, plain, least);
+                (
+                    format!(
+                        "{:.2} of plain (at least {:.2})",
+                        share.reached, share.least
+                    ),
+                    share.is_met(),
+                )
             }
             Figure::ShippedShare(least) => {
                 let share = Share::new(mirror, pass, least);
@@ -109,6 +134,7 @@ impl BenchReport {
     pub(super) fn all_goals_met(&self) -> bool {
         let lines = self.rows.iter().all(|row| row.is_met || !row.is_goal);
         lines
+            && self.coming_back.iter().all(CostLine::is_met)
             && self.farm.iter().all(|line| line.met)
             && self.at_rest.iter().all(AtRest::is_within_goals)
     }
@@ -117,6 +143,9 @@ impl BenchReport {
         let mut out = std::io::stdout();
         if !self.memory.is_empty() {
             self.print_mirror(&mut out)?;
+        }
+        for line in &self.coming_back {
+            writeln!(out, "{line}")?;
         }
         for line in &self.farm {
             writeln!(out, "{line}")?;
@@ -138,6 +167,7 @@ impl BenchReport {
             "mirror",
             "verdict",
             "CPU s/GiB, both",
+            "times GlusterFS (goal 4)",
         ]);
         for row in &self.rows {
             let mark = match (row.is_goal, row.is_met) {
@@ -153,6 +183,8 @@ impl BenchReport {
                 format!("{:.0}", row.mirror),
                 format!("{mark}{}", row.verdict),
                 format!("{:.1}", row.cpu_s_per_gib),
+                row.times_gluster
+                    .map_or("not installed".to_owned(), |times| format!("{times:.1}")),
             ]);
         }
         writeln!(
@@ -190,7 +222,7 @@ impl BenchReport {
                 serde_json::json!({
                     "name": row.name, "unit": row.unit, "plain": row.plain, "pass_through": row.pass,
                     "mirror": row.mirror, "goal": row.is_goal, "met": row.is_met,
-                    "cpu_s_per_gib": row.cpu_s_per_gib,
+                    "cpu_s_per_gib": row.cpu_s_per_gib, "times_gluster": row.times_gluster,
                 })
             })
             .collect();
@@ -200,7 +232,7 @@ impl BenchReport {
             "passed": self.all_goals_met(),
             "lines": lines,
             "at_rest": self.at_rest,
-            "farm": self.farm,
+            "farm": self.farm, "coming_back": self.coming_back,
             "memory_mib": self.memory.iter().cloned().collect::<std::collections::BTreeMap<_, _>>(),
         })
     }

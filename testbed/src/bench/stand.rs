@@ -23,13 +23,15 @@ pub(super) enum MeasuredPlace {
     Plain,
     PassThrough,
     Mirror,
+    Gluster,
 }
 
 impl MeasuredPlace {
-    pub(super) const ALL: [MeasuredPlace; 3] = [
+    pub(super) const ALL: [MeasuredPlace; 4] = [
         MeasuredPlace::Plain,
         MeasuredPlace::PassThrough,
         MeasuredPlace::Mirror,
+        MeasuredPlace::Gluster,
     ];
 }
 
@@ -98,6 +100,9 @@ impl Stand {
             stand.start("s2", &[&server, trip.sizes()].concat())?;
         }
         stand.wait_mounted(&pass)?;
+        if super::gluster::is_installed() {
+            super::gluster::mount(stand.cluster.lab())?;
+        }
         Ok(stand)
     }
 
@@ -136,6 +141,7 @@ impl Stand {
         let data = self.cluster.lab().data_path();
         match target {
             MeasuredPlace::Plain => data.join("plain"),
+            MeasuredPlace::Gluster => data.join("gluster"),
             MeasuredPlace::PassThrough => data.join("pass"),
             MeasuredPlace::Mirror => {
                 crate::cluster::package::replicated_directory(self.cluster.lab())

@@ -34,8 +34,16 @@ impl Observer {
     }
 
     fn ask<T>(&self, answer: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+        self.ask_within(ANSWER_TIMEOUT, answer)
+    }
+
+    pub(crate) fn ask_within<T>(
+        &self,
+        deadline: Duration,
+        answer: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
         self.runtime
-            .block_on(async { tokio::time::timeout(ANSWER_TIMEOUT, answer).await })
+            .block_on(async { tokio::time::timeout(deadline, answer).await })
             .context("no answer from the daemon")?
     }
 
@@ -100,7 +108,7 @@ impl Observer {
     }
 }
 
-async fn channel(root: &Path) -> anyhow::Result<Channel> {
+pub(crate) async fn channel(root: &Path) -> anyhow::Result<Channel> {
     let path = control_socket(root);
     let connector = tower::service_fn(move |_uri: http::Uri| {
         let path = path.clone();

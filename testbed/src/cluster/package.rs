@@ -82,6 +82,17 @@ pub fn write(lab: &Lab, application: Application) -> anyhow::Result<PathBuf> {
     Ok(target)
 }
 
+/// Puts the scripts of an application into a written module.
+///
+/// # Errors
+/// They cannot be copied.
+pub fn copy_scripts(application: Application, package: &Path) -> anyhow::Result<()> {
+    copy(
+        &modules().join(application.name()).join("bin"),
+        &package.join("bin"),
+    )
+}
+
 /// Gives the `<heart>` of a written module these attributes.
 ///
 /// # Errors

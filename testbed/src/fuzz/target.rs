@@ -177,6 +177,7 @@ impl FuzzTarget {
 fn control() -> Vec<(&'static str, Vec<u8>)> {
     let enrol = api::peer::v1::EnrolRequest {
         knows_farms: false,
+        knows_documents: false,
         token: "sk1-abcdefgh".to_owned(),
         server: "s2".to_owned(),
         addresses: vec!["10.0.1.2:9453".to_owned(), "10.0.2.2:9453".to_owned()],
@@ -204,6 +205,7 @@ fn control() -> Vec<(&'static str, Vec<u8>)> {
     let check = api::peer::v1::CheckModuleRequest {
         is_farm: false,
         has_addresses: false,
+        local_paths: Vec::new(),
         directories: vec!["/srv/data".to_owned()],
         addresses: vec![api::peer::v1::CheckedAddress {
             ip: "10.0.1.9".to_owned(),

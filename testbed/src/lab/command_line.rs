@@ -1,7 +1,9 @@
 //! `testbed lab ...`: a cluster to play with.
 
-use super::{Lab, Topology, cgroup, clean, files, holder};
+use super::{Lab, cgroup, clean, files, holder};
 use crate::cluster::Cluster;
+use crate::guest::command_line::{self as guests, GuestOptions};
+use crate::topology::Topology;
 use crate::wait;
 use anyhow::{Context as _, bail, ensure};
 use clap::Subcommand;
@@ -13,23 +15,18 @@ use std::time::Duration;
 
 /// A detached lab is up within this time.
 const UP_DEADLINE: Duration = Duration::from_secs(120);
+/// Each module may add this time.
+const MODULE_DEADLINE: Duration = Duration::from_secs(10);
+/// Guests may first need their images, with a download.
+const GUESTS_DEADLINE: Duration = Duration::from_secs(3600);
 /// A lab is down within this time.
 const DOWN_DEADLINE: Duration = Duration::from_secs(60);
 
 /// The commands for labs.
 #[derive(Debug, Subcommand)]
 pub enum LabCommand {
-    /// Start a cluster in namespaces and stay until Ctrl-C (or leave it in the background)
-    Up {
-        /// mirror (two servers and a witness), pair, seven or farm (three servers)
-        topology: String,
-        /// Namespaces, LANs and directories only: no daemon is started
-        #[arg(long)]
-        bare: bool,
-        /// Leave it running in the background
-        #[arg(long)]
-        detach: bool,
-    },
+    /// Start a cluster in namespaces or guests and stay until Ctrl-C (or leave it in the background)
+    Up(UpOptions),
     /// End a lab
     Down {
         /// Name of the lab; may be left out when there is only one
@@ -52,22 +49,64 @@ pub enum LabCommand {
     Clean,
 }
 
+/// Options of `testbed lab up`.
+#[derive(Debug, clap::Args)]
+pub struct UpOptions {
+    /// mirror, pair, active-active, n-1, farm, farm-mirror, chain, seven, or the path of a topology file
+    topology: String,
+    /// Namespaces, LANs and directories only: no daemon is started
+    #[arg(long)]
+    bare: bool,
+    /// Form the cluster, and leave the modules to you
+    #[arg(long)]
+    no_modules: bool,
+    /// Start the module of mirror, pair or farm; in namespaces these three are empty otherwise
+    #[arg(long, conflicts_with_all = ["bare", "no_modules"])]
+    modules: bool,
+    /// Leave it running in the background
+    #[arg(long)]
+    detach: bool,
+    /// What the servers are
+    #[arg(long, value_enum, default_value = "namespaces")]
+    on: Platform,
+    #[command(flatten)]
+    guests: GuestOptions,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Platform {
+    /// They share the kernel of this machine, and start in seconds
+    Namespaces,
+    /// Guests with kernels and disks of their own
+    Qemu,
+}
+
+impl UpOptions {
+    /// The topology, with the modules that are to run.
+    fn topology(&self) -> anyhow::Result<Topology> {
+        ensure!(
+            self.on == Platform::Qemu || !self.guests.is_given(),
+            "--kernel and --profile are for guests: add --on qemu"
+        );
+        let mut topology = Topology::load(&self.topology)?;
+        // Scripts rely on these three to give an empty cluster.
+        let is_plain = self.on == Platform::Namespaces
+            && ["mirror", "pair", "farm"].contains(&self.topology.as_str());
+        if self.bare || self.no_modules || (is_plain && !self.modules) {
+            topology.modules.clear();
+        }
+        Ok(topology)
+    }
+}
+
 /// Runs `testbed lab ...`.
 ///
 /// # Errors
 /// As each command says.
 pub fn run(command: LabCommand) -> anyhow::Result<ExitCode> {
     match command {
-        LabCommand::Up {
-            topology,
-            bare,
-            detach: true,
-        } => up_detached(&topology, bare),
-        LabCommand::Up {
-            topology,
-            bare,
-            detach: false,
-        } => up(&topology, bare),
+        LabCommand::Up(options) if options.detach => up_detached(&options),
+        LabCommand::Up(options) => up(&options),
         LabCommand::Down { lab } => down(lab.as_deref()),
         LabCommand::Exec {
             lab,
@@ -85,23 +124,40 @@ pub fn run(command: LabCommand) -> anyhow::Result<ExitCode> {
     }
 }
 
-fn topology(name: &str) -> anyhow::Result<Topology> {
-    Topology::named(name).with_context(|| {
-        format!(
-            "no topology {name}: the topologies are {}",
-            Topology::NAMES.join(", ")
-        )
-    })
-}
-
-fn up(name: &str, bare: bool) -> anyhow::Result<ExitCode> {
-    let mut lab = Lab::up(topology(name)?)?;
-    if !bare {
+fn up_in_namespaces(topology: &Topology, is_bare: bool) -> anyhow::Result<Lab> {
+    let mut lab = Lab::up(topology.shape())?;
+    if !is_bare {
         let cluster = Cluster::form(lab)?;
+        for module in &topology.modules {
+            cluster.start_module(module, &cluster.write_module(topology, module)?)?;
+        }
         lab = cluster.into_lab();
     }
+    Ok(lab)
+}
+
+fn up(options: &UpOptions) -> anyhow::Result<ExitCode> {
+    let topology = options.topology()?;
+    let lab = match options.on {
+        Platform::Namespaces => up_in_namespaces(&topology, options.bare)?,
+        Platform::Qemu => guests::up(topology.clone(), options.guests, options.bare)?,
+    };
+    let advice = match options.on {
+        Platform::Namespaces => how_to_talk(&lab)?,
+        Platform::Qemu => guests::how_to_talk(&lab)?,
+    };
     let mut out = std::io::stdout();
-    write!(out, "{}", how_to_talk(&lab)?)?;
+    write!(out, "{advice}")?;
+    let (testbed, id) = (files::program("testbed")?, lab.site().id());
+    for module in &topology.modules {
+        writeln!(
+            out,
+            "  {} lab exec --lab {id} client -- curl -s --noproxy '*' {}    # {}",
+            testbed.display(),
+            module.url(),
+            module.name
+        )?;
+    }
     // The detached caller waits for this file.
     std::fs::write(lab.site().directory().join("ready"), "")?;
     wait_for_end()?;
@@ -151,16 +207,21 @@ pub fn wait_for_end() -> anyhow::Result<()> {
     })
 }
 
-fn up_detached(topology_name: &str, bare: bool) -> anyhow::Result<ExitCode> {
-    topology(topology_name)?;
+fn up_detached(options: &UpOptions) -> anyhow::Result<ExitCode> {
+    let modules = u32::try_from(options.topology()?.modules.len())?;
+    let deadline = match options.on {
+        Platform::Namespaces => UP_DEADLINE + MODULE_DEADLINE * modules,
+        Platform::Qemu => GUESTS_DEADLINE,
+    };
     std::fs::create_dir_all(files::base())?;
     let log_path = files::base().join("detached.log");
     let log = std::fs::File::create(&log_path)?;
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["lab", "up", topology_name]);
-    if bare {
-        command.arg("--bare");
-    }
+    command.args(
+        std::env::args_os()
+            .skip(1)
+            .filter(|word| word != "--detach"),
+    );
     // A session of its own: a closed terminal must not end the lab.
     let mut command = in_own_session(command);
     let mut child = command
@@ -170,7 +231,7 @@ fn up_detached(topology_name: &str, bare: bool) -> anyhow::Result<ExitCode> {
         .spawn()?;
     let id = format!("{}-0", child.id());
     let ready = files::base().join(&id).join("ready");
-    let came_up = wait::until("start of the lab", UP_DEADLINE, || {
+    let came_up = wait::until("start of the lab", deadline, || {
         if ready.exists() {
             return Ok(true);
         }
@@ -214,6 +275,11 @@ fn find(name: Option<&str>) -> anyhow::Result<FoundLab> {
     }
 }
 
+/// The directory of the lab with this name, or of the only one.
+pub(crate) fn directory_of(name: Option<&str>) -> anyhow::Result<PathBuf> {
+    Ok(find(name)?.directory)
+}
+
 fn down(name: Option<&str>) -> anyhow::Result<ExitCode> {
     let found = find(name)?;
     let description = files::description(&found.directory)?;
@@ -231,6 +297,9 @@ fn down(name: Option<&str>) -> anyhow::Result<ExitCode> {
 
 fn exec(name: Option<&str>, place: &str, command: &[String]) -> anyhow::Result<ExitCode> {
     let found = find(name)?;
+    if guests::is_guest(&found.directory, place) {
+        return guests::exec(&found.directory, place, command);
+    }
     let description = files::description(&found.directory)?;
     let (_, pid) = description
         .pids

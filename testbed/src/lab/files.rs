@@ -34,8 +34,10 @@ impl Site {
         let id = format!("{}-{count}", std::process::id());
         let directory = base().join(&id);
         fs::create_dir_all(&directory)?;
-        let lock = File::create(directory.join("lock"))?;
+        // It gets its name when it is locked, because a lab with a free lock counts as dead.
+        let lock = File::create(directory.join("lock.new"))?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive).context("lock the lab")?;
+        fs::rename(directory.join("lock.new"), directory.join("lock"))?;
         fs::create_dir(directory.join("data"))?;
         Ok(Site {
             id,
@@ -201,7 +203,7 @@ pub(super) fn program(name: &str) -> anyhow::Result<PathBuf> {
 }
 
 /// A program of the system, by its name.
-pub(super) fn tool(name: &str) -> Option<PathBuf> {
+pub(crate) fn tool(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)
         .chain([PathBuf::from("/usr/sbin"), PathBuf::from("/sbin")])

@@ -76,6 +76,17 @@ pub fn unshare_all() -> anyhow::Result<()> {
     unshare(flags).context("make namespaces")
 }
 
+/// Gives the calling process (single-threaded) mounts of its own, which end with it.
+///
+/// # Errors
+/// Not root.
+pub fn unshare_mounts() -> anyhow::Result<()> {
+    use rustix::mount::{MountPropagationFlags, mount_change};
+    unshare(UnshareFlags::NEWNS).context("make a mount namespace")?;
+    let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
+    mount_change("/", private).context("make the mounts private")
+}
+
 /// The next child sees boot time and monotonic time `seconds` later than they are.
 ///
 /// # Errors

@@ -48,51 +48,24 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// The topologies that exist.
-    pub const NAMES: [&'static str; 4] = ["mirror", "pair", "seven", "farm"];
-
-    /// `mirror`: two servers and a witness. `pair`: two servers alone. `seven`: six servers and a witness. `farm`: three servers.
+    /// The members of a [topology](crate::topology).
     pub fn named(name: &str) -> Option<Topology> {
-        let (servers, has_witness) = match name {
-            "mirror" => (2, true),
-            "pair" => (2, false),
-            "seven" => (6, true),
-            "farm" => (3, false),
-            _unknown => return None,
-        };
-        let mut nodes: Vec<Node> = (1..=servers)
-            .map(|host| node(&format!("s{host}"), NodeKind::Server, host))
-            .collect();
-        if has_witness {
-            nodes.push(node("w", NodeKind::Witness, servers + 1));
-        }
-        Some(Topology {
-            name: name.to_owned(),
-            nodes,
-        })
+        Some(crate::topology::Topology::load(name).ok()?.shape())
     }
 
     /// Two servers and a witness.
     pub fn mirror() -> Topology {
-        Topology::named("mirror").expect("`mirror` is in the table above")
+        Topology::named("mirror").expect("`mirror` is built in")
     }
 
     /// Three servers.
     pub fn farm() -> Topology {
-        Topology::named("farm").expect("`farm` is in the table above")
+        Topology::named("farm").expect("`farm` is built in")
     }
 
     /// More members than vote: six servers and a witness.
     pub fn seven() -> Topology {
-        Topology::named("seven").expect("`seven` is in the table above")
-    }
-}
-
-fn node(name: &str, kind: NodeKind, host: u8) -> Node {
-    Node {
-        name: name.to_owned(),
-        kind,
-        host,
+        Topology::named("seven").expect("`seven` is built in")
     }
 }
 

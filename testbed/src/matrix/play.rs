@@ -4,7 +4,7 @@ use super::Cell;
 use super::expectation::{Service, State, expected};
 use super::links::{Cuts, VoterPlace};
 use super::{MOVE_MS_MAX, STALL_MS_MAX};
-use crate::cluster::MODULE;
+use crate::cluster::{MODULE, package};
 use crate::lab::{Direction, LANS};
 use crate::oracle::{Application, Load, roles};
 use crate::scenario::excuse::Excuses;
@@ -22,8 +22,9 @@ const LOAD: Load = Load {
     writers: 2,
     rest: Duration::from_millis(10),
 };
-/// Bytes that have to be compared in a reintegration: enough that it is not over before the links are cut.
-const BULK_MIB: u32 = 256;
+/// A reintegration sends this much at this speed. That takes 3 s on any machine, so it is not over before the links are cut.
+const BULK_MIB: u32 = 12;
+const BULK_SPEED: &str = r#"reiallowedbw="4096""#;
 const BULK_DEADLINE: Duration = Duration::from_secs(60);
 /// A cut lasts at least this long: every lease has run out, every declaration has been made, and their consequences.
 const CUT: Duration = Duration::from_secs(4);
@@ -42,7 +43,7 @@ const LEADER_ATTEMPTS: u32 = 4;
 const SWITCHOVER_MS: u64 = 500;
 const SWAP_DEADLINE: Duration = Duration::from_secs(90);
 
-/// A lab for many cells: mirrored, under load, with something to bring up to date.
+/// A lab for many cells: mirrored and under load.
 pub(super) fn arena(seed: u64) -> anyhow::Result<Arena> {
     let mut arena = Arena::formed(Application::Ledger, seed)?;
     arena.load = LOAD;
@@ -52,10 +53,17 @@ pub(super) fn arena(seed: u64) -> anyhow::Result<Arena> {
     }
 }
 
-/// Something that takes a while to compare.
-fn ensure_bulk(arena: &Arena) -> anyhow::Result<()> {
-    let script = format!("test -e bulk || head -c {BULK_MIB}M /dev/urandom >bulk");
-    arena.run_on_mount(&script, BULK_DEADLINE)?;
+/// Writes what the stopped secondary misses, because the journals spare a reintegration everything else.
+fn write_bulk(arena: &Arena, primary: &str) -> anyhow::Result<()> {
+    let file = package::replicated_directory(arena.lab()).join("bulk");
+    let script = format!(
+        "dd if=/dev/urandom of={} bs=1M count={BULK_MIB} iflag=fullblock conv=fsync",
+        file.display()
+    );
+    let done = arena
+        .lab()
+        .exec(primary, &["sh", "-c", &script], BULK_DEADLINE)?;
+    ensure!(done.is_success(), "{script}: {}", done.summary());
     Ok(())
 }
 
@@ -110,7 +118,7 @@ pub(super) fn play(
 pub(crate) fn play_in(arena: &mut Arena, state: State, cuts: Cuts) -> anyhow::Result<Figures> {
     let voters = Voters::now(arena)?;
     if state == State::Reintegrating {
-        ensure_bulk(arena)?;
+        arena.tune(BULK_SPEED)?;
     }
     let before = arena.all_events()?.len();
     let swap = prepare(arena, state, &voters).context("prepare the state")?;
@@ -180,6 +188,7 @@ fn prepare(arena: &mut Arena, state: State, voters: &Voters) -> anyhow::Result<O
         State::Reintegrating => {
             secondary.json(&["module", "stop", "-m", MODULE])?;
             wait_alone(arena, voters)?;
+            write_bulk(arena, &voters.primary)?;
             secondary.json(&["module", "start", "-m", MODULE])?;
             wait_reintegrating(arena, voters)?;
             Ok(None)
@@ -218,9 +227,10 @@ fn wait_reintegrating(arena: &Arena, voters: &Voters) -> anyhow::Result<()> {
         let state = state.map_err(|e| format!("{e:#}"))?;
         let own = state.servers.iter().find(|s| s.server == voters.secondary);
         let own = own.ok_or("no such server")?;
+        // The figures of the last reintegration stay until this one has its own.
         let is_under_way = own.state() == ModuleState::Second
             && own.quality() == Quality::Transient
-            && own.resync_bytes_total > 0;
+            && own.resync_bytes_done < own.resync_bytes_total;
         if is_under_way {
             Ok(())
         } else {
@@ -270,7 +280,9 @@ fn cut_and_look(
         )
     })?;
     if service == Service::Stays {
-        let state = arena.cluster().module_state(&voters.primary)?;
+        let state = wait::answer("the state of the module", || {
+            arena.cluster().module_state(&voters.primary)
+        })?;
         excuse::ensure(state.primary == voters.primary, || {
             format!(
                 "the service should stay on {}: {}",

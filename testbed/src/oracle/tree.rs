@@ -280,15 +280,10 @@ fn first_difference(left: &Path, right: &Path) -> anyhow::Result<Option<u64>> {
     let mut offset = 0;
     loop {
         let (count_a, count_b) = (fill(&mut a, &mut part_a)?, fill(&mut b, &mut part_b)?);
-        let differs = part_a[..count_a]
-            .iter()
-            .zip(&part_b[..count_b])
-            .position(|(x, y)| x != y);
-        if let Some(position) = differs {
-            return Ok(Some(offset + position as u64));
-        }
-        if count_a != count_b {
-            return Ok(Some(offset + count_a.min(count_b) as u64));
+        let (read_a, read_b) = (&part_a[..count_a], &part_b[..count_b]);
+        if read_a != read_b {
+            let equal = read_a.iter().zip(read_b).take_while(|(x, y)| x == y);
+            return Ok(Some(offset + equal.count() as u64));
         }
         if count_a == 0 {
             return Ok(None);

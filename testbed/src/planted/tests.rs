@@ -2,14 +2,28 @@ use clap::ValueEnum as _;
 
 use super::Bug;
 use super::table::look_for;
+use crate::exploration::case_for;
 
 /// Seeds within which the simulation finds the bugs that only it can find. `testbed planted` gives more.
 const SEEDS: u64 = 400;
 
 #[test]
-fn every_planted_bug_is_found() {
+fn every_planted_bug_at_an_even_place_is_found() {
+    find_every_second_from(0);
+}
+
+#[test]
+fn every_planted_bug_at_an_odd_place_is_found() {
+    find_every_second_from(1);
+}
+
+/// Two halves keep two cores busy. `every_planted_bug_within_reach_is_found` covers the bugs that the exploration has a case for.
+fn find_every_second_from(first: usize) {
     let mut missed = Vec::new();
-    for bug in Bug::value_variants() {
+    let beyond_exploration = Bug::value_variants()
+        .iter()
+        .filter(|bug| case_for(**bug, 0).is_none());
+    for bug in beyond_exploration.skip(first).step_by(2) {
         let found = look_for(*bug, SEEDS).expect("both ran");
         println!("{found:?}");
         if !found.is_found() {

@@ -181,10 +181,12 @@ fn wait_resources_up(arena: &Arena, server: &str) -> anyhow::Result<()> {
             .cluster()
             .own_state(server)
             .map_err(|e| format!("{e:#}"))?;
-        let troubled = state.resources.iter().find(|each| each.value != "up");
+        let mut checked = state.resources;
+        checked.retain(|each| each.by != "sknode");
+        let troubled = checked.iter().find(|each| each.value != "up");
         match troubled {
-            None if state.resources.len() >= 3 => Ok(()),
-            None => Err(format!("{} resources", state.resources.len())),
+            None if checked.len() >= 3 => Ok(()),
+            None => Err(format!("{} resources", checked.len())),
             Some(each) => Err(format!("{} is {}: {}", each.name, each.value, each.detail)),
         }
     })

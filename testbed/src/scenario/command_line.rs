@@ -1,8 +1,8 @@
 //! `testbed scenario list | run`.
 
 use super::excuse::{self, Excuses};
-use super::figures::{Percentile, Rounds};
-use super::{Arena, Scenario, all, named};
+use super::figures::{Figures, Percentile, Rounds};
+use super::{Arena, Scenario, Start, all, named};
 use crate::cluster::package::Acknowledgement;
 use crate::cluster::profile::Profile;
 use crate::oracle::Application;
@@ -13,6 +13,9 @@ use std::io::Write as _;
 use std::ops::RangeInclusive;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
+
+/// The pause of each writer under a light load.
+const LIGHT_REST: Duration = Duration::from_millis(30);
 
 /// The commands for scenarios.
 #[derive(Debug, Subcommand)]
@@ -127,6 +130,10 @@ pub fn perform(scenario: &'static Scenario, options: &RunOptions) -> ScenarioOut
     for rounds in labs {
         perform_in_a_lab(scenario, options, rounds, &mut outcome);
         if outcome.failure.is_some() {
+            if !scenario.start.is_mirrored() {
+                // The count of the earlier labs says nothing of this one.
+                outcome.lost = None;
+            }
             break;
         }
     }
@@ -145,6 +152,9 @@ fn perform_in_a_lab(
         Ok(mut arena) => {
             arena.length = options.length();
             arena.heart = scenario.start.heart();
+            if scenario.start == Start::MirroredUnderLightLoad {
+                arena.load.rest = LIGHT_REST;
+            }
             arena.set_acknowledgement(options.ack);
             if options.keep {
                 arena.lab_mut().keep_files();
@@ -194,6 +204,10 @@ fn play_rounds(
                 "round {round:3}  {seconds:5.1} s  {}",
                 shown.join("  ")
             )?;
+        }
+        if let Some(rows) = figures.get(Figures::ROWS) {
+            outcome.acknowledged += rows as u64;
+            outcome.lost = Some(0);
         }
         outcome.rounds.push(figures);
     }

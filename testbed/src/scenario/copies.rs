@@ -6,7 +6,7 @@ use super::force::{below, read, wait_state, write};
 use crate::cluster::{MODULE, package};
 use crate::wait;
 use anyhow::{Context as _, ensure};
-use api::v1::ModuleState;
+use api::v1::{CopyPlace, ModuleState};
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -140,6 +140,15 @@ pub(super) fn foreign_files(arena: &mut Arena) -> anyhow::Result<Figures> {
     skcli.run(&["module", "install", &package, "-m", MODULE])?;
     skcli.run(&["module", "prim", "-m", MODULE])?;
     wait_state(arena, "s1", ModuleState::Alone)?;
+    // s2 can count its files only after it has fetched the package and opened its copy.
+    wait::answer("the open copy of s2", || {
+        let copy = arena.cluster().own_state("s2")?.copy();
+        ensure!(
+            matches!(copy, CopyPlace::Open | CopyPlace::Equal),
+            "{copy:?}"
+        );
+        Ok(())
+    })?;
     let second = ["module", "second", "-m", MODULE, "--server", "s2"];
     let plan = skcli.run(&[&second[..], &["--dry-run"]].concat())?;
     ensure!(

@@ -30,6 +30,7 @@ pub(super) fn several_directories(arena: &mut Arena) -> anyhow::Result<Figures> 
     skcli.run(&["module", "swap", "-m", MODULE, "--wait", "60"])?;
     ensure!(arena.cluster().wait_mirrored(SOON)? == "s2");
     append(arena, "s2", 2)?;
+    skcli.run(&["module", "verify", "-m", MODULE])?;
     beside(arena, "s2", "grep s2 logs/own")?;
     arena.lose_lan(2)?;
     append(arena, "s2", 3)?;

@@ -177,6 +177,9 @@ fn cases(arena: &Arena, fresh: &Fresh) -> anyhow::Result<Vec<Case>> {
             &[&["new"], &me[..]].concat(),
             ToTheRefusal,
         ),
+        case("module resync", "s2", &of(MODULE), ToAPlan),
+        case("module resync", "s1", &of(IDLE), ToTheRefusal),
+        case("module verify", "s1", &[IDLE, "--repair"], ToTheRefusal),
         case("cluster token", "s1", &[], ToAPlan),
         case(
             "cluster token",
@@ -470,8 +473,8 @@ fn files_below(directory: &Path, seen: &mut BTreeMap<String, String>) -> anyhow:
         let entry = entry?;
         let path = entry.path();
         let kind = entry.file_type()?;
-        // The stores of Raft and of the copies, and the output of scripts.
-        let is_store = ["raft", "journal", "scripts"]
+        // The stores of Raft and of the copies, the output of scripts, and the history, which follows the log.
+        let is_store = ["raft", "journal", "scripts", "history"]
             .iter()
             .any(|name| path.ends_with(name));
         if kind.is_dir() && !is_store {

@@ -7,6 +7,14 @@ use std::collections::BTreeMap;
 pub struct Figures(BTreeMap<&'static str, f64>);
 
 impl Figures {
+    /// Acknowledged rows that a scenario with clients of its own has read back, without missing one.
+    pub const ROWS: &str = "rows_read_back";
+
+    /// Only [`Figures::ROWS`].
+    pub fn of_rows(rows: u64) -> Figures {
+        Figures(BTreeMap::from([(Figures::ROWS, rows as f64)]))
+    }
+
     /// Notes one figure.
     pub fn set(&mut self, name: &'static str, value: f64) {
         self.0.insert(name, value);

@@ -285,26 +285,26 @@ fn discard(arena: &Arena, s1: &str, s2: &str, id: u64) -> anyhow::Result<()> {
     ensure!(list.contains("nothing is set aside"), "{list}");
     let hidden = arena.lab().data_below(s1).join(".app.sidekick-diverged");
     ensure!(!hidden.exists(), "{} is still there", hidden.display());
-    let events = arena.cluster().events_of(s1)?;
-    for said in ["by force instead of", "is discarded"] {
-        ensure!(
-            events.iter().any(|event| event.text.contains(said)),
-            "no event {said:?}"
-        );
-    }
+    // s1 removes the files when s2 asks, and may apply the entry later.
+    wait::answer("the events of force and discard", || {
+        let events = arena.cluster().events_of(s1)?;
+        for said in ["by force instead of", "is discarded"] {
+            ensure!(
+                events.iter().any(|event| event.text.contains(said)),
+                "no event {said:?}"
+            );
+        }
+        Ok(())
+    })?;
     Ok(())
 }
 
 /// s2 leads. s1 is stopped and falls behind; it is forced although s2 lives and serves. s1's version counts from then on, and s2
 /// keeps its own version aside.
 fn wrong_side_and_back(arena: &mut Arena, s1: &str, s2: &str) -> anyhow::Result<()> {
-    let stop = |server: &str| {
-        arena
-            .cluster()
-            .skcli(s2)?
-            .run(&["module", "stop", "-m", MODULE, "--server", server])
-    };
-    stop(s1)?;
+    // s2 is ALONE as soon as the stop is committed, but s1 gets its writes until it has stopped.
+    let stop = ["module", "stop", MODULE, "--server", s1, "--wait", "30"];
+    arena.cluster().skcli(s2)?.run(&stop)?;
     wait_state(arena, s2, ModuleState::Alone)?;
     write(arena, s2, "changed", "only s2 has this")?;
     // The epoch comes from s2, because s1 may not have applied the newest one yet.

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A state is reached within this time.
-const SOON: Duration = Duration::from_secs(30);
+pub(super) const SOON: Duration = Duration::from_secs(30);
 /// The module that depends on the first one, and leads on the other server.
 const WEB: &str = "web";
 
@@ -27,7 +27,7 @@ const WATCHING_OF_WEB: &str = r#"
 <check><module name="app"><to addr="s1"/></module></check>
 </service>"#;
 /// Writes down that it ran.
-const TELL: &str = "#!/bin/sh\necho \"${0##*/} $*\" >>\"$SAFEUSERVAR/ran\"\n";
+pub(super) const TELL: &str = "#!/bin/sh\necho \"${0##*/} $*\" >>\"$SAFEUSERVAR/ran\"\n";
 const BATCH: &str = "#!/bin/sh\nsleep 100000\n";
 const MEND: &str = r#"#!/bin/sh -e
 "$SAFE/safekit" errd disable nightly
@@ -111,11 +111,14 @@ fn services_and_dependents_restart(arena: &Arena) -> anyhow::Result<()> {
     type_on(arena, "s1", "module restart app --wait 50")?;
     wait_text(
         &ran,
-        "stop_prim PRIM STOP stop\nstart_prim WAIT PRIM start\n",
+        "stop_prim PRIM STOP stopstart\nstart_prim WAIT PRIM start\n",
     )?;
-    let story = type_on(arena, "s2", "module explain web")?;
-    ensure!(story.contains("module app was started again"), "{story}");
-    Ok(())
+    // The daemon writes the reason in the background, and the scripts do not wait for that.
+    Ok(wait::answer("the reason of the restart", || {
+        let story = type_on(arena, "s2", "module explain web")?;
+        ensure!(story.contains("module app was started again"), "{story}");
+        Ok(())
+    })?)
 }
 
 /// The daemon looks for `systemctl` below its own root, where a stand-in writes down what has happened until then.
@@ -132,7 +135,7 @@ fn the_server_reboots(arena: &mut Arena) -> anyhow::Result<()> {
     type_on(arena, "s1", "module set -m app -r custom.board -v down")?;
     wait_text(
         &ran,
-        "stop_prim PRIM STOP stop\npoststop WAIT STOP stop\nreboot\n",
+        "stop_prim PRIM STOP stopstart\npoststop WAIT STOP stopstart\nreboot\n",
     )?;
     let primary = arena.cluster().module_state("s1")?.primary;
     ensure!(primary == "s2", "{primary:?} leads when s1 reboots");
@@ -143,19 +146,19 @@ fn the_server_reboots(arena: &mut Arena) -> anyhow::Result<()> {
     arena.cluster().wait_mirrored(SOON).map(drop)
 }
 
-fn type_on(arena: &Arena, server: &str, command: &str) -> anyhow::Result<String> {
+pub(super) fn type_on(arena: &Arena, server: &str, command: &str) -> anyhow::Result<String> {
     let words: Vec<&str> = command.split(' ').collect();
     arena.cluster().skcli(server)?.run(&words)
 }
 
 /// The file in which the scripts of a module write down that they ran.
-fn ran(arena: &Arena, server: &str, module: &str) -> PathBuf {
+pub(super) fn ran(arena: &Arena, server: &str, module: &str) -> PathBuf {
     let modules = arena.lab().root(server).join("var/lib/sidekick/modules");
     modules.join(module).join("scripts/ran")
 }
 
 /// Waits until the file holds exactly this, and empties it.
-fn wait_text(file: &Path, expected: &str) -> anyhow::Result<()> {
+pub(super) fn wait_text(file: &Path, expected: &str) -> anyhow::Result<()> {
     wait::until(expected, SOON, || {
         let text = fs::read_to_string(file).unwrap_or_default();
         (text == expected).then_some(()).ok_or(text)

@@ -40,7 +40,10 @@ struct Story {
 
 /// Templates without a story, and why.
 const LEFT_OUT: [(&str, &str); 2] = [
-    ("service", "it needs systemd"),
+    (
+        "service",
+        "it needs systemd: testbed guests run boots_alone",
+    ),
     ("compose", "it needs a daemon that fetches images"),
 ];
 

@@ -3,15 +3,19 @@
 
 mod data;
 mod failed;
+mod faults;
 
-pub(super) use data::{unfit_disk_of_primary, unfit_disk_of_secondary};
+pub(super) use data::{Role, unfit_disk_of_primary, unfit_disk_of_secondary};
 pub(super) use failed::{failed_disk_of_primary, failed_disk_of_secondary};
+pub(super) use faults::{Below, disk_faults};
 
 use super::arena::Arena;
 use super::figures::Figures;
+use crate::cluster::observe::{Observer, channel};
 use crate::lab::NodeKind;
 use crate::wait::{self, Finished};
 use anyhow::ensure;
+use api::v1::cluster_client::ClusterClient;
 use std::time::Duration;
 
 /// A command inside a node ends within this time.
@@ -41,11 +45,7 @@ pub(super) fn unfit_disks(arena: &mut Arena) -> anyhow::Result<Figures> {
         "the daemon to notice that its disk is full",
         NOTICED_DEADLINE,
         || {
-            // Every entry of the log needs room, so this one fills the disk.
-            let _refused_or_done = arena
-                .cluster()
-                .skcli("s1")
-                .and_then(|skcli| skcli.try_run(&["cluster", "token", "--valid", "60"]));
+            let _refused_or_done = lengthen_log(arena, "s1");
             let log = log_of(arena, "w");
             if log.contains(CANNOT_LOG) {
                 Ok(())
@@ -79,6 +79,20 @@ pub(super) fn unfit_disks(arena: &mut Arena) -> anyhow::Result<Figures> {
     start(arena)?;
     figures.set("cases", 3.0);
     Ok(figures)
+}
+
+/// Commits an entry through `server`. It is large, because the store first uses up the room that its file has already.
+fn lengthen_log(arena: &Arena, server: &str) -> anyhow::Result<()> {
+    let request = api::v1::CreateTokenRequest {
+        valid_for_s: 60,
+        author: "x".repeat(8000),
+        ..Default::default()
+    };
+    Observer::new()?.ask_within(COMMAND_DEADLINE, async {
+        let mut client = ClusterClient::new(channel(&arena.lab().root(server)).await?);
+        client.create_token(request).await?;
+        Ok(())
+    })
 }
 
 fn shell(arena: &Arena, server: &str, script: &str) -> anyhow::Result<Finished> {

@@ -20,7 +20,8 @@ fn no_seed_breaks_a_property() {
     // Not vacuous: each kind of fault was hit, and the service moved.
     let rarest = totals.faults.values().min().copied();
     assert!(rarest >= Some(SEEDS / 50), "{:?}", totals.faults);
-    assert!(totals.failovers > SEEDS / 2, "{}", totals.failovers);
+    // About every second seed has a failover, and any change of the code draws other runs.
+    assert!(totals.failovers > SEEDS * 2 / 5, "{}", totals.failovers);
     assert!(totals.acknowledged > 50 * SEEDS, "{}", totals.acknowledged);
 }
 

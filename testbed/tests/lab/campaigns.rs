@@ -51,5 +51,23 @@ fn chaos_of_two_faults() {
     assert!(campaign.failure.is_none(), "{}", campaign.failure.unwrap());
 }
 
+/// Goal: the journals survive each kind of power cut, and the campaign notices when they do not.
+#[test]
+fn power_cuts_of_each_kind() {
+    let run = |options: &[&str]| {
+        let mut testbed = std::process::Command::new(env!("CARGO_BIN_EXE_testbed"));
+        let ended = testbed.arg("power-cuts").args(options).output().unwrap();
+        let said = [ended.stdout, ended.stderr].concat();
+        (ended.status, String::from_utf8(said).unwrap())
+    };
+    let (status, said) = run(&["--points", "18"]);
+    if said.starts_with("skipped") {
+        return eprintln!("{said}");
+    }
+    assert!(status.success(), "{said}");
+    let (_, said) = run(&["--lose-marks"]);
+    assert!(said.contains("the copies differ"), "{said}");
+}
+
 /// A seed whose first two faults are quick ones: a daemon killed, a power cut.
 const SHORT_FAULTS: u64 = 3;

@@ -6,6 +6,7 @@
 
 mod applications;
 mod campaigns;
+mod console;
 mod daemon;
 mod faults;
 mod life;

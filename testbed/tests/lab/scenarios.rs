@@ -217,6 +217,11 @@ fn several_directories() {
 }
 
 #[test]
+fn mount_inside() {
+    one_round("mount_inside");
+}
+
+#[test]
 fn foreign_files() {
     one_round("foreign_files");
 }
@@ -242,6 +247,16 @@ fn start_words() {
 }
 
 #[test]
+fn prestart_helpers() {
+    one_round("prestart_helpers");
+}
+
+#[test]
+fn scripts_and_rules() {
+    one_round("scripts_and_rules");
+}
+
+#[test]
 fn remedies() {
     one_round("remedies");
 }
@@ -249,6 +264,16 @@ fn remedies() {
 #[test]
 fn templates() {
     one_round("templates");
+}
+
+#[test]
+fn n_1_double_loss() {
+    one_round("n_1_double_loss");
+}
+
+#[test]
+fn virtual_machine() {
+    one_round("virtual_machine");
 }
 
 #[test]
@@ -452,6 +477,11 @@ fn trees_tar() {
 #[test]
 fn trees_sqlite() {
     one_round("trees_sqlite");
+}
+
+#[test]
+fn status_and_troubles() {
+    one_round("status_and_troubles");
 }
 
 #[test]

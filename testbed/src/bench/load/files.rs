@@ -99,7 +99,7 @@ impl Offsets {
 }
 
 /// Repeats `operation` in every thread until the time is over.
-fn threads(
+pub(super) fn threads(
     options: &FileOptions,
     operation: impl Fn(u32, Instant) -> anyhow::Result<Latencies> + Sync,
 ) -> anyhow::Result<Measurement> {
@@ -124,7 +124,7 @@ fn threads(
     Ok(measurement(all, began.elapsed(), options.size))
 }
 
-fn timed(
+pub(super) fn timed(
     end: Instant,
     mut operation: impl FnMut() -> anyhow::Result<()>,
 ) -> anyhow::Result<Latencies> {
@@ -150,7 +150,11 @@ pub(super) fn write(options: &FileOptions) -> anyhow::Result<Measurement> {
         let block = Aligned::new(options.size, u8::try_from(thread).unwrap_or(0));
         let mut offsets = Offsets::new(options, thread);
         timed(end, || {
-            Ok(file.write_all_at(block.bytes(), offsets.next(options.size))?)
+            file.write_all_at(block.bytes(), offsets.next(options.size))?;
+            if options.synced {
+                file.sync_data()?;
+            }
+            Ok(())
         })
     })
 }
@@ -163,6 +167,22 @@ pub(super) fn read(options: &FileOptions) -> anyhow::Result<Measurement> {
         let mut offsets = Offsets::new(options, thread);
         timed(end, || {
             Ok(file.read_exact_at(block.bytes_mut(), offsets.next(options.size))?)
+        })
+    })
+}
+
+pub(super) fn list(options: &FileOptions) -> anyhow::Result<Measurement> {
+    let directory = options.dir.join("listed");
+    fs::create_dir_all(&directory)?;
+    for number in 0..100 {
+        File::create(directory.join(number.to_string()))?;
+    }
+    threads(options, |_, end| {
+        timed(end, || {
+            for entry in fs::read_dir(&directory)? {
+                entry?.metadata()?;
+            }
+            Ok(())
         })
     })
 }

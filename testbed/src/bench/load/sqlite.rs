@@ -1,6 +1,7 @@
 //! SQLite under stress: several connections in threads of one process, updates and deletes, a vacuum, an integrity check.
 
-use super::{Latencies, Measurement, measurement};
+use super::files::{threads, timed};
+use super::{FileOptions, Latencies, Measurement, measurement};
 use anyhow::{Context as _, ensure};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -60,6 +61,19 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Measurement> {
     let verdict: String = database.query_row("PRAGMA integrity_check", (), |row| row.get(0))?;
     ensure!(verdict == "ok", "integrity check: {verdict}");
     Ok(measurement(latencies, took, ROW_BYTES))
+}
+
+pub(super) fn commit(options: &FileOptions) -> anyhow::Result<Measurement> {
+    let path = options.dir.join("commits.sqlite");
+    open(&path, "wal")?.execute("CREATE TABLE IF NOT EXISTS commits (content BLOB)", ())?;
+    threads(options, |_, end| {
+        let database = open(&path, "wal")?;
+        timed(end, || {
+            Ok(database
+                .execute("INSERT INTO commits VALUES (randomblob(500))", ())
+                .map(drop)?)
+        })
+    })
 }
 
 fn open(path: &Path, journal: &str) -> anyhow::Result<Connection> {

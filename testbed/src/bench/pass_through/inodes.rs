@@ -101,7 +101,9 @@ impl Inodes {
 
     pub(super) fn open(&self, number: u64, flags: i32) -> io::Result<File> {
         let path = format!("/proc/self/fd/{}", self.handle(number)?.as_raw_fd());
-        let flags = OFlags::from_bits_retain(flags.cast_unsigned()) | OFlags::CLOEXEC;
+        // The path is a link, which must be followed.
+        let flags =
+            (OFlags::from_bits_retain(flags.cast_unsigned()) - OFlags::NOFOLLOW) | OFlags::CLOEXEC;
         Ok(File::from(rustix::fs::open(path, flags, Mode::empty())?))
     }
 

@@ -127,6 +127,7 @@ fn cut_off(
         // The server can lead again, because its next start removes the old cgroup.
         back_to(arena, VICTIM)?;
         back_to(arena, &other)?;
+        hardware.wait("disarming after the role", SOON, |seen| !seen.is_armed)?;
     }
     let seen = hardware.seen();
     ensure!(

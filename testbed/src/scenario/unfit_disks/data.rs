@@ -12,7 +12,7 @@ use anyhow::ensure;
 
 /// The role of the server whose state directory is unfit.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Role {
+pub(in crate::scenario) enum Role {
     Primary,
     Secondary,
 }
@@ -117,11 +117,7 @@ fn wait_noticed(
     said_before: usize,
 ) -> anyhow::Result<()> {
     wait::until("the full disk to be noticed", NOTICED_DEADLINE, || {
-        // Every entry of the log needs room, so this one fills the disk.
-        let _refused_or_done = arena
-            .cluster()
-            .skcli(survivor)
-            .and_then(|skcli| skcli.try_run(&["cluster", "token", "--valid", "60"]));
+        let _refused_or_done = super::lengthen_log(arena, survivor);
         let log = log_of(arena, victim);
         if log.get(said_before..).unwrap_or(&log).contains(CANNOT_LOG) {
             Ok(())

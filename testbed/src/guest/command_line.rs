@@ -1,0 +1,225 @@
+//! `testbed guests ...`, and what `testbed lab` does with `--on qemu`.
+
+use super::image::{self, Kernel};
+use super::machine::Fault;
+use super::provision::provision;
+use super::scenario::{self, Scenario};
+use super::{DESCRIPTION, Guests};
+use crate::cluster::package::Acknowledgement;
+use crate::cluster::profile::Profile;
+use crate::lab::command_line::directory_of;
+use crate::lab::{self, Lab};
+use crate::topology::Topology;
+use anyhow::bail;
+use clap::{Args, Subcommand};
+use std::io::Write as _;
+use std::path::Path;
+use std::process::ExitCode;
+
+/// A lab and its first module are up in about this time under emulation.
+const START_S: u32 = 90;
+
+/// How guests are made.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct GuestOptions {
+    /// The release of Debian whose kernel the guests boot [default: 12]
+    #[arg(long, value_enum)]
+    kernel: Option<Kernel>,
+    /// The lease profile of the guests [default: wide under emulation]
+    #[arg(long, value_enum)]
+    profile: Option<Profile>,
+}
+
+impl GuestOptions {
+    /// The user has typed one of them.
+    pub fn is_given(self) -> bool {
+        self.kernel.is_some() || self.profile.is_some()
+    }
+}
+
+/// The arguments of `testbed guests`.
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// List the scenarios with their durations
+    List,
+    /// Play scenarios on two servers and a witness
+    Run(RunOptions),
+    /// Do something to a guest of `testbed lab up --on qemu`
+    Fault {
+        /// Name of the lab; may be left out when there is only one
+        #[arg(long)]
+        lab: Option<String>,
+        /// Name of the guest, such as s1
+        guest: String,
+        #[command(subcommand)]
+        fault: Fault,
+    },
+}
+
+#[derive(Debug, Args)]
+struct RunOptions {
+    /// Names of scenarios [default: all]
+    names: Vec<String>,
+    /// Rounds of each scenario [default: as the list says]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    repeat: Option<u32>,
+    /// When the secondary acknowledges a write
+    #[arg(long, value_enum, default_value = "disk")]
+    ack: Acknowledgement,
+    /// Use this lab, which has the guests s1, s2 and w, and leave it up
+    #[arg(long, conflicts_with_all = ["kernel", "profile"])]
+    lab: Option<String>,
+    #[command(flatten)]
+    guests: GuestOptions,
+}
+
+/// Runs `testbed guests ...`.
+///
+/// # Errors
+/// A scenario fails, or a guest cannot be reached.
+pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
+    match &options.verb {
+        Verb::List => {
+            for Scenario {
+                name,
+                about,
+                rounds,
+                round_s,
+                ..
+            } in scenario::ALL
+            {
+                writeln!(
+                    std::io::stdout(),
+                    "{name:18} {rounds:2} x {round_s:3} s  {about}"
+                )?;
+            }
+        }
+        Verb::Run(options) => return play(options),
+        Verb::Fault { lab, guest, fault } => Guests::open(&directory_of(lab.as_deref())?)?
+            .named(guest)?
+            .suffer(*fault)?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn chosen(options: &RunOptions) -> anyhow::Result<Vec<Scenario>> {
+    let mut chosen = match options.names.as_slice() {
+        [] => scenario::ALL.to_vec(),
+        names => names
+            .iter()
+            .map(|name| Scenario::named(name))
+            .collect::<anyhow::Result<_>>()?,
+    };
+    for scenario in &mut chosen {
+        scenario.rounds = options.repeat.unwrap_or(scenario.rounds);
+    }
+    Ok(chosen)
+}
+
+fn play(options: &RunOptions) -> anyhow::Result<ExitCode> {
+    let chosen = chosen(options)?;
+    if let Some(why) = image::missing() {
+        return crate::skipped("guests", &why, false);
+    }
+    let seconds: u32 = chosen
+        .iter()
+        .map(|scenario| scenario.rounds * scenario.round_s)
+        .sum();
+    eprintln!(
+        "this takes about {} minutes under emulation",
+        (START_S + seconds).div_ceil(60)
+    );
+    let (_own_lab, guests) = if let Some(name) = &options.lab {
+        (None, Guests::open(&directory_of(Some(name))?)?)
+    } else {
+        let topology = Topology {
+            modules: Vec::new(),
+            ..Topology::load("mirror")?
+        };
+        let lab = up(topology, options.guests, false)?;
+        let guests = Guests::open(lab.site().directory())?;
+        (Some(lab), guests)
+    };
+    for scenario in chosen {
+        scenario
+            .play(&guests, options.ack)
+            .inspect_err(|_| show_logs(&guests))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn show_logs(guests: &Guests) {
+    for guest in guests.all() {
+        let log = guest.run("journalctl -u sidekick -n 40 -o cat");
+        eprintln!(
+            "{}{}",
+            guest.console(),
+            log.unwrap_or_else(|error| format!("{error:#}"))
+        );
+    }
+}
+
+/// Starts a lab of guests. Bare guests are booted, and have no Sidekick.
+///
+/// # Errors
+/// This machine lacks a program, memory or disk, or a guest does not come up.
+pub fn up(topology: Topology, options: GuestOptions, is_bare: bool) -> anyhow::Result<Lab> {
+    if let Some(why) = image::missing() {
+        bail!("no guests can run here: {why}");
+    }
+    let (lab, guests) = Guests::boot(topology, options.kernel.unwrap_or_default())?;
+    if !is_bare {
+        let usual = if guests.has_kvm {
+            Profile::Default
+        } else {
+            Profile::Wide
+        };
+        provision(&guests, options.profile.unwrap_or(usual)).inspect_err(|_| show_logs(&guests))?;
+    }
+    Ok(lab)
+}
+
+/// Text for people: how to reach a lab of guests.
+///
+/// # Errors
+/// The lab has no guests.
+pub fn how_to_talk(lab: &Lab) -> anyhow::Result<String> {
+    let (id, directory) = (lab.site().id(), lab.site().directory());
+    let guests = Guests::open(directory)?;
+    let first = guests.all().next().map_or("", |guest| guest.name());
+    Ok(format!(
+        "lab {id} is up in {directory}\n\
+         \x20 {testbed} lab exec --lab {id} {first} -- skcli module state\n\
+         \x20 {testbed} guests fault --lab {id} {first} power-cut\n\
+         \x20 {testbed} lab down {id}\n",
+        directory = directory.display(),
+        testbed = lab::program("testbed")?.display(),
+    ))
+}
+
+/// Whether this place of the lab in `directory` can only be a guest.
+pub fn is_guest(directory: &Path, place: &str) -> bool {
+    directory.join(DESCRIPTION).exists() && ![lab::CLIENT, lab::SWITCH].contains(&place)
+}
+
+/// Runs a command in a guest, and prints its output when it has ended.
+///
+/// # Errors
+/// There is no such guest, or it does not answer.
+pub fn exec(directory: &Path, guest: &str, command: &[String]) -> anyhow::Result<ExitCode> {
+    let quoted: Vec<String> = command
+        .iter()
+        .map(|word| format!("'{}'", word.replace('\'', r"'\''")))
+        .collect();
+    let (status, output) = Guests::open(directory)?
+        .named(guest)?
+        .exec(&quoted.join(" "))?;
+    std::io::stdout().write_all(&output)?;
+    Ok(ExitCode::from(status))
+}

@@ -1,0 +1,144 @@
+//! The scenarios for guests, and the loop that plays their rounds.
+
+use super::ledger::{self, Ledger};
+use super::mirror::Mirror;
+use super::{Guests, boot, power};
+use crate::cluster::package::Acknowledgement;
+use anyhow::Context as _;
+use std::io::Write as _;
+use std::time::Instant;
+
+#[derive(Clone, Copy)]
+enum Story {
+    Database(power::Story),
+    Unit(boot::Story),
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Scenario {
+    pub(super) name: &'static str,
+    pub(super) about: &'static str,
+    pub(super) rounds: u32,
+    /// A round takes about so long under emulation on two cores.
+    pub(super) round_s: u32,
+    story: Story,
+}
+
+pub(super) const ALL: &[Scenario] = &[
+    Scenario {
+        name: "orderly_shutdown",
+        about: "the primary of a unit hands over before it is off",
+        rounds: 1,
+        round_s: 40,
+        story: Story::Unit(boot::orderly_shutdown),
+    },
+    Scenario {
+        name: "boots_alone",
+        about: "a server that has missed writes boots first, and waits",
+        rounds: 1,
+        round_s: 110,
+        story: Story::Unit(boot::boots_alone),
+    },
+    Scenario {
+        name: "disk_not_mounted",
+        about: "the last primary boots without its data disk",
+        rounds: 1,
+        round_s: 60,
+        story: Story::Unit(boot::disk_not_mounted),
+    },
+    Scenario {
+        name: "started_at_boot",
+        about: "an enabled unit writes to the copy before the daemon starts",
+        rounds: 1,
+        round_s: 40,
+        story: Story::Unit(boot::started_at_boot),
+    },
+    Scenario {
+        name: "primary_power_cut",
+        about: "the primary of PostgreSQL loses power",
+        rounds: 20,
+        round_s: 50,
+        story: Story::Database(power::primary_power_cut),
+    },
+    Scenario {
+        name: "blackout",
+        about: "all guests lose power at once",
+        rounds: 10,
+        round_s: 60,
+        story: Story::Database(power::blackout),
+    },
+    Scenario {
+        name: "double_power_cut",
+        about: "both servers lose power, and the secondary returns alone",
+        rounds: 5,
+        round_s: 80,
+        story: Story::Database(power::double_power_cut),
+    },
+    Scenario {
+        name: "primary_frozen",
+        about: "the primary freezes, and thaws after the takeover",
+        rounds: 1,
+        round_s: 40,
+        story: Story::Database(power::primary_frozen),
+    },
+    Scenario {
+        name: "kernel_panic",
+        about: "the kernel of the primary crashes",
+        rounds: 1,
+        round_s: 40,
+        story: Story::Database(power::kernel_panic),
+    },
+    Scenario {
+        name: "clock_jump",
+        about: "the clock of the primary jumps by hours, and no role changes",
+        rounds: 1,
+        round_s: 15,
+        story: Story::Database(power::clock_jump),
+    },
+    Scenario {
+        name: "primary_reboot",
+        about: "the primary of PostgreSQL hands over and reboots",
+        rounds: 1,
+        round_s: 40,
+        story: Story::Database(power::primary_reboot),
+    },
+];
+
+impl Scenario {
+    pub(super) fn named(name: &str) -> anyhow::Result<Scenario> {
+        let found = ALL.iter().find(|scenario| scenario.name == name);
+        found
+            .copied()
+            .with_context(|| format!("no scenario {name}: see testbed guests list"))
+    }
+
+    pub(super) fn play(&self, guests: &Guests, ack: Acknowledgement) -> anyhow::Result<()> {
+        let Scenario { name, rounds, .. } = *self;
+        guests.on_all(|guest| guest.wait_booted())?;
+        eprintln!(
+            "{name} on Linux {}: {}",
+            guests.named("s1")?.run("uname -r")?,
+            self.about
+        );
+        let recipe = match self.story {
+            Story::Database(_) => ledger::recipe(),
+            Story::Unit(_) => boot::recipe(),
+        };
+        let mirror = Mirror::start(guests, &recipe, ack)?;
+        let ledger = Ledger::default();
+        for round in 1..=rounds {
+            let begun = Instant::now();
+            let outcome = match self.story {
+                Story::Database(story) => power::round(story, &mirror, &ledger),
+                Story::Unit(story) => boot::round(story, &mirror),
+            };
+            let line = outcome.with_context(|| format!("{name} failed in round {round}"))?;
+            writeln!(
+                std::io::stdout(),
+                "{name} {round}/{rounds} passed in {} s: {line}",
+                begun.elapsed().as_secs()
+            )?;
+        }
+        Ok(())
+    }
+}

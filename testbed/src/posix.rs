@@ -1,0 +1,231 @@
+//! `testbed posix`: file system tests of other projects on the mount of a real cluster. Both copies must be equal after each.
+
+use crate::cluster::package;
+use crate::oracle::Application;
+use crate::scenario::Arena;
+use anyhow::{Context as _, ensure};
+use clap::ValueEnum;
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+/// A suite ends within this time; fsx gets more for each operation.
+const SUITE_DEADLINE: Duration = Duration::from_secs(600);
+const OPERATION_DEADLINE: Duration = Duration::from_millis(20);
+
+/// The nap outlasts a tick of the clock that stamps files.
+const PJDFSTEST_SETTINGS: &str = r#"[features]
+posix_fallocate = {}
+rename_ctime = {}
+utime_now = {}
+utimensat = {}
+[settings]
+naptime = 0.02
+allow_remount = false
+expected_failures = []
+[dummy_auth]
+entries = [["daemon", "daemon"], ["bin", "bin"]]
+"#;
+
+/// pjdfstest skips this case on FUSE, because the C library knows no `LINK_MAX` there.
+const NOT_FOR_FUSE: &str = "link::link_count_max";
+
+/// Every operation of fsx but those of `mmap`.
+const FSX_WEIGHTS: &str = "[weights]
+read = 10
+write = 10
+close_open = 1
+truncate = 1
+fsync = 1
+fdatasync = 1
+posix_fallocate = 1
+punch_hole = 1
+sendfile = 1
+posix_fadvise = 1
+copy_file_range = 1
+";
+
+/// The options of `testbed posix`.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    /// The suites to run
+    #[arg(default_values = ["pjdfstest", "git", "fsx", "fsx-mmap"])]
+    suites: Vec<Suite>,
+    /// The cache modes to run them in
+    #[arg(long, value_parser = ["writethrough", "writeback"], default_values = ["writethrough", "writeback"])]
+    cache: Vec<String>,
+    /// Operations of each run of fsx
+    #[arg(long, default_value_t = 1_000_000)]
+    operations: u32,
+    /// The seed of fsx; random by default
+    #[arg(long)]
+    seed: Option<u64>,
+    /// The local repository that git clones
+    #[arg(long, default_value = ".")]
+    repository: PathBuf,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Suite {
+    Pjdfstest,
+    Git,
+    Fsx,
+    FsxMmap,
+}
+
+impl Suite {
+    /// The path of its program, or why it cannot run.
+    fn program(self) -> Result<PathBuf, String> {
+        let (installer, name) = match self {
+            Suite::Pjdfstest => ("cargo", "pjdfstest"),
+            Suite::Git => ("apt", "git"),
+            Suite::Fsx | Suite::FsxMmap => ("cargo", "fsx"),
+        };
+        std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
+            .map(|directory| directory.join(name))
+            .find(|path| path.is_file())
+            .ok_or_else(|| format!("{name} is missing; type: {installer} install {name}"))
+    }
+}
+
+/// Runs each suite in each cache mode, and prints one line for each.
+///
+/// # Errors
+/// A suite fails, or the copies differ after it.
+pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
+    let lacking = options
+        .suites
+        .iter()
+        .find_map(|suite| suite.program().err());
+    if let Some(why) = crate::cluster::missing().or(lacking) {
+        return crate::skipped("posix", &why, false);
+    }
+    let seed = options.seed.unwrap_or_else(rand::random);
+    for cache in &options.cache {
+        let arena = mirrored(cache, seed)?;
+        for suite in &options.suites {
+            let began = Instant::now();
+            let outcome = judge(&arena, *suite, options, seed)
+                .with_context(|| format!("replay with --cache {cache} --seed {seed}"))?;
+            writeln!(
+                std::io::stdout(),
+                "{cache}: {outcome}; both copies are equal ({:.0?})",
+                began.elapsed()
+            )?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn mirrored(cache: &str, seed: u64) -> anyhow::Result<Arena> {
+    let arena = Arena::formed(Application::Ledger, seed)?;
+    let package = package::write_bare(arena.lab())?;
+    let path = package.join("conf/userconfig.xml");
+    fs::write(
+        &path,
+        fs::read_to_string(&path)?.replace("<rfs ", &format!("<rfs cache=\"{cache}\" ")),
+    )?;
+    arena.cluster().install_package(&package, "s1")?;
+    Ok(arena)
+}
+
+fn judge(arena: &Arena, suite: Suite, options: &Options, seed: u64) -> anyhow::Result<String> {
+    let program = suite.program().map_err(anyhow::Error::msg)?;
+    let epoch = arena.cluster().module_state("s1")?.epoch;
+    let outcome = match suite {
+        Suite::Pjdfstest => pjdfstest(arena, &program)?,
+        Suite::Git => git(arena, &options.repository)?,
+        Suite::Fsx => fsx(arena, &program, false, options.operations, seed)?,
+        Suite::FsxMmap => fsx(arena, &program, true, options.operations, seed)?,
+    };
+    arena.verify_trees()?;
+    arena.verify_logs()?;
+    // A reintegration would hide a change that the secondary could not apply.
+    ensure!(
+        arena.cluster().module_state("s1")?.epoch == epoch,
+        "the secondary fell out of sync\n{}",
+        arena.evidence()
+    );
+    Ok(outcome)
+}
+
+/// The mount must pass every case that a plain directory on the same disk passes.
+fn pjdfstest(arena: &Arena, program: &Path) -> anyhow::Result<String> {
+    let settings = arena.lab().site().directory().join("pjdfstest.toml");
+    fs::write(&settings, PJDFSTEST_SETTINGS)?;
+    let run_in = |directory: &str| {
+        let script = format!(
+            "mkdir -p {directory}; cd {directory}; chmod 755 .; NO_COLOR=1 '{}' -c {} 2>&1 || true",
+            program.display(),
+            settings.display()
+        );
+        arena.run_on_mount(&script, SUITE_DEADLINE)
+    };
+    let (below, mount) = (run_in("../raw")?, run_in(".")?);
+    let (expected, found) = (passed(&below), passed(&mount));
+    ensure!(!expected.is_empty(), "pjdfstest did not run: {below}");
+    let failed = Vec::from_iter(
+        expected
+            .difference(&found)
+            .filter(|case| **case != NOT_FOR_FUSE),
+    );
+    let details = Vec::from_iter(mount.lines().filter(|line| !line.ends_with(" ok")));
+    ensure!(
+        failed.is_empty(),
+        "only the mount fails {failed:?}\n{}",
+        details.join("\n")
+    );
+    let summary = mount
+        .lines()
+        .find_map(|line| line.strip_prefix("Summary: "))
+        .context("pjdfstest did not finish")?;
+    Ok(format!(
+        "pjdfstest: {summary}; the disk below passes {}",
+        expected.len()
+    ))
+}
+
+fn passed(output: &str) -> BTreeSet<&str> {
+    output
+        .lines()
+        .filter_map(|line| line.strip_suffix(" ok"))
+        .map(str::trim)
+        .collect()
+}
+
+fn git(arena: &Arena, repository: &Path) -> anyhow::Result<String> {
+    let script = format!(
+        "git clone -q --no-local '{}' clone; cd clone; git gc -q; git fsck --strict >&2; git diff --exit-code; git rev-list --all --objects | wc -l",
+        repository.canonicalize()?.display()
+    );
+    let objects = arena.run_on_mount(&script, SUITE_DEADLINE)?;
+    Ok(format!("git fsck: {} objects", objects.trim()))
+}
+
+fn fsx(
+    arena: &Arena,
+    program: &Path,
+    maps: bool,
+    operations: u32,
+    seed: u64,
+) -> anyhow::Result<String> {
+    let (name, weight) = if maps { ("fsx-mmap", 1) } else { ("fsx", 0) };
+    let settings = arena.lab().site().directory().join("fsx.toml");
+    fs::write(
+        &settings,
+        format!(
+            "{FSX_WEIGHTS}invalidate = {weight}\nmapread = {0}\nmapwrite = {0}\n",
+            10 * weight
+        ),
+    )?;
+    let script = format!(
+        "'{}' -f {} -N {operations} -S {seed} -P .. {name}",
+        program.display(),
+        settings.display()
+    );
+    arena.run_on_mount(&script, SUITE_DEADLINE + OPERATION_DEADLINE * operations)?;
+    Ok(format!("{name}: {operations} operations"))
+}

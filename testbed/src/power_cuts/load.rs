@@ -1,0 +1,229 @@
+//! The application of the campaign: random changes of a tree, and synced writes that must survive.
+//!
+//! It is a process of its own, because a process that waits for its own mount cannot be killed. It prints a line for each change:
+//! `SLOT STAMP` for a synced write, else an empty one. It ends with its standard input.
+
+use crate::wait;
+use anyhow::{Context as _, ensure};
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use rustix::fs::{CWD, FallocateFlags, RenameFlags, fallocate, renameat_with};
+use std::collections::BTreeMap;
+use std::fs::{self, File, Permissions};
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Lines, Write as _};
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::process::{Child, ChildStdout, Command, ExitCode, Stdio};
+use std::thread;
+
+/// The tree has `dN/large` and `dN/dN/fN`, with so many values of each N.
+const FAN_OUT: u64 = 4;
+/// More than one coarse mark covers.
+const LARGE_BYTES: u64 = 5 << 20;
+const SMALL_BYTES: u64 = 20_000;
+/// Places of synced writes. An even one is a part of one large file, an odd one a file that is replaced.
+const SLOTS: u64 = 16;
+const WRITERS: u64 = 2;
+
+/// Options of `testbed __change-tree`.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    directory: PathBuf,
+    seed: u64,
+}
+
+/// The newest acknowledged stamp of each slot.
+#[derive(Default)]
+pub(super) struct Synced {
+    stamps: BTreeMap<u64, u64>,
+    pub(super) count: u64,
+}
+
+impl Synced {
+    fn note(&mut self, line: &str) -> anyhow::Result<()> {
+        if let Some((slot, stamp)) = line.split_once(' ') {
+            self.stamps.insert(slot.parse()?, stamp.parse()?);
+            self.count += 1;
+        }
+        Ok(())
+    }
+
+    /// A later stamp is right as well: the cut took only its answer.
+    pub(super) fn verify(&self, root: &Path) -> anyhow::Result<()> {
+        for (slot, stamp) in &self.stamps {
+            let ((name, offset), mut found) = (place_of(*slot), [0; 8]);
+            let read = File::open(root.join(&name))
+                .and_then(|file| file.read_exact_at(&mut found, offset));
+            let found = read.map(|()| u64::from_le_bytes(found));
+            ensure!(
+                found.as_ref().is_ok_and(|found| found >= stamp),
+                "a synced write is lost: {name} has {found:?} at byte {offset}, not {stamp}"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// The running application.
+pub(super) struct Load {
+    child: Child,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl Load {
+    pub(super) fn start(directory: &Path, seed: u64) -> anyhow::Result<Load> {
+        let mut child = Command::new("/proc/self/exe")
+            .arg("__change-tree")
+            .arg(directory)
+            .arg(seed.to_string())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()?;
+        let lines = BufReader::new(child.stdout.take().context("no pipe")?).lines();
+        Ok(Load { child, lines })
+    }
+
+    pub(super) fn wait_changes(&mut self, count: usize, synced: &mut Synced) -> anyhow::Result<()> {
+        (0..count).try_for_each(|_| {
+            synced.note(&self.lines.next().context("the application has ended")??)
+        })
+    }
+
+    pub(super) fn stop(mut self, may_fail: bool, synced: &mut Synced) -> anyhow::Result<()> {
+        drop(self.child.stdin.take());
+        self.lines.try_for_each(|line| synced.note(&line?))?;
+        let ended = self.child.wait_with_output()?;
+        ensure!(
+            may_fail || ended.status.success(),
+            "the application failed: {}",
+            String::from_utf8_lossy(&ended.stderr)
+        );
+        Ok(())
+    }
+}
+
+/// Makes the tree with which the campaign begins.
+pub(super) fn fill(root: &Path) -> io::Result<()> {
+    let mut random = StdRng::seed_from_u64(0);
+    for _ in 0..100 {
+        let directory = root.join(any_directory(2, &mut random));
+        fs::create_dir_all(&directory)?;
+        fs::write(
+            directory.join(format!("f{}", random.random_range(0..FAN_OUT))),
+            "first",
+        )?;
+    }
+    fs::create_dir(root.join("synced"))?;
+    File::create(root.join(place_of(0).0))?.set_len(LARGE_BYTES)
+}
+
+/// Changes the tree until standard input ends.
+///
+/// # Errors
+/// The mount fails.
+pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
+    std::env::set_current_dir(&options.directory)?;
+    let input = thread::spawn(|| io::copy(&mut io::stdin(), &mut io::sink()));
+    let write = |writer: u64| {
+        let mut random = StdRng::seed_from_u64(options.seed ^ writer);
+        while !input.is_finished() {
+            if writer == 0 && random.random_bool(0.2) {
+                write_synced(random.random_range(0..SLOTS))?;
+            } else {
+                match change(&mut random) {
+                    Err(error) if !is_about_names(&error) => return Err(error),
+                    Ok(()) | Err(_) => writeln!(io::stdout())?,
+                }
+            }
+        }
+        Ok(())
+    };
+    thread::scope(|scope| {
+        let writers: Vec<_> = (0..WRITERS)
+            .map(|writer| scope.spawn(move || write(writer)))
+            .collect();
+        writers
+            .into_iter()
+            .try_for_each(|writer| writer.join().expect("a writer does not panic"))
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn is_about_names(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::NotFound | ErrorKind::AlreadyExists | ErrorKind::DirectoryNotEmpty
+    )
+}
+
+fn place_of(slot: u64) -> (String, u64) {
+    match slot % 2 {
+        0 => ("synced/table".to_owned(), slot * LARGE_BYTES / SLOTS),
+        _ => (format!("synced/{slot}"), 0),
+    }
+}
+
+fn write_synced(slot: u64) -> io::Result<()> {
+    let ((name, offset), stamp) = (place_of(slot), wait::boot_ns());
+    let is_replaced = slot % 2 == 1;
+    let file = open(if is_replaced { "synced/new" } else { &name })?;
+    file.write_all_at(&stamp.to_le_bytes(), offset)?;
+    file.sync_data()?;
+    if is_replaced {
+        fs::rename("synced/new", name)?;
+        File::open("synced")?.sync_all()?;
+    }
+    writeln!(io::stdout(), "{slot} {stamp}")
+}
+
+fn change(random: &mut StdRng) -> io::Result<()> {
+    let is_large = random.random_bool(0.25);
+    let [file, other] = [(); 2].map(|()| match is_large {
+        true => any_directory(1, random) + "large",
+        false => format!(
+            "{}f{}",
+            any_directory(2, random),
+            random.random_range(0..FAN_OUT)
+        ),
+    });
+    let [from, to] = [(); 2].map(|()| any_directory(if is_large { 1 } else { 2 }, random));
+    let offset = random.random_range(0..if is_large { LARGE_BYTES } else { SMALL_BYTES });
+    let length = random.random_range(1..SMALL_BYTES);
+    match random.random_range(0..40) {
+        0..18 => open(&file)?.write_all_at(&vec![random.random(); length as usize], offset),
+        18..21 => open(&file)?.set_len(offset),
+        21..23 => open(&file)?.sync_all(),
+        23..26 => fs::rename(file, other),
+        26..29 => fs::hard_link(file, other),
+        29..31 => fs::remove_file(file),
+        31 => fs::set_permissions(
+            file,
+            Permissions::from_mode(random.random_range(0o600..0o700)),
+        ),
+        32 => Ok(fallocate(
+            open(&file)?,
+            FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+            offset,
+            length,
+        )?),
+        33 => Ok(renameat_with(CWD, from, CWD, to, RenameFlags::EXCHANGE)?),
+        34 if !is_large => fs::remove_dir_all(from),
+        34..37 => fs::rename(from, to),
+        _ => fs::create_dir(from),
+    }
+}
+
+fn any_directory(depth: usize, random: &mut StdRng) -> String {
+    (0..depth)
+        .map(|_| format!("d{}/", random.random_range(0..FAN_OUT)))
+        .collect()
+}
+
+fn open(path: &str) -> io::Result<File> {
+    File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)
+}

@@ -1,0 +1,333 @@
+//! Two servers, their roles and their link. This does what the agents and the log do in a cluster.
+
+use super::load::{self, Load, Synced};
+use super::server::Server;
+use crate::oracle::tree;
+use crate::trust::TrustsAnybody;
+use anyhow::{Context as _, bail, ensure};
+use fs_mirror::{
+    Epoch, Gate, Hello, Link, Primary, PrimaryEvent, PrimaryOptions, Progress, Secondary, Start,
+};
+use rand::Rng as _;
+use rand::rngs::StdRng;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
+use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
+use std::path::Path;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+/// A reintegration may give up when the application moves what it compares. The node begins another one then.
+const SESSIONS_MAX: usize = 5;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Victim {
+    Primary,
+    Secondary,
+    Both,
+}
+
+impl Victim {
+    pub(super) const ALL: [Victim; 3] = [Victim::Primary, Victim::Secondary, Victim::Both];
+
+    fn places(self) -> std::ops::Range<usize> {
+        match self {
+            Victim::Primary => 0..1,
+            Victim::Secondary => 1..2,
+            Victim::Both => 0..2,
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Pair {
+    primary: Option<(Primary, mpsc::Receiver<PrimaryEvent>)>,
+    secondary: Option<Secondary>,
+    load: Option<Load>,
+    /// The primary comes first.
+    servers: Vec<Server>,
+    cable: Option<TcpStream>,
+    synced: Synced,
+    epoch: u64,
+    session: u64,
+    is_in_sync: bool,
+    is_on_receipt: bool,
+    loses_marks: bool,
+    /// The last durations, over which cuts are spread.
+    checkpoint_took: Duration,
+    reintegration_took: Duration,
+}
+
+impl Pair {
+    pub(super) fn in_sync(site: &Path, loses_marks: bool) -> anyhow::Result<Pair> {
+        let mut pair = Pair {
+            servers: vec![Server::new(site, "s1")?, Server::new(site, "s2")?],
+            loses_marks,
+            ..Pair::default()
+        };
+        load::fill(pair.servers[0].directory())?;
+        pair.servers[0].data.write_back()?;
+        pair.take_roles()?;
+        pair.reintegrate()?;
+        Ok(pair)
+    }
+
+    fn primary(&self) -> anyhow::Result<&Primary> {
+        Ok(&self.primary.as_ref().context("no primary runs")?.0)
+    }
+
+    fn secondary(&self) -> anyhow::Result<&Secondary> {
+        self.secondary.as_ref().context("no secondary runs")
+    }
+
+    pub(super) fn progress(&self) -> anyhow::Result<Progress> {
+        Ok(self.primary()?.progress())
+    }
+
+    pub(super) fn synced_writes(&self) -> u64 {
+        self.synced.count
+    }
+
+    pub(super) fn acknowledge_on_receipt(&mut self, is_on_receipt: bool) -> anyhow::Result<()> {
+        self.is_on_receipt = is_on_receipt;
+        self.secondary()?
+            .acknowledge_on_receipt(is_on_receipt.then_some(Epoch(self.epoch)));
+        Ok(())
+    }
+
+    pub(super) fn checkpoint(&mut self) -> anyhow::Result<()> {
+        let began = Instant::now();
+        self.secondary()?.take_leave();
+        self.checkpoint_took = began.elapsed();
+        Ok(())
+    }
+
+    /// Starts the application, and returns after some of its changes.
+    pub(super) fn work(&mut self, random: &mut StdRng) -> anyhow::Result<()> {
+        let load = Load::start(self.servers[0].directory(), random.random())?;
+        self.load
+            .insert(load)
+            .wait_changes(1 << random.random_range(0..6), &mut self.synced)
+    }
+
+    /// Stops the application, which must have seen no error.
+    pub(super) fn rest(&mut self) -> anyhow::Result<()> {
+        let load = self.load.take();
+        load.map_or(Ok(()), |load| load.stop(false, &mut self.synced))
+    }
+
+    pub(super) fn cut(&mut self, victim: Victim, random: &mut StdRng) -> anyhow::Result<()> {
+        if random.random() {
+            self.servers[random.random_range(0..2)].data.write_back()?;
+        }
+        self.lose_power_within(Duration::from_millis(2), victim, random)?;
+        self.recover(victim, random)
+    }
+
+    pub(super) fn cut_in_checkpoint(
+        &mut self,
+        victim: Victim,
+        random: &mut StdRng,
+    ) -> anyhow::Result<()> {
+        let secondary = self.secondary()?;
+        thread::scope(|scope| {
+            scope.spawn(|| secondary.take_leave());
+            // The last one had no load.
+            self.lose_power_within(self.checkpoint_took * 3, victim, random)
+        })?;
+        self.recover(victim, random)
+    }
+
+    pub(super) fn cut_in_reintegration(
+        &mut self,
+        victim: Victim,
+        random: &mut StdRng,
+    ) -> anyhow::Result<()> {
+        if random.random() {
+            self.rest()?;
+        }
+        self.attach()?;
+        self.lose_power_within(self.reintegration_took, victim, random)?;
+        self.recover(victim, random)
+    }
+
+    /// The threads of a victim outlive its disks, so it is silenced first.
+    fn lose_power_within(
+        &self,
+        time: Duration,
+        victim: Victim,
+        random: &mut StdRng,
+    ) -> anyhow::Result<()> {
+        thread::sleep(time.mul_f64(random.random()));
+        if let Some(cable) = &self.cable {
+            let _closed_already = cable.shutdown(Shutdown::Both);
+        }
+        if victim != Victim::Secondary {
+            self.primary()?.fence();
+        }
+        self.servers[victim.places()]
+            .iter()
+            .try_for_each(Server::lose_power)
+    }
+
+    fn recover(&mut self, victim: Victim, random: &mut StdRng) -> anyhow::Result<()> {
+        let is_taken_over = std::mem::take(&mut self.is_in_sync)
+            && match victim {
+                Victim::Primary => true,
+                Victim::Secondary => false,
+                // A copy that acknowledged on receipt loses its right to lead with its memory (R16).
+                Victim::Both => !self.is_on_receipt && random.random(),
+            };
+        if victim == Victim::Secondary {
+            while !matches!(self.next_event()?, PrimaryEvent::SessionLost { .. }) {}
+            self.set_record(false)?;
+            self.rest()?;
+        } else {
+            if let Some(load) = self.load.take() {
+                load.stop(true, &mut self.synced)?;
+            }
+            self.primary = None;
+        }
+        if is_taken_over || victim != Victim::Primary {
+            self.secondary = None;
+        }
+        for server in &mut self.servers[victim.places()] {
+            server.boot(self.loses_marks)?;
+        }
+        if is_taken_over {
+            self.servers.reverse();
+        }
+        self.synced.verify(&self.servers[0].below()?)?;
+        self.take_roles()
+    }
+
+    fn take_roles(&mut self) -> anyhow::Result<()> {
+        if self.primary.is_none() {
+            self.epoch += 1;
+            let (told, events) = mpsc::channel();
+            let primary = Primary::start(
+                self.servers[0].copy()?,
+                Epoch(self.epoch),
+                false,
+                Arc::new(Gate::open_forever()),
+                Box::new(move |event| drop(told.send(event))),
+                PrimaryOptions::default(),
+            )?;
+            if self.is_on_receipt {
+                primary.sync()?;
+            }
+            self.primary = Some((primary, events));
+        }
+        if self.secondary.is_none() {
+            self.secondary = Some(Secondary::start(self.servers[1].copy()?, Box::new(drop))?);
+        }
+        Ok(())
+    }
+
+    fn set_record(&mut self, counts_peer: bool) -> anyhow::Result<()> {
+        self.epoch += 1;
+        self.is_in_sync = counts_peer;
+        Ok(self.primary()?.set_record(Epoch(self.epoch), counts_peer)?)
+    }
+
+    fn attach(&mut self) -> anyhow::Result<()> {
+        self.session += 1;
+        let hello = Hello {
+            module: "app".to_owned(),
+            from: 1,
+            to: 2,
+            epoch: Epoch(self.epoch),
+            session: self.session,
+            start: Start::Compare,
+        };
+        let (dialled, mut accepted, cable) = connect()?;
+        self.cable = Some(cable);
+        let (primary, secondary) = (self.primary()?, self.secondary()?);
+        thread::scope(|scope| {
+            let attaching = scope.spawn(|| primary.attach(dialled, hello));
+            let hello = accepted.read_hello(PATIENCE)?;
+            secondary.accept(accepted, &hello, None)?;
+            Ok(attaching.join().expect("attaching does not panic")?)
+        })
+    }
+
+    fn next_event(&self) -> anyhow::Result<PrimaryEvent> {
+        let (_, events) = self.primary.as_ref().context("no primary runs")?;
+        loop {
+            match events
+                .recv_timeout(PATIENCE)
+                .context("wait for the primary")?
+            {
+                PrimaryEvent::LinkQuiet { .. } => {}
+                event => return Ok(event),
+            }
+        }
+    }
+
+    /// Brings the secondary into the in-sync set, and stops the application.
+    pub(super) fn reintegrate(&mut self) -> anyhow::Result<()> {
+        self.reintegration_took = self.resync()?;
+        let _committed = self.primary()?.hold_for_addition(PATIENCE)?;
+        self.set_record(true)?;
+        self.secondary()?.set_whole();
+        self.primary()?.set_equal();
+        self.rest()
+    }
+
+    fn resync(&mut self) -> anyhow::Result<Duration> {
+        let mut events = Vec::new();
+        while events.len() < SESSIONS_MAX {
+            self.attach()?;
+            match self.next_event()? {
+                PrimaryEvent::Resynced { took, .. } => return Ok(took),
+                event => {
+                    tracing::warn!(?event, "the reintegration begins again");
+                    events.push(event);
+                }
+            }
+        }
+        bail!("no reintegration ends: {events:?}")
+    }
+
+    /// Compares the copies byte by byte. Returns their size.
+    pub(super) fn audit(&self) -> anyhow::Result<u64> {
+        self.primary()?.drain(PATIENCE)?;
+        let (ours, theirs) = (self.servers[0].below()?, self.servers[1].below()?);
+        let found = tree::compare(&ours, &theirs)?;
+        ensure!(
+            found.is_empty(),
+            "the copies differ after {:?}: {found}",
+            self.progress()?
+        );
+        self.synced.verify(&theirs)?;
+        Ok(found.bytes)
+    }
+}
+
+/// Both ends of a link over loopback, and the socket by which it is cut.
+fn connect() -> anyhow::Result<(Link, Link, TcpStream)> {
+    const NAME: &str = "secondary";
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let own = rcgen::generate_simple_self_signed([NAME.to_owned()])?;
+    let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+    let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(vec![own.cert.der().clone()], key)?;
+    let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(TrustsAnybody(provider)))
+        .with_no_client_auth();
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let cable = TcpStream::connect(listener.local_addr()?)?;
+    let client = ClientConnection::new(Arc::new(client), NAME.try_into()?)?;
+    let server = ServerConnection::new(Arc::new(server))?;
+    Ok((
+        Link::client(cable.try_clone()?, client)?,
+        Link::server(listener.accept()?.0, server)?,
+        cable,
+    ))
+}

@@ -1,0 +1,65 @@
+//! A file system that is mounted inside the replicated directory.
+
+use super::arena::Arena;
+use super::copies::on;
+use super::figures::Figures;
+use crate::cluster::{MODULE, package};
+use anyhow::ensure;
+use std::fs;
+use std::time::Duration;
+
+/// A state is reached within this time.
+const SOON: Duration = Duration::from_secs(60);
+const ADVICE: &str = r#"<notreplicated path="a/own"/>"#;
+
+/// Goal: the advice of the refusal works, in both roles. Method: only s1 has the mount, which covers a file and has a mount of its own.
+pub(super) fn mount_inside(arena: &mut Arena) -> anyhow::Result<Figures> {
+    let package = package::write_bare(arena.lab())?;
+    inside(
+        arena,
+        "s1",
+        "mkdir -p a/own; cd a; touch own/covered; mount -t tmpfs own own",
+    )?;
+    inside(
+        arena,
+        "s1",
+        "cd a/own; mkdir deep; mount -t tmpfs deep deep; echo 1 >deep/rows",
+    )?;
+    let skcli = arena.cluster().skcli("s1")?;
+    let said = format!("{:?}", arena.cluster().install_package(&package, "s2"));
+    ensure!(said.replace('\\', "").contains(ADVICE), "{said}");
+
+    let path = package.join("conf/userconfig.xml");
+    let named = format!(">{ADVICE}</replicated></rfs>");
+    fs::write(
+        &path,
+        fs::read_to_string(&path)?.replace("/></rfs>", &named),
+    )?;
+    arena.cluster().install_package(&package, "s1")?;
+    inside(arena, "s1", "echo 2 >>a/own/deep/rows; touch a/shared")?;
+    skcli.run(&["module", "swap", "-m", MODULE, "--wait", "60"])?;
+    ensure!(arena.cluster().wait_mirrored(SOON)? == "s2");
+    inside(
+        arena,
+        "s2",
+        "rm a/shared; touch a/own/s2; test $(ls a/own) = s2",
+    )?;
+
+    let is_kept = "seq 2 | cmp - a/own/deep/rows; test $(ls a/own) = deep";
+    skcli.run(&["module", "stop", "-m", MODULE, "--wait", "60"])?;
+    inside(arena, "s1", is_kept)?;
+    inside(arena, "s2", "chmod 750 a/own")?;
+    skcli.run(&["module", "start", "-m", MODULE, "--wait", "60"])?;
+    arena.cluster().wait_mirrored(SOON)?;
+    inside(arena, "s1", is_kept)?;
+    Ok(Figures::default())
+}
+
+fn inside(arena: &Arena, server: &str, script: &str) -> anyhow::Result<()> {
+    let directory = package::replicated_directory(arena.lab());
+    on(
+        arena,
+        server,
+        &format!("set -e; cd {}; {script}", directory.display()),
+    )
+}

@@ -1,0 +1,98 @@
+require "json"
+require "shellwords"
+
+# A topology file, and the steps of ./provision that make its cluster.
+class Cluster
+  # VirtualBox allows these networks without further configuration.
+  NETWORKS = %w[192.168.56 192.168.57].freeze
+  # Each address moves up by this much, because the host takes the first one of each network.
+  HOST_OFFSET = 10
+  HOSTS = (1..254 - HOST_OFFSET).freeze
+
+  def initialize(name)
+    built_in = Dir[File.expand_path("../testbed/topologies/*.json", __dir__)].to_h { |path| [File.basename(path, ".json"), path] }
+    path = built_in.fetch(name, name)
+    abort "no topology #{name}: set TOPOLOGY to #{built_in.keys.join(', ')}, or the path of a JSON file" unless File.file?(path)
+    @topology = JSON.parse(File.read(path))
+    check
+  end
+
+  def members
+    @topology.fetch("members")
+  end
+
+  def addresses(owner)
+    NETWORKS.map { |network| "#{network}.#{owner['host'] + HOST_OFFSET}" }
+  end
+
+  def pages
+    modules.map { |mod| "#{mod['name']}: http://#{addresses(mod).first}:#{mod['port']}/" }
+  end
+
+  def package
+    Dir[ENV.fetch("PACKAGE", File.expand_path("../dist/sidekick_*.deb", __dir__))].max_by { |path| File.mtime(path) } ||
+      abort("there is no package of Sidekick: run make deb, or set PACKAGE to its path")
+  end
+
+  # The block returns Vagrant's communicator for the name of a member.
+  def form(&communicator)
+    @communicator = communicator
+    members.each { |member| install(member) }
+    first, *others = members
+    step(first["name"], "init", @topology["name"], ENV.fetch("LEASE", "default"), *addresses(first))
+    others.each do |member|
+      token = step(first["name"], "token", kind(member))
+      step(member["name"], "join", addresses(first).first, token, *addresses(member))
+    end
+    modules.each { |mod| start(mod) }
+  end
+
+  private
+
+  def modules
+    @topology.fetch("modules", [])
+  end
+
+  def check
+    names = members.map { |member| member["name"] }
+    hosts = (members + modules).map { |owner| owner["host"] }
+    unknown = modules.flat_map { |mod| mod["servers"] } - names
+    abort "the topology has a member twice: #{names.join(', ')}" if names.uniq != names
+    abort "the topology has a module on #{unknown.first}, which is no member" if unknown.any?
+    abort "each host of the topology needs a number of its own in #{HOSTS}" unless hosts.uniq == hosts && hosts.all?(HOSTS)
+    modules.each { |mod| check_servers(mod) }
+  end
+
+  def check_servers(mod)
+    name, servers, home = mod.values_at("name", "servers", "home")
+    witnesses = members.select { |member| member["witness"] }.map { |member| member["name"] }
+    abort "module #{name} names a server twice" if servers.uniq != servers
+    abort "module #{name} is on a witness, which runs no module" if (servers & witnesses).any?
+    abort "the home of module #{name} is not among its servers" if home && !servers.include?(home)
+  end
+
+  def kind(member)
+    member["witness"] ? "witness" : "server"
+  end
+
+  def install(member)
+    machine = @communicator.call(member["name"])
+    machine.upload(File.join(__dir__, "provision"), "/tmp/provision")
+    machine.upload(package, "/tmp/sidekick.deb")
+    step(member["name"], "install", "/tmp/sidekick.deb", kind(member))
+  end
+
+  def start(mod)
+    name, servers, home = mod.values_at("name", "servers", "home")
+    needed = modules.select { |other| mod.fetch("depends_on", []).include?(other["name"]) }
+    servers.each { |server| step(server, "directory", name) }
+    step(home || servers.first, "module", name, mod["kind"], servers.join(","), home || "alone", addresses(mod).first, mod["port"],
+         *needed.map { |other| "#{other['name']}=#{addresses(other).first}" })
+  end
+
+  def step(member, *words)
+    output = +""
+    @communicator.call(member).sudo(["bash", "/tmp/provision", *words].shelljoin) { |stream, text| output << text if stream == :stdout }
+    output.strip
+  end
+end
