@@ -8,24 +8,29 @@ import contextlib
 import io
 import sys
 from collections import deque
+from collections.abc import Iterable
+from typing import Any
+
+# The model defines the fields of a state; `observed` names those that are read here.
+State = tuple[Any, ...]
 
 path, bounds = sys.argv[1], [int(bound) for bound in sys.argv[2:7]]
 sys.argv = [path, "0", "0", "0", "0", "0"]
-model = {"__name__": "__main__"}
+model: dict[str, Any] = {"__name__": "__main__"}
 with open(path) as file, contextlib.redirect_stdout(io.StringIO()), contextlib.suppress(SystemExit):
     exec(compile(file.read(), path, "exec"), model)
 model.update(zip(("MAXW", "MAXC", "MAXL", "MAXD", "MAXE"), bounds))
 
 
-def mask(writes):
+def mask(writes: Iterable[int]) -> int:
     return sum(1 << write for write in writes)
 
 
-def names(members):
+def names(members: Iterable[int]) -> str:
     return "".join("abw"[member] for member in sorted(members)) or "-"
 
 
-def observed(state):
+def observed(state: State) -> str:
     record, data, acknowledged = state[0], state[5], state[7]
     serving = [server for server in (0, 1) if model["serving"](state, server)]
     holdings = f"{mask(data[0])} {mask(data[1])} {mask(acknowledged)}"
