@@ -4,6 +4,7 @@ Usage: smtp.py ADDRESS PORT CERTIFICATE KEY PASSWORD. It ends with its standard 
 """
 
 import email
+import email.message
 import email.policy
 import json
 import logging
@@ -19,6 +20,7 @@ address, port, certificate, key, password = sys.argv[1:]
 class Printer:
     async def handle_DATA(self, server, session, envelope):
         mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
+        assert isinstance(mail, email.message.EmailMessage)
         headers = {name.lower(): str(value) for name, value in mail.items()}
         print(json.dumps({**headers, "recipients": envelope.rcpt_tos, "text": mail.get_content()}), flush=True)
         return "250 kept for the test"
