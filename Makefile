@@ -33,6 +33,7 @@ deb: setup
 
 lint:
 	@tools/setup lint
+	tools/lint-scripts
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	cd console && npm run --silent lint
