@@ -1,24 +1,19 @@
-require "json"
 require "shellwords"
+require_relative "topology"
 
-# A topology file, and the steps of ./provision that make its cluster.
+# The addresses of a topology, and the steps of ./provision that make its cluster.
 class Cluster
   # VirtualBox allows these networks without further configuration.
   NETWORKS = %w[192.168.56 192.168.57].freeze
   # Each address moves up by this much, because the host takes the first one of each network.
   HOST_OFFSET = 10
-  HOSTS = (1..254 - HOST_OFFSET).freeze
 
   def initialize(name)
-    built_in = Dir[File.expand_path("../testbed/topologies/*.json", __dir__)].to_h { |path| [File.basename(path, ".json"), path] }
-    path = built_in.fetch(name, name)
-    abort "no topology #{name}: set TOPOLOGY to #{built_in.keys.join(', ')}, or the path of a JSON file" unless File.file?(path)
-    @topology = JSON.parse(File.read(path))
-    check
+    @topology = Topology.load(name)
   end
 
   def members
-    @topology.fetch("members")
+    @topology.members
   end
 
   def addresses(owner)
@@ -39,7 +34,7 @@ class Cluster
     @communicator = communicator
     members.each { |member| install(member) }
     first, *others = members
-    step(first["name"], "init", @topology["name"], ENV.fetch("LEASE", "default"), *addresses(first))
+    step(first["name"], "init", @topology.name, ENV.fetch("LEASE", "default"), *addresses(first))
     others.each do |member|
       token = step(first["name"], "token", kind(member))
       step(member["name"], "join", addresses(first).first, token, *addresses(member))
@@ -50,25 +45,7 @@ class Cluster
   private
 
   def modules
-    @topology.fetch("modules", [])
-  end
-
-  def check
-    names = members.map { |member| member["name"] }
-    hosts = (members + modules).map { |owner| owner["host"] }
-    unknown = modules.flat_map { |mod| mod["servers"] } - names
-    abort "the topology has a member twice: #{names.join(', ')}" if names.uniq != names
-    abort "the topology has a module on #{unknown.first}, which is no member" if unknown.any?
-    abort "each host of the topology needs a number of its own in #{HOSTS}" unless hosts.uniq == hosts && hosts.all?(HOSTS)
-    modules.each { |mod| check_servers(mod) }
-  end
-
-  def check_servers(mod)
-    name, servers, home = mod.values_at("name", "servers", "home")
-    witnesses = members.select { |member| member["witness"] }.map { |member| member["name"] }
-    abort "module #{name} names a server twice" if servers.uniq != servers
-    abort "module #{name} is on a witness, which runs no module" if (servers & witnesses).any?
-    abort "the home of module #{name} is not among its servers" if home && !servers.include?(home)
+    @topology.modules
   end
 
   def kind(member)
