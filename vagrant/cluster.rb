@@ -1,4 +1,5 @@
 require "shellwords"
+require_relative "package"
 require_relative "topology"
 
 # The addresses of a topology, and the steps of ./provision that make its cluster.
@@ -24,9 +25,14 @@ class Cluster
     modules.map { |mod| "#{mod['name']}: http://#{addresses(mod).first}:#{mod['port']}/" }
   end
 
+  def box
+    ENV.fetch("BOX", "debian/bookworm64")
+  end
+
+  # The path of the package. Aborts if there is none, or if the box cannot install it.
   def package
-    Dir[ENV.fetch("PACKAGE", File.expand_path("../dist/sidekick_*.deb", __dir__))].max_by { |path| File.mtime(path) } ||
-      abort("there is no package of Sidekick: run make deb, or set PACKAGE to its path")
+    @package ||= Package.new(ENV.fetch("PACKAGE", File.expand_path("../dist/sidekick_*.deb", __dir__))).tap { |found| found.check(box) }
+    @package.path
   end
 
   # The block returns Vagrant's communicator for the name of a member.

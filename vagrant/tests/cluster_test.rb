@@ -90,3 +90,89 @@ class TopologyTest < VagrantTest
     assert_includes refusal { Cluster.new("ring") }, "n-1, pair"
   end
 end
+
+class PackageTest < VagrantTest
+  def setup
+    super
+    @environment = ENV.to_h
+    ENV.delete("BOX")
+    ENV["PACKAGE"] = File.join(@directory, "sidekick.deb")
+  end
+
+  def teardown
+    ENV.replace(@environment)
+    super
+  end
+
+  # Makes an empty package with the line Depends of packaging/deb.
+  def build(libc)
+    FileUtils.mkdir_p(File.join(@directory, "tree/DEBIAN"), mode: 0o755)
+    File.write(File.join(@directory, "tree/DEBIAN/control"), <<~CONTROL)
+      Package: sidekick
+      Version: 1
+      Architecture: all
+      Maintainer: Nobody <nobody@localhost>
+      Depends: libc6 (>= #{libc}), libgcc-s1, mount, passwd
+      Description: nothing
+    CONTROL
+    said, status = Open3.capture2e("dpkg-deb", "-Znone", "--build", File.join(@directory, "tree"), ENV.fetch("PACKAGE"))
+    assert status.success?, said
+  rescue Errno::ENOENT
+    puts "skipped: there is no dpkg-deb"
+    skip
+  end
+
+  def package
+    Cluster.new("pair").package
+  end
+
+  def assert_package_accepted
+    assert_equal(ENV.fetch("PACKAGE"), accepted { package })
+  end
+
+  def test_the_default_box_takes_a_package_for_its_own_or_an_older_library
+    %w[2.4 2.34 2.36].each do |libc|
+      build(libc)
+      assert_package_accepted
+    end
+  end
+
+  def test_regression_a_newer_library_is_refused_with_boxes_that_have_it
+    build("2.38")
+    said = refusal { package }
+    assert_match(%r{needs the C library 2\.38 .* debian/bookworm64 has 2\.36}, said)
+    boxes = said.scan(%r{BOX=([\w/-]+)}).flatten
+    assert_equal %w[debian/trixie64 bento/debian-13], boxes
+    boxes.each do |box|
+      ENV["BOX"] = box
+      assert_package_accepted
+    end
+  end
+
+  def test_a_library_newer_than_all_known_boxes_is_refused
+    build("2.99")
+    assert_includes refusal { package }, "set BOX to a box with the C library 2.99"
+  end
+
+  def test_a_box_of_an_unknown_release_is_trusted
+    build("2.99")
+    ENV["BOX"] = "ours/base"
+    assert_package_accepted
+  end
+
+  def test_a_host_without_dpkg_is_warned
+    build("2.38")
+    ENV["PATH"] = @directory
+    assert_output(nil, /dpkg-deb is missing/) { assert_package_accepted }
+  end
+
+  def test_a_broken_package_is_refused
+    build("2.36")
+    File.write(ENV.fetch("PACKAGE"), "text")
+    assert_includes refusal { package }, "is no Debian package"
+  end
+
+  def test_a_missing_package_is_refused
+    assert_includes refusal { package }, "run make deb"
+  end
+end
