@@ -19,6 +19,7 @@ demo: build
 
 test: build
 	@tools/setup test
+	@if command -v ruby >/dev/null; then ruby vagrant/tests/cluster_test.rb; else echo "skipped: the tests of vagrant/ need ruby"; fi
 	$(CARGO) nextest run --locked --workspace
 
 bench:
