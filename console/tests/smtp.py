@@ -10,16 +10,19 @@ import json
 import logging
 import ssl
 import sys
+from typing import Any
 
 from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult
 
 address, port, certificate, key, password = sys.argv[1:]
+# The stubs of mypy 1.15 refuse this policy for `message_from_bytes`.
+policy: Any = email.policy.default
 
 
 class Printer:
     async def handle_DATA(self, server, session, envelope):
-        mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
+        mail = email.message_from_bytes(envelope.content, policy=policy)
         assert isinstance(mail, email.message.EmailMessage)
         headers = {name.lower(): str(value) for name, value in mail.items()}
         print(json.dumps({**headers, "recipients": envelope.rcpt_tos, "text": mail.get_content()}), flush=True)

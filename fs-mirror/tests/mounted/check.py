@@ -13,7 +13,7 @@ def fails(expected, call, *args, **kwargs):
     try:
         call(*args, **kwargs)
     except OSError as error:
-        assert error.errno == expected, (errno.errorcode[error.errno], call, args)
+        assert error.errno == expected, (error, call, args)
     else:
         raise AssertionError(("succeeded", call, args))
 
@@ -139,7 +139,7 @@ def as_user(uid, mode):
             os.setgroups([]); os.setgid(uid); os.setuid(uid)
             os.close(os.open("acl", mode)); os._exit(0)
         except OSError as error:
-            os._exit(error.errno)
+            os._exit(error.errno or 255)
     return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
 
 
