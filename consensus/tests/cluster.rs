@@ -649,10 +649,10 @@ async fn regression_who_waits_for_it_sees_its_own_change() {
     }
 }
 
-/// Goal: a removed member learns that it was removed, instead of "no leader".
+/// Goal: a removed member learns that it was removed, instead of "no leader" or "outcome unknown". Method: deadlines so short that they
+/// would cut an attempt off.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn regression_who_was_removed_is_told_so() {
-    const WAITS: Duration = Duration::from_secs(3);
     let cluster = Cluster::start(3, false).await;
     let leader = cluster.leader().await;
     let gone = (1..=3).find(|id| *id != leader).unwrap();
@@ -668,15 +668,14 @@ async fn regression_who_was_removed_is_told_so() {
         witness: false,
         expires_at_unix_s: u64::MAX,
     });
-    let (refused, unread) = tokio::join!(
-        node.propose(proposal(create), WAITS),
-        node.read_index(WAITS)
-    );
-    assert!(
-        matches!(refused, Err(ProposeError::Removed { .. })),
-        "{refused:?}"
-    );
-    let unread = unread.map(|_| ());
+    for deadline in (0..30).chain([500]).map(Duration::from_millis) {
+        let refused = node.propose(proposal(create.clone()), deadline).await;
+        assert!(
+            matches!(refused, Err(ProposeError::Removed { .. })),
+            "within {deadline:?}: {refused:?}"
+        );
+    }
+    let unread = node.read_index(Duration::from_secs(3)).await.map(|_| ());
     assert!(
         matches!(unread, Err(ReadError::Removed { .. })),
         "{unread:?}"

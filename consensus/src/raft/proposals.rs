@@ -11,7 +11,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::{Code, Request, Response, Status};
 
 use super::codec::{decode, encode};
@@ -195,7 +195,7 @@ impl Proposer {
         let until = started + deadline;
         let begun_at = self.applied.borrow().position.index;
         let mut may_be_in_a_log = false;
-        let mut removed_by = None;
+        let mut removed_by = self.heard.removers().first().copied();
         let mut turn = 0;
         loop {
             let leader = self.leader();
@@ -206,14 +206,13 @@ impl Proposer {
                 origin: None,
                 until,
             };
-            let attempt = match self.route(leader, turn) {
-                Route::Here => timeout_at(until, self.attempt_here(asked)).await,
-                Route::Leader(leader) => timeout_at(until, self.attempt_at(leader, asked)).await,
-                Route::Relay(voter) => timeout_at(until, self.attempt_through(voter, asked)).await,
-                Route::Nowhere => Ok(Attempt::NotSent),
+            // A removal is never undone. One more attempt could only be cut off by the deadline, and make a known outcome unknown.
+            let route = match removed_by {
+                Some(_) if !may_be_in_a_log => Route::Nowhere,
+                Some(_) | None => self.route(leader, turn),
             };
             turn += 1;
-            match attempt.unwrap_or(Attempt::Unknown) {
+            match self.attempt(route, asked).await {
                 Attempt::Decided(Outcome(Ok(accepted))) => return Ok(accepted),
                 // The refusal may be due to an earlier attempt that was accepted.
                 Attempt::Forgotten => {
@@ -227,8 +226,7 @@ impl Proposer {
                 Attempt::NotLeader | Attempt::NotSent => {}
                 Attempt::Unknown => may_be_in_a_log = true,
                 Attempt::Stopped => return Err(ProposeError::Stopped),
-                // Try on. If the answer to an earlier attempt was lost, the proposal may have been this member's own removal. Heartbeats
-                // end the other cases.
+                // If the answer to an earlier attempt was lost, the proposal may have been this member's own removal.
                 Attempt::Removed { by } => removed_by = Some(by),
             }
             let left = deadline.saturating_sub(started.elapsed());
@@ -270,6 +268,18 @@ impl Proposer {
             Ok(Err(_)) | Err(_) => None,
         };
         Ok((accepted, state))
+    }
+
+    /// One attempt, which ends at the deadline.
+    async fn attempt(&self, route: Route, asked: ProposalAttempt<'_>) -> Attempt {
+        match route {
+            Route::Here => timeout_at(asked.until, self.attempt_here(asked))
+                .await
+                .unwrap_or(Attempt::Unknown),
+            Route::Leader(leader) => self.attempt_at(leader, asked).await,
+            Route::Relay(voter) => self.attempt_through(voter, asked).await,
+            Route::Nowhere => Attempt::NotSent,
+        }
     }
 
     /// Writes to the local Raft, which refuses unless it leads. If an earlier attempt was accepted, returns its result.
@@ -341,7 +351,7 @@ impl Proposer {
         self.ask(leader, asked, false, hopeless).await
     }
 
-    /// Asks `member`, and stops waiting when `hopeless` returns.
+    /// Asks `member`, and stops waiting at the deadline or when `hopeless` returns.
     async fn ask(
         &self,
         member: ServerId,
@@ -353,6 +363,7 @@ impl Proposer {
         let dialled = tokio::select! {
             dialled = self.links.channel(member, Purpose::Proposals) => dialled,
             _ = &mut hopeless => return Attempt::NotSent,
+            () = sleep_until(asked.until) => return Attempt::NotSent,
         };
         let (Ok(body), Ok(channel)) = (encode(asked.proposal), dialled) else {
             return Attempt::NotSent;
@@ -370,6 +381,7 @@ impl Proposer {
         let mut client = ProposalsClient::new(channel);
         let answer = tokio::select! {
             answer = client.propose(request) => answer,
+            () = sleep_until(asked.until) => return Attempt::Unknown,
             why = hopeless => {
                 match why {
                     Hopeless::Silent => self.links.forget(member, Purpose::Proposals),
