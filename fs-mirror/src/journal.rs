@@ -27,6 +27,8 @@ use marks::{Mark, Marks, Part};
 
 /// How long new requests may wait for those under way.
 const STANDSTILL_MAX: Duration = Duration::from_millis(200);
+/// How long the application is left alone after it has waited in vain.
+pub(crate) const STANDSTILL_PAUSE: Duration = Duration::from_millis(800);
 
 /// The journal of one copy. Its locks are taken in the order of its fields.
 #[derive(Debug)]
@@ -173,13 +175,13 @@ impl Journal {
     /// Writes the marks of all requests that wait. Those that came meanwhile share the next flush.
     fn flush(&self) -> io::Result<()> {
         let mut file = self.file.lock();
-        let (batch, needs_file) = {
-            let mut state = self.state.lock();
-            (
-                std::mem::take(&mut state.pending),
-                !state.heading.checkpoints.is_empty(),
-            )
-        };
+        let mut state = self.state.lock();
+        let pending = std::mem::take(&mut state.pending);
+        let needs_file = !state.heading.checkpoints.is_empty();
+        // What a coarser set covers gets no further mark, so the file must have that set first.
+        let shrunk = state.durable.shrunk_for(&pending);
+        drop(state);
+        let batch = shrunk.as_ref().map_or(pending, Marks::list);
         let written = match file.as_mut() {
             Some(file) if !batch.is_empty() => file.append(&batch),
             None if needs_file => Err(io::Error::other("an earlier write failed")),
@@ -189,7 +191,11 @@ impl Journal {
             return self
                 .give_up_locked(&mut file, format!("the journal cannot be written: {error}"));
         }
-        self.state.lock().durable.add_all(&batch);
+        let durable = &mut self.state.lock().durable;
+        match shrunk {
+            Some(shrunk) => *durable = shrunk,
+            None => durable.add_all(&batch),
+        }
         Ok(())
     }
 

@@ -114,11 +114,27 @@ impl Marks {
     pub(crate) fn add(&mut self, path: &[u8], part: &Part) {
         self.insert(path, part);
         if self.entries > ENTRIES_MAX {
-            *self = self.coarsened();
-            if self.entries > ENTRIES_MAX / 2 {
-                *self = Marks::default();
-                self.root = Marked::whole();
-            }
+            self.shrink();
+        }
+    }
+
+    /// A coarser set that covers this one and `more`; `None` when `more` surely fits, so that adding it covers nothing else.
+    pub(crate) fn shrunk_for(&self, more: &[Mark]) -> Option<Marks> {
+        let entries_of = |mark: &Mark| names_of(&mark.path).count() + 1;
+        let fits = self.entries + more.iter().map(entries_of).sum::<usize>() <= ENTRIES_MAX;
+        (!fits).then(|| {
+            let mut all = self.clone();
+            all.add_all(more);
+            all.shrink();
+            all
+        })
+    }
+
+    fn shrink(&mut self) {
+        *self = self.coarsened();
+        if self.entries > ENTRIES_MAX / 2 {
+            *self = Marks::default();
+            self.root = Marked::whole();
         }
     }
 

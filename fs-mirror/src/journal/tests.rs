@@ -260,3 +260,26 @@ fn the_sample_of_version_1_opens() {
     assert_eq!(journal.checkpoints(), [CheckpointId(1)]);
     assert_eq!(journal.marks().unwrap().list(), marks);
 }
+
+/// Goal: the file covers every change after the marks in memory have outgrown their limit. Method: a checkpoint leaves more entries in
+/// memory than in the file, so only those in memory cross the limit.
+#[test]
+fn regression_the_file_becomes_coarser_with_the_marks_in_memory() {
+    let (directory, journal) = started();
+    journal.mark(b"d/a", &Part::Bytes(0..1)).unwrap();
+    let generation = journal.begin(|| true).unwrap();
+    journal.mark(b"d", &Part::WHOLE).unwrap();
+    assert!(journal.announce(generation, CheckpointId(2), STAMP));
+    assert!(journal.complete(generation, CheckpointId(2)));
+    let large_file = |number: u32| Mark {
+        path: number.to_string().into_bytes(),
+        part: Part::Bytes(0..4 * MIB),
+    };
+    journal
+        .mark_all((0..99_999).map(large_file).collect())
+        .unwrap();
+    journal.mark(b"late", &Part::NAME).unwrap();
+    drop(journal);
+    let after_crash = open(directory.path()).marks().unwrap();
+    assert!(after_crash.covers(b"late", &Part::NAME));
+}

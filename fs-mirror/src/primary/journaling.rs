@@ -10,8 +10,8 @@ use crate::Copy;
 use crate::fs::Fs;
 use crate::fs::inodes::Inode;
 use crate::fs::shipping::{Completion, Shipping};
-use crate::journal::CheckpointId;
 use crate::journal::marks::{Marked, Marks};
+use crate::journal::{CheckpointId, STANDSTILL_PAUSE};
 use crate::primary::dialogue::Dialogue;
 use crate::primary::replicator::Replicator;
 use crate::stream::notice::ToSecondary;
@@ -60,6 +60,7 @@ impl<C: Completion> Journaling<C> {
             if let Some(still) = self.copy.journal.standing_still() {
                 return Ok(still);
             }
+            std::thread::sleep(STANDSTILL_PAUSE);
         }
         Err(io::ErrorKind::ConnectionAborted.into())
     }

@@ -9,7 +9,6 @@ mod pass;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -19,6 +18,7 @@ use super::replicator::Replicator;
 use crate::Copy;
 use crate::fs::Fs;
 use crate::fs::shipping::Shipping;
+use crate::journal::STANDSTILL_PAUSE;
 use crate::mount::fuse::Answer;
 use crate::stream::notice::ToSecondary;
 use crate::stream::probe::{Finding, Probe};
@@ -26,9 +26,8 @@ pub use difference::{Aspect, Difference};
 
 /// Differences that are listed. Further ones are only counted.
 const LISTED_MAX: usize = 200;
-/// How often a probe waits for a moment without a request, and how long the application is left alone in between.
+/// How often a probe waits for a moment without a request.
 const STANDSTILL_ATTEMPTS: usize = 60;
-const STANDSTILL_PAUSE: Duration = Duration::from_millis(800);
 
 /// Why a verification has no result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
