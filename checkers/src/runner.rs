@@ -14,8 +14,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 const INTERVAL_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// The longest time between looks at another module, which must be followed at once when it fails over. Such a look costs nothing: the daemon
-/// has the answer in memory.
+/// The longest time between looks at another module, which must be followed at once when it fails over. The daemon has the answer in memory,
+/// unless the module is outside the cluster and down.
 const INTERVAL_OF_MODULES_MAX: Duration = Duration::from_secs(1);
 
 /// So many looks in a row that leave the state open are worth a word.

@@ -30,8 +30,8 @@ pub struct TuningValues {
     pub zone_bytes: u64,
     /// The most that a resync compares or sends in one frame, in bytes: from 4 KiB to 1 MiB.
     pub block_bytes: u64,
-    /// A resync makes the secondary sync a file after so many blocks.
-    pub blocks_between_syncs: Option<u64>,
+    /// A resync makes the secondary sync a file after so many bytes.
+    pub bytes_between_syncs: Option<u64>,
 }
 
 impl Default for TuningValues {
@@ -47,7 +47,7 @@ impl Default for TuningValues {
             keeps_journal: true,
             zone_bytes: 4096,
             block_bytes: 128 << 10,
-            blocks_between_syncs: None,
+            bytes_between_syncs: None,
         }
     }
 }

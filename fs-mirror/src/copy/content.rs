@@ -1,13 +1,19 @@
 //! Writing file content: the one way in which both copies do it.
 
+use std::num::NonZeroU64;
 use std::os::fd::AsFd;
 
+use rustix::fs::{Advice, fadvise};
 use rustix::io::{Errno, pwrite};
 
 /// Bytes given to the kernel at once, and the boundary they do not cross. The size of a write decides the size of the
 /// page cache's folios, and ext4 looks at every block of a folio for each later write into it: in a file written by the
 /// MiB a 4 KiB write costs 25 us (measured), in one written like this less than 1 us.
 const PIECE_BYTES: u64 = 64 << 10;
+/// The unit of [`write_behind`].
+const STRETCH_BYTES: u64 = 8 << 20;
+/// Pages can be freed only when the disk has them, so each stretch is named several times.
+const STRETCHES_BEHIND: u64 = 8;
 
 /// The result of a write, which may have ended early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,6 +48,17 @@ pub(crate) fn write(file: impl AsFd, offset: u64, data: &[u8]) -> WriteOutcome {
     WriteOutcome {
         bytes,
         failure: None,
+    }
+}
+
+/// After a write that ends a stretch of the file: starts to write that stretch back, and frees the pages of those before it. The disk
+/// then works while more arrives, and a large copy does not push everything else out of the page cache. It promises nothing; the
+/// next sync reports a failure.
+pub(crate) fn write_behind(file: impl AsFd, offset: u64, length: u64) {
+    let end = (offset + length) / STRETCH_BYTES * STRETCH_BYTES;
+    if end > offset {
+        let start = end.saturating_sub(STRETCHES_BEHIND * STRETCH_BYTES);
+        let _ = fadvise(file, start, NonZeroU64::new(end - start), Advice::DontNeed);
     }
 }
 

@@ -255,6 +255,7 @@ impl ApplySession {
             open_files: tree.open_files.clone(),
             counters: counters.clone(),
             room,
+            is_catching_up: false.into(),
         };
         let shared = Arc::new(SessionState::new(sender, hello.epoch, files, on_receipt));
         let mut session = ApplySession {

@@ -40,7 +40,7 @@ impl MirrorTuning {
             keeps_journal: !asked.compares_everything,
             zone_bytes: asked.zone_bytes.unwrap_or(default.zone_bytes),
             block_bytes: asked.block_bytes.unwrap_or(default.block_bytes),
-            blocks_between_syncs: asked.blocks_between_syncs,
+            bytes_between_syncs: asked.bytes_between_syncs,
         });
         self.schedules.send_replace(Schedules {
             verify_at: asked.verify_at.clone(),

@@ -28,6 +28,8 @@ const TOLD_MAX: usize = 1024;
 
 /// Frames that may be shipped before they are sent.
 const UNSENT_MAX: usize = 16;
+/// The same for their content. It is a small part of the plan's window, so that both servers work at the same time.
+const UNSENT_BYTES_MAX: u64 = 256 << 10;
 
 /// How a resync ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -80,7 +82,7 @@ struct PlannedObject {
     inode: Arc<Inode>,
     open: Option<OwnedFd>,
     is_logged: bool,
-    blocks_sent: u64,
+    bytes_unsynced: u64,
 }
 
 /// The session ended, or the disk failed so that it will.
@@ -132,6 +134,7 @@ impl<C: Completion> ResyncSource<C> {
             held: HashMap::new(),
             buffer: Vec::new(),
             unsent: 0,
+            unsent_bytes: 0,
         };
         work.report(ResyncPhase::Listing);
         let is_complete = self
@@ -219,6 +222,7 @@ struct ResyncWork<'a, C: Completion> {
     held: HashMap<FileId, PlannedObject>,
     buffer: Vec<u8>,
     unsent: usize,
+    unsent_bytes: u64,
 }
 
 impl<C: Completion> ResyncWork<'_, C> {
@@ -229,7 +233,7 @@ impl<C: Completion> ResyncWork<'_, C> {
                 inode: root,
                 open: None,
                 is_logged: false,
-                blocks_sent: 0,
+                bytes_unsynced: 0,
             },
         );
         self.plan.on_directory(FileId::ROOT);
@@ -284,7 +288,7 @@ impl<C: Completion> ResyncWork<'_, C> {
                     inode: found.inode,
                     open: None,
                     is_logged: false,
-                    blocks_sent: 0,
+                    bytes_unsynced: 0,
                 },
             );
         }
@@ -314,22 +318,24 @@ impl<C: Completion> ResyncWork<'_, C> {
     fn send(&mut self, block: BlockRange) -> Result<(), Over> {
         self.wait_for_allowance(block.length)?;
         self.log_once(block.file);
+        self.unsent_bytes += u64::from(block.length);
         match self.ship(block, Fs::ship_content)? {
             BlockShipment::Shipped { seq, length } => self.plan.on_sent(block, Some((seq, length))),
             BlockShipment::Nothing => self.plan.on_sent(block, None),
             BlockShipment::SessionOver => return Err(Over),
         }
-        self.sync_now_and_then(block.file);
+        self.sync_now_and_then(block);
         Ok(())
     }
 
     /// Keeps the secondary from gathering unwritten pages, if the operator has asked for that.
-    fn sync_now_and_then(&mut self, file: FileId) {
-        if let Some(blocks) = self.source.copy.tuning().get().blocks_between_syncs
-            && let Some(held) = self.held.get_mut(&file)
+    fn sync_now_and_then(&mut self, sent: BlockRange) {
+        if let Some(bytes) = self.source.copy.tuning().get().bytes_between_syncs
+            && let Some(held) = self.held.get_mut(&sent.file)
         {
-            held.blocks_sent += 1;
-            if held.blocks_sent.is_multiple_of(blocks) {
+            held.bytes_unsynced += u64::from(sent.length);
+            if held.bytes_unsynced >= bytes {
+                held.bytes_unsynced = 0;
                 self.source.fs.ship_sync(&held.inode, true);
             }
         }
@@ -409,7 +415,7 @@ impl<C: Completion> ResyncWork<'_, C> {
             },
         );
         self.unsent += 1;
-        if self.unsent >= UNSENT_MAX {
+        if self.unsent >= UNSENT_MAX || self.unsent_bytes >= UNSENT_BYTES_MAX {
             self.flush();
         }
         shipped.map_err(|errno| self.source.unreadable(errno))
@@ -419,7 +425,7 @@ impl<C: Completion> ResyncWork<'_, C> {
         self.source
             .stopwatch
             .during(ResyncLimit::Peer, || self.source.fs.flush());
-        self.unsent = 0;
+        (self.unsent, self.unsent_bytes) = (0, 0);
     }
 
     fn give_back_over(&mut self) {

@@ -3,13 +3,14 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rustix::fs::{FallocateFlags, copy_file_range};
 use rustix::io::Errno;
 
 use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
+use crate::copy::content::write_behind;
 use crate::fs::room::Room;
 use crate::secondary::compare::{ListedEntry, ListingTarget, compare, local, remove_absent};
 use crate::secondary::session::object::{Object, OpenFiles};
@@ -194,6 +195,8 @@ pub(crate) struct Files {
     pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) room: Room,
+    /// A block has differed since the last barrier, so a reintegration is sending content.
+    pub(crate) is_catching_up: AtomicBool,
 }
 
 thread_local! {
@@ -216,6 +219,9 @@ impl Files {
                     .fetch_add(data.len() as u64, Ordering::Relaxed);
                 self.take_room(object, offset + data.len() as u64, data.len())?;
                 object.write(open_files, offset, data)?;
+                if self.is_catching_up.load(Ordering::Relaxed) {
+                    write_behind(&*object.content(open_files)?, offset, data.len() as u64);
+                }
             }
             Change::SetAttributes { change, .. } => object.set(open_files, &change)?,
             Change::SetXattr { name, value, .. } => object.set_xattr(name, value)?,
@@ -246,7 +252,10 @@ impl Files {
                 };
                 return self.compare(object, block, digest);
             }
-            Change::Barrier => self.copy.sync().map_err(ApplyError::NotSynced)?,
+            Change::Barrier => {
+                self.is_catching_up.store(false, Ordering::Relaxed);
+                self.copy.sync().map_err(ApplyError::NotSynced)?;
+            }
             Change::Create { file, .. }
             | Change::CreateUnnamed { file, .. }
             | Change::CopyRange { file, .. }
@@ -327,6 +336,7 @@ impl Files {
             .blocks_compared
             .fetch_add(1, Ordering::Relaxed);
         if differing.is_some() {
+            self.is_catching_up.store(true, Ordering::Relaxed);
             self.counters
                 .blocks_different
                 .fetch_add(1, Ordering::Relaxed);

@@ -32,6 +32,8 @@ const THREADS_MAX: u64 = 16;
 const PAGE_BYTES: u64 = 4096;
 /// No frame of the stream carries more.
 const BLOCK_BYTES_MAX: u64 = 1 << 20;
+/// The unit of `reicommit` without `reipacketsize`.
+const SAFEKIT_PACKET_BYTES: u64 = 8 << 20;
 
 const FLOW: &str = "<flow> counts by the place of the <heartbeat> with its name: replication prefers that address of each server, or else the first";
 
@@ -54,8 +56,8 @@ pub struct ReplicationTuning {
     pub block_bytes: Option<u64>,
     /// `ruzone_blocksize`: the bytes that one fine mark of the journal stands for.
     pub zone_bytes: Option<u64>,
-    /// `reicommit`: the secondary syncs a file after so many blocks of a reintegration.
-    pub blocks_between_syncs: Option<u64>,
+    /// `reicommit` times `reipacketsize`: the secondary syncs a file after so many bytes of a reintegration.
+    pub bytes_between_syncs: Option<u64>,
     /// `namespacepolicy="0"`: a reintegration does not use the journals.
     pub compares_everything: bool,
     /// `verifyat`: when the copies are compared.
@@ -74,6 +76,7 @@ impl ReplicationTuning {
         reading: &mut Reading,
     ) -> Result<ReplicationTuning, ConfigError> {
         let threads = read_number(rfs, reading, "nbrei")?;
+        let packet_bytes = read_number(rfs, reading, "reipacketsize")?;
         let detail = reading.value(rfs, "reidetail")?;
         let cache = reading.value(rfs, "cache")?;
         let cache = cache
@@ -87,12 +90,12 @@ impl ReplicationTuning {
             lock_timeout: read_timeout(rfs, reading, "locktimeout")?,
             send_timeout: read_timeout(rfs, reading, "sendtimeout")?,
             reintegration_timeout: read_timeout(rfs, reading, "reitimeout")?,
-            block_bytes: read_number(rfs, reading, "reipacketsize")?
-                .map(|bytes| bytes.clamp(PAGE_BYTES, BLOCK_BYTES_MAX)),
+            block_bytes: packet_bytes.map(|bytes| bytes.clamp(PAGE_BYTES, BLOCK_BYTES_MAX)),
             zone_bytes: read_number(rfs, reading, "ruzone_blocksize")?
                 .map(|bytes| bytes.max(PAGE_BYTES)),
-            blocks_between_syncs: read_number(rfs, reading, "reicommit")?
-                .filter(|blocks| *blocks > 0),
+            bytes_between_syncs: read_number(rfs, reading, "reicommit")?
+                .map(|packets| packets * packet_bytes.unwrap_or(SAFEKIT_PACKET_BYTES))
+                .filter(|bytes| *bytes > 0),
             compares_everything: read_number(rfs, reading, "namespacepolicy")? == Some(0),
             verify_at: Schedule::read(rfs, reading, "verifyat")?,
             sync_at: Schedule::read(rfs, reading, "syncat")?,
@@ -164,6 +167,22 @@ fn read_flow(rfs: &Element, reading: &mut Reading) -> Result<Option<String>, Con
 #[cfg(test)]
 mod tests {
     use crate::Configuration;
+
+    #[test]
+    fn regression_reicommit_counts_the_packets_of_safekit() {
+        for (words, bytes) in [
+            (r#"reicommit="0""#, None),
+            (r#"reicommit="2""#, Some(16 << 20)),
+            (r#"reicommit="3" reipacketsize="4194304""#, Some(12 << 20)),
+        ] {
+            let text = format!(
+                r#"<safe><service mode="mirror"><rfs {words}><replicated dir="/srv/a"/></rfs></service></safe>"#
+            );
+            let (configuration, _) = Configuration::parse(&text).unwrap();
+            let tuning = configuration.rfs.tuning;
+            assert_eq!(tuning.bytes_between_syncs, bytes, "{words}");
+        }
+    }
 
     #[test]
     fn the_place_of_a_heartbeat_names_the_lan_of_replication() {
