@@ -184,6 +184,29 @@ impl Placement {
         }
     }
 
+    /// Why `module` may not start on `servers`: another one of its group arrives there at the same time.
+    fn rivalry(
+        &self,
+        module: &PlanModule,
+        servers: &[&str],
+        served: &[(&PlanModule, Vec<&str>)],
+    ) -> Option<String> {
+        let arrives_in_group = |module: &PlanModule, server: &str| {
+            let group = self.usage_of(server, module)?.exclusive.as_ref();
+            group.filter(|_| !self.runs_on(module).contains(&server))
+        };
+        servers.iter().find_map(|server| {
+            let group = arrives_in_group(module, server)?;
+            let (rival, _) = served.iter().find(|(other, its_servers)| {
+                its_servers.contains(server) && arrives_in_group(other, server) == Some(group)
+            })?;
+            Some(format!(
+                "{server} takes either it or {} (exclusive)",
+                rival.name
+            ))
+        })
+    }
+
     fn forecast(&self, lost: Option<&str>) -> Forecast {
         let (mut served, mut outages) = (Vec::new(), Vec::new());
         for module in self
@@ -191,7 +214,11 @@ impl Placement {
             .iter()
             .filter(|module| !module.started.is_empty())
         {
-            match self.fate(module, lost) {
+            let fate = self.fate(module, lost).and_then(|servers| {
+                let rivalry = self.rivalry(module, &servers, &served);
+                rivalry.map_or(Ok(servers), Err)
+            });
+            match fate {
                 Ok(servers) => served.push((module, servers)),
                 Err(why) => outages.push(Outage {
                     module: module.name.clone(),

@@ -124,6 +124,27 @@ fn an_outage_says_why() {
 }
 
 #[test]
+fn regression_of_two_exclusive_modules_that_move_together_one_is_served() {
+    let mut cluster = cluster();
+    cluster.modules[1] = PlanModule {
+        name: "mail".to_owned(),
+        ..cluster.modules[0].clone()
+    };
+    for server in ["s1", "s3"] {
+        for module in ["shop", "mail"] {
+            usage(&mut cluster, server, module).exclusive = Some("databases".to_owned());
+        }
+    }
+    let mut plan = cluster.plan();
+    assert_eq!(plan.now.unwrap().outages, []);
+    assert_eq!(spare_without_s1(&cluster).carries, ["shop"]);
+    assert_eq!(
+        plan.losses.remove(0).outages.remove(0).why,
+        "s3 takes either it or shop (exclusive)"
+    );
+}
+
+#[test]
 fn the_servers_of_a_farm_share_the_work_of_the_lost_one() {
     for (mode, needed) in [("farm", 650), ("light", 500)] {
         let mut cluster = cluster();
