@@ -83,12 +83,17 @@ mod tests {
             ("mx.example.com", "starttls"),
             ("mx.example.com:465", "tls"),
         ] {
-            let channel = completed(&format!(
-                r#"{{"kind":"mail","to":"a@example.com, b@example.org","server":"{server}"}}"#
-            ))
-            .unwrap();
+            // The server is changed afterwards, as in the dialog of the page.
+            let mut channel =
+                completed(r#"{"kind":"mail","to":"a@example.com, b@example.org"}"#).unwrap();
+            server.clone_into(&mut channel.server);
+            complete(&mut channel, Path::new("/nowhere")).unwrap();
             assert_eq!(
-                [channel.security, channel.from, channel.least],
+                [
+                    mail::security(&channel).unwrap(),
+                    &channel.from,
+                    &channel.least
+                ],
                 [security, "sidekick@example.com", "news"]
             );
         }

@@ -42,26 +42,33 @@ pub(super) fn complete(channel: &mut Channel) -> anyhow::Result<()> {
         "from must be a mail address"
     );
     fill(&mut channel.server, "localhost");
-    let (host, port) = host_and_port(&channel.server)?;
-    let is_local = host == "localhost"
-        || host
-            .parse()
-            .is_ok_and(|address: IpAddr| address.is_loopback());
-    let usual = match port {
-        Some(465) => "tls",
-        _ if is_local && channel.ca_pem.is_empty() => "none",
-        _ => "starttls",
-    };
-    fill(&mut channel.security, usual);
+    let (host, _) = host_and_port(&channel.server)?;
+    let security = security(channel)?;
     ensure!(
-        ["starttls", "tls", "none"].contains(&channel.security.as_str()),
+        ["starttls", "tls", "none"].contains(&security),
         "security must be starttls, tls or none"
     );
     ensure!(
-        is_local || channel.user.is_empty() || channel.security != "none",
+        is_local(&host) || channel.user.is_empty() || security != "none",
         "the password would cross the network without TLS"
     );
     Ok(())
+}
+
+/// An empty field stays empty in the settings, so that the choice follows a later change of the server.
+pub(super) fn security(channel: &Channel) -> anyhow::Result<&str> {
+    let (host, port) = host_and_port(&channel.server)?;
+    Ok(match (channel.security.as_str(), port) {
+        ("", Some(465)) => "tls",
+        ("", _) if is_local(&host) && channel.ca_pem.is_empty() => "none",
+        ("", _) => "starttls",
+        (chosen, _) => chosen,
+    })
+}
+
+fn is_local(host: &str) -> bool {
+    let is_loopback = |address: IpAddr| address.is_loopback();
+    host == "localhost" || host.parse().is_ok_and(is_loopback)
 }
 
 fn host_and_port(server: &str) -> anyhow::Result<(String, Option<u16>)> {
@@ -96,7 +103,7 @@ fn transport(channel: &Channel) -> anyhow::Result<AsyncSmtpTransport<Tokio1Execu
             .certificate_store(CertificateStore::None)
             .add_root_certificate(Certificate::from_pem(channel.ca_pem.as_bytes())?);
     }
-    let (tls, usual_port) = match channel.security.as_str() {
+    let (tls, usual_port) = match security(channel)? {
         "none" => (Tls::None, 25),
         "tls" => (Tls::Wrapper(trust.build()?), 465),
         _ => (
