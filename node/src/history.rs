@@ -116,7 +116,8 @@ pub fn read(directory: &Path, cluster: &str, request: &HistoryRequest) -> io::Re
         request.before
     };
     let mut reply = HistoryReply::default();
-    for series in [CHANGES, LOGINS, REFUSED] {
+    let refused = (!request.without_refused_logins).then_some(REFUSED);
+    for series in [CHANGES, LOGINS].into_iter().chain(refused) {
         let enough = reply.events.len() + limit;
         let damage = series.read_back(directory, before, &mut |line| {
             if (line.cluster == cluster || line.cluster.is_empty()) && selects(request, &line.event)

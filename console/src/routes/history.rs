@@ -50,6 +50,7 @@ async fn events(
         kind: parameter(&uri, "kind").unwrap_or_default(),
         before: number(&uri, "before", u64::MAX)?.unwrap_or(0),
         limit: number(&uri, "limit", EVENTS_MAX)?.unwrap_or(usual) as u32,
+        without_refused_logins: false,
     };
     let _turn = turn_for(request.limit.into()).await;
     let history = history::read(&app, Some(&person), request, 0).await?;

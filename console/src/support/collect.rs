@@ -1,6 +1,7 @@
 //! Asks the daemon for the parts of a support file, in the name of the person. Each function blocks its thread.
 
 use std::cell::RefCell;
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,6 +23,8 @@ const CALL_DEADLINE: Duration = Duration::from_secs(10);
 /// No call begins after this time.
 const TOTAL_DEADLINE: Duration = Duration::from_secs(60);
 const EVENTS_MAX: u32 = 2000;
+/// They have their own limit, because a scraper with an ended token would push everything else out.
+const REFUSED_LOGINS_MAX: u32 = 100;
 const LINES_MAX: u64 = 2000;
 /// Older lines of a log are dropped.
 const LOG_BYTES_MAX: usize = 1 << 20;
@@ -71,10 +74,21 @@ impl Source {
     }
 
     pub(super) fn history(&self) -> anyhow::Result<Vec<Event>> {
-        let request = HistoryRequest {
+        let mut events = self.events(HistoryRequest {
             limit: EVENTS_MAX,
+            without_refused_logins: true,
             ..HistoryRequest::default()
-        };
+        })?;
+        events.extend(self.events(HistoryRequest {
+            limit: REFUSED_LOGINS_MAX,
+            kind: "login_refused".to_owned(),
+            ..HistoryRequest::default()
+        })?);
+        events.sort_by_key(|event| Reverse(event.line));
+        Ok(events)
+    }
+
+    fn events(&self, request: HistoryRequest) -> anyhow::Result<Vec<Event>> {
         let reading = history::read(&self.app, Some(&self.person), request, 0);
         let read = self.ask("", Box::pin(async { Ok(reading.await) }))?;
         Ok(read?.events)
@@ -114,10 +128,7 @@ impl Source {
         )?;
         let mut tail = Tail::default();
         let lines = reply.into_inner().lines.into_iter();
-        // The name in a login may be a password that was typed into the wrong field.
-        lines
-            .filter(|line| !line.contains(" login="))
-            .for_each(|line| tail.push(line + "\n"));
+        lines.for_each(|line| tail.push(line + "\n"));
         Ok(tail.lines.into_iter().collect())
     }
 

@@ -50,19 +50,30 @@ pub(super) fn names(setup: &Setup, overview: &Overview, history: &[Event]) -> Na
         .for_each(|user| names.learn("user", &user.name));
     // The history also knows former members, and people from directories.
     for event in history.iter().chain(&overview.events) {
+        // The name in a refused login is not in the file, and may be any word.
+        if let Some((person, _)) = event.author.split_once(", console, ")
+            && event.kind != "login_refused"
+        {
+            names.learn("user", without_directory(person));
+        }
         for (field, value) in &event.fields {
             match (event.kind.as_str(), field.as_str()) {
                 (_, "member" | "server" | "voter" | "before" | "now") => {
                     names.learn("server", value)
                 }
                 ("logged_in" | "user_removed", "name") => {
-                    names.learn("user", value.split(" (").next().unwrap_or(value))
+                    names.learn("user", without_directory(value))
                 }
                 _ => {}
             }
         }
     }
     names
+}
+
+/// `night` of `night (ldap)`.
+fn without_directory(person: &str) -> &str {
+    person.split_once(" (").map_or(person, |(name, _)| name)
 }
 
 pub(super) fn package(scrubber: &mut Scrubber, package: &Package) {
@@ -96,5 +107,25 @@ pub(super) fn package(scrubber: &mut Scrubber, package: &Package) {
                 .split([',', ' ', ':'])
                 .for_each(|host| names.learn("host", host));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn regression_a_person_who_logged_in_on_another_server_gets_an_alias() {
+        let restarted = Event {
+            author: "night (ldap), console, 10.0.0.7".to_owned(),
+            ..Event::default()
+        };
+        let mut scrubber = Scrubber {
+            names: Some(names(&Setup::default(), &Overview::default(), &[restarted])),
+            ..Scrubber::default()
+        };
+        let mut said = serde_json::json!("by night (ldap)");
+        scrubber.json(&mut said);
+        assert_eq!(said, "by user-1 (ldap)");
     }
 }

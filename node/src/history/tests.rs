@@ -70,6 +70,18 @@ fn logins_and_changes_are_read_in_one_order_by_pages_and_filters() {
     }
 }
 
+#[test]
+fn refused_logins_can_be_left_out() {
+    let (directory, mut history) = three_changes();
+    (0..5).for_each(|_| history.append("a", event(0, LOGIN_REFUSED)).unwrap());
+    let request = HistoryRequest {
+        limit: 2,
+        without_refused_logins: true,
+        ..HistoryRequest::default()
+    };
+    assert_eq!(ids(&directory, "a", &request), [3, 2]);
+}
+
 /// Goal: wherever a power cut or a full disk ends the file, each event is there once afterwards.
 #[test]
 fn a_torn_end_is_written_again() {

@@ -59,7 +59,6 @@ impl Recorder {
 
     pub(super) fn note(&self, login: &Login) {
         let event = login_event(login);
-        tracing::info!(login = ?event.text, "console");
         let room = if event.kind == LOGGED_IN {
             LOGINS_MAX
         } else {
