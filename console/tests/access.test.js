@@ -95,7 +95,8 @@ test("an own certificate is served by all, and a wrong key changes nothing", {
   assert.equal(mismatch.code, 2);
   assert.match(mismatch.stderr, /the key does not belong/);
   const before = await lab.skcli("s1", "console", "certificate");
-  await lab.skcli("s1", "console", "certificate", ...own.files, "--dry-run");
+  const plan = await lab.skcli("s1", "console", "certificate", ...own.files, "--dry-run");
+  assert.match(plan.lines.join(), /risk: .*plain HTTP/);
   assert.deepEqual(await lab.skcli("s1", "console", "certificate"), before);
   assert.equal((await lab.call("s1", "GET", "/login", { ca })).headers["strict-transport-security"], undefined);
 
@@ -103,7 +104,7 @@ test("an own certificate is served by all, and a wrong key changes nothing", {
   const trust = { ca: own.cert, checkServerIdentity: () => undefined };
   const { headers } = await lab.until("the own certificate on s2", () => lab.call("s2", "GET", "/login", trust));
   assert.match(headers["strict-transport-security"], /max-age/);
-  await lab.skcli("s2", "console", "certificate", "--reset");
+  assert.match((await lab.skcli("s2", "console", "certificate", "--reset")).lines.join(), /risk: .*by its address/);
   await lab.until("the certificate of the cluster on s1", () => lab.api("s1", "GET", "/login", { ca }));
 });
 

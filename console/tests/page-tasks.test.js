@@ -115,6 +115,15 @@ browserSuite("tasks", prepare, () => {
     await marie.sees("operator · shop", marie.line(name));
   });
 
+  it("a name that is taken gets a warning", async () => {
+    const marie = await visit("s1", { ticket });
+    await marie.follow("People");
+    await marie.line("night").waitFor();
+    await marie.press("Add user…");
+    await marie.type({ Name: "night", Password: "the night is long" });
+    await marie.sees("night exists already");
+  });
+
   task("task 12: tell me when it breaks", 4, async (marie) => {
     const channel = marie.byKeyboard ? "mail-2" : "mail";
     await marie.follow("Notifications");

@@ -98,6 +98,11 @@ browserSuite("together", prepare, () => {
     within(t, "live again after", Date.now() - backAt, 1000);
     await marie.sees("paul", marie.page.getByRole("banner"));
 
+    // Neither does a template that somebody has only looked at.
+    await marie.open("new");
+    await marie.page.locator(".tile").first().click();
+    await marie.open("overview");
+
     const pages = path.join(lab.directory, "pages");
     fs.cpSync(new URL("../web", import.meta.url), pages, { recursive: true });
     fs.appendFileSync(path.join(pages, "text.en.js"), 'texts.beginQuiet = "Hush";\n');

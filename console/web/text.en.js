@@ -36,6 +36,7 @@ export const texts = {
   removeNamed: "Remove {name}",
   name: "Name",
   nameRule: "Small letters, digits and hyphens",
+  nameTaken: "{name} exists already. It will be replaced, and its present password or token will end.",
   kind: "Kind",
   module: "Module",
   modules: "Modules",

@@ -39,6 +39,7 @@ export const texts = {
   removeNamed: "Supprimer {name}",
   name: "Nom",
   nameRule: "Minuscules, chiffres et traits d’union",
+  nameTaken: "{name} existe déjà. Il sera remplacé, et son mot de passe ou son jeton actuel cessera de valoir.",
   kind: "Type",
   module: "Module",
   modules: "Modules",

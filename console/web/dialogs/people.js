@@ -12,14 +12,22 @@ import { Copyable } from "../parts/plan.js";
 
 /** @import { Account } from "../api.js" */
 
-/** @param {Account} [user] without one, a user is added */
-export function editUser(user) {
+/**
+ * The API replaces an account that has the same name.
+ * @param {string} name @param {Account[]} others
+ */
+const warnIfTaken = (name, others) =>
+  others.some((each) => each.name === name) && html`<p class="box at_risk">${t("nameTaken", { name })}</p>`;
+
+/** @param {Account | undefined} user without one, a user is added @param {Account[]} [others] */
+export function editUser(user, others = []) {
   const { role, modules: granted } = user ?? LEAST_GRANT;
   const optional = user && { required: false, label: t("newPassword"), hint: t("secretKept") };
   ask({
     title: user ? t("editTitle", { name: user.name }) : t("addUser"),
     confirm: t(user ? "save" : "addUser"),
     initial: { name: user?.name ?? "", password: "", grant: { role, modules: granted } },
+    summary: (_plan, { values }) => warnIfTaken(values.name, others),
     fields: ({ bind }) => html`
       <div class="columns">${!user && html`<${NameField} ...${bind("name")} />`}<${NewPassword} ...${optional} ...${bind("password")} /></div>
       <${GrantFields} ...${bind("grant")} />`,
@@ -31,12 +39,14 @@ export function editUser(user) {
   });
 }
 
-export function addToken() {
+/** @param {Account[]} [others] */
+export function addToken(others = []) {
   const began = now.value;
   ask({
     title: t("addToken"),
     confirm: t("addToken"),
     initial: { name: "", days: "90", grant: LEAST_GRANT },
+    summary: (_plan, { values }) => warnIfTaken(values.name, others),
     fields: ({ bind }) => html`
       <div class="columns">
         <${NameField} ...${bind("name")} />

@@ -12,8 +12,12 @@ const drafts = signal({});
 /** How the keys of this person begin. While nobody is logged in it fits all, because any of them may come back. */
 const prefix = () => (session.value ? JSON.stringify(session.value.name) : "");
 
+/** @param {unknown} draft */
+const isTyped = (draft) => draft instanceof Object && !("isUntouched" in draft);
+
 /** Those of somebody who was logged in before do not count, because this person can neither see nor drop them. */
-export const hasDrafts = () => Object.entries(drafts.value).some(([key, draft]) => draft && key.startsWith(prefix()));
+export const hasDrafts = () =>
+  Object.entries(drafts.value).some(([key, draft]) => isTyped(draft) && key.startsWith(prefix()));
 
 /**
  * @template T

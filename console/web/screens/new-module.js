@@ -21,7 +21,7 @@ import { useLayoutEffect } from "../vendor.js";
 /** @typedef {{name: string, servers: string[], first: string, words: Record<string, string>}} Wish */
 /** @typedef {{template?: TemplateView, file?: File}} Source */
 
-/** @returns {Bound<{source: Source, wish: Wish} | undefined>} */
+/** @returns {Bound<{source: Source, wish: Wish, isUntouched?: true} | undefined>} */
 const unfinished = () => keptDraft("new module");
 
 /** @param {WordView} macro @param {Wish} wish */
@@ -86,7 +86,7 @@ function choose(source) {
   const { template, file } = source;
   const servers = (replicates(template) ? hosts().slice(0, 2) : hosts()).map((each) => each.name);
   const name = template?.name ?? file?.name.replace(/\.\w+$/, "") ?? "";
-  unfinished().set({ source, wish: { name, servers, first: "", words: {} } });
+  unfinished().set({ source, wish: { name, servers, first: "", words: {} }, isUntouched: true });
 }
 
 /** @param {{source: Source, values: Wish}} props */

@@ -50,9 +50,9 @@ export default function PeopleScreen() {
   const [users, tokens] = [useAnswer({ path: "/users" }), useAnswer({ path: "/tokens" })];
   const mayEdit = may("Access/Edit");
   return html`
-    <div class="bar"><h1>${t("screen_people")}</h1>${mayEdit && html`<${Action} kind="primary" run=${editUser}>${t("addUser")}…<//>`}</div>
+    <div class="bar"><h1>${t("screen_people")}</h1>${mayEdit && html`<${Action} kind="primary" run=${() => editUser(undefined, users.value)}>${t("addUser")}…<//>`}</div>
     ${loaded(users, (all) => html`<ul class="list">${all.map(userLine)}</ul>`)}
-    <div class="bar"><h2>${t("tokens")}</h2>${mayEdit && html`<${Action} run=${addToken}>${t("addToken")}…<//>`}</div>
+    <div class="bar"><h2>${t("tokens")}</h2>${mayEdit && html`<${Action} run=${() => addToken(tokens.value)}>${t("addToken")}…<//>`}</div>
     ${loaded(tokens, (all) => html`<ul class="list">${all.length > 0 ? all.map(tokenLine) : html`<li class="muted">${t("noTokens")}</li>`}</ul>`)}
     <div class="bar"><h2>${t("directories")}</h2></div>
     ${loaded(useAnswer({ path: "/directories" }), directoryList)}`;

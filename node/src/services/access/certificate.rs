@@ -12,12 +12,16 @@ use super::Console;
 use super::documents::Writing;
 use crate::member::unix_ms;
 use crate::security::console_certificate::{self, fingerprint, is_due};
+use crate::services::change::NO_RISK;
 use crate::services::refusal::{Refusal, chain};
 
 const LOOK_EVERY: Duration = Duration::from_secs(3600);
 /// The least time between two attempts, so that servers whose clocks disagree do not fill the log.
 const ATTEMPT_PAUSE: Duration = Duration::from_secs(2);
 const NOT_REPLACED: &str = "the certificate of the consoles was not replaced";
+/// With a certificate of one's own the consoles send HSTS.
+const HTTPS_ONLY: &str = "a browser that has opened the console refuses plain HTTP on every port of that host name for a week";
+const NO_EXCEPTION: &str = "browsers refuse the cluster's certificate for up to a week: open the console by its address until then";
 
 impl Console {
     /// The certificate of the cluster, or until there is one, that of this daemon.
@@ -107,6 +111,11 @@ impl Console {
             .writing(NOT_REPLACED, &asked.author, asked.dry_run)
             .await?;
         let mut kept = self.certificate()?;
+        let risk = match (asked.reset, kept.is_own) {
+            (false, false) => Some(HTTPS_ONLY),
+            (true, true) => Some(NO_EXCEPTION),
+            (false, true) | (true, false) => None,
+        };
         if asked.reset {
             issue(&mut kept, &names_of(&writing.state))?;
         } else {
@@ -126,7 +135,11 @@ impl Console {
             &[],
             "the consoles have a new certificate".to_owned(),
         );
-        let lines = writing.write(&kept, Some(note)).await?.lines;
+        let mut lines = writing.write(&kept, Some(note)).await?.lines;
+        if let Some(risk) = risk {
+            lines.retain(|line| line != NO_RISK);
+            lines.push(format!("risk: {risk}"));
+        }
         Ok(reply(kept, lines))
     }
 }
