@@ -318,10 +318,15 @@ impl Held<'_> {
 
 impl Verdict {
     /// Adds to each reason what the checkers have found: `ping.gateway has been down for 15 s: 10.0.0.1 does not answer`.
+    /// `snapshot` is only called when there is a reason, because it copies the history of every resource.
     #[must_use]
-    pub fn with_details(mut self, resources: &BTreeMap<ResourceName, Resource>) -> Verdict {
+    pub fn with_details(
+        mut self,
+        snapshot: impl Fn() -> BTreeMap<ResourceName, Resource>,
+    ) -> Verdict {
         let action = self.action.as_mut().map(|(_, reason)| reason);
         for reason in self.waits.as_mut().into_iter().chain(action) {
+            let resources = snapshot();
             let rows = reason.resources.iter().filter_map(|n| resources.get(n));
             if let Some(row) = rows.into_iter().find(|row| !row.detail.is_empty()) {
                 reason.text += &format!(": {}", row.detail);

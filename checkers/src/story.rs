@@ -52,7 +52,7 @@ impl Agent {
             let states = self.resources.states();
             let verdict = self.judge.look(now, rules, &states, None);
             if is_expected(&verdict) {
-                return verdict.with_details(&self.resources.snapshot());
+                return verdict.with_details(|| self.resources.snapshot());
             }
             assert!(Instant::now() < deadline, "{verdict:#?} {states:#?}");
             let again = verdict

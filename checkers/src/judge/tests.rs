@@ -257,7 +257,7 @@ fn reasons_are_plain_english() {
     let mut judge = Judge::new();
     let mut texts = |seconds| {
         let verdict = judge.look(at(seconds), &rules, &resources.states(), None);
-        let verdict = verdict.with_details(&resources.snapshot());
+        let verdict = verdict.with_details(|| resources.snapshot());
         (verdict.action.unwrap().1.text, verdict.waits.unwrap().text)
     };
     let now = (

@@ -144,12 +144,12 @@ impl Agent {
 
 /// What the `wait` rules say. A missing path of `<tocheck>` weighs more than all others.
 fn wait_rules(watching: &Watching) -> WaitRules {
-    let states = watching.resources().states();
-    let lacks_path = states
-        .iter()
-        .any(|(name, state)| name.class == "tocheck" && *state == ResourceState::Down);
+    let lacks_path = || {
+        let mut states = watching.resources().states().into_iter();
+        states.any(|(name, state)| name.class == "tocheck" && state == ResourceState::Down)
+    };
     match watching.wait_rules() {
-        WaitRules::Hold if lacks_path => WaitRules::PathMissing,
+        WaitRules::Hold if lacks_path() => WaitRules::PathMissing,
         rules => rules,
     }
 }

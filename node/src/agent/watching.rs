@@ -262,7 +262,7 @@ impl Watching {
             true => without_consequences(verdict, &self.rules, &self.resources.states()),
             false => verdict,
         }
-        .with_details(&self.resources.snapshot());
+        .with_details(|| self.resources.snapshot());
     }
 
     /// Tells other modules of the starts of this application, and watches theirs while it runs.
