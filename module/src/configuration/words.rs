@@ -5,6 +5,7 @@
 //! words and forms of values come from the answers of the reader, so that nothing is written twice.
 //! `UPDATE_TESTDATA=1 cargo nextest run -p module words` writes both files anew.
 
+mod cluster;
 mod forms;
 mod page;
 mod schema;

@@ -4,7 +4,7 @@ use super::table::{Answer, Row, rows};
 use super::trial::Trial;
 
 const HEAD: &str = "\
-# The words of `userconfig.xml`
+# The words of `userconfig.xml` and `cluster.xml`
 
 Every element and attribute of SafeKit's modules, and what Sidekick does with it. [module-language.md](module-language.md) describes
 those that work. A test makes this page from the answers of the program, and tries each word with the value that stands here.
@@ -55,10 +55,12 @@ pub(super) fn reason(row: &Row) -> String {
         Trial::Notice(text) | Trial::Refused(text) => text,
         Trial::Same => String::new(),
     };
-    match text.split_once(" has no effect: ") {
-        Some((_, why)) => why.to_owned(),
-        None => text,
-    }
+    why_in(&text).to_owned()
+}
+
+pub(super) fn why_in(notice: &str) -> &str {
+    let parts = notice.split_once(" has no effect: ");
+    parts.map_or(notice, |(_, why)| why)
 }
 
 /// How many words have each answer.
@@ -99,7 +101,7 @@ fn summary_of_meaningful() -> String {
     )
 }
 
-fn line(words: &str, answer: Answer, reason: &str) -> String {
+pub(super) fn line(words: &str, answer: Answer, reason: &str) -> String {
     let reason = reason.replace('|', "\\|").replace('<', "\\<");
     format!("| {words} | {} | {reason} |\n", answer.word()).replace("|  |", "| |")
 }
@@ -136,5 +138,10 @@ pub(super) fn page() -> String {
         }
         page += &lines(&element);
     }
-    format!("{page}\n{}\n\n{}", summary(), summary_of_meaningful())
+    format!(
+        "{page}\n{}\n\n{}{}",
+        summary(),
+        summary_of_meaningful(),
+        super::cluster::section()
+    )
 }
