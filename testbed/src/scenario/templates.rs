@@ -21,7 +21,7 @@ const PATH: &str =
     "PATH=/usr/sbin:/usr/bin:/sbin:/bin:$(echo /usr/lib/postgresql/*/bin | tr ' ' :)";
 
 /// Gives a server an `/etc` of its own, because the template of Samba adds a user.
-const OWN_USERS: &str = "E=$DIR.etc; mkdir $E && mount -t tmpfs none $E && mkdir $E/upper $E/work && mount -t overlay -o lowerdir=/etc,upperdir=$E/upper,workdir=$E/work none /etc";
+const OWN_USERS: &str = "E=$DIR.etc; mkdir -p $E && mount -t tmpfs none $E && mkdir $E/upper $E/work && mount -t overlay -o lowerdir=/etc,upperdir=$E/upper,workdir=$E/work none /etc";
 
 /// How somebody uses the application. The commands see `$ADDRESS`, `$DIR` and `$PASSWORD`.
 struct Story {
@@ -108,7 +108,7 @@ const STORIES: &[Story] = &[
 ];
 
 /// Goal: somebody who types what `skcli module new` says has an application that fails over. Method: for each program that this machine
-/// has, make the module, write through the application, exchange the roles, read it back.
+/// has, make the module, write through the application, cut the power of the primary, and read it back. Then exchange the roles, and read it again.
 pub(super) fn templates(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
     let mut played = 0.0;
@@ -124,27 +124,25 @@ pub(super) fn templates(arena: &mut Arena) -> anyhow::Result<Figures> {
             continue;
         }
         if story.template == "samba" {
-            give_own_users(arena)?;
+            for server in arena.cluster().server_names() {
+                give_own_users(arena, &server)?;
+            }
         }
-        let swapped = play(arena, story).with_context(|| format!("template {}", story.template))?;
-        figures.set("swap_ms", swapped);
+        play(arena, story, &mut figures).with_context(|| format!("template {}", story.template))?;
         played += 1.0;
     }
     figures.set("templates", played);
     Ok(figures)
 }
 
-fn give_own_users(arena: &Arena) -> anyhow::Result<()> {
-    for server in arena.cluster().server_names() {
-        let (is_mounted, said) = shell(arena, &server, "", OWN_USERS)?;
-        ensure!(is_mounted, "{server} has no /etc of its own: {said}");
-    }
+fn give_own_users(arena: &Arena, server: &str) -> anyhow::Result<()> {
+    let (is_mounted, said) = shell(arena, server, "", OWN_USERS)?;
+    ensure!(is_mounted, "{server} has no /etc of its own: {said}");
     Ok(())
 }
 
-/// Returns how long the exchange of the roles took, in milliseconds.
-fn play(arena: &Arena, story: &Story) -> anyhow::Result<f64> {
-    let skcli = arena.cluster().skcli("s1")?;
+fn play(arena: &mut Arena, story: &Story, figures: &mut Figures) -> anyhow::Result<()> {
+    let skcli = arena.cluster().skcli("s2")?;
     let package = make(arena, story)?;
     skcli.run(&[
         "module",
@@ -166,24 +164,42 @@ fn play(arena: &Arena, story: &Story) -> anyhow::Result<f64> {
     )?;
     let (is_written, said) = shell(arena, "s1", &password, story.write)?;
     ensure!(is_written, "not written: {said}");
+    let cut = arena.lab_mut().power_cut("s1")?.done_ns;
+    read_back(arena, story, &password).context("after the power cut")?;
+    figures.set("served_ms", ms_since(cut));
+    bring_back(arena, story)?;
     let begun = wait::boot_ns();
     skcli.run(&["module", "swap", NAME, "--wait", "50"])?;
-    let swapped = ms_since(begun);
-    wait::until(
-        "what was written, from the other server",
-        SOON,
-        || match shell(arena, "client", &password, story.read) {
-            Ok((true, said)) if said == KEPT => Ok(()),
-            Ok((_, said)) => Err(said),
-            Err(error) => Err(format!("{error:#}")),
-        },
-    )?;
+    figures.set("swap_ms", ms_since(begun));
+    read_back(arena, story, &password).context("after the switchover")?;
     skcli.run(&["module", "stop", NAME, "--all", "--wait", "50"])?;
     skcli.run(&["module", "uninstall", NAME])?;
     for server in arena.cluster().server_names() {
         fs::remove_dir_all(arena.lab().data_below(&server).join(NAME))?;
     }
-    Ok(swapped)
+    Ok(())
+}
+
+fn read_back(arena: &Arena, story: &Story, password: &str) -> anyhow::Result<()> {
+    let read = || match shell(arena, "client", password, story.read) {
+        Ok((true, said)) if said == KEPT => Ok(()),
+        Ok((_, said)) => Err(said),
+        Err(error) => Err(format!("{error:#}")),
+    };
+    wait::until("what was written, from the other server", SOON, read)?;
+    Ok(())
+}
+
+/// Returns when s1 is the secondary.
+fn bring_back(arena: &mut Arena, story: &Story) -> anyhow::Result<()> {
+    arena.lab_mut().power_on("s1")?;
+    if story.template == "samba" {
+        give_own_users(arena, "s1")?;
+    }
+    arena.lab_mut().start_daemon("s1")?;
+    let skcli = arena.cluster().skcli("s2")?;
+    skcli.run(&["module", "start", NAME, "--server", "s1", "--wait", "50"])?;
+    Ok(())
 }
 
 /// Makes the module as a person does, and its replicated directory on both servers.
