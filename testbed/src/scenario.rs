@@ -63,6 +63,8 @@ pub enum Start {
     MirroredUnderLightLoad,
     /// A formed cluster, in which the scenario installs its own modules.
     Formed,
+    /// The same on a machine that has QEMU.
+    FormedWithQemu,
     /// A mirrored module under load on two of seven members.
     MirroredAmongSeven,
     /// A mirrored module under load that asks for a lease as short as there is.
@@ -80,7 +82,9 @@ impl Start {
             | Start::MirroredUnderLightLoad
             | Start::MirroredAmongSeven
             | Start::MirroredWithShortHeart => true,
-            Start::ThreeServers | Start::MembersOf(_) | Start::Formed => false,
+            Start::ThreeServers | Start::MembersOf(_) | Start::Formed | Start::FormedWithQemu => {
+                false
+            }
         }
     }
 
@@ -90,6 +94,7 @@ impl Start {
             Start::Mirrored
             | Start::MirroredUnderLightLoad
             | Start::Formed
+            | Start::FormedWithQemu
             | Start::MembersOf(_)
             | Start::ThreeServers
             | Start::MirroredAmongSeven => None,
@@ -102,6 +107,7 @@ impl Start {
             Start::Mirrored
             | Start::MirroredUnderLightLoad
             | Start::Formed
+            | Start::FormedWithQemu
             | Start::MirroredWithShortHeart => Topology::mirror(),
             Start::MirroredAmongSeven => Topology::seven(),
             Start::ThreeServers => Topology::farm(),
@@ -123,6 +129,15 @@ pub struct Scenario {
     pub bounds: &'static [Limit],
     /// One round.
     pub round: fn(&mut Arena) -> anyhow::Result<Figures>,
+}
+
+impl Scenario {
+    /// Why this machine cannot play it.
+    pub fn missing(&self) -> Option<String> {
+        let lacks_qemu = self.start == Start::FormedWithQemu && !machine::has_qemu();
+        let why = lacks_qemu.then(|| "QEMU is not installed: tools/setup test".to_owned());
+        crate::cluster::missing().or(why)
+    }
 }
 
 /// How soon a takeover starts.

@@ -231,7 +231,12 @@ fn up_detached(options: &UpOptions) -> anyhow::Result<ExitCode> {
         .spawn()?;
     let id = format!("{}-0", child.id());
     let ready = files::base().join(&id).join("ready");
+    let mut said = std::fs::File::open(&log_path)?;
     let came_up = wait::until("start of the lab", deadline, || {
+        // Guests take minutes, so their progress is passed on. The lab starts whether or not anybody reads it.
+        if matches!(options.on, Platform::Qemu) {
+            let _ = std::io::copy(&mut said, &mut std::io::stdout());
+        }
         if ready.exists() {
             return Ok(true);
         }
@@ -240,7 +245,7 @@ fn up_detached(options: &UpOptions) -> anyhow::Result<ExitCode> {
             Ok(Some(_)) | Err(_) => Ok(false),
         }
     })?;
-    let said = std::fs::read_to_string(&log_path)?;
+    let said = std::io::read_to_string(said)?;
     ensure!(came_up, "the lab did not start: {}", said.trim());
     write!(std::io::stdout(), "{said}")?;
     Ok(ExitCode::SUCCESS)

@@ -77,7 +77,7 @@ pub fn run(command: ScenarioCommand) -> anyhow::Result<ExitCode> {
             let scenario = named(&options.name).with_context(|| {
                 format!("no scenario {}: see testbed scenario list", options.name)
             })?;
-            if let Some(why) = crate::cluster::missing() {
+            if let Some(why) = scenario.missing() {
                 return crate::skipped(scenario.name, &why, options.json);
             }
             let outcome = perform(scenario, &options);

@@ -23,14 +23,15 @@ const COUNTER: &[&[u8]] = &[
     &[0xf4, 0xeb, 0xf0],                         // wait for the timer; jmp again
 ];
 
+pub(super) fn has_qemu() -> bool {
+    let mut qemu = std::process::Command::new("qemu-system-x86_64");
+    qemu.arg("--version").output().is_ok()
+}
+
 /// Goal: a machine keeps every acknowledged write over a switchover, a restart by its checker and a power cut. Method: all its
 /// lives report to one file, in which no number may come again.
 pub(super) fn virtual_machine(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
-    if shell(arena, "s1", "type qemu-system-x86_64").is_err() {
-        eprintln!("skipped: QEMU is not installed: tools/setup guests");
-        return Ok(figures);
-    }
     let reports = arena.lab().site().directory().join("reports");
     install(arena, &reports)?;
     wait_counting(&reports)?;

@@ -293,7 +293,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "virtual_machine",
         about: "the template vm: a machine that counts on its disk is moved, paused and loses its server",
-        start: Start::Formed,
+        start: Start::FormedWithQemu,
         bounds: &[],
         round: machine::virtual_machine,
     },

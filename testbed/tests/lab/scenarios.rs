@@ -35,11 +35,12 @@ fn one_round_on_receipt(name: &str) {
 }
 
 fn run(options: RunOptions) {
-    if let Some(why) = testbed::cluster::missing() {
+    let scenario = named(&options.name).unwrap();
+    if let Some(why) = scenario.missing() {
         eprintln!("skipped: {why}");
         return;
     }
-    let outcome = perform(named(&options.name).unwrap(), &options);
+    let outcome = perform(scenario, &options);
     assert!(outcome.failure.is_none(), "{}", outcome.failure.unwrap());
 }
 
