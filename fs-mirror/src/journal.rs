@@ -98,6 +98,7 @@ impl Journal {
                 journal.remove("the directory is older than its journal")?
             }
             Ok(Some((file, heading, marks))) => {
+                // The set may become coarser than the file. That is safe, because each later reading makes it so in the same way.
                 state.durable.add_all(&marks);
                 state.earlier = state.durable.clone();
                 (state.heading, state.is_kept) = (heading, true);

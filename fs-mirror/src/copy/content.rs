@@ -51,15 +51,18 @@ pub(crate) fn write(file: impl AsFd, offset: u64, data: &[u8]) -> WriteOutcome {
     }
 }
 
-/// After a write that ends a stretch of the file: starts to write that stretch back, and frees the pages of those before it. The disk
-/// then works while more arrives, and a large copy does not push everything else out of the page cache. It promises nothing; the
-/// next sync reports a failure.
-pub(crate) fn write_behind(file: impl AsFd, offset: u64, length: u64) {
-    let end = (offset + length) / STRETCH_BYTES * STRETCH_BYTES;
-    if end > offset {
-        let start = end.saturating_sub(STRETCHES_BEHIND * STRETCH_BYTES);
-        let _ = fadvise(file, start, NonZeroU64::new(end - start), Advice::DontNeed);
-    }
+/// The end of the stretch of its file that this write completes, if it does.
+pub(crate) fn stretch_end(offset: u64, length: usize) -> Option<u64> {
+    let end = offset.saturating_add(length as u64) / STRETCH_BYTES * STRETCH_BYTES;
+    (end > offset).then_some(end)
+}
+
+/// Starts to write the stretch before `end` back, and frees the pages of earlier ones. The disk then works while more arrives, and a
+/// large copy does not push everything else out of the page cache. May wait for the disk. It promises nothing; the next sync reports
+/// a failure.
+pub(crate) fn write_behind(file: impl AsFd, end: u64) {
+    let start = end.saturating_sub(STRETCHES_BEHIND * STRETCH_BYTES);
+    let _ = fadvise(file, start, NonZeroU64::new(end - start), Advice::DontNeed);
 }
 
 #[cfg(test)]

@@ -46,6 +46,13 @@ impl Dialogue {
         self.heard.lock().is_over
     }
 
+    /// Waits for so long, or until the session is over.
+    pub(super) fn rest(&self, length: Duration) {
+        let mut heard = self.heard.lock();
+        self.changed
+            .wait_while_for(&mut heard, |heard| !heard.is_over, length);
+    }
+
     pub(super) fn is_checkpointing(&self) -> bool {
         let heard = self.heard.lock();
         heard.is_under_way == Some(true) && !heard.is_over

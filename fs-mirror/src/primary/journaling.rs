@@ -60,7 +60,7 @@ impl<C: Completion> Journaling<C> {
             if let Some(still) = self.copy.journal.standing_still() {
                 return Ok(still);
             }
-            std::thread::sleep(STANDSTILL_PAUSE);
+            self.dialogue.rest(STANDSTILL_PAUSE);
         }
         Err(io::ErrorKind::ConnectionAborted.into())
     }

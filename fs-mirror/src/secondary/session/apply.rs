@@ -10,7 +10,7 @@ use rustix::io::Errno;
 
 use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
-use crate::copy::content::write_behind;
+use crate::copy::content::{stretch_end, write_behind};
 use crate::fs::room::Room;
 use crate::secondary::compare::{ListedEntry, ListingTarget, compare, local, remove_absent};
 use crate::secondary::session::object::{Object, OpenFiles};
@@ -219,8 +219,8 @@ impl Files {
                     .fetch_add(data.len() as u64, Ordering::Relaxed);
                 self.take_room(object, offset + data.len() as u64, data.len())?;
                 object.write(open_files, offset, data)?;
-                if self.is_catching_up.load(Ordering::Relaxed) {
-                    write_behind(&*object.content(open_files)?, offset, data.len() as u64);
+                if let Some(end) = self.writes_behind(change) {
+                    write_behind(&*object.content(open_files)?, end);
                 }
             }
             Change::SetAttributes { change, .. } => object.set(open_files, &change)?,
@@ -275,6 +275,14 @@ impl Files {
             }
         }
         Ok(None)
+    }
+
+    /// The offset up to which this change starts to write its file back, if it does.
+    pub(crate) fn writes_behind(&self, change: &Change<'_>) -> Option<u64> {
+        let Change::Write { offset, data, .. } = *change else {
+            return None;
+        };
+        stretch_end(offset, data.len()).filter(|_| self.is_catching_up.load(Ordering::Relaxed))
     }
 
     /// Applies a `CopyRange`. The orders of both files must be idle.

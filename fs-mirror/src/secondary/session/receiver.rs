@@ -416,7 +416,8 @@ fn apply(
     match order {
         ChangeOrder::Object(object) => {
             // Reads or waits for the disk: others must not wait with it.
-            let is_slow = matches!(change, Change::Sync { .. } | Change::BlockDigest { .. });
+            let is_slow = matches!(change, Change::Sync { .. } | Change::BlockDigest { .. })
+                || shared.files.writes_behind(change).is_some();
             let may_wait = placed.is_last || placed.length <= INLINE_BYTES_MAX;
             if is_slow || !may_wait || pool.is_busy(object.id) {
                 return Ok(Dispatch::Queued(object.clone()));
