@@ -681,3 +681,26 @@ async fn regression_who_was_removed_is_told_so() {
         "{unread:?}"
     );
 }
+
+/// Goal: a proposal that never left its member is not called unknown. Method: a follower starts again while all its connections hang.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn regression_a_deadline_during_the_dialling_has_a_known_outcome() {
+    let mut cluster = Cluster::start(3, false).await;
+    let leader = cluster.leader().await;
+    let alone = (1..=3).find(|id| *id != leader).unwrap();
+    cluster.power_off(alone).await;
+    (1..=3).for_each(|other| cluster.wires.cut(alone, other, BOTH));
+    cluster.power_back(alone).await;
+    let create = Command::CreateToken(CreateToken {
+        token: [92; 32],
+        witness: false,
+        expires_at_unix_s: u64::MAX,
+    });
+    let node = cluster.node(alone).on();
+    let refused = node.propose(proposal(create), Duration::from_millis(50));
+    let refused = refused.await;
+    assert!(
+        matches!(refused, Err(ProposeError::NoLeader { .. })),
+        "{refused:?}"
+    );
+}
