@@ -245,9 +245,9 @@ fn up_detached(options: &UpOptions) -> anyhow::Result<ExitCode> {
             Ok(Some(_)) | Err(_) => Ok(false),
         }
     })?;
-    let said = std::io::read_to_string(said)?;
-    ensure!(came_up, "the lab did not start: {}", said.trim());
-    write!(std::io::stdout(), "{said}")?;
+    let all = std::fs::read_to_string(&log_path)?;
+    ensure!(came_up, "the lab did not start: {}", all.trim());
+    std::io::copy(&mut said, &mut std::io::stdout())?;
     Ok(ExitCode::SUCCESS)
 }
 
