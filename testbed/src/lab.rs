@@ -337,9 +337,8 @@ impl Lab {
         let pid = server
             .daemon_pid()
             .with_context(|| format!("the daemon of {name} does not run"))?;
-        let at = wait::boot_ns();
         threads::freeze(server.cgroup(), pid, TASK_THREADS)?;
-        Ok(at)
+        Ok(wait::boot_ns())
     }
 
     /// Checks that the kernel reports the daemon as stopped by a signal.
