@@ -4,8 +4,10 @@
 pub mod acknowledgement;
 mod dialogue;
 mod journaling;
+mod outcome;
 pub mod replicator;
 pub mod resync;
+mod sweeper;
 pub mod verify;
 
 #[cfg(test)]
@@ -17,26 +19,29 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
+
+pub use self::outcome::{
+    DrainError, PrimaryEvent, PrimaryEventSink, PrimaryStartError, RecordError, StopError,
+};
 
 use crate::Aside;
 use crate::Copy;
 use crate::Epoch;
 use crate::Gate;
-use crate::copy::errno::is_disk_failure;
-use crate::copy::{EpochError, UseId};
+use crate::copy::UseId;
 use crate::fs::shipping::{Shipping, Ticket};
-use crate::fs::{DiskFault, Errno, Fs, MountAccess};
+use crate::fs::{DiskFault, Fs, MountAccess};
 use crate::mount::fuse::Answer;
-use crate::mount::{self, Mount, MountError, THREADS_DEFAULT, UnmountError};
+use crate::mount::{self, Mount, THREADS_DEFAULT, UnmountError};
 use crate::primary::dialogue::Dialogue;
 use crate::primary::journaling::Journaling;
 use crate::primary::replicator::{
-    AdditionHold, AttachError, LossCause, Replicator, ReplicatorEvent, StaleRecord, WaitError,
+    AdditionHold, AttachError, Replicator, ReplicatorEvent, WaitError,
 };
 use crate::primary::resync::source::{ResyncOutcome, ResyncSource};
 use crate::primary::resync::{Progress, ResyncListener};
-
+use crate::primary::sweeper::{Sweeper, join_within};
 use crate::stream::link::Link;
 use crate::stream::stats::ReplicationStats;
 use crate::stream::wire::{Hello, Start};
@@ -46,9 +51,6 @@ pub const USERS_LEAVE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The time within which changes made after the drain must be on both disks at a clean unmount.
 const SETTLE_WITHIN: Duration = Duration::from_secs(10);
-
-/// How often modification times of files that stay open are shipped.
-const TIMES_SWEPT_EVERY: Duration = Duration::from_secs(1);
 
 /// How long a clean end waits for its checkpoint. Both copies are on their disks by then.
 const CHECKPOINT_WITHIN: Duration = Duration::from_millis(500);
@@ -78,113 +80,6 @@ pub enum Unmount {
     Clean,
     /// At once; every request fails.
     Abort,
-}
-
-/// Events that the node must handle.
-#[derive(Debug)]
-pub enum PrimaryEvent {
-    /// A session is over. While the record names the peer, waiting requests go on waiting.
-    SessionLost {
-        /// The session.
-        session: u64,
-        /// Why.
-        cause: LossCause,
-    },
-    /// Nothing is heard over the link. Another link may work ([`Primary::resume`]).
-    LinkQuiet {
-        /// The session.
-        session: u64,
-    },
-    /// The secondary has everything, on its disk, and every change since.
-    Resynced {
-        /// The session.
-        session: u64,
-        /// Bytes compared.
-        bytes_total: u64,
-        /// Bytes that differed and were sent.
-        bytes_sent: u64,
-        /// How long it took.
-        took: Duration,
-    },
-    /// This server's own disk failed: it must hand over (R11).
-    LocalDiskFailed {
-        /// The system call.
-        operation: &'static str,
-        /// As in `errno(3)`.
-        errno: i32,
-    },
-    /// Somebody else took the mount off, or mounted something over it. Nothing is served any more. The application must
-    /// end, because its writes to the bare directory are not replicated.
-    MountLost,
-}
-
-/// Called from any thread, with no lock held; must not block, nor call back into [`Primary`].
-pub type PrimaryEventSink = Box<dyn Fn(PrimaryEvent) + Send + Sync>;
-
-/// Why a server could not become primary.
-#[derive(Debug, thiserror::Error)]
-pub enum PrimaryStartError {
-    /// A hung write may change this copy at any time, and the other copy would not follow.
-    #[error("a write from this server's last time as primary still waits for the disk")]
-    FormerWrite,
-    /// The epoch is old, or cannot be made durable.
-    #[error("make the epoch durable")]
-    Epoch(#[from] EpochError),
-    /// The real directory cannot be looked at.
-    #[error("look at the copy: {0}")]
-    Directory(Errno),
-    /// The system gives no thread.
-    #[error("start a thread")]
-    Thread(#[source] io::Error),
-    /// The directory cannot be mounted over.
-    #[error("mount the directory read-write")]
-    Mount(#[from] MountError),
-}
-
-/// Why a record was not taken.
-#[derive(Debug, thiserror::Error)]
-pub enum RecordError {
-    /// The epoch is old, or cannot be made durable.
-    #[error("make the epoch durable")]
-    Epoch(#[from] EpochError),
-    /// A newer record is in force.
-    #[error(transparent)]
-    Stale(#[from] StaleRecord),
-}
-
-impl RecordError {
-    /// True when the disk of the epoch failed, as against one that is full.
-    pub fn is_disk_failure(&self) -> bool {
-        match self {
-            RecordError::Epoch(EpochError::Io { source, .. }) => {
-                Errno::from_io_error(source).is_some_and(is_disk_failure)
-            }
-            RecordError::Epoch(EpochError::Stale { .. } | EpochError::Damaged(_))
-            | RecordError::Stale(_) => false,
-        }
-    }
-}
-
-/// Why the copies may not be equal, or not durable.
-#[derive(Debug, thiserror::Error)]
-pub enum DrainError {
-    /// The local disk failed.
-    #[error("sync the directory: {0}")]
-    Sync(Errno),
-    /// The secondary has not acknowledged everything.
-    #[error("wait for the secondary")]
-    Secondary(#[from] WaitError),
-}
-
-/// Why a primary did not end as it should.
-#[derive(Debug, thiserror::Error)]
-pub enum StopError {
-    /// The mount did not come off cleanly.
-    #[error("take the mount off")]
-    Unmount(#[from] UnmountError),
-    /// The secondary may not have applied the last changes, although they were acknowledged.
-    #[error("make what was changed last the same on both copies")]
-    NotDrained(#[from] DrainError),
 }
 
 /// A primary that runs.
@@ -660,62 +555,4 @@ fn on_mount_lost(
         events(PrimaryEvent::MountLost);
         copy.note_lost_mount();
     })
-}
-
-/// Waits for the end of `thread`, and leaves it behind after `patience`.
-fn join_within(thread: JoinHandle<()>, patience: Duration) {
-    let deadline = Instant::now() + patience;
-    while !thread.is_finished() && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    if !thread.is_finished() {
-        let name = thread.thread().name();
-        tracing::info!(name, "a thread of the former primary has not ended yet");
-    } else if thread.join().is_err() {
-        tracing::error!("a thread of the primary panicked");
-    }
-}
-
-/// Ships the times of files that stay open, and unbinds files that nobody uses, now and then.
-struct Sweeper {
-    wakeup: Arc<(Mutex<bool>, Condvar)>,
-    thread: Mutex<Option<JoinHandle<()>>>,
-}
-
-impl Sweeper {
-    fn start(fs: Arc<Fs<Answer>>) -> io::Result<Sweeper> {
-        let wakeup = Arc::new((Mutex::new(false), Condvar::new()));
-        let waiting = Arc::clone(&wakeup);
-        let thread = std::thread::Builder::new()
-            .name("mirror-times".into())
-            .spawn(move || {
-                let (is_stopped, changed) = &*waiting;
-                let mut stopped = is_stopped.lock();
-                while !*stopped {
-                    changed.wait_for(&mut stopped, crate::tick::until_tick(TIMES_SWEPT_EVERY));
-                    parking_lot::MutexGuard::unlocked(&mut stopped, || {
-                        fs.sweep_times();
-                        fs.limit_bindings();
-                    });
-                }
-            })?;
-        Ok(Sweeper {
-            wakeup,
-            thread: Mutex::new(Some(thread)),
-        })
-    }
-
-    fn stop(&self, patience: Duration) {
-        *self.wakeup.0.lock() = true;
-        self.wakeup.1.notify_all();
-        if let Some(thread) = self.thread.lock().take() {
-            join_within(thread, patience);
-        }
-    }
-}
-
-impl Drop for Sweeper {
-    fn drop(&mut self) {
-        self.stop(THREAD_ABORTS_WITHIN);
-    }
 }
