@@ -169,7 +169,7 @@ impl Link {
                 wire: wire.clone(),
                 kept: Kept::default(),
                 written: 0,
-                sealed: Vec::with_capacity(SEAL_BYTES + SEAL_BYTES / 8),
+                sealed: Vec::with_capacity(SEAL_BYTES + SEAL_BYTES / 4),
             },
             receiver: LinkReceiver {
                 shared,
@@ -363,7 +363,7 @@ impl LinkSender {
         }
         loop {
             let rest = self.kept.after(self.written);
-            let piece = &rest[..rest.len().min(SEAL_BYTES)];
+            let piece = &rest[..piece_length(rest.len())];
             if piece.is_empty() {
                 return Ok(());
             }
@@ -436,6 +436,8 @@ impl LinkReceiver {
                 });
             }
         };
+        // Frames that were taken keep their memory, and a buffer that grew record by record would be copied each time it doubles.
+        self.plain.reserve(length);
         let mut input = &self.sealed[..length];
         let mut tls = self.wire.tls.lock();
         let mut is_closed = false;
@@ -495,6 +497,15 @@ impl Wire {
     fn close(&self) {
         // Fails only when the peer was faster.
         let _ = self.socket.shutdown(Shutdown::Both);
+    }
+}
+
+/// A short rest goes with the piece before it, because the header of a frame would otherwise cost a packet of its own.
+fn piece_length(rest: usize) -> usize {
+    if rest <= SEAL_BYTES + SEAL_BYTES / 8 {
+        rest
+    } else {
+        SEAL_BYTES
     }
 }
 

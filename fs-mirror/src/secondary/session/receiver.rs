@@ -242,8 +242,8 @@ impl Receiver {
                 self.on_frame(length)?;
             }
             if let Some(bytes) = self.receiver.take_unconfirmed() {
+                // Goes out with the next acknowledgement. A packet of its own would wake the primary in the middle of each large write.
                 self.shared.outbox.append(0, &Message::Received { bytes });
-                self.acks_gathered += 1;
             }
             self.flush();
             if self.shared.has_failed() {
