@@ -8,7 +8,7 @@ mod links;
 mod pass;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
@@ -24,8 +24,8 @@ use crate::stream::notice::ToSecondary;
 use crate::stream::probe::{Finding, Probe};
 pub use difference::{Aspect, Difference};
 
-/// Differences that are listed. Further ones are only counted.
-const LISTED_MAX: usize = 200;
+/// Differences are listed until they take so much room, which fits into one message between members. Further ones are only counted.
+const LISTED_BYTES_MAX: usize = 3 << 20;
 /// How often a probe waits for a moment without a request.
 const STANDSTILL_ATTEMPTS: usize = 60;
 
@@ -69,6 +69,8 @@ pub struct VerifyCounts {
 pub struct Verification {
     counts: Mutex<VerifyCounts>,
     listed: Mutex<Vec<Difference>>,
+    /// The room that all differences would take.
+    bytes: AtomicUsize,
     is_cancelled: AtomicBool,
 }
 
@@ -90,9 +92,8 @@ impl Verification {
 
     fn add(&self, difference: Difference) {
         self.counts.lock().differences += 1;
-        let mut listed = self.listed.lock();
-        if listed.len() < LISTED_MAX {
-            listed.push(difference);
+        if self.bytes.fetch_add(difference.bytes(), Ordering::Relaxed) < LISTED_BYTES_MAX {
+            self.listed.lock().push(difference);
         }
     }
 }
@@ -186,5 +187,23 @@ impl Verifier {
         (findings.len() == count)
             .then_some(findings)
             .ok_or(VerifyError::BadAnswer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn differences_beyond_the_room_are_only_counted() {
+        let found = Verification::default();
+        for _ in 0..1000 {
+            found.add(Difference {
+                path: "x".repeat(4064).into(),
+                aspect: Aspect::named("missing"),
+            });
+        }
+        assert_eq!(found.counts().differences, 1000);
+        assert_eq!(found.listed().len(), LISTED_BYTES_MAX / 4096);
     }
 }

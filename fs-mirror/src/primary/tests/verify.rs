@@ -75,7 +75,7 @@ fn each_kind_of_difference_is_listed_and_mended() {
 }
 
 #[test]
-fn many_differences_are_counted_and_the_first_are_listed() {
+fn hundreds_of_differences_are_all_listed() {
     let Some(pair) = mirrored("touch f{1..300}") else {
         return;
     };
@@ -86,7 +86,7 @@ fn many_differences_are_counted_and_the_first_are_listed() {
     let found = pair.verify();
     assert_eq!(
         (found.counts().differences, found.listed().len()),
-        (556, 200)
+        (556, 556)
     );
 }
 

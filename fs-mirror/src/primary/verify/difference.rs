@@ -20,6 +20,21 @@ pub struct Difference {
     pub aspect: Aspect,
 }
 
+impl Difference {
+    /// No less than it takes in a message.
+    pub(super) fn bytes(&self) -> usize {
+        const FRAMING_BYTES: usize = 32;
+        let Aspect {
+            primary,
+            secondary,
+            ranges,
+            ..
+        } = &self.aspect;
+        let texts = self.path.to_string_lossy().len() + primary.len() + secondary.len();
+        texts + FRAMING_BYTES * (1 + ranges.len())
+    }
+}
+
 /// What differs, with the value on each server where people can read one.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Aspect {
