@@ -5,6 +5,7 @@
 
 mod boot;
 pub mod command_line;
+mod disk;
 mod image;
 mod ledger;
 mod machine;
@@ -133,6 +134,14 @@ impl Guests {
             );
         }
         succeed(&mut kill).map(drop)
+    }
+
+    /// The pid in this file, while that process lives inside the switch.
+    fn living(&self, file: &Path) -> Option<u32> {
+        let pid: u32 = std::fs::read_to_string(file).ok()?.trim().parse().ok()?;
+        Path::new(&format!("/proc/{}/root/proc/{pid}", self.switch_pid))
+            .exists()
+            .then_some(pid)
     }
 
     fn in_switch(&self, program: &str) -> anyhow::Result<Command> {

@@ -161,3 +161,25 @@ pub(super) fn started_at_boot(mirror: &Mirror<'_>, roles: Roles<'_>) -> anyhow::
         ))
         .map(drop)
 }
+
+/// Goal: the control for all power cuts. A write that has reached the disk is lost unless it was flushed. Method: the quiet data disk of
+/// the witness, past its page cache.
+pub(super) fn disk_loses_its_cache(_: &Mirror<'_>, roles: Roles<'_>) -> anyhow::Result<()> {
+    let Roles { witness, .. } = roles;
+    let write = |word: &str| {
+        format!("echo {word} | dd of=/srv/control bs=4K oflag=direct conv=notrunc,sync status=none")
+    };
+    let read = "dd if=/srv/control bs=4K iflag=direct status=none | tr -d '\\0'";
+    witness.run(&format!("{}; sync", write("flushed")))?;
+    let before = witness.run(&format!("{}; {read}", write("cached")))?;
+    witness.suffer(Fault::PowerCut)?;
+    witness.power_on()?;
+    witness.wait_booted()?;
+    let after = witness.run(read)?;
+    ensure!(
+        [&before, &after] == ["cached", "flushed"],
+        "the disk had `{before}` before the cut and `{after}` after it"
+    );
+    eprintln!("  the disk has lost the write that was not flushed");
+    Ok(())
+}

@@ -19,6 +19,10 @@ use std::process::ExitCode;
 /// A lab and its first module are up in about this time under emulation.
 const START_S: u32 = 90;
 
+/// What a failed scenario shows of each guest: the daemon's log, its view, and what each process of a module waits for.
+const EVIDENCE: &str = "set +e; journalctl -u sidekick -n 60 -o cat; skcli module state; \
+    ps -e -o stat,etimes,wchan:24,args | grep -v ']$'";
+
 /// How guests are made.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct GuestOptions {
@@ -156,7 +160,7 @@ fn play(options: &RunOptions) -> anyhow::Result<ExitCode> {
 
 fn show_logs(guests: &Guests) {
     for guest in guests.all() {
-        let log = guest.run("journalctl -u sidekick -n 40 -o cat");
+        let log = guest.run(EVIDENCE);
         eprintln!(
             "{}{}",
             guest.console(),

@@ -13,7 +13,7 @@ const CACHE: &str = "/var/cache/sidekick-guests";
 const MAKE_DEADLINE: Duration = Duration::from_secs(3600);
 const TOOLS: [&str; 9] = [
     "qemu-system-x86_64",
-    "qemu-img",
+    "nbdkit",
     "mmdebstrap",
     "mkfs.ext4",
     "depmod",

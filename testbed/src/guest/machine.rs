@@ -1,12 +1,12 @@
 //! One guest: its hardware, its power, and commands inside it.
 
+use super::disk::Disk;
 use super::room::{GUEST_MEMORY_MIB, TRANSLATIONS_MIB};
 use super::{DEADLINE, Guests, image, succeed, until};
 use crate::lab::topology::address_v4;
 use crate::lab::{self, LANS};
 use crate::topology::Member;
 use anyhow::{Context as _, ensure};
-use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -18,8 +18,6 @@ const COMMAND_PORT: u16 = 7000;
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 /// A command with more output fails.
 const OUTPUT_BYTES_MAX: u64 = 64 << 20;
-/// In the order in which the guest finds them.
-const DISKS: [&str; 2] = ["root", "data"];
 /// A panic reboots. The rest saves time under emulation, and lets a guest stay frozen for long.
 const KERNEL_OPTIONS: &str = "console=ttyS0 quiet panic=1 net.ifnames=0 mitigations=off cryptomgr.notests no_timer_check \
     tsc=reliable init_on_alloc=0 norandmaps nowatchdog audit=0 systemd.service_watchdogs=0";
@@ -39,20 +37,14 @@ impl<'a> Guest<'a> {
         address_v4(lan, self.member.host)
     }
 
-    fn file(self, kind: &str) -> PathBuf {
+    pub(super) fn file(self, kind: &str) -> PathBuf {
         self.lab.directory.join(format!("{}.{kind}", self.name()))
     }
 
-    /// Makes its disks as overlays of those in `base`, and its ports at the switch.
+    /// Makes its disks as copies of those in `base`, and its ports at the switch.
     pub(super) fn assemble(self, base: &Path) -> anyhow::Result<()> {
-        for disk in DISKS {
-            let create = ["create", "-f", "qcow2", "-F", "raw", "-b"];
-            succeed(
-                Command::new("qemu-img")
-                    .args(create)
-                    .arg(base.join(disk))
-                    .arg(self.file(disk)),
-            )?;
+        for disk in Disk::both_of(self) {
+            disk.make(base)?;
         }
         for lan in LANS {
             let (port, bridge) = (lab::port(self.name(), lan), format!("br{lan}"));
@@ -99,6 +91,9 @@ impl<'a> Guest<'a> {
         qemu.arg("-append").arg(format!(
             "{KERNEL_OPTIONS} systemd.hostname={name} lan1={lan1} lan2={lan2}"
         ));
+        for disk in Disk::both_of(self) {
+            qemu.arg("-drive").arg(disk.power_on()?);
+        }
         self.add_devices(&mut qemu);
         succeed(&mut qemu).map(drop)
     }
@@ -109,13 +104,6 @@ impl<'a> Guest<'a> {
             self.file("console").display()
         );
         qemu.args(["-chardev", &console, "-serial", "chardev:console"]);
-        for disk in DISKS {
-            // A flush of the guest reaches the page cache of this machine, which outlives QEMU.
-            qemu.arg("-drive").arg(format!(
-                "file={},format=qcow2,if=virtio,cache=unsafe",
-                self.file(disk).display()
-            ));
-        }
         let package = self.lab.directory.join(image::PACKAGE_DISK);
         qemu.arg("-drive").arg(format!(
             "file={},format=raw,if=virtio,readonly=on",
@@ -134,14 +122,7 @@ impl<'a> Guest<'a> {
 
     /// The pid of its QEMU inside the switch, while it has power.
     pub(super) fn pid(self) -> Option<u32> {
-        let pid: u32 = fs::read_to_string(self.file("pid"))
-            .ok()?
-            .trim()
-            .parse()
-            .ok()?;
-        Path::new(&format!("/proc/{}/root/proc/{pid}", self.lab.switch_pid))
-            .exists()
-            .then_some(pid)
+        self.lab.living(&self.file("pid"))
     }
 
     pub(super) fn wait_off(self) -> anyhow::Result<()> {
@@ -232,7 +213,7 @@ impl<'a> Guest<'a> {
 /// What can happen to a guest.
 #[derive(Debug, Clone, Copy, clap::Subcommand)]
 pub(super) enum Fault {
-    /// Kill its QEMU: the guest loses its page cache
+    /// Kill its QEMU: the guest loses its page cache, and its disks lose theirs
     PowerCut,
     /// Boot it from its disks
     PowerOn,

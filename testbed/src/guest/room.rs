@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 pub(super) const GUEST_MEMORY_MIB: u64 = 512;
 /// QEMU's cache of translated code.
 pub(super) const TRANSLATIONS_MIB: u64 = 512;
-/// What a guest writes to its disks in a long scenario, with a margin.
-const GUEST_DISK_MIB: u64 = 1024;
+/// The disks of a guest and their caches after a long scenario, with a margin.
+const GUEST_DISK_MIB: u64 = 2048;
 /// The unpacked packages and the image that is made of them.
 const IMAGE_DISK_MIB: u64 = 2048;
 
@@ -77,12 +77,12 @@ mod tests {
             .admit(3)
             .map_err(|error| error.to_string())
         };
-        assert_eq!(admit(3072, 3072), Ok(()));
+        assert_eq!(admit(3072, 6144), Ok(()));
         assert!(
-            admit(3071, 3072)
+            admit(3071, 6144)
                 .unwrap_err()
                 .contains("3072 MiB of memory")
         );
-        assert!(admit(3072, 3071).unwrap_err().contains("3072 MiB in /labs"));
+        assert!(admit(3072, 6143).unwrap_err().contains("6144 MiB in /labs"));
     }
 }

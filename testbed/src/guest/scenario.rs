@@ -54,6 +54,13 @@ pub(super) const ALL: &[Scenario] = &[
         story: Story::Unit(boot::started_at_boot),
     },
     Scenario {
+        name: "disk_cache_lost",
+        about: "the control: a disk loses a write that nobody has flushed",
+        rounds: 1,
+        round_s: 20,
+        story: Story::Unit(boot::disk_loses_its_cache),
+    },
+    Scenario {
         name: "primary_power_cut",
         about: "the primary of PostgreSQL loses power",
         rounds: 20,
