@@ -35,9 +35,9 @@ pub struct Options {
     /// Only lines whose name contains this
     #[arg(long)]
     only: Option<String>,
-    /// Files in the tree of "coming back: many files"
-    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(10_000..))]
-    files: u64,
+    /// Files in the tree of "coming back: many files"; with several numbers, the memory of each is held against that of the first
+    #[arg(long, num_args = 1.., default_values_t = [100_000], value_parser = clap::value_parser!(u64).range(10_000..))]
+    files: Vec<u64>,
     /// When writes of the mirror are answered
     #[arg(long, value_enum, default_value = "disk")]
     ack: Acknowledgement,
@@ -179,7 +179,7 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     {
         measure_mirror(options, is_wanted, &mut report)?;
     }
-    report.coming_back(coming_back::measure(options.files, is_wanted)?);
+    report.coming_back(coming_back::measure(&options.files, is_wanted)?);
     if is_wanted(AT_REST) {
         report.at_rest(many::measure()?);
     }

@@ -1,19 +1,16 @@
 //! What it costs to bring a copy up to date: seconds from the command or the start of the daemon until both copies count, and bytes on
 //! the network cards of the primary. The trees are compared after each case.
 
-use super::load::Measurement;
-use super::stand::memory_mib;
-use crate::cluster::package::replicated_directory;
-use crate::cluster::{Cluster, MODULE};
-use crate::lab::{Lab, Topology};
-use crate::oracle::tree;
-use anyhow::{Context as _, ensure};
-use std::fs;
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
+mod pair;
 
-const DEADLINE: Duration = Duration::from_secs(3600);
-const MIB: f64 = (1 << 20) as f64;
+use anyhow::ensure;
+use pair::{DEADLINE, ReturningPair};
+use std::fs;
+use std::path::Path;
+use std::time::Instant;
+
+/// Making a tree, its first reintegration and the comparison afterwards take about so long for each file.
+const SECONDS_PER_FILE: f64 = 150e-6;
 const FILES_PER_DIRECTORY: u64 = 1000;
 
 /// One figure and its goal.
@@ -48,12 +45,12 @@ impl std::fmt::Display for CostLine {
 }
 
 pub(super) fn measure(
-    files: u64,
+    sizes: &[u64],
     is_wanted: impl Fn(&str) -> bool,
 ) -> anyhow::Result<Vec<CostLine>> {
     let mut lines = Vec::new();
     if is_wanted("coming back: many files") {
-        lines.extend(many_files(files)?);
+        lines.extend(trees(sizes)?);
     }
     if is_wanted("coming back: large file") {
         lines.extend(large_file()?);
@@ -64,9 +61,33 @@ pub(super) fn measure(
     Ok(lines)
 }
 
-fn many_files(files: u64) -> anyhow::Result<Vec<CostLine>> {
-    let pair = ReturningPair::new()?;
-    let top = pair.below("s1");
+/// The lines of each size of the tree, and how the memory grows with the size.
+fn trees(sizes: &[u64]) -> anyhow::Result<Vec<CostLine>> {
+    let (mut lines, mut first) = (Vec::new(), None);
+    for &files in sizes {
+        let (of_size, memory) = many_files(files)?;
+        lines.extend(of_size);
+        let (first_files, first_memory) = *first.get_or_insert((files, memory));
+        if files != first_files {
+            let case = format!("{files} files against {first_files}");
+            lines.push(CostLine::new(&case, "memory", memory / first_memory, 1.5));
+        }
+    }
+    Ok(lines)
+}
+
+fn make_tree(top: &Path, files: u64) -> anyhow::Result<()> {
+    let disk = rustix::fs::statvfs(top)?;
+    ensure!(
+        disk.f_files == 0 || disk.f_favail > 2 * files,
+        "two copies of {files} files do not fit, because {} has {} free inodes: name another disk in SIDEKICK_LAB_DIR",
+        top.display(),
+        disk.f_favail
+    );
+    eprintln!(
+        "a tree of {files} files takes about {:.0} s",
+        files as f64 * SECONDS_PER_FILE
+    );
     for number in 0..files {
         let directory = top.join((number / FILES_PER_DIRECTORY).to_string());
         if number % FILES_PER_DIRECTORY == 0 {
@@ -74,6 +95,13 @@ fn many_files(files: u64) -> anyhow::Result<Vec<CostLine>> {
         }
         fs::File::create(directory.join((number % FILES_PER_DIRECTORY).to_string()))?;
     }
+    Ok(())
+}
+
+/// The lines, and the MiB of the larger daemon.
+fn many_files(files: u64) -> anyhow::Result<(Vec<CostLine>, f64)> {
+    let pair = ReturningPair::new()?;
+    make_tree(&pair.below("s1"), files)?;
     pair.start()?;
     pair.order("stop")?;
     pair.on_mount(
@@ -82,11 +110,13 @@ fn many_files(files: u64) -> anyhow::Result<Vec<CostLine>> {
     )?;
     let (seconds, mib) = pair.cost("s1", || pair.order("start"))?;
     let case = format!("10 files of 128 KiB changed among {files}");
-    Ok(vec![
+    let memory = pair.memory_mib();
+    let lines = vec![
         CostLine::new(&case, "s", seconds, (files as f64 * 5e-6).max(2.0)),
         CostLine::new(&case, "wire by changed bytes", mib / 1.25, 1.2),
-        CostLine::new(&case, "MiB in the larger daemon", pair.memory_mib(), 200.0),
-    ])
+        CostLine::new(&case, "MiB in the larger daemon", memory, 200.0),
+    ];
+    Ok((lines, memory))
 }
 
 fn large_file() -> anyhow::Result<Vec<CostLine>> {
@@ -145,9 +175,17 @@ fn much_differs() -> anyhow::Result<Vec<CostLine>> {
     pair.order("start")?;
     let meanwhile = pair.writes_per_s(seconds)?;
     pair.cost("s1", || Ok(()))?;
+    write_alone("third")?;
+    let under_load = pair.seconds_under_load()?;
     let case = "1 GiB differs";
     Ok(vec![
         CostLine::new(case, "s", seconds, None),
+        CostLine::new(
+            case,
+            "s under 16 writers that never pause",
+            under_load,
+            None,
+        ),
         CostLine::new(
             case,
             "time by that of a synced copy",
@@ -161,118 +199,4 @@ fn much_differs() -> anyhow::Result<Vec<CostLine>> {
             1.0 / 0.75,
         ),
     ])
-}
-
-/// A module without an application. s1 leads at first.
-struct ReturningPair(Cluster);
-
-impl ReturningPair {
-    fn new() -> anyhow::Result<ReturningPair> {
-        let pair = ReturningPair(Cluster::form(Lab::up(Topology::mirror())?)?);
-        for server in ["s1", "s2"] {
-            fs::create_dir_all(pair.below(server))?;
-        }
-        Ok(pair)
-    }
-
-    fn start(&self) -> anyhow::Result<()> {
-        let package = crate::cluster::package::write_bare(self.0.lab())?
-            .display()
-            .to_string();
-        let skcli = self.0.skcli("s1")?;
-        skcli.run(&["module", "install", &package, "-m", MODULE])?;
-        skcli.run(&["module", "prim", MODULE, "--server", "s1"])?;
-        self.order("second")?;
-        self.0.wait_mirrored(DEADLINE).map(drop)
-    }
-
-    fn below(&self, server: &str) -> PathBuf {
-        let lab = self.0.lab();
-        lab.data_below(server)
-            .join(replicated_directory(lab).file_name().unwrap_or_default())
-    }
-
-    fn order(&self, verb: &str) -> anyhow::Result<()> {
-        let wait: &[&str] = if verb == "stop" {
-            &["--wait", "20"]
-        } else {
-            &[]
-        };
-        self.0
-            .skcli("s2")?
-            .run(&[&["module", verb, MODULE, "--server", "s2"], wait].concat())
-            .map(drop)
-    }
-
-    fn on_mount(&self, server: &str, script: &str) -> anyhow::Result<String> {
-        let script = format!(
-            "set -e; cd {}; {script}",
-            replicated_directory(self.0.lab()).display()
-        );
-        let done = self
-            .0
-            .lab()
-            .exec(server, &["sh", "-c", &script], DEADLINE)?;
-        ensure!(done.is_success(), "{script}: {}", done.summary());
-        Ok(done.stdout)
-    }
-
-    fn writes_per_s(&self, seconds: f64) -> anyhow::Result<f64> {
-        let testbed = crate::lab::program("testbed")?;
-        let said = self.on_mount(
-            "s1",
-            &format!(
-                "{} __load write --dir . --direct --writers 16 --seconds {seconds}",
-                testbed.display()
-            ),
-        )?;
-        Ok(serde_json::from_str::<Measurement>(&said)?.per_s)
-    }
-
-    /// Seconds and MiB from `begin` until both copies count.
-    fn cost(
-        &self,
-        primary: &str,
-        begin: impl FnOnce() -> anyhow::Result<()>,
-    ) -> anyhow::Result<(f64, f64)> {
-        let (before, began) = (self.wire_bytes(primary)?, Instant::now());
-        begin()?;
-        self.0.wait_mirrored(DEADLINE)?;
-        let cost = (
-            began.elapsed().as_secs_f64(),
-            (self.wire_bytes(primary)? - before) / MIB,
-        );
-        tree::wait_equal(
-            &self.below("s1"),
-            &self.below("s2"),
-            Duration::from_secs(20),
-        )?;
-        Ok(cost)
-    }
-
-    fn wire_bytes(&self, server: &str) -> anyhow::Result<f64> {
-        let pid = self
-            .0
-            .lab()
-            .server(server)?
-            .init_pid()
-            .context("the primary has no power")?;
-        let table = fs::read_to_string(format!("/proc/{pid}/net/dev"))?;
-        let cards = table
-            .lines()
-            .filter_map(|line| line.trim().strip_prefix("lan")?.split_once(':'));
-        // Received and sent bytes are the first and the ninth column.
-        let bytes = cards.flat_map(|(_, columns)| columns.split_whitespace().step_by(8));
-        Ok(bytes.map(str::parse::<f64>).sum::<Result<_, _>>()?)
-    }
-
-    fn memory_mib(&self) -> f64 {
-        let daemons = self
-            .0
-            .lab()
-            .servers()
-            .iter()
-            .filter_map(|server| server.daemon_pid());
-        daemons.map(memory_mib).fold(0.0, f64::max)
-    }
 }
