@@ -48,6 +48,8 @@ const BELOW_COPY: &[Case] = &[
     ),
     ("quota_ms", Writes(libc::EDQUOT), Stays, Leaves),
     ("write_error_ms", Writes(libc::EIO), Leaves, Leaves),
+    ("first_sync_error_ms", Sync(1), Leaves, Leaves),
+    ("second_sync_error_ms", Sync(2), Leaves, Leaves),
     ("sync_error_ms", Sync(3), Leaves, Leaves),
 ];
 
@@ -58,6 +60,8 @@ const BELOW_STATE: &[Case] = &[
     ("slow_ms", Slow(Duration::from_millis(100)), Stays, Stays),
     ("quota_ms", Writes(libc::EDQUOT), Leaves, Leaves),
     ("write_error_ms", Writes(libc::EIO), Leaves, Leaves),
+    ("first_sync_error_ms", Sync(1), Serves, Serves),
+    ("second_sync_error_ms", Sync(2), Serves, Serves),
     ("sync_error_ms", Sync(3), Serves, Serves),
 ];
 
