@@ -66,6 +66,9 @@ pub struct Options {
     /// The local repository that git clones
     #[arg(long, default_value = ".")]
     repository: PathBuf,
+    /// The archive that the suite tar unpacks; Debian's package linux-source has this one
+    #[arg(long, default_value = "/usr/src/linux-source-6.1.tar.xz")]
+    archive: PathBuf,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -74,6 +77,7 @@ enum Suite {
     Git,
     Fsx,
     FsxMmap,
+    Tar,
 }
 
 impl Suite {
@@ -82,6 +86,7 @@ impl Suite {
         let (installer, name) = match self {
             Suite::Pjdfstest => ("cargo", "pjdfstest"),
             Suite::Git => ("apt", "git"),
+            Suite::Tar => ("apt", "tar"),
             Suite::Fsx | Suite::FsxMmap => ("cargo", "fsx"),
         };
         std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
@@ -107,6 +112,7 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     for cache in &options.cache {
         let arena = mirrored(cache, seed)?;
         for suite in &options.suites {
+            eprintln!("{cache}: {suite:?} begins");
             let began = Instant::now();
             let outcome = judge(&arena, *suite, options, seed)
                 .with_context(|| format!("replay with --cache {cache} --seed {seed}"))?;
@@ -138,6 +144,7 @@ fn judge(arena: &Arena, suite: Suite, options: &Options, seed: u64) -> anyhow::R
     let outcome = match suite {
         Suite::Pjdfstest => pjdfstest(arena, &program)?,
         Suite::Git => git(arena, &options.repository)?,
+        Suite::Tar => tar(arena, &options.archive)?,
         Suite::Fsx => fsx(arena, &program, false, options.operations, seed)?,
         Suite::FsxMmap => fsx(arena, &program, true, options.operations, seed)?,
     };
@@ -203,6 +210,21 @@ fn git(arena: &Arena, repository: &Path) -> anyhow::Result<String> {
     );
     let objects = arena.run_on_mount(&script, SUITE_DEADLINE)?;
     Ok(format!("git fsck: {} objects", objects.trim()))
+}
+
+fn tar(arena: &Arena, archive: &Path) -> anyhow::Result<String> {
+    let archive = archive.canonicalize().with_context(|| {
+        format!(
+            "{} is missing: apt install linux-source, or name another with --archive",
+            archive.display()
+        )
+    })?;
+    let script = format!(
+        "mkdir unpacked; cd unpacked; tar -xf '{0}'; tar --compare -f '{0}' >&2; find . | wc -l",
+        archive.display()
+    );
+    let names = arena.run_on_mount(&script, SUITE_DEADLINE)?;
+    Ok(format!("tar: {} names as in the archive", names.trim()))
 }
 
 fn fsx(
