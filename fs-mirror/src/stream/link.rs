@@ -436,8 +436,6 @@ impl LinkReceiver {
                 });
             }
         };
-        // Frames that were taken keep their memory, and a buffer that grew record by record would be copied each time it doubles.
-        self.plain.reserve(length);
         let mut input = &self.sealed[..length];
         let mut tls = self.wire.tls.lock();
         let mut is_closed = false;
