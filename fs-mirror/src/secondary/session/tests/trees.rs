@@ -565,3 +565,27 @@ fn after_a_lost_session_a_resync_repairs_the_copy() {
     mirror.primary.resync();
     mirror.assert_equal();
 }
+
+/// Goal: a hole on either side is content like any other. Method: each block of 1 MiB has another pair of hole, zeros and data.
+#[test]
+fn a_resync_fills_holes_and_empties_what_should_be_one() {
+    const MIB: usize = 1 << 20;
+    let (source, copy) = (tempfile::tempdir().unwrap(), TestCopy::new());
+    let (hole, zeros, data) = (None, Some(0), Some(7));
+    let ours = [hole, hole, hole, zeros, data, data, data];
+    let theirs = [hole, zeros, data, hole, hole, zeros, hole];
+    for (top, blocks) in [(source.path().to_owned(), ours), (copy.path(), theirs)] {
+        let file = std::fs::File::create(top.join("sparse")).unwrap();
+        file.set_len((blocks.len() * MIB) as u64).unwrap();
+        for (index, fill) in blocks.into_iter().enumerate() {
+            if let Some(fill) = fill {
+                file.write_all_at(&vec![fill; MIB], (index * MIB) as u64)
+                    .unwrap();
+            }
+        }
+    }
+    let mut mirror = Mirror::over(source, copy);
+    mirror.primary.resync();
+    mirror.assert_equal();
+    assert_eq!(mirror.session.applied().bytes_written, 4 * MIB as u64);
+}
