@@ -24,8 +24,9 @@ use crate::stream::notice::ToSecondary;
 use crate::stream::probe::{Finding, Probe};
 pub use difference::{Aspect, Difference};
 
-/// Differences are listed until they take so much room, which fits into one message between members. Further ones are only counted.
-const LISTED_BYTES_MAX: usize = 3 << 20;
+/// Differences are listed until they take so much room. Further ones are only counted. The lists from before and after a repair must
+/// fit into one message between members, which has 4 MiB at most.
+const LISTED_BYTES_MAX: usize = 1536 << 10;
 /// How often a probe waits for a moment without a request.
 const STANDSTILL_ATTEMPTS: usize = 60;
 
