@@ -1,6 +1,7 @@
 //! The agent's reactions to the end of a script, or of the application itself.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use consensus::state::Command;
 use consensus::state::command::ApplicationStarted;
@@ -8,8 +9,11 @@ use consensus::state::command::ApplicationStarted;
 use super::script_states::leading_state;
 use super::scripts::ScriptEnd;
 use super::supervisor::Supervision;
-use super::{Agent, Local, PROPOSAL_DEADLINE, STEP_RETRY};
+use super::{Agent, Local, STEP_RETRY};
 use crate::core::plan::Stage;
+
+/// Outlasts an election with the widest lease, because applications start just when the cluster has lost a member or has booted.
+const TELLING_DEADLINE: Duration = Duration::from_secs(30);
 
 impl Agent {
     pub(super) fn start_application(&mut self) -> anyhow::Result<()> {
@@ -67,7 +71,7 @@ impl Agent {
         }
     }
 
-    /// Records when the application started, so that the history shows what a change of roles cost; nothing depends on it.
+    /// Records when the application started. The history then shows what a change of roles cost, and the next module may go home.
     fn tell_started(&mut self) {
         let Some(since) = self.becoming_since.take() else {
             return;
@@ -83,8 +87,8 @@ impl Agent {
         });
         let proposal = member.proposal(command, "start_prim has ended well");
         tokio::spawn(async move {
-            if let Err(error) = member.consensus.propose(proposal, PROPOSAL_DEADLINE).await {
-                tracing::debug!(%error, "the start of the application is not on record");
+            if let Err(error) = member.consensus.propose(proposal, TELLING_DEADLINE).await {
+                tracing::info!(%error, "the start of the application is not on record");
             }
         });
     }
