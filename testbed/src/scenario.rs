@@ -17,6 +17,7 @@ pub mod command_line;
 mod copies;
 mod directories;
 mod dry_runs;
+mod duration;
 pub(crate) mod excuse;
 mod failover;
 mod farm;
@@ -49,6 +50,7 @@ use crate::lab::Topology;
 pub use arena::Arena;
 pub(crate) use arena::{hold, ms_since};
 use figures::{Bound, Figures, Percentile};
+use machine::Starter;
 use unfit_disks::{Below, Role};
 
 /// Attributes of a `<heart>` that asks for the shortest lease.
@@ -63,8 +65,8 @@ pub enum Start {
     MirroredUnderLightLoad,
     /// A formed cluster, in which the scenario installs its own modules.
     Formed,
-    /// The same on a machine that has QEMU.
-    FormedWithQemu,
+    /// The same on a machine that can start a virtual one in this way.
+    FormedWith(Starter),
     /// A mirrored module under load on two of seven members.
     MirroredAmongSeven,
     /// A mirrored module under load that asks for a lease as short as there is.
@@ -82,7 +84,7 @@ impl Start {
             | Start::MirroredUnderLightLoad
             | Start::MirroredAmongSeven
             | Start::MirroredWithShortHeart => true,
-            Start::ThreeServers | Start::MembersOf(_) | Start::Formed | Start::FormedWithQemu => {
+            Start::ThreeServers | Start::MembersOf(_) | Start::Formed | Start::FormedWith(_) => {
                 false
             }
         }
@@ -94,7 +96,7 @@ impl Start {
             Start::Mirrored
             | Start::MirroredUnderLightLoad
             | Start::Formed
-            | Start::FormedWithQemu
+            | Start::FormedWith(_)
             | Start::MembersOf(_)
             | Start::ThreeServers
             | Start::MirroredAmongSeven => None,
@@ -107,7 +109,7 @@ impl Start {
             Start::Mirrored
             | Start::MirroredUnderLightLoad
             | Start::Formed
-            | Start::FormedWithQemu
+            | Start::FormedWith(_)
             | Start::MirroredWithShortHeart => Topology::mirror(),
             Start::MirroredAmongSeven => Topology::seven(),
             Start::ThreeServers => Topology::farm(),
@@ -134,8 +136,16 @@ pub struct Scenario {
 impl Scenario {
     /// Why this machine cannot play it.
     pub fn missing(&self) -> Option<String> {
-        let lacks_qemu = self.start == Start::FormedWithQemu && !machine::has_qemu();
-        let why = lacks_qemu.then(|| "QEMU is not installed: tools/setup test".to_owned());
+        let why = match self.start {
+            Start::FormedWith(starter) => starter.missing(),
+            Start::Mirrored
+            | Start::MirroredUnderLightLoad
+            | Start::MirroredAmongSeven
+            | Start::MirroredWithShortHeart
+            | Start::Formed
+            | Start::ThreeServers
+            | Start::MembersOf(_) => None,
+        };
         crate::cluster::missing().or(why)
     }
 }

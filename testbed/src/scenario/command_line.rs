@@ -2,7 +2,7 @@
 
 use super::excuse::{self, Excuses};
 use super::figures::{Figures, Percentile, Rounds};
-use super::{Arena, Scenario, Start, all, named};
+use super::{Arena, Scenario, Start, all, duration, named};
 use crate::cluster::package::Acknowledgement;
 use crate::cluster::profile::Profile;
 use crate::oracle::Application;
@@ -80,6 +80,10 @@ pub fn run(command: ScenarioCommand) -> anyhow::Result<ExitCode> {
             if let Some(why) = scenario.missing() {
                 return crate::skipped(scenario.name, &why, options.json);
             }
+            eprintln!(
+                "{}",
+                duration::announcement(scenario.name, options.repeat, options.length())
+            );
             let outcome = perform(scenario, &options);
             outcome.print(options.json)?;
             Ok(if outcome.failure.is_none() {
@@ -103,6 +107,7 @@ impl RunOptions {
 pub struct ScenarioOutcome {
     name: &'static str,
     seed: u64,
+    began: Instant,
     rounds: Rounds,
     lost: Option<u64>,
     acknowledged: u64,
@@ -116,6 +121,7 @@ pub fn perform(scenario: &'static Scenario, options: &RunOptions) -> ScenarioOut
     let mut outcome = ScenarioOutcome {
         name: scenario.name,
         seed,
+        began: Instant::now(),
         rounds: Rounds::default(),
         lost: None,
         acknowledged: 0,
@@ -210,6 +216,9 @@ fn play_rounds(
             outcome.lost = Some(0);
         }
         outcome.rounds.push(figures);
+        if let Some(line) = duration::progress(round, options.repeat, outcome.began.elapsed()) {
+            eprintln!("{line}");
+        }
     }
     if scenario.start.is_mirrored() {
         let report = arena.finish_recorder()?;

@@ -1,11 +1,14 @@
 //! The template `vm`, with a machine that is nothing but a boot sector.
 
+mod libvirt;
+
 use super::arena::{Arena, ms_since};
 use super::figures::Figures;
 use crate::wait;
 use anyhow::ensure;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -23,17 +26,34 @@ const COUNTER: &[&[u8]] = &[
     &[0xf4, 0xeb, 0xf0],                         // wait for the timer; jmp again
 ];
 
-pub(super) fn has_qemu() -> bool {
-    let mut qemu = std::process::Command::new("qemu-system-x86_64");
-    qemu.arg("--version").output().is_ok()
+/// Who starts the machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Starter {
+    /// The module runs QEMU itself.
+    Qemu,
+    /// The module calls `virsh`.
+    Libvirt,
+}
+
+impl Starter {
+    /// Why this machine cannot run it, if it cannot.
+    pub(super) fn missing(self) -> Option<String> {
+        let lacks = |program| Command::new(program).arg("--version").output().is_err();
+        if lacks("qemu-system-x86_64") {
+            return Some("QEMU is not installed: tools/setup test".to_owned());
+        }
+        (self == Starter::Libvirt && (lacks("libvirtd") || lacks("virsh"))).then(|| {
+            "libvirt is not installed: apt-get install libvirt-daemon libvirt-clients".to_owned()
+        })
+    }
 }
 
 /// Goal: a machine keeps every acknowledged write over a switchover, a restart by its checker and a power cut. Method: all its
 /// lives report to one file, in which no number may come again.
-pub(super) fn virtual_machine(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(super) fn virtual_machine(arena: &mut Arena, starter: Starter) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
     let reports = arena.lab().site().directory().join("reports");
-    install(arena, &reports)?;
+    install(arena, starter, &reports)?;
     wait_counting(&reports)?;
 
     let skcli = arena.cluster().skcli("s1")?;
@@ -43,15 +63,18 @@ pub(super) fn virtual_machine(arena: &mut Arena) -> anyhow::Result<Figures> {
     figures.set("swap_ms", ms_since(begun));
 
     let (begun, root) = (wait::boot_ns(), arena.lab().root("s2"));
-    let pause = format!(
-        "cd $(find {} -name control.in -printf %h); pid=$(<pid); echo stop >control.in; tail -s 0.1 --pid=$pid -f /dev/null",
-        root.display()
-    );
+    let pause = match starter {
+        Starter::Libvirt => libvirt::PAUSE.to_owned(),
+        Starter::Qemu => format!(
+            "cd $(find {} -name control.in -printf %h); pid=$(<pid); echo stop >control.in; tail -s 0.1 --pid=$pid -f /dev/null",
+            root.display()
+        ),
+    };
     shell(arena, "s2", &pause)?;
     wait_counting(&reports)?;
     figures.set("restart_ms", ms_since(begun));
 
-    shell(arena, "s2", "ip link show master br0 | grep tap")?;
+    shell(arena, "s2", "ip link show master br0 | grep -E 'tap|vnet'")?;
     let cut = arena.lab_mut().power_cut("s2")?.done_ns;
     let numbers = wait_counting(&reports)?;
     figures.set("counts_again_ms", ms_since(cut));
@@ -69,7 +92,7 @@ pub(super) fn virtual_machine(arena: &mut Arena) -> anyhow::Result<Figures> {
     Ok(figures)
 }
 
-fn install(arena: &Arena, reports: &Path) -> anyhow::Result<()> {
+fn install(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Result<()> {
     let lab = arena.lab();
     let (package, directory) = (
         lab.site().directory().join("new-vm"),
@@ -81,18 +104,11 @@ fn install(arena: &Arena, reports: &Path) -> anyhow::Result<()> {
             "rm -rf {package} {directory}; mkdir {directory}; ip link show br0 || ip link add br0 type bridge"
         );
         shell(arena, server, &prepare)?;
+        if starter == Starter::Libvirt {
+            shell(arena, server, libvirt::START)?;
+        }
     }
-    let mut disk = COUNTER.concat();
-    disk.resize(4 << 20, 0);
-    disk[510..512].copy_from_slice(&[0x55, 0xaa]);
-    let below = lab.data_below("s1").join("vm");
-    fs::write(below.join("disk.img"), disk)?;
-    fs::write(reports, "")?;
-    let options = format!(
-        "-chardev\nfile,id=reports,append=on,path={}\n-device\nisa-debugcon,chardev=reports\n",
-        reports.display()
-    );
-    fs::write(below.join("options"), options)?;
+    write_machine(arena, starter, reports)?;
     let skcli = arena.cluster().skcli("s1")?;
     let run = |command: &str| skcli.run(&command.split(' ').collect::<Vec<_>>());
     run(&format!(
@@ -108,6 +124,30 @@ fn install(arena: &Arena, reports: &Path) -> anyhow::Result<()> {
     run("module prim vm --server s1 --wait 50")?;
     run("module second vm --server s2 --wait 50")?;
     Ok(())
+}
+
+/// Puts the files of the machine into the copy of s1.
+fn write_machine(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Result<()> {
+    let mut disk = COUNTER.concat();
+    disk.resize(4 << 20, 0);
+    disk[510..512].copy_from_slice(&[0x55, 0xaa]);
+    let below = arena.lab().data_below("s1").join("vm");
+    fs::write(below.join("disk.img"), disk)?;
+    fs::write(reports, "")?;
+    let (name, text) = match starter {
+        Starter::Libvirt => (
+            "domain.xml",
+            libvirt::domain(&arena.lab().data_path().join("vm/disk.img"), reports),
+        ),
+        Starter::Qemu => (
+            "options",
+            format!(
+                "-chardev\nfile,id=reports,append=on,path={}\n-device\nisa-debugcon,chardev=reports\n",
+                reports.display()
+            ),
+        ),
+    };
+    Ok(fs::write(below.join(name), text)?)
 }
 
 /// Returns all numbers that were reported.

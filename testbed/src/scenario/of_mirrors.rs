@@ -293,9 +293,16 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "virtual_machine",
         about: "the template vm: a machine that counts on its disk is moved, paused and loses its server",
-        start: Start::FormedWithQemu,
+        start: Start::FormedWith(Starter::Qemu),
         bounds: &[],
-        round: machine::virtual_machine,
+        round: |arena| machine::virtual_machine(arena, Starter::Qemu),
+    },
+    Scenario {
+        name: "virtual_machine_by_virsh",
+        about: "the same with a domain of libvirt",
+        start: Start::FormedWith(Starter::Libvirt),
+        bounds: &[],
+        round: |arena| machine::virtual_machine(arena, Starter::Libvirt),
     },
     Scenario {
         name: "default_primary",

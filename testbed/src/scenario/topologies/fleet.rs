@@ -118,6 +118,7 @@ impl Fleet {
             outages == refused && items(&forecast["servers"]).all(is_known),
             "the plan says {forecast}"
         );
+        eprintln!("  {server} loses power");
         let cut = arena.lab_mut().power_cut(server)?;
         self.served_ms_max = self
             .served_ms_max
@@ -166,6 +167,7 @@ impl Fleet {
 
     /// Gives all servers their power back, and waits until the modules have returned without an operator.
     pub(super) fn bring_home(&mut self, arena: &mut Arena) -> anyhow::Result<()> {
+        eprintln!("  the power is back, and the modules go home");
         let began = wait::boot_ns();
         arena.mend()?;
         self.wait_at_home(arena)?;
