@@ -6,6 +6,7 @@
 mod boot;
 pub mod command_line;
 mod disk;
+mod evidence;
 mod image;
 mod ledger;
 mod machine;
@@ -23,6 +24,7 @@ use anyhow::{Context as _, ensure};
 use image::Kernel;
 use machine::Guest;
 use serde::{Deserialize, Serialize};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -48,12 +50,14 @@ struct Guests {
 impl Guests {
     /// Boots a guest for each member. They live as long as the lab does.
     fn boot(topology: Topology, kernel: Kernel) -> anyhow::Result<(Lab, Guests)> {
+        let labs = lab::files::base();
+        std::fs::create_dir_all(&labs)?;
+        room::Room::free(&labs)?.admit(topology.members.len())?;
         let lab = Lab::up(lab::Topology {
             nodes: Vec::new(),
             ..topology.shape()
         })?;
         let directory = lab.site().directory();
-        room::Room::free(directory)?.admit(topology.members.len())?;
         image::make_package_disk(directory)?;
         let disks = image::cached("root")?;
         let guests = Guests {
@@ -81,6 +85,14 @@ impl Guests {
         let bytes = std::fs::read(directory.join(DESCRIPTION))
             .context("this lab has no guests: testbed lab up mirror --on qemu")?;
         Ok(serde_json::from_slice(&bytes)?)
+    }
+
+    /// Keeps other runs of scenarios out while the file is open, because each would suffer the faults of the other.
+    fn reserve(&self) -> anyhow::Result<File> {
+        let file = File::open(self.directory.join(DESCRIPTION))?;
+        file.try_lock()
+            .context("scenarios run in this lab already: wait for their end, or leave out --lab")?;
+        Ok(file)
     }
 
     fn all(&self) -> impl Iterator<Item = Guest<'_>> {
@@ -171,7 +183,7 @@ fn has_kvm() -> bool {
     processor
         .split_whitespace()
         .any(|flag| ["vmx", "svm"].contains(&flag))
-        && std::fs::File::options()
+        && File::options()
             .read(true)
             .write(true)
             .open("/dev/kvm")

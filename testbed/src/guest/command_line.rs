@@ -4,7 +4,7 @@ use super::image::{self, Kernel};
 use super::machine::Fault;
 use super::provision::provision;
 use super::scenario::{self, Scenario};
-use super::{DESCRIPTION, Guests};
+use super::{DESCRIPTION, Guests, evidence};
 use crate::cluster::package::Acknowledgement;
 use crate::cluster::profile::Profile;
 use crate::lab::command_line::directory_of;
@@ -18,10 +18,6 @@ use std::process::ExitCode;
 
 /// A lab and its first module are up in about this time under emulation.
 const START_S: u32 = 90;
-
-/// What a failed scenario shows of each guest: the daemon's log, its view, and what each process of a module waits for.
-const EVIDENCE: &str = "set +e; journalctl -u sidekick -n 60 -o cat; skcli module state; \
-    ps -e -o stat,etimes,wchan:24,args | grep -v ']$'";
 
 /// How guests are made.
 #[derive(Debug, Clone, Copy, Args)]
@@ -150,23 +146,13 @@ fn play(options: &RunOptions) -> anyhow::Result<ExitCode> {
         let guests = Guests::open(lab.site().directory())?;
         (Some(lab), guests)
     };
+    let _only_run = guests.reserve()?;
     for scenario in chosen {
         scenario
             .play(&guests, options.ack)
-            .inspect_err(|_| show_logs(&guests))?;
+            .inspect_err(|_| evidence::show(&guests))?;
     }
     Ok(ExitCode::SUCCESS)
-}
-
-fn show_logs(guests: &Guests) {
-    for guest in guests.all() {
-        let log = guest.run(EVIDENCE);
-        eprintln!(
-            "{}{}",
-            guest.console(),
-            log.unwrap_or_else(|error| format!("{error:#}"))
-        );
-    }
 }
 
 /// Starts a lab of guests. Bare guests are booted, and have no Sidekick.
@@ -184,7 +170,8 @@ pub fn up(topology: Topology, options: GuestOptions, is_bare: bool) -> anyhow::R
         } else {
             Profile::Wide
         };
-        provision(&guests, options.profile.unwrap_or(usual)).inspect_err(|_| show_logs(&guests))?;
+        provision(&guests, options.profile.unwrap_or(usual))
+            .inspect_err(|_| evidence::show(&guests))?;
     }
     Ok(lab)
 }

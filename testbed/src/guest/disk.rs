@@ -43,6 +43,13 @@ impl<'a> Disk<'a> {
     /// Serves the disk with an empty cache. Returns the value for QEMU's `-drive`.
     pub(super) fn power_on(self) -> anyhow::Result<String> {
         let (lab, socket, pid) = (self.guest.lab, self.file(".socket"), self.file(".pid"));
+        if let Some(former) = lab.living(&pid) {
+            // It waits for ever if QEMU has failed before it connected. The kill fails if it has just ended.
+            let _ = succeed(
+                lab.in_switch("kill")?
+                    .args(["-s", "KILL", &former.to_string()]),
+            );
+        }
         until("the end of the disk's former server", || {
             ensure!(lab.living(&pid).is_none(), "nbdkit runs");
             Ok(())

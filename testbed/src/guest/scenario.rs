@@ -2,11 +2,11 @@
 
 use super::ledger::{self, Ledger};
 use super::mirror::Mirror;
-use super::{Guests, boot, power};
+use super::{Guests, boot, evidence, power};
 use crate::cluster::package::Acknowledgement;
 use anyhow::Context as _;
 use std::io::Write as _;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 #[derive(Clone, Copy)]
 enum Story {
@@ -57,7 +57,7 @@ pub(super) const ALL: &[Scenario] = &[
         name: "disk_cache_lost",
         about: "the control: a disk loses a write that nobody has flushed",
         rounds: 1,
-        round_s: 20,
+        round_s: 30,
         story: Story::Unit(boot::disk_loses_its_cache),
     },
     Scenario {
@@ -135,10 +135,11 @@ impl Scenario {
         let ledger = Ledger::default();
         for round in 1..=rounds {
             let begun = Instant::now();
-            let outcome = match self.story {
+            let late = 2 * Duration::from_secs(self.round_s.into());
+            let outcome = evidence::when_late(guests, late, || match self.story {
                 Story::Database(story) => power::round(story, &mirror, &ledger),
                 Story::Unit(story) => boot::round(story, &mirror),
-            };
+            });
             let line = outcome.with_context(|| format!("{name} failed in round {round}"))?;
             writeln!(
                 std::io::stdout(),

@@ -23,7 +23,7 @@ pub struct Site {
 }
 
 /// Where all labs of this machine are.
-pub(super) fn base() -> PathBuf {
+pub(crate) fn base() -> PathBuf {
     std::env::var_os(BASE_ENV).map_or_else(|| PathBuf::from(BASE_DEFAULT), PathBuf::from)
 }
 
