@@ -23,15 +23,14 @@ const WRITES: &[i64] = &[
     libc::SYS_fallocate,
 ];
 const SYNCS: &[i64] = &[libc::SYS_fsync, libc::SYS_fdatasync, libc::SYS_syncfs];
+const NAMES: &[i64] = &[libc::SYS_mkdirat, libc::SYS_linkat, libc::SYS_renameat2];
 /// These only hang, with all others.
 const OTHER_CHANGES: &[i64] = &[
     libc::SYS_ftruncate,
     libc::SYS_sync_file_range,
     libc::SYS_utimensat,
     libc::SYS_fchownat,
-    libc::SYS_mkdirat,
     libc::SYS_unlinkat,
-    libc::SYS_renameat2,
 ];
 
 /// What is wrong with a disk.
@@ -41,6 +40,8 @@ pub enum DiskFault {
     Reads,
     /// Every write fails with this errno.
     Writes(i32),
+    /// Every new directory, hard link and rename fails with this errno.
+    Names(i32),
     /// Only the sync with this number fails, with EIO. The first has number 1.
     Sync(u32),
     /// Every write takes so much longer.
@@ -75,7 +76,7 @@ impl DiskFaults {
         // A filter stays with its thread, and with all that this thread starts.
         thread::scope(|scope| {
             let starting = scope.spawn(|| {
-                let calls = [READS, WRITES, SYNCS, OTHER_CHANGES].concat();
+                let calls = [READS, WRITES, SYNCS, NAMES, OTHER_CHANGES].concat();
                 hand_over
                     .send(Listener::filter_thread(&calls).context("install a seccomp filter")?)?;
                 lab.start_daemon(server)
@@ -131,6 +132,7 @@ impl Injection {
         let treatment = match self.fault {
             DiskFault::Reads => is(READS).then_some(Treatment::Fail(libc::EIO)),
             DiskFault::Writes(errno) => is(WRITES).then_some(Treatment::Fail(errno)),
+            DiskFault::Names(errno) => is(NAMES).then_some(Treatment::Fail(errno)),
             // The daemon's probe of the disk must not use up the only failure.
             DiskFault::Sync(number)
                 if is(SYNCS) && !path.to_string_lossy().ends_with("(deleted)") =>

@@ -11,7 +11,7 @@ use crate::wait;
 use anyhow::{Context as _, ensure};
 use std::time::Duration;
 
-use DiskFault::{Frozen, Reads, Slow, Sync, Writes};
+use DiskFault::{Frozen, Names, Reads, Slow, Sync, Writes};
 use Outcome::{Leaves, Reported, Serves, Stays};
 
 const LOCK_TIMEOUT_S: u64 = 5;
@@ -48,6 +48,8 @@ const BELOW_COPY: &[Case] = &[
     ),
     ("quota_ms", Writes(libc::EDQUOT), Stays, Leaves),
     ("write_error_ms", Writes(libc::EIO), Leaves, Leaves),
+    ("no_space_for_name_ms", Names(libc::ENOSPC), Stays, Leaves),
+    ("name_error_ms", Names(libc::EIO), Leaves, Leaves),
     ("first_sync_error_ms", Sync(1), Leaves, Leaves),
     ("second_sync_error_ms", Sync(2), Leaves, Leaves),
     ("sync_error_ms", Sync(3), Leaves, Leaves),
@@ -154,6 +156,7 @@ impl Trial<'_> {
         let directory = package::replicated_directory(self.arena.lab());
         let (server, call) = match fault {
             Reads => (self.victim, "dd if=read of=/dev/null bs=4k iflag=direct"),
+            Names(_) => (primary, "mkdir new$$"),
             // No mark of the journal covers a new file at this offset.
             Writes(_) | Sync(_) | Slow(_) | Frozen => (
                 primary,
