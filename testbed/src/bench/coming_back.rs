@@ -102,7 +102,10 @@ fn make_tree(top: &Path, files: u64) -> anyhow::Result<()> {
 fn many_files(files: u64) -> anyhow::Result<(Vec<CostLine>, f64)> {
     let pair = ReturningPair::new()?;
     make_tree(&pair.below("s1"), files)?;
+    let began = Instant::now();
     pair.start()?;
+    let (filling, filling_memory) = (began.elapsed().as_secs_f64(), pair.take_peak_mib()?);
+    let first = format!("the first copy of {files} files");
     pair.order("stop")?;
     pair.on_mount(
         "s1",
@@ -110,11 +113,18 @@ fn many_files(files: u64) -> anyhow::Result<(Vec<CostLine>, f64)> {
     )?;
     let (seconds, mib) = pair.cost("s1", || pair.order("start"))?;
     let case = format!("10 files of 128 KiB changed among {files}");
-    let memory = pair.memory_mib();
+    let memory = pair.take_peak_mib()?;
     let lines = vec![
+        CostLine::new(&first, "s", filling, None),
+        CostLine::new(
+            &first,
+            "peak MiB of the larger daemon",
+            filling_memory,
+            None,
+        ),
         CostLine::new(&case, "s", seconds, (files as f64 * 5e-6).max(2.0)),
         CostLine::new(&case, "wire by changed bytes", mib / 1.25, 1.2),
-        CostLine::new(&case, "MiB in the larger daemon", memory, 200.0),
+        CostLine::new(&case, "peak MiB of the larger daemon", memory, 200.0),
     ];
     Ok((lines, memory))
 }

@@ -83,10 +83,25 @@ fn is_own(address: &str, host: u8) -> bool {
 
 /// Resident memory of a process in KiB.
 pub fn resident_kib(pid: u32) -> u64 {
+    status_kib(pid, "VmRSS:")
+}
+
+/// The most resident memory that a process has had since its start or the last call, in KiB.
+///
+/// # Errors
+/// The process has ended.
+pub fn take_peak_kib(pid: u32) -> std::io::Result<u64> {
+    const RESET_PEAK: &str = "5";
+    let peak = status_kib(pid, "VmHWM:");
+    std::fs::write(format!("/proc/{pid}/clear_refs"), RESET_PEAK)?;
+    Ok(peak)
+}
+
+fn status_kib(pid: u32, field: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     status
         .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))
+        .find_map(|line| line.strip_prefix(field))
         .and_then(|rest| rest.split_whitespace().next()?.parse().ok())
         .unwrap_or(0)
 }

@@ -1,11 +1,10 @@
 //! Two servers of which one leaves and comes back, and the meters on them.
 
 use crate::bench::load::Measurement;
-use crate::bench::stand::memory_mib;
 use crate::cluster::package::replicated_directory;
 use crate::cluster::{Cluster, MODULE};
 use crate::lab::{Lab, Topology};
-use crate::oracle::tree;
+use crate::oracle::{leaks, tree};
 use crate::wait;
 use anyhow::{Context as _, ensure};
 use std::fs;
@@ -146,14 +145,14 @@ impl ReturningPair {
         Ok(bytes.map(str::parse::<f64>).sum::<Result<_, _>>()?)
     }
 
-    pub(super) fn memory_mib(&self) -> f64 {
-        let daemons = self
-            .0
-            .lab()
-            .servers()
-            .iter()
-            .filter_map(|server| server.daemon_pid());
-        daemons.map(memory_mib).fold(0.0, f64::max)
+    /// The peak of the largest daemon since the last call.
+    pub(super) fn take_peak_mib(&self) -> anyhow::Result<f64> {
+        let mut peak = 0;
+        for server in self.0.lab().servers() {
+            let daemon = server.daemon_pid().context("a daemon has ended")?;
+            peak = peak.max(leaks::take_peak_kib(daemon)?);
+        }
+        Ok(peak as f64 / 1024.0)
     }
 }
 
