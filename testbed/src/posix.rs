@@ -81,6 +81,17 @@ enum Suite {
 }
 
 impl Suite {
+    /// Why it cannot run, if it cannot.
+    fn missing(self, options: &Options) -> Option<String> {
+        if matches!(self, Suite::Tar) && !options.archive.is_file() {
+            return Some(format!(
+                "{} is missing; type: apt install linux-source, or name another with --archive",
+                options.archive.display()
+            ));
+        }
+        self.program().err()
+    }
+
     /// The path of its program, or why it cannot run.
     fn program(self) -> Result<PathBuf, String> {
         let (installer, name) = match self {
@@ -104,7 +115,7 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     let lacking = options
         .suites
         .iter()
-        .find_map(|suite| suite.program().err());
+        .find_map(|suite| suite.missing(options));
     if let Some(why) = crate::cluster::missing().or(lacking) {
         return crate::skipped("posix", &why, false);
     }
@@ -213,15 +224,9 @@ fn git(arena: &Arena, repository: &Path) -> anyhow::Result<String> {
 }
 
 fn tar(arena: &Arena, archive: &Path) -> anyhow::Result<String> {
-    let archive = archive.canonicalize().with_context(|| {
-        format!(
-            "{} is missing: apt install linux-source, or name another with --archive",
-            archive.display()
-        )
-    })?;
     let script = format!(
         "mkdir unpacked; cd unpacked; tar -xf '{0}'; tar --compare -f '{0}' >&2; find . | wc -l",
-        archive.display()
+        archive.canonicalize()?.display()
     );
     let names = arena.run_on_mount(&script, SUITE_DEADLINE)?;
     Ok(format!("tar: {} names as in the archive", names.trim()))
