@@ -261,6 +261,8 @@ impl Pair {
                 .context("wait for the primary")?
             {
                 PrimaryEvent::LinkQuiet { .. } => {}
+                // A resync may report its end after its session was lost. The node ignores that as well.
+                PrimaryEvent::Resynced { session, .. } if session != self.session => {}
                 event => return Ok(event),
             }
         }
