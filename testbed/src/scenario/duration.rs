@@ -8,11 +8,16 @@ const USUAL_ROUND_S: u64 = 15;
 const ROUNDS_S: &[(&str, u64)] = &[
     ("active_active_power_cut", 45),
     ("farm_mirror_power_cut", 30),
+    ("faulty_copy_of_primary", 50),
+    ("faulty_copy_of_secondary", 65),
+    ("faulty_state_of_primary", 40),
+    ("faulty_state_of_secondary", 45),
     ("n_1_power_cut", 75),
     ("n_1_second_loss", 40),
-    ("primary_daemon_killed", 5),
+    ("primary_daemon_killed", 3),
     ("primary_power_cut", 5),
     ("storm", 60),
+    ("virtual_machine_by_virsh", 50),
 ];
 
 /// The line before the first round. `fault` is the length that the user has given to the fault.

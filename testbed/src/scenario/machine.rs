@@ -7,6 +7,7 @@ use super::figures::Figures;
 use crate::wait;
 use anyhow::ensure;
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -134,6 +135,7 @@ fn write_machine(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Res
     let below = arena.lab().data_below("s1").join("vm");
     fs::write(below.join("disk.img"), disk)?;
     fs::write(reports, "")?;
+    fs::set_permissions(reports, fs::Permissions::from_mode(0o666))?;
     let (name, text) = match starter {
         Starter::Libvirt => (
             "domain.xml",
