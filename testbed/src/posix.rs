@@ -16,6 +16,10 @@ use std::time::{Duration, Instant};
 const SUITE_DEADLINE: Duration = Duration::from_secs(600);
 const OPERATION_DEADLINE: Duration = Duration::from_millis(20);
 
+/// Operations of one process of fsx with `mmap`. fsx 0.3.2 keeps the mapping of each read, so it gets slower and slower, and would
+/// reach the kernel's limit after 330,000.
+const MAPPING_OPERATIONS_MAX: u32 = 10_000;
+
 /// The nap outlasts a tick of the clock that stamps files.
 const PJDFSTEST_SETTINGS: &str = r#"[features]
 posix_fallocate = {}
@@ -248,11 +252,19 @@ fn fsx(
             10 * weight
         ),
     )?;
-    let script = format!(
-        "'{}' -f {} -N {operations} -S {seed} -P .. {name}",
-        program.display(),
-        settings.display()
-    );
-    arena.run_on_mount(&script, SUITE_DEADLINE + OPERATION_DEADLINE * operations)?;
+    let most = if maps {
+        MAPPING_OPERATIONS_MAX
+    } else {
+        operations
+    };
+    for done in (0..operations).step_by(most.max(1) as usize) {
+        let (count, seed) = (most.min(operations - done), seed.wrapping_add(done.into()));
+        let script = format!(
+            "'{}' -f {} -N {count} -S {seed} -P .. {name}",
+            program.display(),
+            settings.display()
+        );
+        arena.run_on_mount(&script, SUITE_DEADLINE + OPERATION_DEADLINE * count)?;
+    }
     Ok(format!("{name}: {operations} operations"))
 }
