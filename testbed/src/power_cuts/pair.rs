@@ -107,15 +107,18 @@ impl Pair {
     /// Starts the application, and returns after some of its changes.
     pub(super) fn work(&mut self, random: &mut StdRng) -> anyhow::Result<()> {
         let load = Load::start(self.servers[0].directory(), random.random())?;
-        self.load
-            .insert(load)
-            .wait_changes(1 << random.random_range(0..6), &mut self.synced)
+        let (load, count) = (self.load.insert(load), 1 << random.random_range(0..6));
+        let primary = self.primary.as_ref().context("no primary runs")?;
+        unless_stuck(primary, || load.wait_changes(count, &mut self.synced))
     }
 
     /// Stops the application, which must have seen no error.
     pub(super) fn rest(&mut self) -> anyhow::Result<()> {
-        let load = self.load.take();
-        load.map_or(Ok(()), |load| load.stop(false, &mut self.synced))
+        let Some(load) = self.load.take() else {
+            return Ok(());
+        };
+        let primary = self.primary.as_ref().context("no primary runs")?;
+        unless_stuck(primary, || load.stop(false, &mut self.synced))
     }
 
     pub(super) fn cut(&mut self, victim: Victim, random: &mut StdRng) -> anyhow::Result<()> {
@@ -306,6 +309,25 @@ impl Pair {
         self.synced.verify(&theirs)?;
         Ok(found.bytes)
     }
+}
+
+/// Waits for the application. Its requests would wait for ever after a loss of the session that the campaign has not planned, so they
+/// are ended after a while, and the error names the events.
+fn unless_stuck(
+    (primary, events): &(Primary, mpsc::Receiver<PrimaryEvent>),
+    wait: impl FnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let (waiting, ended) = mpsc::channel::<()>();
+    let outcome = thread::scope(|scope| {
+        scope.spawn(move || {
+            if ended.recv_timeout(PATIENCE) == Err(mpsc::RecvTimeoutError::Timeout) {
+                primary.fence();
+            }
+        });
+        let _waiting = waiting;
+        wait()
+    });
+    outcome.with_context(|| format!("after {:?}", Vec::from_iter(events.try_iter())))
 }
 
 /// Both ends of a link over loopback, and the socket by which it is cut.
