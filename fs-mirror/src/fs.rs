@@ -32,6 +32,7 @@ mod local;
 mod marking;
 mod names;
 mod on_behalf;
+mod other_names;
 mod rename;
 pub(crate) mod room;
 mod times;
@@ -367,6 +368,12 @@ impl<C: Completion> Fs<C> {
         } else {
             Err(Errno::XDEV)
         }
+    }
+
+    /// A new descriptor of `inode`, if `path` below `parent` leads to it.
+    fn open_as(&self, inode: &Inode, parent: &Inode, path: &[u8]) -> Option<OwnedFd> {
+        let (fd, found) = self.open_child(parent, path).ok()?;
+        (self.inodes.node_of(found.st_ino) == inode.node).then_some(fd)
     }
 
     fn attributes_of(&self, mut stat: Stat) -> KernelAttributes {

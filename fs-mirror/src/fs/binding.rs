@@ -82,6 +82,11 @@ impl<C: Completion> Fs<C> {
 
     /// A path from the root to an object below it.
     pub(crate) fn path_below_root(&self, inode: &Inode) -> Result<Vec<u8>, Errno> {
+        self.regain_name(inode);
+        self.last_known_path(inode)
+    }
+
+    pub(super) fn last_known_path(&self, inode: &Inode) -> Result<Vec<u8>, Errno> {
         let root = path_of(self.inodes.root())?;
         let below = |path: &[u8]| {
             let below = path.strip_prefix(root.as_slice())?.strip_prefix(b"/")?;

@@ -26,6 +26,7 @@ impl<C: Completion> Fs<C> {
         let parent = self.inode(parent)?;
         let (fd, stat) = self.checked("lookup", self.open_child(&parent, name))?;
         let inode = self.inodes.acquire(fd, &stat);
+        inode.note_name(&stat, &parent, name);
         let attributes = self.attributes_of(stat);
         self.admit_resolving()
             .map(|()| attributes)
@@ -115,7 +116,8 @@ impl<C: Completion> Fs<C> {
             return Ok(None);
         }
         let (fd, stat) = self.open_child(directory, listed.name)?;
-        self.inodes.acquire(fd, &stat);
+        let inode = self.inodes.acquire(fd, &stat);
+        inode.note_name(&stat, directory, listed.name);
         Ok(Some(self.attributes_of(stat)))
     }
 

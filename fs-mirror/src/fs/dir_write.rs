@@ -235,6 +235,7 @@ impl<C: Completion> Fs<C> {
         }
         self.mark_times(&parent);
         let stat = inode.stat()?;
+        inode.note_name(&stat, &parent, name);
         if !self.inodes.pin(&inode) {
             return Err(Errno::STALE);
         }
@@ -368,6 +369,9 @@ impl<C: Completion> Fs<C> {
         if inode.is_directory() {
             inode.mark_removed();
             return;
+        }
+        if stat.st_nlink > 1 {
+            inode.doubt_name();
         }
         if !victim.is_told {
             return;

@@ -18,6 +18,7 @@ use rustix::fs::{FileType, Stat, fstat};
 
 use crate::copy::errno::Errno;
 use crate::fs::descriptors::{HeldObject, ObjectPath};
+use crate::fs::other_names::OtherNames;
 pub(crate) use binding::Binding;
 pub(crate) use table::{InodeTable, Released};
 
@@ -39,6 +40,8 @@ pub(crate) struct Inode {
     /// Held across a local change of data or attributes and its shipping: the order on the wire is the order here.
     pub(crate) order: Mutex<Order>,
     pub(crate) binding: Binding,
+    /// Taken after the order lock, never before.
+    pub(super) other_names: Mutex<OtherNames>,
     /// The modification time has moved since it was last shipped.
     pub(crate) has_times_pending: AtomicBool,
     /// A directory whose only name was removed.
@@ -73,6 +76,7 @@ impl Inode {
             held,
             order: Mutex::default(),
             binding,
+            other_names: Mutex::default(),
             has_times_pending: AtomicBool::new(false),
             is_removed: AtomicBool::new(false),
         }

@@ -218,8 +218,7 @@ impl<C: Completion> Fs<C> {
             return Some(Vec::new());
         }
         let path = self.path_below_root(inode).ok()?;
-        let (_, found) = self.open_child(self.inodes.root(), &path).ok()?;
-        (self.inodes.node_of(found.st_ino) == inode.node).then_some(path)
+        self.open_as(inode, self.inodes.root(), &path).map(|_| path)
     }
 
     fn is_local_path(&self, path: &[u8], is_directory: bool) -> bool {

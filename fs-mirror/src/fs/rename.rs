@@ -86,6 +86,10 @@ impl<C: Completion> Fs<C> {
             }
             Replaced::Nothing => ship(),
         };
+        self.note_moved_name(&to, new_name);
+        if mode.contains(RenameFlags::EXCHANGE) {
+            self.note_moved_name(&from, name);
+        }
         self.mark_times(&from);
         self.mark_times(&to);
         Ok(Changed { ticket, value: () })

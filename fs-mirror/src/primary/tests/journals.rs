@@ -93,6 +93,32 @@ fn each_kind_of_change_is_sent_or_taken_back() {
 }
 
 #[test]
+fn regression_a_file_that_has_lost_its_first_name_keeps_the_secondary() {
+    for history in [
+        "echo 1 > first; ln first kept; rm first",
+        "echo 1 > first; ln first other; mv other kept; rm first",
+        "echo 1 > first; ln first kept; echo 2 > new; mv new first",
+        "echo 1 > first; ln first other; ln first kept; rm first; chmod 600 other; rm other",
+        "echo 1 > kept; ln kept other; ln kept third; rm other; chmod 600 kept; rm third",
+        "stat old; rm old; mv unseen kept",
+    ] {
+        println!("{history}");
+        let Some(mut pair) = Pair::in_sync("echo 1 > old; ln old unseen") else {
+            return;
+        };
+        pair.sh(history);
+        pair.primary().checkpoint(PATIENCE);
+        pair.primary().checkpoint(PATIENCE);
+        pair.stop_secondary();
+        assert!(pair.come_back().is_from_journals);
+        let session = pair.primary().replicator.session();
+        pair.sh("echo more >> kept");
+        assert_eq!(pair.primary().replicator.session(), session);
+        pair.finish_equal();
+    }
+}
+
+#[test]
 fn a_file_that_was_changed_below_a_stopped_module_is_found() {
     const BY_HAND: &str = "printf X | dd of=a/sparse bs=1 seek=4500000 conv=notrunc status=none";
     // The application's own write to the file hides the time of the change.
