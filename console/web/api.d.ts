@@ -404,6 +404,7 @@ export interface ReintegrationReply {
   from_journals?: boolean | null;
   interruptions: number;
   limited_by: string;
+  names_listed: number;
   percent?: number | null;
   phase: string;
   time_left_ms?: number | null;

@@ -14,6 +14,8 @@ pub(super) fn line(server: &ServerModuleReply) -> Option<String> {
     let mut parts = vec![match progress.phase.as_str() {
         "done" => return None,
         "examining" => "looking for changes by hand".to_owned(),
+        // Empty files and directories have no content to compare.
+        "listing" if total == 0 => format!("listing, {} names so far", progress.names_listed),
         "listing" => format!("listing, {done} of at least {total} files"),
         "syncing" => "last sync to its disk".to_owned(),
         other => format!("{other}, {done} of {total} files"),
@@ -51,6 +53,7 @@ pub(super) fn json(progress: &ReintegrationReply) -> Value {
         "from_journals": progress.from_journals,
         "percent": progress.percent,
         "time_left_ms": progress.time_left_ms,
+        "names_listed": progress.names_listed,
         "files_total": progress.files_total,
         "files_done": progress.files_done,
         "limited_by": super::json::text_or_null(&progress.limited_by),

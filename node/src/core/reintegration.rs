@@ -105,6 +105,7 @@ impl ShownProgress {
         reached.bytes_total = reached.bytes_total.max(now.bytes_total);
         reached.bytes_done = reached.bytes_done.max(now.bytes_done);
         reached.bytes_sent = reached.bytes_sent.max(sent_before + now.bytes_sent);
+        reached.entries = reached.entries.max(now.entries);
         reached.files_total = reached.files_total.max(now.files_total);
         reached.files_done = reached.files_done.max(now.files_done);
         if now.phase > ResyncPhase::Examining {
@@ -161,6 +162,7 @@ mod tests {
             phase,
             elapsed,
             spent: [Duration::ZERO, elapsed, Duration::ZERO],
+            entries: bytes_done / 10,
             bytes_total: 1000,
             bytes_done,
             bytes_sent: bytes_done,
@@ -188,6 +190,7 @@ mod tests {
             ),
             (Some(60), 600, 700)
         );
+        assert_eq!(again.reached.entries, 60);
         assert_eq!(
             (again.time_left, again.limit),
             (Some(Duration::from_secs(9)), Some(ResyncLimit::Peer))

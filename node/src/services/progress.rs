@@ -28,6 +28,7 @@ pub(super) fn reply(shown: ShownProgress) -> ReintegrationReply {
         from_journals: (reached.phase > ResyncPhase::Examining).then_some(reached.is_from_journals),
         percent: shown.percent,
         time_left_ms: shown.time_left.map(millis),
+        names_listed: reached.entries,
         files_total: reached.files_total,
         files_done: reached.files_done,
         limited_by: limited_by.to_owned(),
