@@ -48,7 +48,7 @@ enum Action {
     Fuzz(fuzz::Options),
     /// Random faults under load, an audit after each
     Chaos(chaos::Options),
-    /// pjdfstest, fsx and git on the mount, both copies compared after each
+    /// The tests of other projects, such as pjdfstest and fsx, on the mount, both copies compared after each
     Posix(posix::Options),
     /// Unsynced data dropped at random points, a reintegration and an audit after each
     PowerCuts(power_cuts::Options),

@@ -1,10 +1,13 @@
 //! `testbed posix`: file system tests of other projects on the mount of a real cluster. Both copies must be equal after each.
 
+mod databases;
+
 use crate::cluster::package;
 use crate::oracle::Application;
 use crate::scenario::Arena;
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum;
+use databases::Database;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
@@ -73,6 +76,9 @@ pub struct Options {
     /// The archive that the suite tar unpacks; Debian's package linux-source has this one
     #[arg(long, default_value = "/usr/src/linux-source-6.1.tar.xz")]
     archive: PathBuf,
+    /// Where `apt source` has unpacked PostgreSQL and SQLite, for the suites of these names; every user must be able to read it
+    #[arg(long, default_value = "/usr/src")]
+    sources: PathBuf,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -82,6 +88,8 @@ enum Suite {
     Fsx,
     FsxMmap,
     Tar,
+    Postgresql,
+    Sqlite,
 }
 
 impl Suite {
@@ -93,16 +101,18 @@ impl Suite {
                 options.archive.display()
             ));
         }
-        self.program().err()
+        self.program(options).err()
     }
 
-    /// The path of its program, or why it cannot run.
-    fn program(self) -> Result<PathBuf, String> {
+    /// The path of its program or of its sources, or why it cannot run.
+    fn program(self, options: &Options) -> Result<PathBuf, String> {
         let (installer, name) = match self {
             Suite::Pjdfstest => ("cargo", "pjdfstest"),
             Suite::Git => ("apt", "git"),
             Suite::Tar => ("apt", "tar"),
             Suite::Fsx | Suite::FsxMmap => ("cargo", "fsx"),
+            Suite::Postgresql => return Database::Postgresql.tree_in(&options.sources),
+            Suite::Sqlite => return Database::Sqlite.tree_in(&options.sources),
         };
         std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
             .map(|directory| directory.join(name))
@@ -154,7 +164,7 @@ fn mirrored(cache: &str, seed: u64) -> anyhow::Result<Arena> {
 }
 
 fn judge(arena: &Arena, suite: Suite, options: &Options, seed: u64) -> anyhow::Result<String> {
-    let program = suite.program().map_err(anyhow::Error::msg)?;
+    let program = suite.program(options).map_err(anyhow::Error::msg)?;
     let epoch = arena.cluster().module_state("s1")?.epoch;
     let outcome = match suite {
         Suite::Pjdfstest => pjdfstest(arena, &program)?,
@@ -162,6 +172,8 @@ fn judge(arena: &Arena, suite: Suite, options: &Options, seed: u64) -> anyhow::R
         Suite::Tar => tar(arena, &options.archive)?,
         Suite::Fsx => fsx(arena, &program, false, options.operations, seed)?,
         Suite::FsxMmap => fsx(arena, &program, true, options.operations, seed)?,
+        Suite::Postgresql => Database::Postgresql.test(arena, &program)?,
+        Suite::Sqlite => Database::Sqlite.test(arena, &program)?,
     };
     arena.verify_trees()?;
     arena.verify_logs()?;
