@@ -9,6 +9,7 @@ pub(crate) mod inner_mounts;
 pub(crate) mod mount_table;
 pub(crate) mod proc_path;
 
+mod calls;
 mod custody;
 mod disk;
 mod doubt;
@@ -37,6 +38,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::copy::aside::{Aside, Keeper};
 use crate::journal::Journal;
 use crate::{Epoch, Tuning};
+pub use calls::DiskCall;
+pub(crate) use calls::DiskCalls;
 pub(crate) use custody::{Custody, Foreign, MovedIn};
 use disk::Disk;
 pub use epoch_file::EpochError;
@@ -189,6 +192,7 @@ pub struct Copy {
     aside: Aside,
     pub(crate) journal: Arc<Journal>,
     pub(crate) unmarked: Arc<Unmarked>,
+    pub(crate) calls: Arc<DiskCalls>,
     mounted_note: PathBuf,
     /// Advances when a use begins or ends, and is locked meanwhile.
     current_use: Mutex<UseId>,
@@ -243,6 +247,7 @@ impl Copy {
             aside,
             journal,
             unmarked: Arc::default(),
+            calls: Arc::default(),
             mounted_note,
             current_use: Mutex::default(),
             is_beside_state,

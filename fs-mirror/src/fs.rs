@@ -50,7 +50,7 @@ use parking_lot::{Mutex, MutexGuard, RwLockReadGuard};
 use rustix::fs::{Mode, OFlags, ResolveFlags, Stat, fstat, openat2};
 
 use crate::copy::Unmarked;
-use crate::copy::{Border, Copy, errno};
+use crate::copy::{Border, Copy, DiskCalls, errno};
 use crate::fs::shipping::{Completion, Shipping, Ticket};
 use crate::gate::Gate;
 use crate::journal::Journal;
@@ -142,6 +142,7 @@ pub struct Fs<C: Completion> {
     needs_whole_listing: AtomicBool,
     journal: Arc<Journal>,
     unmarked: Arc<Unmarked>,
+    calls: Arc<DiskCalls>,
 }
 
 impl<C: Completion> std::fmt::Debug for Fs<C> {
@@ -208,6 +209,7 @@ impl<C: Completion> Fs<C> {
             on_use_session: AtomicU64::new(0),
             journal: Arc::clone(&copy.journal),
             unmarked: Arc::clone(&copy.unmarked),
+            calls: Arc::clone(&copy.calls),
         })
     }
 
@@ -296,6 +298,15 @@ impl<C: Completion> Fs<C> {
         self.room.take(bytes)
     }
 
+    /// Makes a brief call to our own disk, which is watched for a hang and [`Fs::checked`].
+    fn on_disk<T>(
+        &self,
+        operation: &'static str,
+        call: impl FnOnce() -> Result<T, Errno>,
+    ) -> Result<T, Errno> {
+        self.checked(operation, self.calls.brief(operation, call))
+    }
+
     /// Reports an error of our own disk, and passes it on to the application either way.
     fn checked<T>(&self, operation: &'static str, result: Result<T, Errno>) -> Result<T, Errno> {
         if let Err(errno) = result {
@@ -318,9 +329,10 @@ impl<C: Completion> Fs<C> {
         });
     }
 
-    /// As [`Fs::checked`], for a sync.
-    fn synced(&self, operation: &'static str, result: Result<(), Errno>) -> Result<(), Errno> {
-        result.inspect_err(|&errno| {
+    /// As [`Fs::on_disk`], for a sync.
+    fn synced(&self, sync: impl FnOnce() -> Result<(), Errno>) -> Result<(), Errno> {
+        let operation = "fsync";
+        self.calls.lengthy(operation, sync).inspect_err(|&errno| {
             if errno::is_failed_sync(errno) {
                 (self.on_fault)(DiskFault { operation, errno });
             }
@@ -330,7 +342,7 @@ impl<C: Completion> Fs<C> {
     fn inode(&self, node: NodeId) -> Result<InUse, Errno> {
         let inode = self.inodes.get(node).ok_or(Errno::STALE)?;
         // `fd` opens a closed descriptor again. A failure is reported here for every kind of request.
-        let fd = self.checked("open", inode.fd())?;
+        let fd = self.on_disk("open", || inode.fd())?;
         Ok(InUse { inode, _fd: fd })
     }
 
@@ -360,7 +372,9 @@ impl<C: Completion> Fs<C> {
             Err(Errno::XDEV) => covered::open_covered(self.border.as_ref(), &parent, name),
             opened => opened,
         };
-        let fd = self.inodes.descriptors().with_room(open)?;
+        let fd = self
+            .calls
+            .brief("lookup", || self.inodes.descriptors().with_room(open))?;
         let stat = fstat(&fd)?;
         // Subvolumes have a device of their own without being mounted.
         if self.inodes.is_on_device(&stat) {

@@ -23,7 +23,7 @@ mod tuning;
 
 pub use alone::Alone;
 pub use copy::aside::{Amount, Aside, AsideFile, AsideSet, BELOW_STATE as ASIDE_BELOW_STATE};
-pub use copy::{Copy, CopyConfig, EpochError, LocalFiles, OpenError};
+pub use copy::{Copy, CopyConfig, DiskCall, EpochError, LocalFiles, OpenError};
 pub use epoch::Epoch;
 pub use gate::Gate;
 pub use group::{

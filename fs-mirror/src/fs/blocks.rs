@@ -111,11 +111,11 @@ impl<C: Completion> Fs<C> {
         } = block;
         buffer.resize(length as usize, 0);
         let seen = inode.order.lock().version;
-        let mut read = self.checked("read", read_full(open, offset, buffer))?;
+        let mut read = self.on_disk("read", || read_full(open, offset, buffer))?;
         let mut prepared = prepare(&buffer[..read]);
         let order = inode.order.lock();
         if order.version != seen {
-            read = self.checked("read", read_full(open, offset, buffer))?;
+            read = self.on_disk("read", || read_full(open, offset, buffer))?;
             prepared = prepare(&buffer[..read]);
         }
         // A listing has given the object a new number: its blocks are planned anew.

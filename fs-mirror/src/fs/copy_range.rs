@@ -62,13 +62,15 @@ impl<C: Completion> Fs<C> {
         }
         order.version += 1;
         let (mut read_at, mut write_at) = (source_offset, offset);
-        let copied = copy_file_range(
-            &from.file,
-            Some(&mut read_at),
-            &to.file,
-            Some(&mut write_at),
-            length as usize,
-        );
+        let copied = self.calls.lengthy("copy", || {
+            copy_file_range(
+                &from.file,
+                Some(&mut read_at),
+                &to.file,
+                Some(&mut write_at),
+                length as usize,
+            )
+        });
         let length = self.checked("copy", copied)? as u32;
         let ticket = on_wire.map_or(Ticket::NotShipped, |(source, file)| {
             self.shipping.ship(

@@ -46,7 +46,7 @@ impl<C: Completion> Fs<C> {
         self.admit()?;
         let inode = self.inode(node)?;
         let seat = self.inodes.descriptors().seat()?;
-        let stream = self.checked("opendir", self.open_stream(&inode))?;
+        let stream = self.on_disk("opendir", || self.open_stream(&inode))?;
         self.confirm(self.directories.insert(DirectoryHandle {
             _seat: seat,
             inode: Arc::clone(&inode),
@@ -66,10 +66,13 @@ impl<C: Completion> Fs<C> {
     ) -> Result<(), Errno> {
         self.admit()?;
         let handle = self.directories.get(handle)?;
-        let read = handle.stream.lock().read(position, |listed| {
-            Ok(take(self.inodes.node_of(listed.ino), listed))
-        });
-        self.checked("readdir", read)?;
+        let mut stream = handle.stream.lock();
+        self.on_disk("readdir", || {
+            stream.read(position, |listed| {
+                Ok(take(self.inodes.node_of(listed.ino), listed))
+            })
+        })?;
+        drop(stream);
         self.confirm(())
     }
 
@@ -87,7 +90,7 @@ impl<C: Completion> Fs<C> {
         self.admit()?;
         let handle = self.directories.get(handle)?;
         let mut has_taken = false;
-        let read = handle.stream.lock().read(position, |listed| {
+        let look_up = |listed: Listed<'_>| {
             let looked_up = match self.look_up_listed(&handle.inode, listed) {
                 Ok(looked_up) => looked_up,
                 Err(Errno::NOENT | Errno::XDEV) => return Ok(true),
@@ -102,7 +105,11 @@ impl<C: Completion> Fs<C> {
             }
             has_taken |= is_taken;
             Ok(is_taken)
-        });
+        };
+        // One request looks up hundreds of names.
+        let read = self
+            .calls
+            .lengthy("readdir", || handle.stream.lock().read(position, look_up));
         self.checked("readdir", read)?;
         self.confirm(())
     }
@@ -134,7 +141,7 @@ impl<C: Completion> Fs<C> {
         let handle = self.directories.get(handle)?;
         let ticket = self.ship_sync(&handle.inode, is_data_only);
         let stream = handle.stream.lock();
-        self.synced("fsync", fsync(stream.directory()))?;
+        self.synced(|| fsync(stream.directory()))?;
         Ok(Changed { ticket, value: () })
     }
 

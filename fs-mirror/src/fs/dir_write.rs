@@ -169,7 +169,7 @@ impl<C: Completion> Fs<C> {
         let paths = self.mark_creation((&parent, new.name), is_directory)?;
         // A listing that this request causes must not find the new name.
         self.place_of_name(&parent, new.name, is_directory)?;
-        let made = self.checked("create", make(&parent))?;
+        let made = self.on_disk("create", || make(&parent))?;
         match self.register(&parent, new.name, new.mode, new.caller) {
             Ok(registered) => {
                 registered.inode.order.lock().paths = paths;
@@ -216,16 +216,15 @@ impl<C: Completion> Fs<C> {
             (_, false) => self.place_for_link(&inode, &parent),
         };
         self.mark_link(&inode, (&parent, name))?;
-        self.checked(
-            "link",
+        self.on_disk("link", || {
             linkat(
                 &*inode.fd()?,
                 c"",
                 &*parent.fd()?,
                 name,
                 AtFlags::EMPTY_PATH,
-            ),
-        )?;
+            )
+        })?;
         let ticket = place.map_or(Ticket::NotShipped, |place| {
             self.ship_link(place, &inode, name)
         });
@@ -308,7 +307,8 @@ impl<C: Completion> Fs<C> {
         let place = self.place_of_name(&parent, name, is_directory)?;
         let victim = self.checked("stat", self.victim(place, &parent, name))?;
         self.mark_move((&parent, name), None)?;
-        self.checked("unlink", unlinkat(&*parent.fd()?, name, flags))?;
+        let unlink = || unlinkat(&*parent.fd()?, name, flags);
+        self.checked("unlink", self.calls.lengthy("unlink", unlink))?;
         let ticket = place.map_or(Ticket::NotShipped, |place| {
             let parent = place.directory;
             let change = if is_directory {

@@ -43,7 +43,8 @@ impl<C: Completion> Fs<C> {
     /// As the system call.
     pub fn read_link(&self, node: NodeId) -> Result<Vec<u8>, Errno> {
         self.admit()?;
-        let target = target(&*self.inode(node)?)?;
+        let inode = self.inode(node)?;
+        let target = self.calls.brief("readlink", || target(&inode))?;
         self.confirm(target)
     }
 
@@ -59,7 +60,7 @@ impl<C: Completion> Fs<C> {
             return Err(Errno::ROFS);
         }
         let seat = self.inodes.descriptors().seat()?;
-        let file = self.checked("open", self.reopen(&inode, flags))?;
+        let file = self.on_disk("open", || self.reopen(&inode, flags))?;
         self.confirm(
             self.files
                 .insert(OpenFile::new(Arc::clone(&inode), file, flags, seat)),
@@ -92,7 +93,7 @@ impl<C: Completion> Fs<C> {
     pub fn read(&self, handle: HandleId, offset: u64, buffer: &mut [u8]) -> Result<usize, Errno> {
         self.admit()?;
         let handle = self.files.get(handle)?;
-        let length = self.checked("read", read_full(&handle.file, offset, buffer))?;
+        let length = self.on_disk("read", || read_full(&handle.file, offset, buffer))?;
         self.confirm(length)
     }
 
@@ -107,7 +108,7 @@ impl<C: Completion> Fs<C> {
             Seek::Data(offset) => SeekFrom::Data(offset),
             Seek::Hole(offset) => SeekFrom::Hole(offset),
         };
-        let found = seek(&handle.file, to)?;
+        let found = self.calls.lengthy("lseek", || seek(&handle.file, to))?;
         self.confirm(found)
     }
 

@@ -58,10 +58,9 @@ impl<C: Completion> Fs<C> {
                 self.clear_privileges(&handle.inode, &mut order)?;
             }
             order.version += 1;
-            let written = self.checked(
-                "write",
-                write_full(&handle.file, writing.offset, writing.data),
-            )?;
+            let written = self.on_disk("write", || {
+                write_full(&handle.file, writing.offset, writing.data)
+            })?;
             let (offset, data) = (writing.offset, &writing.data[..written]);
             let ticket = self.ship_for(&handle.inode, |file| Change::Write { file, offset, data });
             self.mark_times(&handle.inode);
@@ -125,7 +124,8 @@ impl<C: Completion> Fs<C> {
             self.clear_privileges(&handle.inode, &mut order)?;
         }
         order.version += 1;
-        let allocated = self.checked("fallocate", fallocate(&handle.file, flags, offset, length));
+        let allocate = || fallocate(&handle.file, flags, offset, length);
+        let allocated = self.checked("fallocate", self.calls.lengthy("fallocate", allocate));
         if let Err(Errno::NOSPC | Errno::DQUOT) = allocated {
             self.ship_partial_allocation(&handle.inode, flags)?;
         }
@@ -175,12 +175,10 @@ impl<C: Completion> Fs<C> {
     /// The secondary syncs while we do.
     fn sync_file(&self, handle: &OpenFile, is_data_only: bool) -> Result<Ticket, Errno> {
         let ticket = self.ship_sync(&handle.inode, is_data_only);
-        let synced = if is_data_only {
-            fdatasync(&handle.file)
-        } else {
-            fsync(&handle.file)
-        };
-        self.synced("fsync", synced)?;
+        self.synced(|| match is_data_only {
+            true => fdatasync(&handle.file),
+            false => fsync(&handle.file),
+        })?;
         Ok(ticket)
     }
 
@@ -236,7 +234,9 @@ impl<C: Completion> Fs<C> {
             None => 0..0,
         };
         self.mark_bytes(&inode, &mut order, cut_off)?;
-        let applied = self.apply_attributes(&inode, handle.as_deref(), set, caller, &mut order);
+        let applied = self.calls.lengthy("setattr", || {
+            self.apply_attributes(&inode, handle.as_deref(), set, caller, &mut order)
+        });
         let stat = self.checked("stat", inode.stat())?;
         let change = shipped_change(set, &stat);
         let ticket = self.ship_for(&inode, |file| Change::SetAttributes { file, change });

@@ -68,10 +68,9 @@ impl<C: Completion> Fs<C> {
         let (old, new) = ((&**from, name), (&**to, new_name));
         self.mark_move(old, Some(new))?;
         self.mark_move(new, mode.contains(RenameFlags::EXCHANGE).then_some(old))?;
-        self.checked(
-            "rename",
-            renameat_with(&*from.fd()?, name, &*to.fd()?, new_name, mode),
-        )?;
+        let rename = || renameat_with(&*from.fd()?, name, &*to.fd()?, new_name, mode);
+        // ext4 begins to write a file back when it replaces another one.
+        self.checked("rename", self.calls.lengthy("rename", rename))?;
         let ticket = match victim {
             Replaced::Same => {
                 return Ok(Changed {

@@ -43,8 +43,8 @@ impl<C: Completion> Fs<C> {
         let (parent, descriptors) = (self.inode(new.parent)?, self.inodes.descriptors());
         let seat = descriptors.seat()?;
         set_umask(new.umask)?;
-        let made = descriptors.with_room(|| open_unnamed(&*parent.fd()?, new.permissions()));
-        let fd = self.checked("create", made)?;
+        let make = || open_unnamed(&*parent.fd()?, new.permissions());
+        let fd = self.on_disk("create", || descriptors.with_room(make))?;
         let stat = give_to(&parent, &fd, fstat(&fd)?, new.mode, new.caller)?;
         let inode = self.inodes.acquire(fd, &stat);
         let file = self

@@ -25,7 +25,8 @@ impl<C: Completion> Fs<C> {
         if name == OWN_ATTRIBUTE {
             return Err(Errno::NODATA);
         }
-        let value = value(&*self.inode(node)?, name)?;
+        let inode = self.inode(node)?;
+        let value = self.calls.brief("getxattr", || value(&inode, name))?;
         self.admit_resolving().map(|()| value)
     }
 
@@ -35,7 +36,8 @@ impl<C: Completion> Fs<C> {
     /// As the system call.
     pub fn xattr_names(&self, node: NodeId) -> Result<Vec<u8>, Errno> {
         self.admit()?;
-        let mut names = names(&*self.inode(node)?)?;
+        let inode = self.inode(node)?;
+        let mut names = self.calls.brief("listxattr", || names(&inode))?;
         hide_own(&mut names);
         self.confirm(names)
     }
@@ -60,7 +62,7 @@ impl<C: Completion> Fs<C> {
         self.mark_bytes(&inode, &mut order, 0..0)?;
         let flags = XattrFlags::from_bits_retain(flags);
         let path = inode.path()?;
-        self.checked("setxattr", setxattr(path.as_c_str(), name, value, flags))?;
+        self.on_disk("setxattr", || setxattr(path.as_c_str(), name, value, flags))?;
         self.ship_xattr(&inode, name, Some(value))
     }
 
@@ -77,7 +79,7 @@ impl<C: Completion> Fs<C> {
         let mut order = inode.order.lock();
         self.mark_bytes(&inode, &mut order, 0..0)?;
         let path = inode.path()?;
-        self.checked("removexattr", removexattr(path.as_c_str(), name))?;
+        self.on_disk("removexattr", || removexattr(path.as_c_str(), name))?;
         self.ship_xattr(&inode, name, None)
     }
 

@@ -1,7 +1,7 @@
 //! Notices a disk that does not answer, below a copy or the state directory.
 //!
 //! A sync of the application may rightly take minutes, so the watch makes small ones of its own. It has a thread of its own, because the
-//! tasks of the daemon may wait for the same disk.
+//! tasks of the daemon may wait for the same disk. It also looks at the calls of the mounts, because one of them may hang alone.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,6 +20,7 @@ use rustix::fs::{Mode, OFlags, fstat, openat};
 
 use super::Agent;
 use super::copy_trouble::CopyTrouble;
+use crate::core::hung_calls::CallAges;
 use crate::core::hung_state;
 use crate::member::Member;
 
@@ -90,7 +91,10 @@ impl DiskWatch {
         }
         // Modules that start together would all probe before the first one has its answer.
         let mut pause = self.period().mul_f64(rand::random());
+        let mut ages = Vec::from_iter(copies.iter().map(|_| CallAges::default()));
+        let mut has_hung_call = false;
         while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+            has_hung_call = self.report_call(self.overdue_call(&mut ages, pause), has_hung_call);
             pause = self.period();
             if !self.is_in_use() {
                 continue;
@@ -101,8 +105,12 @@ impl DiskWatch {
             }
             // Side by side, because one disk may hold both, and only the end of the daemon helps then.
             thread::scope(|scope| {
-                let _tried_again_later =
-                    thread::Builder::new().spawn_scoped(scope, || self.probe_copies(&copies));
+                let _tried_again_later = thread::Builder::new().spawn_scoped(scope, || {
+                    self.probe_copies(&copies);
+                    if !has_hung_call {
+                        self.trouble.end_stall();
+                    }
+                });
                 let probe =
                     || File::open(&state).map_or((), |state| state_disk.probe(state.as_fd()));
                 self.wait_for(&state, probe, |_| self.end_daemon());
@@ -122,7 +130,36 @@ impl DiskWatch {
             let note = |stall: &str| self.trouble.note_stall(stall);
             self.wait_for(copy.directory(), || disk.probe(copy.root()), note);
         }
-        self.trouble.end_stall();
+    }
+
+    /// Says which call of a mount has outlived its deadline.
+    fn overdue_call(&self, ages: &mut [CallAges], pause: Duration) -> Option<String> {
+        let mut overdue = None;
+        for (copy, ages) in self.copy.copies().iter().zip(ages) {
+            let calls = copy.calls_under_way();
+            if let Some((operation, deadline)) = ages.look(&calls, pause, self.patience()) {
+                let directory = copy.directory().display();
+                overdue = Some(format!(
+                    "one {operation} below {directory} hangs for more than {deadline:?}"
+                ));
+            }
+        }
+        overdue
+    }
+
+    /// True while a call hangs.
+    fn report_call(&self, overdue: Option<String>, had_hung: bool) -> bool {
+        let module = &self.module;
+        if let Some(stall) = &overdue {
+            self.trouble.note_stall(stall);
+            if !had_hung {
+                tracing::error!(%module, "{stall}: see to that disk");
+            }
+        } else if had_hung {
+            self.trouble.end_stall();
+            tracing::info!(%module, "the disk has answered the call that hung");
+        }
+        overdue.is_some()
     }
 
     /// Returns when the probe does. Calls `on_overdue` at each step after the patience has ended.

@@ -14,7 +14,7 @@
 //! * [`script_order`] says which scripts run when a role changes, and [`deaths`] whether a dead application is started again;
 //! * [`given_up`] keeps a module down that was given up on this server;
 //! * [`failed_copy`] says whether the copy may lead at all, and [`ladder`] whether a fencing has succeeded;
-//! * [`hung_state`] says whether the daemon ends when its state directory hangs;
+//! * [`hung_state`] says whether the daemon ends when its state directory hangs, and [`hung_calls`] when one call to a copy has hung;
 //! * [`placement`] says what each server would carry after the loss of another one;
 //! * [`troubles`] says what people must know, with [`past`] for what the events tell;
 //! * [`voter_change`] says what an open change of the voters needs;
@@ -33,6 +33,7 @@ pub mod given_up;
 pub mod giving_way;
 pub mod goal;
 pub mod hand_over;
+pub mod hung_calls;
 pub mod hung_state;
 pub mod ladder;
 pub mod module_agent;

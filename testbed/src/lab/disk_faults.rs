@@ -46,6 +46,8 @@ pub enum DiskFault {
     Sync(u32),
     /// Every write takes so much longer.
     Slow(Duration),
+    /// No read returns, as at a bad sector. The probes of the daemon pass.
+    HungReads,
     /// No call returns.
     Frozen,
 }
@@ -142,6 +144,7 @@ impl Injection {
             }
             DiskFault::Sync(_) => None,
             DiskFault::Slow(delay) => is(WRITES).then_some(Treatment::Hold(delay)),
+            DiskFault::HungReads => is(READS).then_some(Treatment::Hold(Duration::MAX)),
             DiskFault::Frozen => Some(Treatment::Hold(Duration::MAX)),
         };
         treatment.inspect(|_| self.hits += 1)

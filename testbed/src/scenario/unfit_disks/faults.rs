@@ -11,7 +11,7 @@ use crate::wait;
 use anyhow::{Context as _, ensure};
 use std::time::Duration;
 
-use DiskFault::{Frozen, Names, Reads, Slow, Sync, Writes};
+use DiskFault::{Frozen, HungReads, Names, Reads, Slow, Sync, Writes};
 use Outcome::{Leaves, Reported, Serves, Stays};
 
 const LOCK_TIMEOUT_S: u64 = 5;
@@ -40,6 +40,7 @@ const BELOW_COPY: &[Case] = &[
     ("frozen_ms", Frozen, Leaves, Leaves),
     ("no_space_ms", Writes(libc::ENOSPC), Stays, Leaves),
     ("read_error_ms", Reads, Leaves, Leaves),
+    ("hung_read_ms", HungReads, Leaves, Leaves),
     (
         "slow_ms",
         Slow(Duration::from_millis(1500)),
@@ -155,7 +156,12 @@ impl Trial<'_> {
         const ATTEMPTS_MAX: usize = 5;
         let directory = package::replicated_directory(self.arena.lab());
         let (server, call) = match fault {
-            Reads => (self.victim, "dd if=read of=/dev/null bs=4k iflag=direct"),
+            // Nothing ends the mount of a secondary, so its reader waits for the disk.
+            HungReads if self.victim != primary => (
+                self.victim,
+                "(dd if=read of=/dev/null bs=4k iflag=direct >/dev/null 2>&1 &)",
+            ),
+            Reads | HungReads => (self.victim, "dd if=read of=/dev/null bs=4k iflag=direct"),
             Names(_) => (primary, "mkdir new$$"),
             // No mark of the journal covers a new file at this offset.
             Writes(_) | Sync(_) | Slow(_) | Frozen => (
