@@ -101,7 +101,12 @@ fn campaign(site: &Path, options: &Options, seed: u64) -> anyhow::Result<()> {
         tracing::info!(points, ?point, "next point");
         held += play(&mut pair, point, &mut random)
             .and_then(|()| pair.audit())
-            .with_context(|| format!("point {points}, {point:?}"))?;
+            .with_context(|| {
+                format!(
+                    "point {points}, {point:?}, after {:?}",
+                    pair.unplanned_events()
+                )
+            })?;
         let progress = pair.progress()?;
         from_journals += u32::from(progress.is_from_journals);
         compared += progress.bytes_total;

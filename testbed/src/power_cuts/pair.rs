@@ -108,7 +108,7 @@ impl Pair {
     pub(super) fn work(&mut self, random: &mut StdRng) -> anyhow::Result<()> {
         let load = Load::start(self.servers[0].directory(), random.random())?;
         let (load, count) = (self.load.insert(load), 1 << random.random_range(0..6));
-        let primary = self.primary.as_ref().context("no primary runs")?;
+        let (primary, _) = self.primary.as_ref().context("no primary runs")?;
         unless_stuck(primary, || load.wait_changes(count, &mut self.synced))
     }
 
@@ -117,7 +117,7 @@ impl Pair {
         let Some(load) = self.load.take() else {
             return Ok(());
         };
-        let primary = self.primary.as_ref().context("no primary runs")?;
+        let (primary, _) = self.primary.as_ref().context("no primary runs")?;
         unless_stuck(primary, || load.stop(false, &mut self.synced))
     }
 
@@ -271,6 +271,15 @@ impl Pair {
         }
     }
 
+    /// What the primary has reported and nobody has waited for.
+    pub(super) fn unplanned_events(&self) -> Vec<PrimaryEvent> {
+        let events = self
+            .primary
+            .iter()
+            .flat_map(|(_, events)| events.try_iter());
+        events.collect()
+    }
+
     /// Brings the secondary into the in-sync set, and stops the application.
     pub(super) fn reintegrate(&mut self) -> anyhow::Result<()> {
         self.reintegration_took = self.resync()?;
@@ -312,13 +321,13 @@ impl Pair {
 }
 
 /// Waits for the application. Its requests would wait for ever after a loss of the session that the campaign has not planned, so they
-/// are ended after a while, and the error names the events.
+/// are ended after a while.
 fn unless_stuck(
-    (primary, events): &(Primary, mpsc::Receiver<PrimaryEvent>),
+    primary: &Primary,
     wait: impl FnOnce() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let (waiting, ended) = mpsc::channel::<()>();
-    let outcome = thread::scope(|scope| {
+    thread::scope(|scope| {
         scope.spawn(move || {
             if ended.recv_timeout(PATIENCE) == Err(mpsc::RecvTimeoutError::Timeout) {
                 primary.fence();
@@ -326,8 +335,7 @@ fn unless_stuck(
         });
         let _waiting = waiting;
         wait()
-    });
-    outcome.with_context(|| format!("after {:?}", Vec::from_iter(events.try_iter())))
+    })
 }
 
 /// Both ends of a link over loopback, and the socket by which it is cut.
