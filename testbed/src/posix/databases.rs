@@ -10,7 +10,8 @@ const DEADLINE: Duration = Duration::from_secs(3600);
 
 /// The server is Debian's, with its syncs. Its data stays, so that the copies are compared with it.
 const POSTGRESQL: &str = r#"
-    bin=$(ls -d /usr/lib/postgresql/*/bin | tail -n 1)
+    version=${tree##*/postgresql-}
+    bin=/usr/lib/postgresql/${version%%-*}/bin
     cp -r "$tree/src/test/regress" postgresql
     cd postgresql
     cc -shared -fPIC -D_GNU_SOURCE -I"$($bin/pg_config --includedir-server)" regress.c -o regress.so
@@ -44,7 +45,11 @@ impl Database {
     /// The source package, the packages that the tests need besides, and the script.
     fn parts(self) -> (&'static str, &'static str, &'static str) {
         match self {
-            Database::Postgresql => ("postgresql", "postgresql-server-dev-all", POSTGRESQL),
+            Database::Postgresql => (
+                "postgresql",
+                "postgresql and postgresql-server-dev-all",
+                POSTGRESQL,
+            ),
             Database::Sqlite => ("sqlite3", "tcl-dev", SQLITE),
         }
     }
@@ -59,7 +64,7 @@ impl Database {
             .find(|path| path.join("configure").is_file())
             .ok_or_else(|| {
                 format!(
-                    "{} has no unpacked sources of {package}; install {needed}, and type there: apt source {}",
+                    "{} has no unpacked sources of {package}; install {needed}, give apt a line deb-src, and type there: apt source {}",
                     sources.display(),
                     match self {
                         Database::Postgresql => "postgresql-$(ls /usr/lib/postgresql | tail -n 1)",
