@@ -20,6 +20,7 @@ impl CallAges {
         pause: Duration,
         patience: Duration,
     ) -> Option<(&'static str, Duration)> {
+        let counts = |call: &&DiskCall| call.is_lengthy || !is_held_up(call, calls);
         let age = |call: &DiskCall| {
             let before = self.0.get(&call.number);
             (
@@ -27,17 +28,22 @@ impl CallAges {
                 before.map_or(Duration::ZERO, |age| *age + pause),
             )
         };
-        self.0 = calls.iter().map(age).collect();
+        self.0 = calls.iter().filter(counts).map(age).collect();
         calls.iter().find_map(|call| {
-            // The file system may make a call wait for a lengthy one that began before it.
-            let delays = |other: &DiskCall| other.is_lengthy && other.number <= call.number;
-            let deadline = match calls.iter().any(delays) {
+            let deadline = match call.is_lengthy {
                 true => patience.max(ACKNOWLEDGE_SYNC_MAX),
                 false => patience,
             };
-            (self.0[&call.number] >= deadline).then_some((call.operation, deadline))
+            (*self.0.get(&call.number)? >= deadline).then_some((call.operation, deadline))
         })
     }
+}
+
+/// The file system may make a call wait for a lengthy one that began before it.
+fn is_held_up(call: &DiskCall, calls: &[DiskCall]) -> bool {
+    calls
+        .iter()
+        .any(|other| other.is_lengthy && other.number < call.number)
 }
 
 #[cfg(test)]
@@ -71,5 +77,18 @@ mod tests {
     fn only_an_earlier_lengthy_call_excuses_a_brief_one() {
         let beside = |lengthy| first_overdue(|_| vec![call(7, false), call(lengthy, true)]);
         assert_eq!([beside(6), beside(8)], [Some(60), Some(3)]);
+    }
+
+    #[test]
+    fn the_time_of_a_brief_call_begins_when_the_lengthy_one_ends() {
+        let calls = |look| {
+            Vec::from_iter(
+                (look < 10)
+                    .then(|| call(6, true))
+                    .into_iter()
+                    .chain([call(7, false)]),
+            )
+        };
+        assert_eq!(first_overdue(calls), Some(13));
     }
 }

@@ -8,8 +8,8 @@ const USUAL_ROUND_S: u64 = 15;
 const ROUNDS_S: &[(&str, u64)] = &[
     ("active_active_power_cut", 45),
     ("farm_mirror_power_cut", 30),
-    ("faulty_copy_of_primary", 50),
-    ("faulty_copy_of_secondary", 65),
+    ("faulty_copy_of_primary", 60),
+    ("faulty_copy_of_secondary", 75),
     ("faulty_state_of_primary", 40),
     ("faulty_state_of_secondary", 45),
     ("n_1_power_cut", 75),
