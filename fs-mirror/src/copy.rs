@@ -331,7 +331,7 @@ impl Copy {
     /// The disk failed, perhaps before this call. The system says so once, and a later success means nothing (R11): every sync fails
     /// from then on, until the copy is compared, or no other one counts ([`Copy::go_on_alone`]).
     pub fn sync(&self) -> Result<(), Errno> {
-        self.disk.sync()
+        self.calls.lengthy("syncfs", || self.disk.sync())
     }
 
     /// Notes that the disk of this copy failed. Data that is read from the copy may then not be on the disk, until the

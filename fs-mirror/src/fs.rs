@@ -47,7 +47,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard, RwLockReadGuard};
-use rustix::fs::{Mode, OFlags, ResolveFlags, Stat, fstat, openat2};
+use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, Stat, fstat, openat2, statat};
 
 use crate::copy::Unmarked;
 use crate::copy::{Border, Copy, DiskCalls, errno};
@@ -382,6 +382,12 @@ impl<C: Completion> Fs<C> {
         } else {
             Err(Errno::XDEV)
         }
+    }
+
+    /// The status of what `path` below `parent` names, without following a link at its end.
+    fn stat_child(&self, parent: &Inode, path: &[u8]) -> Result<Stat, Errno> {
+        let stat = || statat(&*parent.fd()?, path, AtFlags::SYMLINK_NOFOLLOW);
+        self.calls.brief("lookup", stat)
     }
 
     /// A new descriptor of `inode`, if `path` below `parent` leads to it.

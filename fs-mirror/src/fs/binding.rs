@@ -87,16 +87,18 @@ impl<C: Completion> Fs<C> {
     }
 
     pub(super) fn last_known_path(&self, inode: &Inode) -> Result<Vec<u8>, Errno> {
-        let root = path_of(self.inodes.root())?;
-        let below = |path: &[u8]| {
-            let below = path.strip_prefix(root.as_slice())?.strip_prefix(b"/")?;
-            Some(below.to_vec())
-        };
         // The kernel may not know the name of a file that was opened by its handle. Its former path may be out of date;
         // the caller notices that when it uses the path.
-        below(&path_of(inode)?)
-            .or_else(|| below(&inode.former_path()?))
+        self.below_root(&path_of(inode)?)
+            .or_else(|| self.below_root(&inode.former_path()?))
             .ok_or(Errno::NOENT)
+    }
+
+    /// The part of a whole path that lies below the root.
+    pub(super) fn below_root(&self, path: &[u8]) -> Option<Vec<u8>> {
+        let root = path_of(self.inodes.root()).ok()?;
+        let below = path.strip_prefix(root.as_slice())?.strip_prefix(b"/")?;
+        Some(below.to_vec())
     }
 
     fn bind_root(&self, session: u64) -> FileId {

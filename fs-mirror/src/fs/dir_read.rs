@@ -66,13 +66,10 @@ impl<C: Completion> Fs<C> {
     ) -> Result<(), Errno> {
         self.admit()?;
         let handle = self.directories.get(handle)?;
-        let mut stream = handle.stream.lock();
-        self.on_disk("readdir", || {
-            stream.read(position, |listed| {
-                Ok(take(self.inodes.node_of(listed.ino), listed))
-            })
-        })?;
-        drop(stream);
+        let read = handle.stream.lock().read(position, |listed| {
+            Ok(take(self.inodes.node_of(listed.ino), listed))
+        });
+        self.checked("readdir", read)?;
         self.confirm(())
     }
 
@@ -90,7 +87,7 @@ impl<C: Completion> Fs<C> {
         self.admit()?;
         let handle = self.directories.get(handle)?;
         let mut has_taken = false;
-        let look_up = |listed: Listed<'_>| {
+        let read = handle.stream.lock().read(position, |listed| {
             let looked_up = match self.look_up_listed(&handle.inode, listed) {
                 Ok(looked_up) => looked_up,
                 Err(Errno::NOENT | Errno::XDEV) => return Ok(true),
@@ -105,11 +102,7 @@ impl<C: Completion> Fs<C> {
             }
             has_taken |= is_taken;
             Ok(is_taken)
-        };
-        // One request looks up hundreds of names.
-        let read = self
-            .calls
-            .lengthy("readdir", || handle.stream.lock().read(position, look_up));
+        });
         self.checked("readdir", read)?;
         self.confirm(())
     }
@@ -156,6 +149,6 @@ impl<C: Completion> Fs<C> {
         let directory = directory.fd()?;
         let open = || openat(&*directory, c".", flags, Mode::empty());
         let open = self.inodes.descriptors().with_room(open)?;
-        Ok(DirStream::new(open))
+        Ok(DirStream::new(open, Arc::clone(&self.calls)))
     }
 }

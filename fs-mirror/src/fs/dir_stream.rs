@@ -2,9 +2,11 @@
 
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 
 use rustix::fs::{FileType, RawDir, SeekFrom, seek};
 
+use crate::copy::DiskCalls;
 use crate::copy::errno::Errno;
 
 /// One call of `getdents64`; about 800 short names.
@@ -35,6 +37,7 @@ struct DirectoryRecord {
 #[derive(Debug)]
 pub(crate) struct DirStream {
     directory: OwnedFd,
+    calls: Arc<DiskCalls>,
     names: Vec<u8>,
     records: Vec<DirectoryRecord>,
     /// Index of the first record that was not given out.
@@ -46,9 +49,10 @@ pub(crate) struct DirStream {
 
 impl DirStream {
     /// `directory` is open for reading, at its start.
-    pub(crate) fn new(directory: OwnedFd) -> DirStream {
+    pub(crate) fn new(directory: OwnedFd, calls: Arc<DiskCalls>) -> DirStream {
         DirStream {
             directory,
+            calls,
             names: Vec::new(),
             records: Vec::new(),
             next: 0,
@@ -92,7 +96,7 @@ impl DirStream {
             if self.is_at_end {
                 return Ok(());
             }
-            self.fill()?;
+            Arc::clone(&self.calls).brief("readdir", || self.fill())?;
         }
     }
 

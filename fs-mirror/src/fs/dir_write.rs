@@ -4,7 +4,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use rustix::fs::{AtFlags, Dev, FileType, Mode, OFlags, Stat};
-use rustix::fs::{linkat, mkdirat, mknodat, openat, statat, symlinkat, unlinkat};
+use rustix::fs::{linkat, mkdirat, mknodat, openat, symlinkat, unlinkat};
 
 use crate::copy::errno::Errno;
 use crate::fs::Caller;
@@ -331,7 +331,7 @@ impl<C: Completion> Fs<C> {
         parent: &Inode,
         name: &[u8],
     ) -> Result<Option<Victim>, Errno> {
-        let stat = match statat(&*parent.fd()?, name, AtFlags::SYMLINK_NOFOLLOW) {
+        let stat = match self.stat_child(parent, name) {
             Ok(stat) => stat,
             Err(Errno::NOENT) => return Ok(None),
             Err(errno) => return Err(errno),
@@ -339,6 +339,9 @@ impl<C: Completion> Fs<C> {
         let Some(inode) = self.inodes.get(self.inodes.node_of(stat.st_ino)) else {
             return Ok(None);
         };
+        // Now, because the descriptor that is taken below must stay the object's own.
+        self.regain_name(&inode);
+        inode.forget_name(parent, name);
         let fd = match inode.fd() {
             Ok(fd) => fd,
             // Somebody replaced it in the real directory: nobody can be using this one.

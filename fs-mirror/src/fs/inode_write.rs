@@ -234,9 +234,11 @@ impl<C: Completion> Fs<C> {
             None => 0..0,
         };
         self.mark_bytes(&inode, &mut order, cut_off)?;
-        let applied = self.calls.lengthy("setattr", || {
-            self.apply_attributes(&inode, handle.as_deref(), set, caller, &mut order)
-        });
+        let apply = || self.apply_attributes(&inode, handle.as_deref(), set, caller, &mut order);
+        let applied = match set.size {
+            Some(_) => self.calls.lengthy("truncate", apply),
+            None => self.calls.brief("setattr", apply),
+        };
         let stat = self.checked("stat", inode.stat())?;
         let change = shipped_change(set, &stat);
         let ticket = self.ship_for(&inode, |file| Change::SetAttributes { file, change });

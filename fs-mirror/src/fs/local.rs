@@ -5,8 +5,6 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
-use rustix::fs::{AtFlags, statat};
-
 use crate::copy::errno::Errno;
 use crate::fs::Fs;
 use crate::fs::entries::FollowedDirectory;
@@ -45,12 +43,9 @@ impl<C: Completion> Fs<C> {
         let Some(border) = &self.border else {
             return Some(false);
         };
-        let (root, path) = (
-            self.inodes.root().fd().ok()?,
-            self.path_below_root(inode).ok()?,
-        );
+        let path = self.path_below_root(inode).ok()?;
+        let found = self.stat_child(self.inodes.root(), &path).ok()?;
         let path = Path::new(OsStr::from_bytes(&path));
-        let found = statat(&*root, path, AtFlags::SYMLINK_NOFOLLOW).ok()?;
         let is_same = self.inodes.node_of(found.st_ino) == inode.node;
         is_same.then(|| border.is_local_path(path, inode.is_directory()))
     }

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use rustix::fs::{AtFlags, FileType, Stat, statat};
+use rustix::fs::{FileType, Stat};
 
 use crate::copy::journaling::CHANGED_BY_HAND;
 use crate::fs::inodes::{Inode, MarkedPaths, Order};
@@ -86,7 +86,7 @@ impl<C: Completion> Fs<C> {
         let Some(generation) = self.journal.generation() else {
             return Ok(());
         };
-        let stat = match statat(&*from.0.fd()?, from.1, AtFlags::SYMLINK_NOFOLLOW) {
+        let stat = match self.stat_child(from.0, from.1) {
             Err(Errno::NOENT) => return Ok(()),
             stat => self.checked("stat", stat)?,
         };

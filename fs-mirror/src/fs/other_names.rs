@@ -5,10 +5,11 @@
 
 use std::collections::VecDeque;
 
-use rustix::fs::{AtFlags, Stat, statat};
+use rustix::fs::Stat;
 
 use crate::fs::Fs;
 use crate::fs::inodes::{Inode, NodeId};
+use crate::fs::marking::NameIn;
 use crate::fs::shipping::Completion;
 
 /// The oldest name is forgotten first.
@@ -22,6 +23,13 @@ pub(crate) struct OtherNames {
     is_in_doubt: bool,
 }
 
+impl OtherNames {
+    fn remove(&mut self, parent: &Inode, name: &[u8]) {
+        self.names
+            .retain(|known| (known.0, &*known.1) != (parent.node, name));
+    }
+}
+
 impl Inode {
     /// The kernel knows this object, which was found to be `stat`, as `name` in `parent`.
     pub(super) fn note_name(&self, stat: &Stat, parent: &Inode, name: &[u8]) {
@@ -29,13 +37,16 @@ impl Inode {
         if self.is_directory() || (stat.st_nlink == 1 && !other.is_in_doubt) {
             return;
         }
-        other
-            .names
-            .retain(|known| (known.0, &*known.1) != (parent.node, name));
+        other.remove(parent, name);
         if other.names.len() == NAMES_MAX {
             other.names.pop_front();
         }
         other.names.push_back((parent.node, name.into()));
+    }
+
+    /// A name that is gone must not push out one that stays.
+    pub(super) fn forget_name(&self, parent: &Inode, name: &[u8]) {
+        self.other_names.lock().remove(parent, name);
     }
 
     /// The file has lost one of several names.
@@ -45,13 +56,13 @@ impl Inode {
 }
 
 impl<C: Completion> Fs<C> {
-    /// After a rename has put an object there.
-    pub(super) fn note_moved_name(&self, parent: &Inode, name: &[u8]) {
-        if let Ok(directory) = parent.fd()
-            && let Ok(stat) = statat(&*directory, name, AtFlags::SYMLINK_NOFOLLOW)
+    /// After a rename has moved an object.
+    pub(super) fn note_moved_name(&self, from: NameIn<'_>, to: NameIn<'_>) {
+        if let Ok(stat) = self.stat_child(to.0, to.1)
             && let Some(inode) = self.inodes.get(self.inodes.node_of(stat.st_ino))
         {
-            inode.note_name(&stat, parent, name);
+            inode.forget_name(from.0, from.1);
+            inode.note_name(&stat, to.0, to.1);
         }
     }
 
@@ -70,7 +81,15 @@ impl<C: Completion> Fs<C> {
             let open = |(parent, name): &(NodeId, Box<[u8]>)| {
                 self.open_as(inode, &*self.inodes.get(*parent)?, name)
             };
-            let Some(named) = other.names.iter().find_map(open) else {
+            // A descriptor that was opened again by its handle may have followed another name than before.
+            let former = || {
+                self.open_as(
+                    inode,
+                    self.inodes.root(),
+                    &self.below_root(&inode.former_path()?)?,
+                )
+            };
+            let Some(named) = other.names.iter().find_map(open).or_else(former) else {
                 return;
             };
             inode.replace_descriptor(named);

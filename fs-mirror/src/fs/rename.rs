@@ -85,9 +85,9 @@ impl<C: Completion> Fs<C> {
             }
             Replaced::Nothing => ship(),
         };
-        self.note_moved_name(&to, new_name);
+        self.note_moved_name(old, new);
         if mode.contains(RenameFlags::EXCHANGE) {
-            self.note_moved_name(&from, name);
+            self.note_moved_name(new, old);
         }
         self.mark_times(&from);
         self.mark_times(&to);
@@ -137,11 +137,7 @@ impl<C: Completion> Fs<C> {
         if place.is_none() {
             return Ok(Replaced::Object(victim));
         }
-        let moved = rustix::fs::statat(
-            &*from.fd()?,
-            renaming.name,
-            rustix::fs::AtFlags::SYMLINK_NOFOLLOW,
-        )?;
+        let moved = self.stat_child(from, renaming.name)?;
         // Two names of one object: rename(2) does nothing, and says it succeeded.
         Ok(if moved.st_ino == victim.stat.st_ino {
             Replaced::Same

@@ -100,6 +100,7 @@ fn regression_a_file_that_has_lost_its_first_name_keeps_the_secondary() {
         "echo 1 > first; ln first kept; echo 2 > new; mv new first",
         "echo 1 > first; ln first other; ln first kept; rm first; chmod 600 other; rm other",
         "echo 1 > kept; ln kept other; ln kept third; rm other; chmod 600 kept; rm third",
+        "echo 1 > first; ln first kept; for i in $(seq 20); do ln first a$i; mv a$i b$i; rm b$i; done; rm first",
         "stat old; rm old; mv unseen kept",
     ] {
         println!("{history}");
