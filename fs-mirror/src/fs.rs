@@ -409,6 +409,8 @@ impl<C: Completion> Fs<C> {
         if let inodes::Released::Gone(inode) = self.inodes.release(node, count) {
             let _order = inode.order.lock();
             self.ship_for(&inode, |file| Change::Forget { file });
+            // Nobody can reach it by a name, so the namespace lock is not needed.
+            inode.binding.unbind();
         }
     }
 }

@@ -625,3 +625,21 @@ fn regression_a_link_that_loses_its_listed_name_is_compared_as_a_whole() {
     fixture.fs.list(&found[1].inode, 7);
     assert_eq!(fixture.fs.take_found()[0].bytes[0], 0..100);
 }
+
+/// Goal: of two sweeps that have both found an object marked, the later one ships nothing. The secondary would refuse it, and be dropped.
+#[test]
+fn regression_no_time_follows_the_forgetting_of_an_object() {
+    let fixture = Fixture::new(MountAccess::ReadWrite);
+    fixture.begin(true);
+    let new = fixture.new_object(NodeId::ROOT, "d", 0o755);
+    let directory = fixture.fs.make_directory(new).unwrap().value.node;
+    fixture.create(directory, "f");
+    let _gone = fixture.fs.unlink(directory, b"f").unwrap();
+    let _gone = fixture.fs.remove_directory(NodeId::ROOT, b"d").unwrap();
+    fixture.fs.forget(directory, 1);
+    let found_by_late_sweep = fixture.fs.inodes.get(directory).unwrap();
+    fixture.fs.sweep_times();
+    assert!(fixture.shipped().contains(&"forget 2".to_owned()));
+    assert!(!fixture.fs.ship_times_locked(&found_by_late_sweep));
+    assert_eq!(fixture.shipped(), [""; 0]);
+}

@@ -57,14 +57,12 @@ impl<C: Completion> Fs<C> {
     /// The same with the locks held; when true, the caller gives back one reference once they are released.
     #[must_use]
     pub(super) fn ship_times_locked(&self, inode: &Inode) -> bool {
-        // Unmarked before the time is read, so that a later change marks the object again.
-        let was_marked = self
-            .pending_times
-            .inodes
-            .lock()
-            .remove(&inode.node)
-            .is_some();
-        inode.has_times_pending.store(false, Ordering::Relaxed);
+        // Unmarked before the time is read, so that a later change marks the object again. If another thread came first, the object
+        // may be out of use, and the secondary may have forgotten it.
+        if !inode.has_times_pending.swap(false, Ordering::Relaxed) {
+            return false;
+        }
+        self.pending_times.inodes.lock().remove(&inode.node);
         match inode.stat() {
             Ok(stat) => {
                 let change = AttributeChange {
@@ -82,7 +80,7 @@ impl<C: Completion> Fs<C> {
                 self.shipping.abandon(session, "a time cannot be read");
             }
         }
-        was_marked
+        true
     }
 
     /// Returns when the time of the object with this inode number is in the stream. With no lock of an object held.
