@@ -25,14 +25,18 @@ const POSTGRESQL: &str = r#"
         { tail -n 20 said; head -n 40 regression.diffs; exit 1; } >&2
     grep 'tests passed' said"#;
 
-/// The test program is built in the tree of the sources, once.
+/// The test program is built in the tree of the sources, once. A test may fail on the mount only if it fails in a plain directory too.
 const SQLITE: &str = r#"
     [ -x "$tree/testfixture" ] || (cd "$tree" && ./configure CFLAGS=-O1 && make testfixture) >/dev/null
-    install -d -o daemon sqlite
-    cd sqlite
-    setpriv --reuid daemon --regid daemon --clear-groups "$tree/testfixture" "$tree/test/veryquick.test" >said 2>&1 ||
-        { tail -n 20 said >&2; exit 1; }
-    grep -o '^0 errors out of [0-9]* tests' said"#;
+    run() { setpriv --reuid daemon --regid daemon --clear-groups "$tree/testfixture" "$tree/test/$1.test" 2>&1 || true; }
+    install -d -o daemon sqlite ../raw-sqlite
+    (cd sqlite && run veryquick) >said
+    summary=$(grep -ao '^[0-9]* errors out of [0-9]* tests' said) || { tail -n 20 said >&2; exit 1; }
+    failed=$(sed -n 's/^!Failures on these tests://p' said)
+    for test in $failed; do
+        (cd ../raw-sqlite && run "${test%%-*}") | grep -aq "^! $test " || { grep -a "^! $test " said >&2; exit 1; }
+    done
+    echo "$summary${failed:+; a plain directory also fails$failed}""#;
 
 /// One database and its tests.
 #[derive(Debug, Clone, Copy)]
