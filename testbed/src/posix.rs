@@ -269,14 +269,29 @@ fn fsx(
     } else {
         operations
     };
-    for done in (0..operations).step_by(most.max(1) as usize) {
+    let mut done = 0;
+    while done < operations {
         let (count, seed) = (most.min(operations - done), seed.wrapping_add(done.into()));
         let script = format!(
-            "'{}' -f {} -N {count} -S {seed} -P .. {name}",
+            "'{}' -f {} -N {count} -S {seed} -P .. {name} >../fsx.log 2>&1 || {{ echo failed; tail -n 40 ../fsx.log; }}",
             program.display(),
             settings.display()
         );
-        arena.run_on_mount(&script, SUITE_DEADLINE + OPERATION_DEADLINE * count)?;
+        let failure = arena.run_on_mount(&script, SUITE_DEADLINE + OPERATION_DEADLINE * count)?;
+        done += match failure.is_empty() {
+            true => count,
+            false => empty_allocation(&failure).with_context(|| format!("fsx {failure}"))?,
+        };
     }
     Ok(format!("{name}: {operations} operations"))
+}
+
+/// The number of the operation at which fsx ended, if that was the allocation of no bytes. POSIX refuses that on every file system,
+/// and fsx 0.3.2 gives up then.
+fn empty_allocation(log: &str) -> Option<u32> {
+    let last = log.lines().last()?.strip_prefix("[ERROR fsx]")?;
+    match Vec::from_iter(last.split_whitespace())[..] {
+        [number, "POSIX_FALLOCATE", .., "0x0", "bytes)"] => number.parse().ok(),
+        _ => None,
+    }
 }
