@@ -14,11 +14,12 @@ use consensus::state::{Command, MemberKind, ServerId};
 
 use crate::listener::DialError;
 use crate::member::Member;
-use crate::security::{Known, Security, SecurityError, Validity};
+use crate::security::{Known, Security, SecurityError};
 
-/// The daemon checks the clock at least this often, because the clock may be set and the machine may sleep.
-const LOOK_EVERY: Duration = Duration::from_secs(3600);
-/// Least pause between two attempts.
+/// The daemon reads the clock this often. A certificate that it signed under a wrong clock keeps it out from the moment when the clock is
+/// set right.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// The pause after an attempt that failed.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// How long the daemon tries to report a new certificate to the cluster.
 const NOTE_DEADLINE: Duration = Duration::from_secs(10);
@@ -56,26 +57,18 @@ pub async fn keep_renewed(member: Arc<Member>, security: Arc<Security>) {
     let mut applied = member.consensus.watch();
     loop {
         let now = SystemTime::now();
+        let mut pause = LOOK_EVERY;
         if security.validity().is_due(now)
             && let Err(error) = renew(&member, &security, "it was time").await
         {
             warn(&security, &error, now);
+            pause = RETRY_AFTER;
         }
-        let pause = pause(security.validity(), SystemTime::now());
         let stopped = applied.wait_for(|_| false);
         if tokio::time::timeout(pause, stopped).await.is_ok() {
             return;
         }
     }
-}
-
-/// The pause until the next check. Never shorter than a minute, so that a wrong clock cannot keep the daemon busy.
-fn pause(validity: Validity, now: SystemTime) -> Duration {
-    if validity.is_due(now) {
-        return RETRY_AFTER;
-    }
-    let left = validity.renew_at().duration_since(now).unwrap_or_default();
-    left.clamp(RETRY_AFTER, LOOK_EVERY)
 }
 
 fn warn(security: &Security, error: &RenewalError, now: SystemTime) {
@@ -198,27 +191,26 @@ async fn ask(member: &Member, server: &Known, request: &str) -> Result<String, R
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::security::Validity;
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
     #[test]
-    fn regression_a_wrong_clock_renews_and_is_never_busy() {
+    fn regression_a_wrong_clock_renews() {
         let from = SystemTime::UNIX_EPOCH + 1000 * DAY;
         let validity = Validity {
             from,
             until: from + 90 * DAY,
         };
         let table = [
-            (from - 400 * DAY, true, RETRY_AFTER),
-            (from, false, LOOK_EVERY),
-            (from + 60 * DAY - RETRY_AFTER * 2, false, RETRY_AFTER * 2),
-            (from + 60 * DAY - RETRY_AFTER / 2, false, RETRY_AFTER),
-            (from + 60 * DAY, true, RETRY_AFTER),
-            (from + 400 * DAY, true, RETRY_AFTER),
+            (from - 400 * DAY, true),
+            (from, false),
+            (from + 60 * DAY - RETRY_AFTER, false),
+            (from + 60 * DAY, true),
+            (from + 400 * DAY, true),
         ];
-        for (now, is_due, expected) in table {
+        for (now, is_due) in table {
             assert_eq!(validity.is_due(now), is_due, "{now:?}");
-            assert_eq!(pause(validity, now), expected, "{now:?}");
         }
     }
 }

@@ -35,10 +35,11 @@ pub(crate) enum Unusable {
     Expired,
 }
 
-/// True when the cluster has made the certificate, and it lacks one of the `names` or ends soon.
+/// True when the cluster has made the certificate, and it lacks one of the `names`, ends soon, or was made under a clock that was ahead.
 pub(crate) fn is_due(kept: &KeptCertificate, names: &BTreeSet<String>, now_unix_ms: u64) -> bool {
     let left = Duration::from_millis(kept.until_unix_ms.saturating_sub(now_unix_ms));
-    !kept.is_own && (left < RENEWED_BEFORE || names.iter().any(|name| !kept.names.contains(name)))
+    let is_untimely = left < RENEWED_BEFORE || left > VALID + days(1);
+    !kept.is_own && (is_untimely || names.iter().any(|name| !kept.names.contains(name)))
 }
 
 /// Makes a certificate for these names and addresses, and an issuer if there is none.
@@ -181,6 +182,7 @@ mod tests {
         let first = issued();
         assert!(!is_due(&first, &names("s1"), NOW + 334 * DAY));
         assert!(is_due(&first, &names("s1"), NOW + 336 * DAY));
+        assert!(is_due(&first, &names("s1"), NOW - 2 * DAY));
         assert!(is_due(&first, &names("s1 s2"), NOW));
         let mut second = first.clone();
         issue(&mut second, &names("s1 s2"), NOW).unwrap();
