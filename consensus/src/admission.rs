@@ -1,13 +1,13 @@
 //! Lets this member take part, or not yet. A member that may have forgotten what it acknowledged answers no call and makes none before it
-//! has heard what the others remember of it (R12).
-
-use std::sync::atomic::{AtomicBool, Ordering};
+//! has heard what the others remember of it (R12). Nor does it send heartbeats, which would end the leases of its original if it is a clone
+//! (R19).
 
 use thiserror::Error;
+use tokio::sync::watch;
 
 /// Closed at the start; opened once.
 #[derive(Debug)]
-pub(crate) struct Admission(AtomicBool);
+pub(crate) struct Admission(watch::Sender<bool>);
 
 /// The error for other members, and for Raft, until then.
 #[derive(Debug, Error)]
@@ -16,15 +16,20 @@ pub(crate) struct NotAdmitted;
 
 impl Admission {
     pub(crate) fn new(is_admitted: bool) -> Admission {
-        Admission(AtomicBool::new(is_admitted))
+        Admission(watch::Sender::new(is_admitted))
     }
 
     pub(crate) fn open(&self) {
-        self.0.store(true, Ordering::SeqCst);
+        self.0.send_replace(true);
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        self.0.load(Ordering::SeqCst)
+        *self.0.borrow()
+    }
+
+    pub(crate) async fn opened(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.0.subscribe().wait_for(|is_open| *is_open).await;
     }
 
     /// # Errors

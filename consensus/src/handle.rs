@@ -21,7 +21,7 @@ use tonic::service::Routes;
 
 use crate::admission::Admission;
 use crate::heard::Heard;
-use crate::liveness::Timing;
+use crate::liveness::{Sighting, Timing};
 use crate::liveness_shell::{
     Beats, HeartbeatService, Lease, Liveness, LivenessThread, Pulse, declare,
 };
@@ -71,7 +71,8 @@ pub struct Options {
     pub lease_ms: u64,
     /// How far the log of this member reached, as other members remember it ([`Consensus::remembered`]); zero when none does.
     pub remembered: LogPosition,
-    /// True when this member may take part at once. Otherwise it does not vote, append or grant leases before [`Consensus::admit`].
+    /// True when this member may take part at once. Otherwise it does not vote, append, grant leases or send heartbeats before
+    /// [`Consensus::admit`].
     pub is_admitted: bool,
 }
 
@@ -261,6 +262,7 @@ impl Consensus {
             durable: durable.clone(),
             heard: heard.clone(),
             liveness: liveness.clone(),
+            admission: admission.clone(),
         };
         let (thread, actions) = LivenessThread::start(beats).map_err(StartError::Thread)?;
         let silence = Duration::from_nanos(timing.lease_ns / 2);
@@ -402,6 +404,18 @@ impl Consensus {
     /// The end of the log that `server` has reported since this member started, in any of its runs; zero when it was not heard.
     pub fn remembered(&self, server: ServerId) -> LogPosition {
         self.inner.heard.durable(server)
+    }
+
+    /// What this member knows of the daemon of `server`, for one that starts there (R19).
+    pub fn sighting(&self, server: ServerId) -> Sighting {
+        self.inner.liveness.sighting(server)
+    }
+
+    /// Returns a voter that knows another machine under the number of this member, as soon as one says so (R19).
+    pub async fn superseded(&self) -> ServerId {
+        let mut said = self.inner.liveness.superseded.subscribe();
+        let voter = said.wait_for(Option::is_some).await.ok().and_then(|by| *by);
+        voter.expect("the sender lives as long as this handle")
     }
 
     /// The services that other members call. Each request must carry a [`crate::Peer`] extension.

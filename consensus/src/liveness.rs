@@ -5,6 +5,7 @@
 //! granted can last. Both sides count with `CLOCK_BOOTTIME` of their own machine. Only the rates of the clocks matter, with a margin of 1
 //! %.
 
+mod clones;
 mod heartbeat;
 mod lease;
 mod settling;
@@ -14,6 +15,7 @@ mod watcher;
 #[cfg(test)]
 mod tests;
 
+pub use clones::{CloneCheck, CloneVerdict, RunTime, Sighting};
 pub use heartbeat::{Heartbeat, HeartbeatVerdict, NoGrant};
 pub use lease::LeaseHolder;
 pub use time::{BootTime, Timing};

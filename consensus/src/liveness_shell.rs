@@ -28,7 +28,8 @@ pub use pulses::Pulse;
 use crate::clock;
 use crate::heard::Heard;
 use crate::liveness::{
-    BootTime, Heartbeat, HeartbeatVerdict, LeaseHolder, Timing, Watcher, WatcherAction,
+    BootTime, Heartbeat, HeartbeatVerdict, LeaseHolder, RunTime, Sighting, Timing, Watcher,
+    WatcherAction,
 };
 use crate::raft::machine::Applied;
 use crate::state::{ClusterState, Incarnation, ServerId};
@@ -42,6 +43,8 @@ pub(crate) struct Liveness {
     heard: Arc<Heard>,
     cores: Mutex<Cores>,
     pub(crate) pulses: pulses::Pulses,
+    /// A voter that knows another machine under the number of this member.
+    pub(crate) superseded: watch::Sender<Option<ServerId>>,
 }
 
 struct Cores {
@@ -73,18 +76,30 @@ impl Liveness {
                 heard,
                 cores: Mutex::new(cores),
                 pulses: pulses::Pulses::default(),
+                superseded: watch::Sender::default(),
             }),
             lease,
         )
     }
 
     /// A voter's answer to a heartbeat. The watcher first takes over the applied state, because a grant must not be older than the record.
-    pub(crate) fn on_heartbeat(&self, heartbeat: &Heartbeat) -> HeartbeatVerdict {
+    pub(crate) fn on_heartbeat(&self, heartbeat: &Heartbeat) -> (HeartbeatVerdict, RunTime) {
         let mut cores = self.cores.lock();
         cores.catch_up(&self.applied);
         let now = clock::now();
         self.heard.note(heartbeat.from, heartbeat.lan, now);
-        cores.watcher.on_heartbeat(heartbeat, now)
+        let verdict = cores.watcher.on_heartbeat(heartbeat, now);
+        (verdict, cores.watcher.committed_run(heartbeat.from))
+    }
+
+    pub(crate) fn sighting(&self, server: ServerId) -> Sighting {
+        let mut cores = self.cores.lock();
+        cores.catch_up(&self.applied);
+        cores.watcher.sighting(server, clock::now())
+    }
+
+    pub(crate) fn on_superseded(&self, voter: ServerId) {
+        self.superseded.send_replace(Some(voter));
     }
 
     /// Notes that `voter` answered the heartbeat sent at `sent`, and granted `lease_ns` or nothing.

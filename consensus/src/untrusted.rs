@@ -198,6 +198,7 @@ fn answer() -> proto::HeartbeatAnswer {
     proto::HeartbeatAnswer {
         sent_at: 123_456_789_012,
         lease_ns: 1_500_000_000,
+        ..proto::HeartbeatAnswer::default()
     }
 }
 

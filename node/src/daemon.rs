@@ -1,8 +1,10 @@
 //! The daemon: idle until it belongs to a cluster, then a member with one agent per module.
 
+mod clones;
 mod leftovers;
 mod own_record;
 mod participation;
+pub(crate) mod renumbering;
 mod retry;
 
 use consensus::state::command::InitCluster;
@@ -27,14 +29,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tonic::service::Routes;
 
 use self::leftovers::{end_processes, remove_filters, take_lock};
-use self::participation::check_run;
+use self::participation::{Arrival, check_run};
 use crate::agent::open_addition::replace_durably;
 use crate::agent::{self, AgentHandle, AskServer, Request};
 use crate::leaving;
 use crate::listener::{ControlSocket, Listener, ListenerError, MemberDialer, MirrorConnection};
 use crate::member::Member;
 use crate::paths::{self, Paths};
-use crate::recall::{Recalled, recall};
+use crate::recall::recall;
 use crate::renewal::{keep_renewed, renew_alone};
 use crate::security::{Identity, Security};
 use crate::shell::addresses::{pin_neighbours, remove_leftovers};
@@ -92,6 +94,8 @@ pub struct Daemon {
     stopping: watch::Sender<bool>,
     /// Why this server takes no part although it has an identity.
     unfit: ArcSwapOption<String>,
+    /// The addresses that an operator has given this member while it had none of its own.
+    renumbered: Mutex<Vec<SocketAddr>>,
     /// This server is leaving its cluster. When everything has ended, it sets the state of that cluster aside.
     is_leaving_cluster: AtomicBool,
     /// An operator asked this server to leave, so it is no surprise when the others say that it is removed.
@@ -181,6 +185,7 @@ impl Daemon {
             agents: Mutex::new(BTreeMap::new()),
             stopping: watch::Sender::new(false),
             unfit: ArcSwapOption::empty(),
+            renumbered: Mutex::default(),
             is_leaving_cluster: AtomicBool::new(false),
             asked_to_leave: AtomicBool::new(false),
             out: watch::Sender::new(false),
@@ -351,9 +356,8 @@ impl Daemon {
             format!("note this start in {}", state.display())
         })?;
         renew_alone(&security, ServerId(identity.server_id), SystemTime::now());
-        let Recalled {
-            memories, answered, ..
-        } = recall(&dialer, &identity.known).await;
+        let recalled = recall(&dialer, &identity.known).await;
+        let memories = recalled.memories;
         check_run(memories, incarnation)?;
         let enrolled = self.paths.identity().join("enrolled");
         let is_new = !enrolled.exists();
@@ -389,24 +393,28 @@ impl Daemon {
             incarnation,
             self.watchdog.clone(),
         ));
-        let (listens_at, how) = match self.begin(&member, &security, &enrolled, author).await {
-            Ok(begun) => begun,
-            Err(error) => {
-                // Close the log, because the next attempt must be able to open it.
-                member.consensus.clone().shutdown().await;
-                return Err(error);
-            }
-        };
+        let (listens_at, how_started) =
+            match self.begin(&member, &security, &enrolled, author).await {
+                Ok(begun) => begun,
+                Err(error) => {
+                    // Close the log, because the next attempt must be able to open it.
+                    member.consensus.clone().shutdown().await;
+                    return Err(error);
+                }
+            };
         self.member.store(Some(Arc::clone(&member)));
         self.has_joined.send_replace(true);
-        tokio::spawn(Arc::clone(self).take_part(Arc::clone(&member), answered, how));
+        let arrival = Arrival {
+            recalled,
+            is_new,
+            how_started,
+        };
+        tokio::spawn(Arc::clone(self).take_part(Arc::clone(&member), arrival));
+        tokio::spawn(Arc::clone(self).end_when_superseded(Arc::clone(&member)));
         tokio::spawn(end_when_failed(Arc::clone(self), member.consensus.clone()));
         tokio::spawn(Arc::clone(self).end_when_removed(Arc::clone(&member)));
         tokio::spawn(keep_renewed(Arc::clone(&member), Arc::clone(&security)));
         tokio::spawn(Arc::clone(self).follow_own_record(Arc::clone(&member), security, listens_at));
-        if member.identity.kind == MemberKind::Server {
-            tokio::spawn(Arc::clone(self).run_agents(Arc::clone(&member)));
-        }
         tracing::info!(server = %member.identity.server, id = member.id().0, "member of cluster {}", member.identity.cluster);
         Ok(member)
     }

@@ -5,13 +5,14 @@
 //! decide nothing without it. Every member answers as soon as it listens, even when it has just started and remembers little, so that all
 //! can start after a blackout. A member that cannot be reached, or does not know the asker, has not answered.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use api::peer::v1::RecallRequest;
 use api::peer::v1::peer_client::PeerClient;
 use consensus::LogPosition;
+use consensus::liveness::{BootTime, RunTime, Sighting};
 use consensus::state::{Incarnation, ServerId};
 use futures_util::future::join_all;
 use tonic::Code;
@@ -38,8 +39,8 @@ pub(crate) struct Memories {
 pub(crate) struct Recalled {
     /// The newest memories of all members that answered.
     pub(crate) memories: Memories,
-    /// The members that answered, whatever they remember.
-    pub(crate) answered: BTreeSet<ServerId>,
+    /// The members that answered, and what each of them hears of a daemon under the number of this member.
+    pub(crate) answered: BTreeMap<ServerId, Sighting>,
     /// The addresses at which they look for this member, in the order of the LANs; empty when none says.
     pub(crate) found_at: Vec<SocketAddr>,
 }
@@ -68,15 +69,30 @@ impl Memories {
 
 /// Asks all members at once.
 pub(crate) async fn recall(dialer: &MemberDialer, others: &[Known]) -> Recalled {
+    recall_moved(dialer, others, &[]).await
+}
+
+/// As `recall`, and tells them to look for this member at `moved_to` as well.
+pub(crate) async fn recall_moved(
+    dialer: &MemberDialer,
+    others: &[Known],
+    moved_to: &[SocketAddr],
+) -> Recalled {
     let asked = others.iter().map(|other| async move {
         let server = ServerId(other.id);
-        let answer = tokio::time::timeout(ANSWER_MAX, ask(dialer, server, &other.addresses)).await;
-        Some((server, answer.ok()??))
+        let request = RecallRequest {
+            moved_to: moved_to.iter().map(ToString::to_string).collect(),
+        };
+        let answer = ask(dialer, server, &other.addresses, request);
+        Some((
+            server,
+            tokio::time::timeout(ANSWER_MAX, answer).await.ok()??,
+        ))
     });
     let mut recalled = Recalled::default();
-    for (server, (memories, found_at)) in join_all(asked).await.into_iter().flatten() {
+    for (server, (memories, sighting, found_at)) in join_all(asked).await.into_iter().flatten() {
         recalled.memories = recalled.memories.and(memories);
-        recalled.answered.insert(server);
+        recalled.answered.insert(server, sighting);
         if recalled.found_at.is_empty() {
             recalled.found_at = found_at;
         }
@@ -88,9 +104,10 @@ async fn ask(
     dialer: &MemberDialer,
     server: ServerId,
     addresses: &[SocketAddr],
-) -> Option<(Memories, Vec<SocketAddr>)> {
+    request: RecallRequest,
+) -> Option<(Memories, Sighting, Vec<SocketAddr>)> {
     let channel = dialer.channel(server, addresses).await.ok()?;
-    match PeerClient::new(channel).recall(RecallRequest {}).await {
+    match PeerClient::new(channel).recall(request).await {
         Ok(reply) => {
             let reply = reply.into_inner();
             let memories = Memories {
@@ -101,15 +118,22 @@ async fn ask(
                 },
                 is_removed: false,
             };
+            let sighting = Sighting {
+                newest: RunTime {
+                    run: Incarnation(reply.heard_incarnation),
+                    at: BootTime(reply.heard_sent_at),
+                },
+                may_live: reply.may_live,
+            };
             let found_at = reply.addresses.iter().filter_map(|at| at.parse().ok());
-            Some((memories, found_at.collect()))
+            Some((memories, sighting, found_at.collect()))
         }
         Err(status) if status.code() == Code::NotFound => {
             let memories = Memories {
                 is_removed: true,
                 ..Memories::default()
             };
-            Some((memories, Vec::new()))
+            Some((memories, Sighting::default(), Vec::new()))
         }
         Err(status) => {
             tracing::debug!(%server, %status, "it does not say what it remembers");

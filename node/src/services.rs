@@ -41,6 +41,7 @@ mod preflight;
 mod progress;
 mod reach;
 mod refusal;
+mod renumbering;
 mod state;
 mod stopping;
 #[cfg(test)]

@@ -63,8 +63,22 @@ impl Cluster {
     ///
     /// # Errors
     /// As `form`.
-    pub fn form_with(mut lab: Lab, profile: Profile) -> anyhow::Result<Cluster> {
+    pub fn form_with(lab: Lab, profile: Profile) -> anyhow::Result<Cluster> {
         let nodes = lab.topology().nodes.clone();
+        Cluster::form_of(lab, nodes, profile)
+    }
+
+    /// As `form`, but the machine `spare` runs no daemon.
+    ///
+    /// # Errors
+    /// As `form`.
+    pub fn form_without(lab: Lab, spare: &str) -> anyhow::Result<Cluster> {
+        let mut nodes = lab.topology().nodes.clone();
+        nodes.retain(|node| node.name != spare);
+        Cluster::form_of(lab, nodes, Profile::default())
+    }
+
+    fn form_of(mut lab: Lab, nodes: Vec<Node>, profile: Profile) -> anyhow::Result<Cluster> {
         for node in &nodes {
             lab.start_daemon(&node.name)?;
         }

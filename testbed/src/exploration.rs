@@ -144,6 +144,7 @@ pub fn case_for(bug: Bug, states_max: usize) -> Option<ExplorationCase> {
         Bug::LeaseLongerThanWaited
         | Bug::WholeCopyDropped
         | Bug::NumberReused
+        | Bug::StartTrusted
         | Bug::ClockInApply
         | Bug::VoteWithoutQuorum
         | Bug::CommitWithoutQuorum => return None,

@@ -36,6 +36,7 @@ mod random;
 mod rules;
 mod tenure;
 mod trace;
+mod twin;
 mod world;
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Leases and declarations at given times. The unit of time in these tests is the millisecond.
 
+mod clones;
 mod hearts;
 mod lease;
 mod skew;

@@ -6,6 +6,7 @@ use std::fmt;
 
 use crate::state::{ClusterState, Command, Incarnation, MemberName, Round, ServerId};
 
+use super::clones::{RunTime, Sighting};
 use super::heartbeat::{Heartbeat, HeartbeatVerdict, NoGrant};
 use super::settling::Settling;
 use super::time::{BootTime, Timing};
@@ -112,6 +113,7 @@ pub struct Watcher {
     is_known: bool,
     is_voter: bool,
     my_name: Option<MemberName>,
+    started: BootTime,
     last_look: BootTime,
     settling: Settling,
     watched: BTreeMap<ServerId, Watched>,
@@ -153,6 +155,15 @@ struct Newest {
     received: BootTime,
 }
 
+impl Newest {
+    fn sent_in_run(self) -> RunTime {
+        RunTime {
+            run: self.incarnation,
+            at: self.sent,
+        }
+    }
+}
+
 /// ```text
 ///            silent for longer than a lease
 ///   Alive ------------------------------------> Declared(round)
@@ -177,6 +188,7 @@ impl Watcher {
             is_known: false,
             is_voter: false,
             my_name: None,
+            started: now,
             last_look: now,
             settling: Settling::default(),
             watched: BTreeMap::new(),
@@ -301,6 +313,32 @@ impl Watcher {
     fn count_as_heard(&mut self, now: BootTime) {
         for watched in self.watched.values_mut() {
             watched.since = now;
+        }
+    }
+
+    /// What this member tells a daemon of `server` that starts (R19). It counts with the lease of the profile, which also outlasts a
+    /// virtual address.
+    #[must_use]
+    pub fn sighting(&self, server: ServerId, now: BootTime) -> Sighting {
+        let heard = self.watched.get(&server).and_then(|watched| watched.newest);
+        let last = heard.map_or(self.started, |newest| newest.received);
+        let sent = heard.map(Newest::sent_in_run).unwrap_or_default();
+        Sighting {
+            newest: sent.max(self.committed_run(server)),
+            may_live: now.ns_since(last) <= self.profile.declare_after_ns(),
+        }
+    }
+
+    /// The run of `server` whose start is applied here, and when its newest heartbeat was sent.
+    #[must_use]
+    pub fn committed_run(&self, server: ServerId) -> RunTime {
+        let Some(watched) = self.watched.get(&server) else {
+            return RunTime::default();
+        };
+        let of_run = watched.newest.filter(|n| n.incarnation == watched.run);
+        RunTime {
+            run: watched.run,
+            at: of_run.map(|newest| newest.sent).unwrap_or_default(),
         }
     }
 

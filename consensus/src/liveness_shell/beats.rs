@@ -14,9 +14,10 @@ use tonic::{Code, Streaming};
 use tracing::debug;
 
 use super::Liveness;
+use crate::admission::Admission;
 use crate::clock;
 use crate::heard::Heard;
-use crate::liveness::{BootTime, Timing};
+use crate::liveness::{BootTime, RunTime, Timing};
 use crate::position::LogPosition;
 use crate::proto::heartbeats_client::HeartbeatsClient;
 use crate::proto::{Heartbeat, HeartbeatAnswer};
@@ -52,6 +53,7 @@ pub(crate) struct Beats {
     pub(crate) durable: Arc<Mutex<LogPosition>>,
     pub(crate) heard: Arc<Heard>,
     pub(crate) liveness: Arc<Liveness>,
+    pub(crate) admission: Arc<Admission>,
 }
 
 /// The destination of a heartbeat.
@@ -69,6 +71,7 @@ impl Beats {
 
     /// Sends until it is dropped; the links end with it.
     pub(crate) async fn run(self) {
+        self.admission.opened().await;
         let (sender, beat) = watch::channel(Beat::default());
         let mut links = HeartbeatLinks::default();
         loop {
@@ -231,7 +234,8 @@ impl HeartbeatLink {
         loop {
             tokio::select! {
                 answer = answers.message() => match answer {
-                    Ok(Some(HeartbeatAnswer { sent_at, lease_ns })) => {
+                    Ok(Some(HeartbeatAnswer { sent_at, lease_ns, known_incarnation, known_sent_at })) => {
+                        self.check_known(RunTime { run: Incarnation(known_incarnation), at: BootTime(known_sent_at) });
                         silent_from = Instant::now() + self.silence_max();
                         let lease_ns = (lease_ns > 0).then_some(lease_ns);
                         self.liveness.on_answer(self.target.voter, self.target.lan, BootTime(sent_at), lease_ns);
@@ -251,6 +255,16 @@ impl HeartbeatLink {
                 }
                 () = sleep_until(silent_from) => return,
             }
+        }
+    }
+
+    fn check_known(&self, known: RunTime) {
+        let own = RunTime {
+            run: self.incarnation,
+            at: clock::now(),
+        };
+        if own.is_superseded_by(known) {
+            self.liveness.on_superseded(self.target.voter);
         }
     }
 

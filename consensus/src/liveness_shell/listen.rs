@@ -42,7 +42,7 @@ impl HeartbeatService {
             index: message.durable,
         };
         self.heard.note_durable(from, durable);
-        let verdict = self.liveness.on_heartbeat(&liveness::Heartbeat {
+        let (verdict, known) = self.liveness.on_heartbeat(&liveness::Heartbeat {
             from,
             incarnation: Incarnation(message.incarnation),
             sent: BootTime(message.sent_at),
@@ -54,6 +54,8 @@ impl HeartbeatService {
         Ok(HeartbeatAnswer {
             sent_at: message.sent_at,
             lease_ns: lease_ns.unwrap_or(0),
+            known_incarnation: known.run.0,
+            known_sent_at: known.at.0,
         })
     }
 }

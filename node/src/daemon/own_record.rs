@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Daemon;
-use super::participation::others_of;
+use super::participation::{others_known, others_of};
 use crate::listener::{MemberDialer, is_here};
 use crate::member::Member;
 use crate::recall::recall;
@@ -37,6 +37,12 @@ impl Daemon {
             let state = Arc::clone(&applied.borrow_and_update().state);
             let before = identity.clone();
             let mut is_behind = false;
+            member.dialer.forget_moves(|peer, addresses| {
+                let record = state.members.get(&peer);
+                record.is_none_or(|record| record.addresses == addresses)
+            });
+            // `renumber` listens at the addresses that it is given.
+            listens_at.extend(self.renumbered.lock().iter().copied());
             if let Some(record) = state.members.get(&member.id()) {
                 identity.server = record.name.clone();
                 let wanted = [record.addresses.as_slice(), &identity.addresses].concat();
@@ -111,12 +117,7 @@ impl Daemon {
             if let Ok(heard) = tokio::time::timeout(ADDRESS_RETRY, heard).await {
                 return heard.is_ok();
             }
-            let state = member.state();
-            let others = match state.members.is_empty() {
-                true => member.identity.known.clone(),
-                false => others_of(&state, member.id()),
-            };
-            let found_at = recall(&dialer, &others).await.found_at;
+            let found_at = recall(&dialer, &others_known(member)).await.found_at;
             let is_new = |address: &SocketAddr| !listens_at.contains(address) && is_here(*address);
             let missing: Vec<SocketAddr> = found_at.iter().copied().filter(is_new).collect();
             if missing.is_empty() {

@@ -9,16 +9,27 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use consensus::OpenError;
-use consensus::state::{ClusterState, Incarnation, ServerId};
+use consensus::state::{ClusterState, Incarnation, MemberKind, ServerId};
 
+use super::clones::{CloneGuard, note_run, superseded};
 use super::{Daemon, StartError};
 use crate::agent::open_addition::replace_durably;
 use crate::member::Member;
-use crate::recall::{Memories, is_enough, recall};
+use crate::recall::{Memories, Recalled, is_enough, recall};
 use crate::security::{Identity, Known};
 
 /// Pause before this member asks the others again what they remember of it.
 const RECALL_AGAIN: Duration = Duration::from_millis(200);
+
+/// What a daemon knows when it has begun to listen.
+pub(super) struct Arrival {
+    /// The first answers of the others.
+    pub(super) recalled: Recalled,
+    /// It has just got its identity.
+    pub(super) is_new: bool,
+    /// The evidence for its start.
+    pub(super) how_started: String,
+}
 
 impl Daemon {
     /// Becomes a member again after a restart. A member that must not take part stays up, so that it can show the reason and accept the
@@ -89,51 +100,59 @@ impl Daemon {
         self.asked_to_leave.store(is_asked, Ordering::SeqCst);
     }
 
-    /// Takes part once enough other members have said what they remember of this one, then reports the start (R12). Its own disk may be an
-    /// old copy. So until then it does not vote, append or grant leases, and it uses no run number that could have been used before.
-    pub(super) async fn take_part(
-        self: Arc<Self>,
-        member: Arc<Member>,
-        mut answered: BTreeSet<ServerId>,
-        how_started: String,
-    ) {
-        let me = member.id();
-        let mut is_told = false;
+    /// Takes part once enough other members have said what they remember of this one (R12) and none knows of another run (R19), then
+    /// reports the start. Its own disk may be an old copy, or a clone. So until then it does not vote, append, grant leases or send
+    /// heartbeats. Modules start as soon as nothing speaks of a clone, because the only whole copy needs no majority (R6).
+    pub(super) async fn take_part(self: Arc<Self>, member: Arc<Member>, arrival: Arrival) {
+        let Arrival {
+            mut recalled,
+            is_new,
+            how_started,
+        } = arrival;
+        let mut guard = CloneGuard::new(&member, is_new);
+        let mut answered = BTreeSet::new();
+        let mut agents_wait = member.identity.kind == MemberKind::Server;
+        let mut told = None;
         loop {
-            let state = member.state();
-            let (others, voters) = match state.members.is_empty() {
-                // The log is still being read.
-                true => {
-                    let known = member.identity.known.clone();
-                    let all = known.iter().map(|other| ServerId(other.id));
-                    let all = all.chain([me]).collect();
-                    (known, all)
+            answered.extend(recalled.answered.keys());
+            let waits_for = match guard.judge(&member, &recalled).await {
+                Err(why) => return self.end_restored(&member, why).await,
+                Ok(Some(doubt)) => doubt,
+                Ok(None) => {
+                    if std::mem::take(&mut agents_wait) {
+                        tokio::spawn(Arc::clone(&self).run_agents(Arc::clone(&member)));
+                    }
+                    if is_enough(&voters_known(&member), member.id(), &answered) {
+                        break;
+                    }
+                    "a majority has said what it remembers of this member"
                 }
-                false => (others_of(&state, me), state.voters()),
             };
-            if is_enough(&voters, me, &answered) {
-                break;
-            }
-            if !is_told {
-                is_told = true;
-                tracing::info!(
-                    "waiting until a majority has said what it remembers of this member"
-                );
+            if told.replace(waits_for) != Some(waits_for) {
+                tracing::info!("waiting until {waits_for}");
             }
             tokio::time::sleep(RECALL_AGAIN).await;
-            let recalled = recall(&member.dialer, &others).await;
+            recalled = recall(&member.dialer, &others_known(&member)).await;
             if let Err(error) = check_memories(&member, recalled.memories) {
                 return self.end_restored(&member, error.to_string()).await;
             }
-            answered.extend(recalled.answered);
         }
+        note_run(&member);
         member.consensus.admit();
         if let Err(rejection) = member.announce_start(how_started).await {
             self.end_restored(&member, rejection.to_string()).await;
         }
     }
 
-    /// Leaves Raft at once, because this member may have acknowledged entries that it has forgotten.
+    /// Fences everything once it is known that another machine has taken the place of this run (R19).
+    pub(super) async fn end_when_superseded(self: Arc<Self>, member: Arc<Member>) {
+        let why = superseded(&member).await;
+        if self.unfit().is_none() {
+            self.end_restored(&member, why).await;
+        }
+    }
+
+    /// Leaves Raft at once, because this member may have acknowledged entries that it has forgotten, or shares its vote with another machine.
     async fn end_restored(&self, member: &Member, why: String) {
         self.declare_unfit(member, Parting::Unwanted { why });
         self.out.send_replace(true);
@@ -218,6 +237,25 @@ fn check_memories(member: &Member, memories: Memories) -> anyhow::Result<()> {
         return Err(consensus::StartError::Restored { found, remembered }.into());
     }
     Ok(())
+}
+
+/// The other members. While the log is still being read, these are the ones that the last run knew.
+pub(super) fn others_known(member: &Member) -> Vec<Known> {
+    let state = member.state();
+    match state.members.is_empty() {
+        true => member.identity.known.clone(),
+        false => others_of(&state, member.id()),
+    }
+}
+
+/// The voters. While the log is still being read, every member counts as one.
+fn voters_known(member: &Member) -> BTreeSet<ServerId> {
+    let state = member.state();
+    if !state.members.is_empty() {
+        return state.voters();
+    }
+    let others = member.identity.known.iter().map(|other| ServerId(other.id));
+    others.chain([member.id()]).collect()
 }
 
 /// The members other than `me`, with their addresses.

@@ -1,5 +1,6 @@
 //! Connections to other members; each one is verified to reach the right member.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, TcpStream as BlockingStream};
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use async_trait::async_trait;
 use consensus::state::ServerId;
 use consensus::{BoxStream, Dialer};
 use futures_util::StreamExt as _;
+use futures_util::future::select_ok;
 use futures_util::stream::FuturesUnordered;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -41,6 +43,8 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 pub struct MemberDialer {
     security: Arc<Security>,
     own: Arc<ArcSwap<Vec<SocketAddr>>>,
+    /// New addresses of members that the cluster state does not have yet.
+    moved: Arc<Mutex<BTreeMap<ServerId, Vec<SocketAddr>>>>,
 }
 
 impl MemberDialer {
@@ -50,12 +54,31 @@ impl MemberDialer {
         MemberDialer {
             security,
             own: Arc::new(ArcSwap::from_pointee(own)),
+            moved: Arc::default(),
         }
     }
 
     /// Dials from other addresses from now on.
     pub fn set_own(&self, own: Vec<SocketAddr>) {
         self.own.store(Arc::new(own));
+    }
+
+    /// The addresses that it dials from.
+    #[must_use]
+    pub fn own(&self) -> Vec<SocketAddr> {
+        self.own.load().to_vec()
+    }
+
+    /// Looks for `peer` at these addresses as well as at those that callers name.
+    pub fn also_try(&self, peer: ServerId, addresses: Vec<SocketAddr>) {
+        self.moved.lock().insert(peer, addresses);
+    }
+
+    /// Ends `also_try` for the members whose addresses `are_recorded`.
+    pub fn forget_moves(&self, are_recorded: impl Fn(ServerId, &[SocketAddr]) -> bool) {
+        self.moved
+            .lock()
+            .retain(|peer, addresses| !are_recorded(*peer, addresses));
     }
 
     /// Opens the stream of a mirror to `peer`, over the LAN that answers first; `preferred_lan` has a head start.
@@ -91,6 +114,7 @@ impl MemberDialer {
         let dialer = MemberDialer {
             security: Arc::clone(&self.security),
             own: Arc::clone(&self.own),
+            moved: Arc::clone(&self.moved),
         };
         let (dialer, known) = (Arc::new(dialer), Arc::new(addresses.to_vec()));
         over(first, move || {
@@ -127,6 +151,26 @@ impl MemberDialer {
     }
 
     async fn dial_one(
+        &self,
+        peer: ServerId,
+        lan: usize,
+        address: SocketAddr,
+        protocol: &[u8],
+    ) -> Result<TlsStream<TcpStream>, DialError> {
+        let moved = self
+            .moved
+            .lock()
+            .get(&peer)
+            .and_then(|to| to.get(lan).or(to.first()).copied());
+        let dial = |address| Box::pin(self.dial_at(peer, lan, address, protocol));
+        let both = [address]
+            .into_iter()
+            .chain(moved.filter(|to| *to != address));
+        let (stream, _slower) = select_ok(both.map(dial)).await?;
+        Ok(stream)
+    }
+
+    async fn dial_at(
         &self,
         peer: ServerId,
         lan: usize,

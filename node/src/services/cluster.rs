@@ -26,6 +26,7 @@ use super::refusal::{Refusal, chain};
 use super::{joining, members, planning};
 use crate::core::voter_change::{OpenChange, advice, not_voting_yet};
 use crate::daemon::Daemon;
+use crate::daemon::renumbering::lost_addresses;
 use crate::member::{Member, unix_ms};
 use crate::security::JoinToken;
 
@@ -235,6 +236,7 @@ fn notices(member: &Member, status: &consensus::Status, has_quorum: bool) -> Vec
         let why = "the certificate of this member has expired, so the others refuse it; compare the clocks; if they agree, type `skcli cluster leave --alone` here and let it join again";
         notices.push(why.to_owned());
     }
+    notices.extend(lost_addresses(member));
     notices.extend(open_change(member, status));
     let voters = state.voters();
     let voting = &status.voters;

@@ -1,6 +1,7 @@
 //! Verbs that change members: leave, remove, new name or addresses, new certificate; and `module place`.
 
 use consensus::state::command::{ChangeMember, ForgetMember, PlaceCopy, RemoveMember};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -110,6 +111,15 @@ pub(super) async fn set(
 ) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = "the member was not changed";
     let member = require_member(daemon, WHAT)?;
+    let addresses = request.addresses.iter();
+    let addresses: Vec<SocketAddr> = addresses
+        .map(|address| address_of_member(WHAT, address))
+        .collect::<Result<_, _>>()?;
+    if let Some(lines) =
+        super::renumbering::set(daemon, &member, WHAT, &request, &addresses).await?
+    {
+        return Ok(ChangeReply { lines, epoch: 0 });
+    }
     let state = newest_state(&member, WHAT).await?;
     let server = member_named(&state, WHAT, &request.member)?;
     let Some(now) = state.members.get(&server) else {
@@ -119,12 +129,9 @@ pub(super) async fn set(
         "" => now.name.clone(),
         name => parse::<MemberName>(WHAT, "server name", name)?,
     };
-    let addresses = match request.addresses.as_slice() {
-        [] => now.addresses.clone(),
-        addresses => addresses
-            .iter()
-            .map(|address| address_of_member(WHAT, address))
-            .collect::<Result<_, _>>()?,
+    let addresses = match addresses.is_empty() {
+        true => now.addresses.clone(),
+        false => addresses,
     };
     let command = Command::ChangeMember(ChangeMember {
         server,

@@ -302,7 +302,16 @@ impl Peer for PeerService {
         };
         let record = state.members.get(&peer);
         let log = self.member.consensus.remembered(peer);
+        let sighting = self.member.consensus.sighting(peer);
+        let moved_to = request.get_ref().moved_to.iter().take(LANS_MAX);
+        let moved_to: Vec<SocketAddr> = moved_to.filter_map(|at| at.parse().ok()).collect();
+        if !moved_to.is_empty() {
+            self.member.dialer.also_try(peer, moved_to);
+        }
         Ok(Response::new(RecallReply {
+            may_live: sighting.may_live,
+            heard_incarnation: sighting.newest.run.0,
+            heard_sent_at: sighting.newest.at.0,
             incarnation: record.map_or(0, |record| record.incarnation.0),
             log_index: log.index,
             log_term: log.term,

@@ -56,6 +56,8 @@ pub enum Bug {
     VoteWithoutQuorum,
     /// A leader counts an entry as committed that is on its own disk alone.
     CommitWithoutQuorum,
+    /// A daemon that starts takes part although another run of its member is heard.
+    StartTrusted,
 }
 
 impl Bug {
@@ -86,6 +88,7 @@ impl Bug {
             Self::NumberReused => "R12",
             Self::ReceiptTrusted | Self::PeerUnsynced => "R16",
             Self::WholeCopyDropped => "R11",
+            Self::StartTrusted => "R19",
         }
     }
 
@@ -113,6 +116,7 @@ impl Bug {
             Self::ClockInApply => "reads the clock when it applies an entry",
             Self::VoteWithoutQuorum => "leads the log with its own vote alone",
             Self::CommitWithoutQuorum => "counts an entry on one disk as committed",
+            Self::StartTrusted => "takes a start as proof that the former run has ended",
         }
     }
 

@@ -129,6 +129,10 @@ pub(super) enum Deed {
         module: usize,
         place: Place,
     },
+    /// A clone of the member boots beside it.
+    Clone {
+        place: Place,
+    },
     /// A `wait` rule begins or ends to hold on a server.
     WaitRule {
         place: Place,
@@ -243,6 +247,17 @@ pub(super) fn draw_wait_rules(seed: u64, end: u64, plan: &mut Plan) {
         }
     }
     plan.deeds.sort_by_key(|(at, _)| *at);
+}
+
+/// Draws when a clone boots, in a fifth of the runs; also from a random source of its own.
+pub(super) fn draw_clone(seed: u64, end: u64, places: usize, plan: &mut Plan) {
+    let mut random = Random::new(seed.rotate_left(41) ^ 0xc10e);
+    if random.chance(20) {
+        let place = random.between(0, places as u64 - 1) as Place;
+        let at = random.between(SECOND, end - SECOND);
+        plan.deeds.push((at, Deed::Clone { place }));
+        plan.deeds.sort_by_key(|(at, _)| *at);
+    }
 }
 
 /// One fault on its way into the plan.

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use consensus::liveness::{
-    BootTime, Heartbeat, HeartbeatVerdict, LeaseHolder, NoGrant, Timing, Watcher,
+    BootTime, Heartbeat, HeartbeatVerdict, LeaseHolder, NoGrant, RunTime, Timing, Watcher,
 };
 use consensus::state::{ClusterState, Command, Incarnation};
 
@@ -35,6 +35,8 @@ pub(super) struct Member {
     /// On its disk.
     pub(super) durable: raft::Durable,
     pub(super) incarnation: Incarnation,
+    /// The run of a clone that took its place. The product then needs an operator; here the member starts again with a higher number.
+    pub(super) twin_run: Incarnation,
     /// Per module; empty on the witness.
     pub(super) copies: Vec<Copy>,
     /// Its store was lost: it may not come back under its number (R12).
@@ -60,6 +62,7 @@ impl Member {
             clock,
             durable: genesis.durable.clone(),
             incarnation: Incarnation(1),
+            twin_run: Incarnation(0),
             copies: vec![Copy::default(); copies],
             is_wiped: false,
             lost: raft::Durable::default(),
@@ -87,7 +90,7 @@ impl Member {
             return;
         }
         self.run += 1;
-        self.incarnation = self.incarnation.next();
+        self.incarnation = self.incarnation.max(self.twin_run).next();
         self.is_frozen = false;
         // Addresses go before the start is announced: from then on another server may lead.
         self.address_until
@@ -199,12 +202,21 @@ impl Member {
         out: &mut Outside,
     ) {
         let now = self.now(out);
+        let own = RunTime {
+            run: self.incarnation,
+            at: now,
+        };
         match message {
             Message::Beat(beat) => self.on_beat(from, beat, now, out),
+            Message::BeatAnswer { known, .. } if own.is_superseded_by(known) => {
+                self.crash(false, out);
+                self.boot(genesis, out);
+            }
             Message::BeatAnswer {
                 lan,
                 sent,
                 lease_ns,
+                ..
             } => self.on_beat_answer(from, lan, sent, lease_ns, now, genesis, out),
             Message::Raft(message) => {
                 let mut todo = Todo::default();
@@ -424,6 +436,7 @@ impl Member {
             lan: beat.lan,
             sent: beat.sent,
             lease_ns,
+            known: daemon.watcher.committed_run(id(from)),
         };
         out.send(self.place, from, beat.lan, answer);
     }

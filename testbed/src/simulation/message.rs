@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use consensus::liveness::BootTime;
+use consensus::liveness::{BootTime, RunTime};
 use consensus::state::{Epoch, Incarnation, Proposal};
 
 use super::raft;
@@ -28,6 +28,8 @@ pub(super) enum Message {
         lan: usize,
         sent: BootTime,
         lease_ns: Option<u64>,
+        /// How far the voter knows the run of the sender.
+        known: RunTime,
     },
     Raft(raft::RaftMessage),
     /// Goes to the presumed leader, which may relay it once.

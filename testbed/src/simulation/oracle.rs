@@ -30,6 +30,12 @@ pub enum Broken {
         /// The module.
         module: String,
     },
+    /// R19.
+    #[error("R19: a clone of {member} takes part while the original has a lease")]
+    TwoRuns {
+        /// The member.
+        member: &'static str,
+    },
     /// P4.
     #[error("P4: {module} is led by {primary}, whose copy was not in sync")]
     StalePromoted {

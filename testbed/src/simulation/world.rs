@@ -4,11 +4,14 @@ use consensus::state::command::{ReconfigureModule, SetWanted};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use consensus::liveness::Timing;
 use consensus::state::{AckMode, Command, MirrorRecord, Wanted};
 
 use super::Options;
 use super::clock::{Clock, DRIFT_PPM_MAX, MS, SECOND};
-use super::faults::{DISK_USUAL_US, Deed, Plan, draw, draw_hearts, draw_stops, draw_wait_rules};
+use super::faults::{
+    DISK_USUAL_US, Deed, Plan, draw, draw_clone, draw_hearts, draw_stops, draw_wait_rules,
+};
 use super::genesis::Genesis;
 use super::member::Member;
 use super::message::{Channel, Place};
@@ -20,6 +23,7 @@ use super::place::{holds_copies, id};
 use super::random::Random;
 use super::rules::Rules;
 use super::trace::Trace;
+use super::twin::Twin;
 
 const CHECK_EVERY: u64 = 100 * MS;
 /// After the last fault everything must be well again within this time: a start script may take 4 s, a session that
@@ -33,6 +37,7 @@ const WELL_FOR: u64 = 1500 * MS;
 /// A run in progress.
 pub(super) struct World {
     members: Vec<Member>,
+    twin: Option<Twin>,
     genesis: Genesis,
     out: Outside,
     plan: Plan,
@@ -64,6 +69,7 @@ impl World {
         draw_hearts(seed, safety, modules, &mut plan);
         draw_stops(seed, safety, places, &mut plan);
         draw_wait_rules(seed, safety, &mut plan);
+        draw_clone(seed, safety, places, &mut plan);
         let members = (0..places)
             .map(|place| {
                 let ppm = random.between(0, 2 * DRIFT_PPM_MAX) as i64 - DRIFT_PPM_MAX as i64;
@@ -100,6 +106,7 @@ impl World {
             .collect();
         Ok(Self {
             members,
+            twin: None,
             genesis,
             out,
             plan,
@@ -222,6 +229,10 @@ impl World {
             Deed::Crash { place, power } => self.members[place].crash(power, out),
             Deed::Stop { place } => self.members[place].leave(out),
             Deed::Boot { place } => self.members[place].boot(&self.genesis, out),
+            Deed::Clone { place } => {
+                let profile = Timing::new(self.genesis.lease_ms);
+                self.twin = Some(Twin::boot(&self.members[place], profile));
+            }
             Deed::Wipe { place } => self.wipe(place),
             Deed::Disk {
                 place,
@@ -430,6 +441,8 @@ impl World {
     /// Runs regularly: repeats the wishes, and checks whether all is well. True when the run is over.
     fn on_check(&mut self) -> bool {
         self.ask();
+        self.twin
+            .take_if(|twin| !twin.step(&mut self.members, &mut self.out));
         self.out.must_check = true;
         self.out.schedule(self.out.now + CHECK_EVERY, Event::Check);
         let Some(from) = self.healing_from else {

@@ -9,6 +9,7 @@ mod campaigns;
 mod console;
 mod daemon;
 mod faults;
+mod identity;
 mod life;
 mod scenarios;
 
