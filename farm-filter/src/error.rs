@@ -25,6 +25,11 @@ pub enum AttachError {
         "{0} cannot carry a farm address, because it is part of a bond, a bridge or a VRF; `ip link show {0}` names its master"
     )]
     HasMaster(String),
+    /// The bond tells each neighbour another MAC, and the filter takes frames for one alone.
+    #[error(
+        "{0} cannot carry a farm with vmac_directed, because a bond in the mode balance-alb gives its neighbours different MACs; use the mode active-backup or 802.3ad"
+    )]
+    BalancesByArp(String),
     /// An `ingress` qdisc has the place of `clsact`.
     #[error(
         "the farm filter needs the qdisc clsact on {0}, but an ingress qdisc has its place; `tc filter show dev {0} ingress` shows what uses it"

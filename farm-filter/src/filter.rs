@@ -8,7 +8,7 @@ use std::{fmt, io};
 use aya::programs::XdpMode;
 
 use crate::error::During;
-use crate::host::links::find_link;
+use crate::host::links::{balances_by_arp, find_link};
 use crate::host::netlink::Netlink;
 use crate::host::routes::Route;
 use crate::host::{self, Host, flows};
@@ -61,6 +61,11 @@ impl Filter {
         let host = Host::open(&settings.name, &settings.run_dir)?;
         let link = find_link(&host.route, &settings.interface)?;
         settings.check(link.mac)?;
+        if settings.delivery == Delivery::Directed
+            && balances_by_arp(&host.route, link.index).during("list the interfaces")?
+        {
+            return Err(AttachError::BalancesByArp(settings.interface));
+        }
         let mut filter = Filter {
             hook: choice.on(&link, settings.delivery),
             programs: Programs::load(&Constants::new(&settings, link.mac))?,

@@ -71,11 +71,8 @@ impl Lan {
     }
 
     pub(crate) fn announce(&self, address: IpAddr) -> io::Result<()> {
-        self.socket.send(&frames::announcement(
-            address,
-            self.advertised_mac,
-            self.own_mac,
-        ))
+        let frames = frames::announcement(address, self.advertised_mac, self.own_mac);
+        frames.iter().try_for_each(|frame| self.socket.send(frame))
     }
 
     pub(crate) fn self_test(&self, wait: Duration) -> io::Result<SelfTest> {

@@ -11,6 +11,8 @@ use crate::{AttachError, Mac};
 const IFINFOMSG_BYTES: usize = 16;
 const IFADDRMSG_BYTES: usize = 8;
 const IFLA_XDP_PROG_ID: u16 = 4;
+const IFLA_BOND_MODE: u16 = 1;
+const BOND_MODE_ALB: u8 = 6;
 const IFA_FLAGS: u16 = 8;
 const LOOPBACK_INDEX: u32 = 1;
 
@@ -56,6 +58,31 @@ fn read_link(message: &[u8], name: &str) -> Option<Result<Link, AttachError>> {
         is_virtual: get(&[libc::IFLA_LINKINFO, libc::IFLA_INFO_KIND]).is_some(),
         has_xdp: get(&[libc::IFLA_XDP, IFLA_XDP_PROG_ID]).is_some(),
     }))
+}
+
+/// True for a bond in the mode balance-alb, and for a VLAN on one.
+pub(crate) fn balances_by_arp(route: &Netlink, index: u32) -> io::Result<bool> {
+    let mut links = Vec::new();
+    route.dump(libc::RTM_GETLINK, &[0; IFINFOMSG_BYTES], |message| {
+        links.push(message.to_vec())
+    })?;
+    Ok(is_on_alb(&links, index).unwrap_or(false))
+}
+
+fn is_on_alb(links: &[Vec<u8>], index: u32) -> Option<bool> {
+    let link = links.iter().find(|link| u32_at(link, 4) == Some(index))?;
+    let get = |path: &[u16]| find(link.get(IFINFOMSG_BYTES..)?, path);
+    match get(&[libc::IFLA_LINKINFO, libc::IFLA_INFO_KIND])? {
+        b"bond\0" => {
+            let mode = get(&[libc::IFLA_LINKINFO, libc::IFLA_INFO_DATA, IFLA_BOND_MODE])?;
+            Some(mode == [BOND_MODE_ALB])
+        }
+        // The number of an interface in another namespace means nothing here.
+        b"vlan\0" if get(&[libc::IFLA_LINK_NETNSID]).is_none() => {
+            is_on_alb(links, u32_at(get(&[libc::IFLA_LINK])?, 0)?)
+        }
+        _other => None,
+    }
 }
 
 /// The addresses of all interfaces.
@@ -115,4 +142,36 @@ fn address_message(address: IpAddr) -> Vec<u8> {
     };
     let header = [family as u8, prefix, 0, libc::RT_SCOPE_HOST];
     [&header[..], &LOOPBACK_INDEX.to_ne_bytes(), &local].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As the kernel describes an interface; many kernels that run tests have no bonds.
+    fn link(index: u32, kind: &str, lower: u32, mode: u8) -> Vec<u8> {
+        let info = [
+            attribute(libc::IFLA_INFO_KIND, format!("{kind}\0").as_bytes()),
+            attribute(libc::IFLA_INFO_DATA, &attribute(IFLA_BOND_MODE, &[mode])),
+        ];
+        [
+            [0, index, 0, 0].map(u32::to_ne_bytes).concat(),
+            attribute(libc::IFLA_LINK, &lower.to_ne_bytes()),
+            attribute(libc::IFLA_LINKINFO, &info.concat()),
+        ]
+        .concat()
+    }
+
+    #[test]
+    fn a_bond_that_balances_by_arp_is_found_below_a_vlan_too() {
+        let links = [
+            link(1, "bond", 0, 6),
+            link(2, "bond", 0, 1),
+            link(3, "vlan", 1, 0),
+            link(4, "vlan", 2, 6),
+            link(5, "veth", 1, 6),
+        ];
+        let found = (1..=5).filter(|index| is_on_alb(&links, *index) == Some(true));
+        assert_eq!(found.collect::<Vec<_>>(), [1, 3]);
+    }
 }

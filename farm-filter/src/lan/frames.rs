@@ -33,25 +33,31 @@ pub(crate) fn self_test(virtual_mac: Mac, step: Step) -> Vec<u8> {
         .concat()
 }
 
-/// Tells all neighbours that `address` is at `advertised`.
-pub(crate) fn announcement(address: IpAddr, advertised: Mac, from: Mac) -> Vec<u8> {
+/// Tells all neighbours that `address` is at `advertised`. For IPv4 by a request and a reply, because some equipment accepts only one of them.
+pub(crate) fn announcement(address: IpAddr, advertised: Mac, from: Mac) -> Vec<Vec<u8>> {
     match address {
         IpAddr::V4(v4) => {
-            let arp = ArpEthIpv4Packet {
-                operation: ArpOperation::REQUEST,
-                sender_mac: advertised.0,
-                sender_ipv4: v4.octets(),
-                target_mac: [0; 6],
-                target_ipv4: v4.octets(),
+            let frame = |operation, target_mac| {
+                let arp = ArpEthIpv4Packet {
+                    operation,
+                    sender_mac: advertised.0,
+                    sender_ipv4: v4.octets(),
+                    target_mac,
+                    target_ipv4: v4.octets(),
+                };
+                ethernet(Mac::BROADCAST, from, EtherType::ARP, &arp.to_bytes())
             };
-            ethernet(Mac::BROADCAST, from, EtherType::ARP, &arp.to_bytes())
+            vec![
+                frame(ArpOperation::REQUEST, [0; 6]),
+                frame(ArpOperation::REPLY, Mac::BROADCAST.0),
+            ]
         }
-        IpAddr::V6(v6) => ethernet(
+        IpAddr::V6(v6) => vec![ethernet(
             ALL_NODES_MAC,
             from,
             EtherType::IPV6,
             &advertisement(v6, advertised, None),
-        ),
+        )],
     }
 }
 

@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use etherparse::EtherType;
+use etherparse::{ArpOperation, EtherType};
 
 use super::network::{
     Answers, CLIENT, DEADLINE, FARM, Network, addresses, await_route, heard, mac, table, until,
@@ -285,8 +285,8 @@ fn the_guard_keeps_back_what_would_end_the_flooding() {
             EtherType::WAKE_ON_LAN,
             &[0; 46],
         ),
-        frames::announcement(addresses(FARM)[0], mac(1), mac(1)),
-        frames::announcement(addresses(FARM)[0], virtual_mac(FARM), mac(1)),
+        frames::announcement(addresses(FARM)[0], mac(1), mac(1)).remove(0),
+        frames::announcement(addresses(FARM)[0], virtual_mac(FARM), mac(1)).remove(0),
     ];
     frames.iter().for_each(|frame| drop(server.send(frame)));
     let arrived = heard(&client);
@@ -295,6 +295,24 @@ fn the_guard_keeps_back_what_would_end_the_flooding() {
         [false, false, true]
     );
     assert_eq!(farm.count(Verdict::Guarded), 2);
+}
+
+#[test]
+fn regression_an_address_is_announced_by_request_and_by_reply() {
+    in_every_way(|farm| {
+        let client = farm.network.client.tap();
+        farm.filters[0].announce().unwrap();
+        let frames = heard(&client);
+        let operations = frames.iter().filter_map(|frame| {
+            let packet = etherparse::SlicedPacket::from_ethernet(frame).ok()?;
+            let Some(etherparse::NetSlice::Arp(arp)) = packet.net else {
+                return None;
+            };
+            (arp.sender_hw_addr() == farm.entrance(1).0).then(|| arp.operation())
+        });
+        let expected = [ArpOperation::REQUEST, ArpOperation::REPLY];
+        assert_eq!(operations.collect::<Vec<_>>(), expected);
+    });
 }
 
 #[test]

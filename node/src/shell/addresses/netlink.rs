@@ -59,7 +59,8 @@ impl Netlink {
         }
         let mut lifetime = CacheInfo::default();
         lifetime.ifa_valid = seconds;
-        lifetime.ifa_preferred = seconds;
+        // The kernel prefers the newest IPv6 address as the source of every connection of this server, unless it is deprecated.
+        lifetime.ifa_preferred = if ip.is_ipv6() { 0 } else { seconds };
         message.attributes.push(AddressAttribute::Flags(flags));
         message
             .attributes

@@ -149,6 +149,18 @@ fn right_lost_during_a_renewal_leaves_no_address() {
     });
 }
 
+/// Goal: the server's own connections do not come from an address that may leave it. Method: ask for the way to a neighbour whose address
+/// is nearer to the virtual one.
+#[test]
+fn regression_an_ipv6_address_is_not_the_source_of_the_server() {
+    in_own_network(|| {
+        cable();
+        let _keeper = AddressKeeper::start(&place_of(SIX), ip(SIX), || true).unwrap();
+        let way = output("ip route get fd77::101");
+        assert!(way.contains(" src fd77::1 "), "{way}");
+    });
+}
+
 #[test]
 fn without_the_right_nothing_is_added() {
     in_own_network(|| {
