@@ -1,8 +1,8 @@
 //! The processes of a module as one group that can be killed (cgroup v2).
 //!
-//! Layout under the unified hierarchy: `sidekick-<hash of the daemon's root>/<module>/<run>`. The hash separates daemons with different
-//! roots. Every process that a script starts stays below its module, however often it forks or changes its session. So the kernel itself
-//! can tell whether any process of this module runs.
+//! Layout: `sidekick-<hash of the daemon's root>/<module>/<run>`, below the daemon's unit where systemd has delegated that, and else at the
+//! top of the unified hierarchy. The hash separates daemons with different roots. Every process that a script starts stays below its module,
+//! however often it forks or changes its session. So the kernel itself can tell whether any process of this module runs.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -27,6 +27,9 @@ const KILL_AGAIN: Duration = Duration::from_millis(20);
 const BUSY_AGAIN: Duration = Duration::from_millis(5);
 /// The number of process ids that an error lists.
 const SHOWN_MAX: usize = 10;
+/// The name of a daemon's cgroup is this and so many digits of a hash.
+const PREFIX: &str = "sidekick-";
+const HASH_DIGITS: usize = 12;
 
 /// Why processes could not be contained or killed.
 #[derive(Debug, thiserror::Error)]
@@ -100,9 +103,19 @@ impl Cgroup {
         let mounts = Path::new("/proc/self/mounts");
         let text = fs::read_to_string(mounts).map_err(failed("read", mounts))?;
         let hierarchy = hierarchy(&text).ok_or(CgroupError::NoHierarchy)?;
+        let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        Cgroup::of_root_in(&hierarchy, &own, root)
+    }
+
+    /// `own` is the text of `/proc/self/cgroup`. A cgroup at the top counts as long as it exists: an earlier release has left it, and the
+    /// daemon kills it at its start, which removes it.
+    fn of_root_in(hierarchy: &Path, own: &str, root: &Path) -> Result<Cgroup, CgroupError> {
         let root = root.canonicalize().unwrap_or_else(|_| root.to_owned());
         let hash = blake3::hash(root.as_os_str().as_encoded_bytes()).to_hex();
-        let path = hierarchy.join(format!("sidekick-{}", &hash[..12]));
+        let name = format!("{PREFIX}{}", &hash[..HASH_DIGITS]);
+        let at_top = hierarchy.join(&name);
+        let unit = delegated_unit(hierarchy, own).filter(|_| !at_top.exists());
+        let path = unit.map_or(at_top, |unit| unit.join(name));
         make(&path)?;
         Ok(Cgroup { path })
     }
@@ -391,6 +404,23 @@ impl Cgroup {
         }
         Ok(all)
     }
+}
+
+/// The cgroup of this process, if it is that of a service with `Delegate=yes`. A daemon that was started by hand has none, because the next
+/// one, from another session, would not find its processes.
+fn delegated_unit(hierarchy: &Path, own: &str) -> Option<PathBuf> {
+    let own = own.lines().find_map(|line| line.strip_prefix("0::/"))?;
+    let (unit, mut value) = (hierarchy.join(own), [0; 1]);
+    let is_marked = rustix::fs::getxattr(&unit, "trusted.delegate", &mut value[..]).is_ok()
+        || rustix::fs::getxattr(&unit, "user.delegate", &mut value[..]).is_ok();
+    (own.ends_with(".service") && is_marked && value == *b"1").then_some(unit)
+}
+
+/// True for the name of the cgroup below which the modules of a daemon live.
+pub(super) fn is_of_daemon(name: &str) -> bool {
+    name.strip_prefix(PREFIX).is_some_and(|hash| {
+        hash.len() == HASH_DIGITS && hash.bytes().all(|digit| digit.is_ascii_hexdigit())
+    })
 }
 
 fn children(path: &Path) -> Result<Vec<PathBuf>, CgroupError> {

@@ -299,7 +299,7 @@ fn parent_of(process: u32) -> Option<u32> {
 }
 
 /// How long ago a process started.
-fn age_of(process: u32) -> Option<Duration> {
+pub(crate) fn age_of(process: u32) -> Option<Duration> {
     let status = about(process, "stat")?;
     // The name may contain anything, so the fields are counted from its closing bracket.
     let (_, fields) = status.rsplit_once(')')?;
@@ -313,7 +313,7 @@ fn age_of(process: u32) -> Option<Duration> {
     Some(now.saturating_sub(started))
 }
 
-fn about(process: u32, file: &str) -> Option<String> {
+pub(crate) fn about(process: u32, file: &str) -> Option<String> {
     fs::read_to_string(format!("/proc/{process}/{file}")).ok()
 }
 
@@ -383,11 +383,12 @@ fn is_for_writing(about: &str) -> bool {
 /// The unit in the text of `/proc/PID/cgroup`.
 fn unit_of(cgroups: &str) -> Option<String> {
     let parts = cgroups.lines().flat_map(|line| line.split('/'));
-    let mut units = parts.filter(|part| part.ends_with(".service"));
-    // Login sessions run below the user's service manager, which is no application.
+    let mut units =
+        parts.filter(|part| part.ends_with(".service") || super::cgroup::is_of_daemon(part));
+    // Login sessions run below the user's service manager, and modules below the unit of the daemon. Neither is the application.
     units
         .next_back()
-        .filter(|unit| !unit.starts_with("user@"))
+        .filter(|unit| unit.ends_with(".service") && !unit.starts_with("user@"))
         .map(str::to_owned)
 }
 
@@ -491,6 +492,16 @@ mod tests {
         let found = table.map(found);
         root.kill_blocking(LONG).unwrap();
         assert_eq!(found, [None, Some(true), Some(true), None]);
+    }
+
+    /// Goal: nobody is told to switch Sidekick off because a process of a module uses a directory.
+    #[test]
+    fn a_process_of_a_module_has_no_unit() {
+        let of_module =
+            "0::/system.slice/sidekick.service/sidekick-0123456789ab/shop/start_prim-1\n";
+        assert_eq!(unit_of(of_module), None);
+        let other = unit_of("0::/system.slice/sidekick-console.service\n");
+        assert_eq!(other.unwrap(), "sidekick-console.service");
     }
 
     /// No test by itself: what a child of the next test runs.

@@ -38,3 +38,28 @@ fn cgroup_that_does_not_exist_is_empty_and_removed() {
     assert!(gone.is_empty().unwrap());
     gone.kill_blocking(Duration::ZERO).unwrap();
 }
+
+/// Goal: the limits of the unit hold for the applications, and those that an earlier release has left are ended first. Method: a cgroup of
+/// this test stands for the hierarchy, and one below it is marked as systemd marks a delegated unit.
+#[test]
+fn regression_modules_live_below_a_delegated_unit() {
+    let root = tempfile::tempdir().unwrap();
+    let top = match Cgroup::of_root(root.path()) {
+        Ok(top) => top,
+        Err(error) => return println!("skipped: {error}"),
+    };
+    let unit = top.path.join("sidekick.service");
+    make(&unit).unwrap();
+    let own = "1:cpu:/\n0::/sidekick.service\n";
+    let find = || Cgroup::of_root_in(&top.path, own, root.path()).unwrap();
+    let earlier = find();
+    let flags = rustix::fs::XattrFlags::empty();
+    rustix::fs::setxattr(&unit, "trusted.delegate", b"1", flags).unwrap();
+    let taken_over = find();
+    taken_over.kill_blocking(Duration::ZERO).unwrap();
+    let later = find();
+    top.remove().unwrap();
+    assert_eq!(earlier.path.parent(), Some(top.path()));
+    assert_eq!(taken_over, earlier);
+    assert_eq!(later.path.parent(), Some(&*unit));
+}
