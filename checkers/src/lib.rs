@@ -13,6 +13,7 @@ mod probe;
 mod programs;
 mod resources;
 mod runner;
+mod silence;
 #[cfg(test)]
 mod story;
 #[cfg(test)]
@@ -22,6 +23,6 @@ mod words;
 pub use condition::set_by_programs;
 pub use judge::{Judge, Reason, RuleState, Verdict};
 pub use moment::Moment;
-pub use programs::Programs;
+pub use programs::{Programs, Started};
 pub use resources::{Change, Class, Resource, Resources, States, UnknownResource};
 pub use runner::Runner;

@@ -85,8 +85,12 @@ pub(crate) fn source_of(checker: &Checker, with: &Surroundings) -> Source {
         Probe::SplitBrain { hosts } => Arc::new(ping::AnyPing::new(hosts, &with.programs)),
         Probe::Process(wanted) => Arc::new(process::Process::new(wanted, with.processes.clone())),
         Probe::Unit { name } => Arc::new(unit::Unit::new(name)),
-        Probe::Custom { program, arguments } => {
-            let custom = Custom::new(checker.resource.clone(), program, arguments, with);
+        Probe::Custom {
+            program,
+            arguments,
+            timeout,
+        } => {
+            let custom = Custom::new(checker.resource.clone(), program, arguments, *timeout, with);
             return Source::Program(Arc::new(custom));
         }
     };

@@ -2,6 +2,16 @@
 
 use async_trait::async_trait;
 use std::net::IpAddr;
+use std::time::Duration;
+
+/// A process that the program of a checker has started, and that has not ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Started {
+    /// The name of its command.
+    pub name: String,
+    /// The time since it began.
+    pub age: Duration,
+}
 
 /// What checkers need from the daemon.
 #[async_trait]
@@ -9,6 +19,11 @@ pub trait Programs: Send + Sync {
     /// Runs `bin/PROGRAM` of the package until it ends; dropping the future ends the program. The answer says how it ended, in words: `Err`
     /// when it could not be started.
     async fn run(&self, program: &str, arguments: &[&str]) -> Result<String, String>;
+
+    /// The processes of the [`run`](Programs::run) with these words, without the program itself.
+    fn started_by(&self, _program: &str, _arguments: &[&str]) -> Vec<Started> {
+        Vec::new()
+    }
 
     /// Whether another module of this cluster serves (`None`: on this server).
     async fn is_module_up(&self, module: &str, server: Option<&str>) -> Result<bool, String>;

@@ -16,6 +16,9 @@ use tokio::sync::watch;
 /// The states of resources by their names.
 pub type States = BTreeMap<ResourceName, ResourceState>;
 
+/// When somebody last said what the state of a resource is, and that state.
+pub(crate) type News = (Instant, ResourceState);
+
 /// Changes that a resource remembers.
 const HISTORY_MAX: usize = 20;
 
@@ -58,6 +61,8 @@ pub struct Resource {
     pub looked_at: Option<SystemTime>,
     /// The same by a clock that nobody can set.
     news_at: Option<Instant>,
+    /// The state is too old to be trusted; the detail says why.
+    is_overdue: bool,
     /// What was found, in words.
     pub detail: String,
     /// Who last said what the state is: `checker`, or the name that a program or an operator gave.
@@ -171,6 +176,36 @@ impl Resources {
         self.tell(is_changed);
     }
 
+    /// Shows what the daemon knows in these resources, which no configuration lists. The other ones of their class go.
+    pub fn show_class(&self, class: &str, shown: &[(String, ResourceState, String)]) {
+        let name_of = |id: &String| ResourceName {
+            class: class.to_owned(),
+            id: id.clone(),
+        };
+        {
+            let Rows { known, brought } = &mut *self.table.rows.lock();
+            let stays = |name: &ResourceName| {
+                name.class != class || shown.iter().any(|(id, ..)| *id == name.id)
+            };
+            known.retain(|name, _| stays(name));
+            brought.retain(stays);
+            for (id, ..) in shown {
+                brought.insert(name_of(id));
+                known.entry(name_of(id)).or_insert_with(Resource::new);
+            }
+        }
+        for (id, state, detail) in shown {
+            self.show(&name_of(id), *state, detail);
+        }
+    }
+
+    /// Says which state is too old to be trusted, and why.
+    pub fn overdue(&self) -> Option<String> {
+        let rows = self.table.rows.lock();
+        let (name, row) = rows.known.iter().find(|(_, row)| row.is_overdue)?;
+        Some(format!("{name} is overdue: {}", row.detail))
+    }
+
     /// True when somebody has said since what the state of each of these resources is.
     pub fn have_news(&self, names: &[ResourceName], since: Instant) -> bool {
         let rows = self.table.rows.lock();
@@ -237,6 +272,22 @@ impl Resources {
         });
     }
 
+    /// Says why the state is too old to be trusted, or that it is not. The next report ends that, too.
+    pub(crate) fn set_overdue(&self, permit: &Permit, name: &ResourceName, why: Option<&str>) {
+        self.change(permit, name, |row| {
+            if std::mem::replace(&mut row.is_overdue, why.is_some()) || why.is_some() {
+                row.detail = shortened(why.unwrap_or_default(), TEXT_MAX);
+            }
+            false
+        });
+    }
+
+    pub(crate) fn news(&self, name: &ResourceName) -> Option<News> {
+        let rows = self.table.rows.lock();
+        let row = rows.known.get(name)?;
+        Some((row.news_at?, row.state))
+    }
+
     /// When somebody last said what the state of the resource is.
     pub(crate) fn looked_at(&self, name: &ResourceName) -> Option<SystemTime> {
         self.table.rows.lock().known.get(name)?.looked_at
@@ -247,7 +298,7 @@ impl Resources {
         let is_changed = {
             let mut rows = self.table.rows.lock();
             rows.known.get_mut(name).is_some_and(|row| {
-                (row.looked_at, row.news_at) = (None, None);
+                (row.looked_at, row.news_at, row.is_overdue) = (None, None, false);
                 row.take(ResourceState::Init, CHECKER, "")
             })
         };
@@ -278,7 +329,7 @@ impl Resources {
 impl Rows {
     fn find_or_bring(&mut self, name: &ResourceName) -> Option<&mut Resource> {
         if !self.known.contains_key(name) {
-            if name.class != CLASS_OF_PROGRAMS || self.brought.len() == BROUGHT_MAX {
+            if name.class != CLASS_OF_PROGRAMS || self.brought.len() >= BROUGHT_MAX {
                 return None;
             }
             self.brought.insert(name.clone());
@@ -298,6 +349,7 @@ impl Resource {
             since: SystemTime::now(),
             looked_at: None,
             news_at: None,
+            is_overdue: false,
             detail: String::new(),
             by: CHECKER.to_owned(),
             history: Vec::new(),
@@ -307,6 +359,7 @@ impl Resource {
     fn note_look(&mut self) {
         self.looked_at = Some(SystemTime::now());
         self.news_at = Some(Instant::now());
+        self.is_overdue = false;
     }
 
     /// Returns whether the state is another one than before.
@@ -418,6 +471,17 @@ mod tests {
         assert!(!resources.have_news(&names, since));
         set(&names[1]);
         assert!(resources.have_news(&names, since));
+    }
+
+    #[test]
+    fn an_overdue_state_stays_and_is_told_until_the_next_report() {
+        let (resources, permit) = (Resources::new([name("a")]), Permit::new());
+        resources.report(&permit, &name("a"), Up, "");
+        resources.set_overdue(&permit, &name("a"), Some("it hangs"));
+        assert_eq!(resources.overdue().unwrap(), "tcp.a is overdue: it hangs");
+        assert_eq!(resources.states()[&name("a")], Up);
+        resources.set(&name("a"), Up, "me", "").unwrap();
+        assert_eq!(resources.overdue(), None);
     }
 
     #[test]

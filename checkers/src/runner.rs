@@ -3,6 +3,7 @@
 use crate::look::{Fault, Look, once};
 use crate::probe::{Source, Surroundings, source_of};
 use crate::resources::Permit;
+use crate::silence::AGE_MAX;
 use crate::{Moment, Programs, Resources, words};
 use module::{Checker, Probe, ResourceState, When};
 use std::sync::Arc;
@@ -129,7 +130,7 @@ async fn watch(look: &dyn Look, checker: &Checker, resources: &Resources, permit
     }
     let mut ticks = interval_at(Instant::now() + delay, interval_of(checker));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    let mut unclear = 0;
+    let (mut unclear, mut clear_at) = (0, Instant::now() + delay);
     loop {
         ticks.tick().await;
         let (state, found) = match once(look, checker.timeout).await {
@@ -137,11 +138,15 @@ async fn watch(look: &dyn Look, checker: &Checker, resources: &Resources, permit
             Err(Fault::Down(found)) => (ResourceState::Down, found),
             Err(Fault::Unclear(why)) => {
                 unclear += 1;
-                resources.remark(permit, name, &unclear_for(unclear, why));
+                let said = unclear_for(unclear, why);
+                resources.remark(permit, name, &said);
+                if unclear >= UNCLEAR_MAX && clear_at.elapsed() >= AGE_MAX {
+                    resources.set_overdue(permit, name, Some(&said));
+                }
                 continue;
             }
         };
-        unclear = 0;
+        (unclear, clear_at) = (0, Instant::now());
         resources.report(permit, name, state, &found);
     }
 }

@@ -86,6 +86,7 @@ fn custom(program: &str) -> Checker {
     let probe = Probe::Custom {
         program: program.to_owned(),
         arguments: vec!["one".to_owned(), "two words".to_owned()],
+        timeout: None,
     };
     checker("custom.a", When::Pre, probe)
 }

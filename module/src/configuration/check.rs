@@ -137,7 +137,8 @@ fn read_ping(element: &Element, reading: &Reading) -> Result<Read, ConfigError> 
 }
 
 fn read_custom(element: &Element, reading: &Reading) -> Result<Read, ConfigError> {
-    reading.attributes(element, &["ident", "when", "exec", "arg", "action"])?;
+    let known = ["ident", "when", "exec", "arg", "action", "timeout"];
+    reading.attributes(element, &known)?;
     reading.childless(element)?;
     let resource = ident("custom", element, reading)?;
     let states = ["prim", "second", "both", "pre", "sec"];
@@ -147,9 +148,11 @@ fn read_custom(element: &Element, reading: &Reading) -> Result<Read, ConfigError
         Some(value) => arguments(&value)?,
         None => Vec::new(),
     };
+    let timeout = reading.value(element, "timeout")?;
     let probe = Probe::Custom {
         program: program_name(&reading.needed(element, "exec")?)?,
         arguments,
+        timeout: timeout.map(|time| time.duration_or_zero("s")).transpose()?,
     };
     let checker = checker(resource, when, probe);
     Ok((checker, action.map(|action| ("c", action))))

@@ -139,6 +139,8 @@ pub enum Probe {
         program: String,
         /// Its arguments, after the names of the module and the resource.
         arguments: Vec<String>,
+        /// The resource is down after so long without a report. Zero: silence means nothing. `None`: the file does not say.
+        timeout: Option<Duration>,
     },
     /// Another module runs.
     Module {

@@ -232,6 +232,13 @@ impl Report {
     }
 
     fn with_troubles(&self, state: ModuleState, quality: Quality, detail: String) -> ShownState {
+        let overdue = self.resources.as_ref().and_then(Resources::overdue);
+        let (quality, detail) = match overdue {
+            Some(overdue) if quality == Quality::Ready && !self.are_checkers_off => {
+                (Quality::NotReady, overdue)
+            }
+            Some(_) | None => (quality, detail),
+        };
         match self.trouble.as_ref().or(self.application_trouble.as_ref()) {
             None if quality == Quality::Ready
                 && let Some(trouble) = &self.address_trouble =>

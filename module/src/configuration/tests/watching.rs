@@ -169,12 +169,13 @@ fn every_checker_has_its_defaults() {
             None,
         ),
         (
-            "<custom ident=\"vm\" exec=\"look\" arg=\"a  b\"/>",
+            "<custom ident=\"vm\" exec=\"look\" arg=\"a  b\" timeout=\"30\"/>",
             "custom.vm",
             When::Prim,
             Probe::Custom {
                 program: "look".into(),
                 arguments: vec!["a".into(), "b".into()],
+                timeout: Some(Duration::from_secs(30)),
             },
             None,
         ),

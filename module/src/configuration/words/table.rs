@@ -34,6 +34,7 @@ pub(super) const OWN: &[(&str, &str)] = &[
     ("service/user", "starttimeout"),
     ("service/rfs", "verifyat"),
     ("service/rfs", "cache"),
+    ("service/check/custom", "timeout"),
 ];
 
 pub(super) fn rows() -> impl Iterator<Item = Row> {

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use checkers::Started;
 use consensus::state::{Member, ModuleName, Outline, Presence, ServerId};
 use module::Configuration;
 use parking_lot::Mutex;
@@ -17,6 +18,7 @@ use super::super::scripts::environment_of;
 use crate::core::right::Right;
 use crate::member;
 use crate::shell::cgroup::{Cgroup, CgroupError};
+use crate::shell::holders::{about, age_of};
 use crate::shell::scripts::{ScriptEnvironment, ScriptOutcome, Scripts};
 
 /// The cgroup of all checkers, beside those of the modules. The name of a module never begins with this character.
@@ -37,6 +39,8 @@ pub(super) struct ModulePrograms {
     environment: ScriptEnvironment,
     log_bytes_max: u64,
     cgroup: Cgroup,
+    /// The last run of each checker, by its arguments, which name its resource.
+    runs: Mutex<BTreeMap<String, Cgroup>>,
     /// Machines that have an address of this module, although it should be here alone.
     owners: Mutex<BTreeMap<IpAddr, String>>,
     /// False while this server may serve without a majority.
@@ -58,6 +62,7 @@ impl ModulePrograms {
             environment,
             log_bytes_max,
             cgroup: cgroup.child(module.as_ref())?,
+            runs: Mutex::default(),
             owners: Mutex::default(),
             needs_lease: AtomicBool::new(true),
         })
@@ -150,6 +155,7 @@ impl checkers::Programs for ModulePrograms {
         let said = |error: anyhow::Error| format!("{error:#}");
         let cgroup = cgroup_of_run(&self.cgroup).map_err(|e| said(e.into()))?;
         let _run = Run(cgroup.clone());
+        self.runs.lock().insert(arguments.join(" "), cgroup.clone());
         let scripts = Scripts::new(cgroup, self.environment.clone(), self.log_bytes_max);
         let run = scripts.run(program, arguments, FOR_EVER).await;
         match run.map_err(|error| said(error.into()))?.outcome {
@@ -158,6 +164,24 @@ impl checkers::Programs for ModulePrograms {
             ScriptOutcome::TimedOut => Err(format!("{program} did not end")),
             ScriptOutcome::Missing => Err(format!("the package has no bin/{program}")),
         }
+    }
+
+    fn started_by(&self, _program: &str, arguments: &[&str]) -> Vec<Started> {
+        let run = self.runs.lock().get(&arguments.join(" ")).cloned();
+        let members = run.and_then(|run| run.members().ok()).unwrap_or_default();
+        let describe = |process: i32| {
+            let process = process.cast_unsigned();
+            let name = about(process, "comm")?.trim().to_owned();
+            Some(Started {
+                name,
+                age: age_of(process)?,
+            })
+        };
+        let mut all: Vec<Started> = members.into_iter().filter_map(describe).collect();
+        // The oldest one is the program.
+        all.sort_by_key(|each| each.age);
+        all.pop();
+        all
     }
 
     async fn is_module_up(&self, module: &str, server: Option<&str>) -> Result<bool, String> {
