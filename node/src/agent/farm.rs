@@ -3,6 +3,7 @@
 //! `core/farm_plan.rs` decides the steps. `farm/traffic.rs` keeps the filter in step with the record, whatever this task waits for.
 
 mod attached;
+mod probing;
 mod reactions;
 mod shown;
 mod traffic;
@@ -29,11 +30,13 @@ use super::{
     AskServer, CheckerSwitch, Report, Request, RestartRefused, SCRIPTS_LOOK, at_boot, removal,
 };
 use crate::core::farm_plan::{FarmGoal, FarmPlan, FarmStep, FarmView, Liveliness};
+use crate::core::farm_reach::ports_of;
 use crate::core::script_order::{ScriptState, StopAction};
 use crate::core::wait_rules::WaitRules;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
 use crate::versions::Version;
+use probing::{Prober, Probing};
 use traffic::Traffic;
 
 /// The agent looks again after this time at the latest.
@@ -91,6 +94,9 @@ struct FarmAgent {
     watching: Watching,
     supervisor: Supervisor,
     traffic: Traffic,
+    ask: AskServer,
+    /// While the application runs behind a filter.
+    probing: Option<Probing>,
     plan: FarmPlan,
     /// The start of the plan's clock.
     born_at: Instant,
@@ -127,7 +133,7 @@ impl FarmAgent {
         let application = Application::new(member, module, &configuration, &unpacked)?;
         application.end_leftovers().await?;
         at_boot::follow(member, module, record.package, &configuration.service, ask).await?;
-        let mut watching = Watching::new(member, module, &configuration, &unpacked)?;
+        let mut watching = Watching::new(member, module, &package, &unpacked)?;
         watching.switch(CheckerSwitch::of(&module_dir).is_off(), Duration::ZERO);
         watching.ask_with(Arc::clone(ask));
         Ok(Some(FarmAgent {
@@ -141,6 +147,8 @@ impl FarmAgent {
             watching,
             supervisor: Supervisor::load(member, module, report.clone()),
             traffic: Traffic::start(member, module, installation),
+            ask: Arc::clone(ask),
+            probing: None,
             plan: FarmPlan::default(),
             born_at: Instant::now(),
             report: report.clone(),
@@ -188,6 +196,8 @@ impl FarmAgent {
         let wanted = record.and_then(|farm| Some(farm.servers.get(&me)?.wanted));
         self.supervision().watch_wanted(wanted);
         self.take_configuration(record);
+        self.watching.follow_application(&self.application);
+        self.follow_probing();
         self.watching.show_own(&self.configuration, self.moment());
         self.watching
             .look_alone(now, self.moment(), self.traffic.strangers());
@@ -212,8 +222,32 @@ impl FarmAgent {
             has_buckets: record
                 .is_some_and(|farm| farm.granted.contains_key(&me) || farm.next.contains_key(&me)),
             is_configured: record.is_some_and(|farm| farm.settings.package == self.package),
-            is_open: !self.is_closed_by_script() && !self.traffic.is_deaf(),
+            is_open: !self.is_closed_by_script()
+                && !self.traffic.is_deaf()
+                && record.and_then(|farm| self.why_blocked(farm)).is_none(),
         }
+    }
+
+    fn follow_probing(&mut self) {
+        let filter = self.traffic.filter().upgrade();
+        let Some(filter) = filter.filter(|_| self.liveliness == Liveliness::Running) else {
+            self.probing = None;
+            return;
+        };
+        self.probing.get_or_insert_with(|| {
+            Probing::start(Prober {
+                member: Arc::clone(&self.member),
+                module: self.module.clone(),
+                ask: Arc::clone(&self.ask),
+                resources: self.watching.resources(),
+                interface: filter.interface(),
+                ports: ports_of(&self.configuration),
+            })
+        });
+    }
+
+    fn why_blocked(&self, farm: &FarmRecord) -> Option<String> {
+        self.probing.as_ref()?.why_blocked(farm)
     }
 
     fn is_closed_by_script(&self) -> bool {
@@ -297,8 +331,8 @@ impl FarmAgent {
     fn put_in_force(&mut self, package: &Package, unpacked: &Path) -> anyhow::Result<()> {
         let (member, module, configuration) = (&self.member, &self.module, package.configuration());
         let application = Application::new(member, module, configuration, unpacked)?;
-        self.watching
-            .replace(Watching::new(member, module, configuration, unpacked)?);
+        let watching = Watching::new(member, module, package, unpacked)?;
+        self.watching.change_to(watching, &self.application);
         self.application.take_scripts(application);
         // A new `scriptcontrol` must not close a server whose start script has run already.
         self.is_opened |=

@@ -80,7 +80,7 @@ impl Installed {
         let application = Application::new(member, module, &configuration, &unpacked)?;
         application.end_leftovers().await?;
         at_boot::follow(member, module, record.package, &configuration.service, ask).await?;
-        let watching = Watching::new(member, module, &configuration, &unpacked)?;
+        let watching = Watching::new(member, module, &package, &unpacked)?;
         let mut configs = copy_configs(member, record)?;
         let tuning = MirrorTuning::default();
         tuning.set(&configuration);

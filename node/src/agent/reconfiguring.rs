@@ -83,8 +83,12 @@ impl Reconfiguring {
 
 impl Agent {
     /// Takes the configuration on record as soon as its package is here; until then the former one counts. New time-outs, variables and
-    /// scripts apply from the next run of a script, new addresses at once.
+    /// scripts apply from the next run of a script, new addresses at once, and checkers as `core/launch.rs` says.
     pub(super) fn take_configuration(&mut self, record: Option<&MirrorRecord>) {
+        let installed = &mut self.installed;
+        installed
+            .watching
+            .follow_application(&installed.application);
         let Some(record) = record.filter(|record| record.package != self.installed.package) else {
             return;
         };
@@ -99,8 +103,12 @@ impl Agent {
         let configuration = package.configuration().clone();
         let next = Application::new(&self.member, &self.module, &configuration, unpacked)?;
         self.installed.application.take_scripts(next);
-        let next = Watching::new(&self.member, &self.module, &configuration, unpacked)?;
-        self.installed.watching.replace(next);
+        let next = Watching::new(&self.member, &self.module, package, unpacked)?;
+        let installed = &mut self.installed;
+        installed.watching.change_to(next, &installed.application);
+        installed
+            .watching
+            .follow_application(&installed.application);
         if let Local::Leading(leading) = &mut self.local {
             let lease = self.member.consensus.lease();
             leading.change_addresses(&configuration.virtual_addresses, &lease)?;

@@ -1,5 +1,6 @@
 //! Runs the checkers of a module, and takes the actions that its failover rules name.
 
+mod change;
 mod handling;
 mod programs;
 mod restarts;
@@ -12,17 +13,19 @@ use std::time::{Duration, Instant, SystemTime};
 
 use checkers::{Judge, Moment, Reason, Resources, RuleState, Runner, States, Verdict};
 use consensus::state::{MirrorRecord, ModuleName};
-use module::{Action, BuiltIn, Checker, Configuration, Origin, Probe, ResourceName, Rule, When};
+use module::{Action, BuiltIn, Checker, Origin, Package, Probe, ResourceName, Rule, When};
 use tokio::sync::watch;
 
 use super::other_server::AskServer;
 use super::script_states::leading_state;
 use super::{Agent, Local};
+use crate::core::launch::Launch;
 use crate::core::plan::Stage;
 use crate::core::script_order::ScriptState;
 use crate::core::wait_rules::WaitRules;
 use crate::member::Member;
 use crate::shell::cgroup::CgroupError;
+use change::Coming;
 pub(super) use handling::Handler;
 use handling::Handling;
 use programs::ModulePrograms;
@@ -51,6 +54,11 @@ pub(super) struct Watching {
     restarts: Restarts,
     /// An operator has switched the rules off.
     is_off: bool,
+    /// What the application was started with, or will be.
+    launch: Launch,
+    /// The virtual addresses in force.
+    addresses: Vec<IpAddr>,
+    coming: Option<Coming>,
 }
 
 /// A failover rule and what it does at this moment.
@@ -69,16 +77,17 @@ pub struct RuleReport {
 }
 
 impl Watching {
-    /// The checkers of a configuration whose package is unpacked in `unpacked`. None looks yet.
+    /// The checkers of a package that is unpacked in `unpacked`. None looks yet.
     ///
     /// # Errors
     /// There is no cgroup v2 for the programs of custom checkers.
     pub(super) fn new(
         member: &Arc<Member>,
         module: &ModuleName,
-        configuration: &Configuration,
+        package: &Package,
         unpacked: &Path,
     ) -> Result<Watching, CgroupError> {
+        let configuration = package.configuration();
         let checkers = configuration.watching.checkers.clone();
         let rules = configuration.watching.rules.clone();
         let built_in = BuiltIn::of(configuration.mode, &configuration.heart);
@@ -111,35 +120,10 @@ impl Watching {
             handling: Handling::default(),
             restarts: Restarts::default(),
             is_off: false,
+            launch: Launch::of(package),
+            addresses: configuration.addresses(),
+            coming: None,
         })
-    }
-
-    /// Follows a new configuration. A resource keeps its state if its checker is the same.
-    pub(super) fn replace(&mut self, next: Watching) {
-        let is_kept = |checker: &&Checker| self.checkers.contains(checker);
-        let names = names_of(&next.checkers, &next.rules, &next.built_in);
-        let anew = next.checkers.iter().filter(|checker| !is_kept(checker));
-        let anew: BTreeSet<&ResourceName> = anew.map(|checker| &checker.resource).collect();
-        let kept = names.iter().filter(|name| !anew.contains(name));
-        self.resources.replace(kept.cloned());
-        self.resources.replace(names);
-        let classes = next.resources.classes().into_iter();
-        self.resources.set_classes(
-            &classes
-                .map(|(name, class)| (name, class.resources))
-                .collect(),
-        );
-        self.restarts.end();
-        self.runner = Runner::new(
-            next.programs.module(),
-            next.checkers.clone(),
-            self.resources.clone(),
-            Arc::clone(&next.programs) as Arc<dyn checkers::Programs>,
-        );
-        self.runner.arm(self.moment);
-        self.judge = std::mem::take(&mut self.judge).with_checkers(&next.checkers);
-        self.built_in = next.built_in;
-        (self.programs, self.rules, self.checkers) = (next.programs, next.rules, next.checkers);
     }
 
     /// Lets `<module>` notice the restarts of a module on another server.

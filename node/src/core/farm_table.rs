@@ -55,10 +55,12 @@ pub fn table_of(farm: &FarmRecord) -> Table {
         .values()
         .map(|each| each.share.powers.len())
         .max();
+    // A filter takes a packet from one of these for one that was passed on already. A server that does not serve is a client like any other.
     let macs = farm
         .servers
-        .values()
-        .filter_map(|each| Some((each.share.slot, Mac(each.mac?))));
+        .iter()
+        .filter(|(id, each)| farm.is_served_by(**id) || !each.stragglers.is_empty())
+        .filter_map(|(_, each)| Some((each.share.slot, Mac(each.mac?))));
     Table {
         groups: (0..groups.unwrap_or(0))
             .map(|group| group_of(farm, group))
@@ -152,4 +154,4 @@ pub fn confirmation(farm: &FarmRecord, me: ServerId, used: &[BucketSet]) -> Opti
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -14,14 +14,15 @@ use consensus::state::{
 };
 use module::{Configuration, Package};
 
-use super::change::VerbChange;
-use super::difference::{changed_files, difference};
+use super::change::{NO_RISK, VerbChange};
+use super::difference::difference;
 use super::disk_threads::STATE;
 use super::expecting::check_package;
 use super::lookup::{newest_outline, require_member, require_outline};
 use super::refusal::{Refusal, chain};
 use super::{farm_commands, module_leases, preflight};
 use crate::agent::open_addition::replace_durably;
+use crate::core::launch::{self, Launch};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::packages;
@@ -115,6 +116,10 @@ pub(super) async fn change(
     };
     lines.extend(change.lines_or(vec![done]));
     if !record.active.is_empty() {
+        if let Some(risk) = risk_of_checkers(&record.name, &old, &new) {
+            lines.retain(|line| line != NO_RISK);
+            lines.push(risk);
+        }
         let place = state
             .farm(&record.name)
             .map_or("", |_| "    # on each server, one after the other");
@@ -370,66 +375,54 @@ pub(super) async fn fetch(member: &Arc<Member>, what: &str, hash: &[u8]) -> Resu
 /// Advises a restart when the application that runs was started with other variables or scripts. All other changes take effect
 /// at once, or when a script runs next.
 fn left_to_do(module: &ModuleName, old: &Package, new: &Package) -> Option<String> {
-    let given = |package: &Package| {
-        let user = package.configuration().user.clone();
-        user.map(|user| user.variables)
-    };
-    let counts_later = |file: &String| !file.starts_with("conf/") && !is_for_the_end(file);
-    let files: BTreeSet<String> = changed_files(old, new);
-    let former = if given(old) != given(new) {
-        "other variables"
-    } else if files.iter().any(counts_later) {
-        "other scripts"
-    } else {
-        return None;
-    };
+    let former = Launch::of(old).lacks(&Launch::of(new))?;
     Some(format!(
         "the running application was started with {former}; to restart it: skcli module restart {module}"
     ))
 }
 
-/// True for scripts that run when the application stops, or after it.
-fn is_for_the_end(file: &str) -> bool {
-    file.starts_with("bin/stop_") || file == "bin/poststop"
+/// What the checkers of `new` mean for an application that runs.
+fn risk_of_checkers(module: &ModuleName, old: &Package, new: &Package) -> Option<String> {
+    let [before, after] = [old, new].map(|each| &each.configuration().watching.checkers);
+    if Launch::of(old).keeps_checkers(&Launch::of(new), before, after) {
+        return Some(format!(
+            "risk: {module} and its checkers and rules change only when it next starts; a failover can bring that about at any time, whether its clients are ready or not"
+        ));
+    }
+    let names = launch::changed(before, after).map(|checker| checker.resource.to_string());
+    let names = names.collect::<Vec<_>>().join(", ");
+    (!names.is_empty()).then(|| {
+        format!("risk: the running application must pass the new {names}, or a rule may restart or move {module}")
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
-
-    fn package(user: &str, scripts: &[(&str, &str)]) -> Package {
-        let directory = tempfile::tempdir().unwrap();
-        let write = |name: &str, text: &str| {
-            let file = directory.path().join(name);
-            fs::create_dir_all(file.parent().unwrap()).unwrap();
-            fs::write(file, text).unwrap();
-        };
-        let configuration = format!(
-            r#"<safe><service mode="mirror"><rfs><replicated dir="/srv/a"/></rfs>{user}</service></safe>"#
-        );
-        write("conf/userconfig.xml", &configuration);
-        for (name, text) in [("bin/start_prim", "up"), ("bin/stop_prim", "down")] {
-            write(name, text);
-        }
-        for (name, text) in scripts {
-            write(name, text);
-        }
-        Package::read(&Package::pack(directory.path()).unwrap()).unwrap()
-    }
+    use crate::core::launch::tests::package;
 
     /// Goal: an operator is told to restart the application when that is needed, and only then.
     #[test]
     fn a_restart_is_asked_for_when_the_application_would_not_notice() {
-        let user = r#"<user nicestoptimeout="60s"><var name="PORT" value="1"/></user>"#;
-        let before = package(user, &[]);
+        let before = package(&[], &[]);
         let left = |after: &Package| left_to_do(&"app".parse().unwrap(), &before, after);
-        assert_eq!(left(&package(&user.replace("60s", "90s"), &[])), None);
-        assert_eq!(left(&package(user, &[("bin/stop_prim", "softly")])), None);
-        let told = left(&package(&user.replace("\"1\"", "\"2\""), &[])).unwrap();
+        assert_eq!(left(&package(&[("60s", "90s")], &[])), None);
+        assert_eq!(left(&package(&[], &[("bin/stop_prim", "softly")])), None);
+        let told = left(&package(&[("5432", "5433")], &[])).unwrap();
         assert!(told.contains("variables") && told.ends_with("skcli module restart app"));
-        let told = left(&package(user, &[("bin/start_prim", "fast")])).unwrap();
+        let told = left(&package(&[], &[("bin/start_prim", "fast")])).unwrap();
         assert!(told.contains("scripts"), "{told}");
+    }
+
+    #[test]
+    fn regression_another_port_is_a_risk() {
+        let before = package(&[], &[]);
+        let risk =
+            |edit| risk_of_checkers(&"app".parse().unwrap(), &before, &package(&[edit], &[]));
+        assert_eq!(risk(("60s", "90s")), None);
+        let told = risk(("5432", "5433")).unwrap();
+        assert!(told.contains("only when it next starts"), "{told}");
+        let told = risk(("port=\"%PORT%", "port=\"5433")).unwrap();
+        assert!(told.contains("must pass the new tcp.db"), "{told}");
     }
 }

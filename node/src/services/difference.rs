@@ -30,12 +30,6 @@ pub(super) fn difference(old: &Package, new: &Package) -> Vec<String> {
     lines
 }
 
-pub(super) fn changed_files(old: &Package, new: &Package) -> BTreeSet<String> {
-    let (old, new): (BTreeSet<_>, BTreeSet<_>) = (old.files().collect(), new.files().collect());
-    let changed = old.symmetric_difference(&new);
-    changed.map(|(name, _)| (*name).to_owned()).collect()
-}
-
 fn of_texts(old: &[u8], new: &[u8]) -> Vec<String> {
     let (Some(old), Some(new)) = (module::text_of(old), module::text_of(new)) else {
         return vec!["  (no text)".to_owned()];

@@ -25,7 +25,7 @@ mod tests;
 
 pub(crate) use connections::reset as reset_connections;
 pub use holder::{AddressHolder, AddressTrouble, Urgency};
-pub use interfaces::{Interface, common_interface, find_interface};
+pub use interfaces::{Interface, common_interface, find_interface, on_link};
 pub use keeper::{AddressKeeper, RENEW_EVERY};
 pub(crate) use neighbours::pin_neighbours;
 pub use netlink::{Removed, remove_all, remove_configured, remove_leftovers};

@@ -36,7 +36,7 @@ const START: &str = r#"#!/bin/sh
 echo x >>"$SAFEUSERVAR/starts"
 perl -e '
     use IO::Socket::INET;
-    my $port = IO::Socket::INET->new(Listen => 5, LocalAddr => "127.0.0.1", LocalPort => 7007, ReuseAddr => 1) or die;
+    my $port = IO::Socket::INET->new(Listen => 5, LocalAddr => "127.0.0.1", LocalPort => $ENV{PORT} || 7007, ReuseAddr => 1) or die;
     while (my $client = $port->accept) { close $client }' &
 echo $! >"$SAFEUSERVAR/listener"
 "$SAFEUSERBIN/sk_worker" &
@@ -93,7 +93,52 @@ pub(super) fn checkers_act(arena: &mut Arena) -> anyhow::Result<Figures> {
     std::fs::remove_file(&gate)?;
     let leader = arena.cluster().wait_mirrored(SOON)?;
     ensure!(leader == other, "{leader} leads");
+    change_port(arena, &leader)?;
     Ok(figures)
+}
+
+/// A new port of application and checker restarts nothing, and the checker follows when the application does.
+fn change_port(arena: &Arena, primary: &str) -> anyhow::Result<()> {
+    let skcli = arena.cluster().skcli(primary)?;
+    let place = arena.lab().site().directory();
+    let package = format!("{}/exported-{}", place.display(), wait::boot_ns());
+    skcli.run(&["module", "config", MODULE, "--export", &package])?;
+    let path = format!("{package}/conf/userconfig.xml");
+    let user = r#"<user><var name="PORT" value="7007"/></user>"#;
+    let text = std::fs::read_to_string(&path)?.replace("<user />", user);
+    let (old, new) = if text.contains("\"7007\"") {
+        ("7007", "7008")
+    } else {
+        ("7008", "7007")
+    };
+    std::fs::write(
+        &path,
+        text.replace(&format!("\"{old}\""), &format!("\"{new}\"")),
+    )?;
+    let plan = skcli.run(&["module", "config", MODULE, &package, "--dry-run"])?;
+    let starts = || std::fs::read(notes(arena, primary).join("starts"));
+    let before = starts()?;
+    skcli.run(&["module", "config", MODULE, &package])?;
+    hold(
+        wait::boot_ns(),
+        Duration::from_secs_f64(ACTS_WITHIN_MS / 1000.0),
+    );
+    ensure!(
+        starts()? == before,
+        "the new checker restarted the application"
+    );
+    ensure!(
+        plan.contains("only when it next starts"),
+        "the plan: {plan}"
+    );
+    skcli.run(&["module", "restart", MODULE])?;
+    Ok(wait::until("the checker at the new port", SOON, || {
+        let said = skcli.run(&["module", "resources", MODULE]);
+        let said = said.map_err(|error| format!("{error:#}"))?;
+        said.contains(&format!("port {new} accepts"))
+            .then_some(())
+            .ok_or(said)
+    })?)
 }
 
 /// Goal: when a rule forbids both servers to lead, users are served all the same, and the role does not go to and fro.

@@ -1,6 +1,7 @@
 //! Farm and light modules: three servers with the real nginx, and clients over IPv4 and IPv6.
 
 mod clients;
+mod firewalls;
 mod losses;
 mod operating;
 mod sharing;
@@ -105,6 +106,13 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         start: Start::ThreeServers,
         bounds: &[],
         round: operating::bad_input,
+    },
+    Scenario {
+        name: "farm_firewalls",
+        about: "a firewall lacks the port, or all admit only clients: no client fails; a stopped server is a client",
+        start: Start::ThreeServers,
+        bounds: &[],
+        round: firewalls::firewalls,
     },
     Scenario {
         name: "farm_beside_others",

@@ -11,8 +11,8 @@ import { isNeverStarted, LastMove, Progress, Role } from "../../parts/roles.js";
 
 /** @import { ModuleServer, ModuleView, ResourceReply } from "../../api.js" */
 
-/** These resources repeat the state for failover rules, and some of them are down when all is well. */
-const BUILT_IN = /^(heartbeat|rfs|state|usersetting)\./;
+/** The daemon keeps these resources for rules and other servers, and some of them are down when all is well. */
+const BUILT_IN = /^(heartbeat|port|rfs|state|usersetting)\./;
 
 /** @param {ResourceReply} resource */
 const isChecked = ({ name, value }) => value !== "init" && !BUILT_IN.test(name);

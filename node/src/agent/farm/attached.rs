@@ -120,6 +120,11 @@ impl Attached {
         })
     }
 
+    /// The number of the interface.
+    pub(super) fn interface(&self) -> u32 {
+        self.lan.interface.index
+    }
+
     /// True when this filter is in place, and sorts packets as those of the other servers do.
     pub(super) fn fits(&self, farm: &FarmRecord) -> bool {
         self.layout == farm.layout && self.known.lock().health != Health::Removed

@@ -70,7 +70,7 @@ impl FarmAgent {
                 "no lease from a majority: answers no client until it returns".to_owned(),
             );
         }
-        if let Some(trouble) = self.traffic.trouble() {
+        if let Some(trouble) = self.traffic.trouble().or_else(|| self.why_blocked(farm)) {
             return (Quality::NotReady, trouble);
         }
         if is_drained {

@@ -1,3 +1,5 @@
+use module::Configuration;
+
 use super::*;
 
 /// Goal: a role that is given away because of the application counts for `maxloop`, one that is given away because of the server does not.

@@ -10,7 +10,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use super::*;
 use crate::services::story::{S1, S2, Story, member};
 
-const SERVERS: [ServerId; 3] = [S1, S2, ServerId(4)];
+pub(in crate::core) const SERVERS: [ServerId; 3] = [S1, S2, ServerId(4)];
 
 /// Three servers that apply the log when they like, and whose proposals arrive late, twice or never.
 struct Farm {
@@ -156,4 +156,29 @@ fn steep_weights_make_a_chain() {
             assert_eq!(farm_filter::deal(living), [Some(living[0].0); BUCKETS]);
         }
     }
+}
+
+/// A farm whose three servers take clients.
+pub(in crate::core) fn serving() -> FarmRecord {
+    let mut farm = Farm::new().record();
+    for (id, server) in &mut farm.servers {
+        (server.presence, server.mac) = (Presence::Taking, Some([server.share.slot; 6]));
+        farm.next.insert(*id, server.share.clone());
+    }
+    farm
+}
+
+/// Goal: the packets of a server on which the module is stopped are passed on like those of any client.
+#[test]
+fn regression_a_server_that_does_not_serve_is_a_client() {
+    let mut farm = serving();
+    let mut offer = |server, presence| farm.servers.get_mut(&server).unwrap().presence = presence;
+    offer(S1, Presence::Absent);
+    offer(S2, Presence::Finishing);
+    let slots: Vec<Slot> = table_of(&farm)
+        .macs
+        .into_iter()
+        .map(|(slot, _)| slot)
+        .collect();
+    assert_eq!(slots, [1, 2]);
 }

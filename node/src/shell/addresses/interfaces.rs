@@ -60,6 +60,20 @@ pub fn common_interface(wanted: &[VirtualAddress]) -> anyhow::Result<Interface> 
     Ok(interface)
 }
 
+/// Those of `places` whose addresses lie in a subnet of this interface.
+///
+/// # Errors
+/// The kernel does not list the addresses.
+pub fn on_link<T>(
+    interface: u32,
+    mut places: Vec<(T, IpAddr)>,
+) -> std::io::Result<Vec<(T, IpAddr)>> {
+    let mut own = Netlink::open()?.addresses()?;
+    own.retain(|local| local.interface == interface);
+    places.retain(|(_, ip)| own.iter().any(|local| contains(local, *ip)));
+    Ok(places)
+}
+
 fn choose(
     wanted: &VirtualAddress,
     interfaces: &BTreeMap<u32, Interface>,
