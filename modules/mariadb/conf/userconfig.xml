@@ -1,4 +1,4 @@
-<!-- A MariaDB database. The user admin has the password in DIR/password.
+<!-- A MariaDB database with the settings of DIR/my.cnf. The user admin has the password in DIR/password.
      On each server: apt-get install mariadb-server; systemctl stop mariadb.socket mariadb;
      systemctl disable mariadb.socket mariadb; mkdir -p %DIR% -->
 <safe>

@@ -71,7 +71,7 @@ const STORIES: &[Story] = &[
         program: "mariadbd",
         start: "",
         write: "mariadb --no-defaults -h$ADDRESS -uadmin -p$PASSWORD -e \"CREATE DATABASE d; CREATE TABLE d.t AS SELECT 'kept' AS a\"",
-        read: "mariadb --no-defaults -h$ADDRESS -uadmin -p$PASSWORD -Ne 'SELECT a FROM d.t'",
+        read: "mariadb --no-defaults -h$ADDRESS -uadmin -p$PASSWORD -Ne \"SELECT a FROM d.t WHERE @@character_set_server = 'utf8mb4'\"",
     },
     Story {
         template: "redis",

@@ -168,6 +168,7 @@ fn regression_mariadb_refuses_nobody_for_silent_connections() {
 #[test]
 fn regression_redis_may_take_its_time() {
     let slow = r#"
+[[ "$1" != --version ]] || exit 0
 serve() { sleep 0.7; touch "$SAFEUSERVAR/up"; sleep 1; }
 if grep -q '^daemonize yes' "$1"; then serve & else serve; fi"#;
     let answers = r#"[[ ! -e "$SAFEUSERVAR/up" ]] || echo PONG"#;
@@ -240,5 +241,99 @@ fn regression_a_unit_that_only_starts_others_is_refused() {
         let calls = server.read("state/calls");
         assert_eq!(calls.contains("systemctl start"), is_accepted, "{calls}");
         assert!(server.run("stop_prim", &[("UNIT", "postgresql")]).0);
+    }
+}
+
+/// Goal: no container outlives a fencing, and a start takes none over. Method: the directory is gone, and the engine lists two containers.
+#[test]
+fn regression_containers_are_removed_without_their_file() {
+    let lists = r#"[[ "$*" != ps*label=com.docker.compose.project=app ]] || printf 'c1\nc2\n'"#;
+    let server = Server::with("compose", &[("docker", lists), ("podman", "exit 1")]);
+    assert!(server.run("stop_prim", &[("SK_DIRECTORY", "/nowhere")]).0);
+    let calls = server.read("state/calls");
+    assert!(calls.contains("docker rm --force c1 c2"), "{calls}");
+
+    server.write("state/calls", "");
+    assert!(server.run("start_prim", &[]).0);
+    let calls = server.read("state/calls");
+    let (before, _) = calls.split_once("up --detach").unwrap();
+    assert!(before.contains("docker rm --force c1 c2"), "{calls}");
+
+    let server = Server::with("compose", &[("docker", "exit 1"), ("podman", "exit 1")]);
+    let (is_stopped, said) = server.run("stop_prim", &[]);
+    assert!(!is_stopped && said.contains("may run"), "{said}");
+}
+
+/// Goal: after a change of UNIT the former unit does not go on beside the new one.
+#[test]
+fn regression_the_unit_that_was_started_is_stopped() {
+    let server = Server::with("service", &[("systemctl", "")]);
+    assert!(server.run("start_prim", &[("UNIT", "old")]).0);
+    assert!(server.run("stop_prim", &[("UNIT", "new")]).0);
+    let calls = server.read("state/calls");
+    assert!(calls.ends_with("systemctl stop old\n"), "{calls}");
+}
+
+#[test]
+fn regression_samba_shares_no_port() {
+    let server = Server::with("samba", &[("smbd", ""), ("smbpasswd", "cat"), ("id", "")]);
+    let other = std::net::TcpListener::bind("0.0.0.0:0").unwrap();
+    let port = other.local_addr().unwrap().port().to_string();
+    let (is_started, said) = server.run("start_prim", &[("PORT", &port)]);
+    assert!(
+        !is_started && said.contains("another program listens"),
+        "{said}"
+    );
+    assert!(!server.read("state/calls").contains("smbd --daemon"));
+}
+
+#[test]
+fn regression_mariadb_takes_settings_and_only_a_new_one_gets_utf8mb4() {
+    let (new, old) = (Server::with("mariadb", DATABASES), with_database("mariadb"));
+    for (server, is_new) in [(new, true), (old, false)] {
+        assert!(server.run("start_prim", &[("OWNER", "mysql")]).0);
+        assert_eq!(server.read("data/my.cnf").contains("utf8mb4"), is_new);
+        let reads = format!(
+            "mariadbd --defaults-file={}",
+            server.path("data/my.cnf").display()
+        );
+        assert!(server.read("state/calls").contains(&reads));
+        server.write("data/my.cnf", "mine");
+        assert!(server.run("start_prim", &[("OWNER", "mysql")]).0);
+        assert_eq!(server.read("data/my.cnf"), "mine");
+    }
+}
+
+#[test]
+fn regression_mariadb_says_what_apparmor_must_allow() {
+    let server = with_database("mariadb");
+    let list = server.path("profiles").display().to_string();
+    let common = server.read("package/bin/common");
+    let common = common.replace("/sys/kernel/security/apparmor/profiles", &list);
+    server.write("package/bin/common", &common);
+    for (mode, warns) in [("complain", false), ("enforce", true)] {
+        server.write("profiles", &format!("mariadbd ({mode})\n"));
+        let (is_done, said) = server.run("prestart", &[]);
+        assert!(is_done, "{said}");
+        assert_eq!(said.contains("data/**\" rwk,"), warns, "{said}");
+    }
+}
+
+/// Goal: a server whose program is too old says so when the module starts there, not in a takeover.
+#[test]
+fn regression_a_program_that_is_too_old_is_named() {
+    let redis = ("redis", "redis-server", "Redis server v=");
+    let nfs = ("nfs", "ganesha.nfsd", "NFS-Ganesha Release = V");
+    for ((template, program, words), version, is_enough) in [
+        (redis, "6.0.16", false),
+        (redis, "6.2.0", true),
+        (redis, "10.0.1", true),
+        (nfs, "3.5", false),
+        (nfs, "4.0", true),
+    ] {
+        let server = Server::with(template, &[(program, &format!("echo {words}{version}"))]);
+        let (is_done, said) = server.run("prestart", &[]);
+        assert_eq!(is_done, is_enough, "{version}: {said}");
+        assert_eq!(said.contains(version), !is_enough, "{said}");
     }
 }
