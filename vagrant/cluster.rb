@@ -26,7 +26,13 @@ class Cluster
   end
 
   def box
-    ENV.fetch("BOX", "debian/bookworm64")
+    # Vagrant takes a box that it knows by this name, whatever the URL says.
+    ENV.fetch("BOX") { box_url ? File.basename(box_url.sub(/[?#].*/, ""), ".box") : "debian/bookworm64" }
+  end
+
+  # A URL or a path, from which the box comes instead of the public registry.
+  def box_url
+    ENV["BOX_URL"] unless ENV.fetch("BOX_URL", "").empty?
   end
 
   # The path of the package. Aborts if there is none, or if the box cannot install it.

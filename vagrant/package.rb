@@ -51,6 +51,7 @@ class Package
   def remedy(needed)
     libvirt, virtualbox = OFFERS.find { |box, _| libc_of(box) >= needed }
     rebuild = "or run make deb on the release of the box"
+    return "set BOX_URL to a box with the C library #{needed} or newer, #{rebuild}" unless ENV.fetch("BOX_URL", "").empty?
     return "set BOX to a box with the C library #{needed} or newer, #{rebuild}" unless libvirt
 
     "export BOX=#{libvirt}#{" (for VirtualBox, BOX=#{virtualbox})" if virtualbox != libvirt}, #{rebuild}"

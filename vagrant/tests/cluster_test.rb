@@ -96,6 +96,7 @@ class PackageTest < VagrantTest
     super
     @environment = ENV.to_h
     ENV.delete("BOX")
+    ENV.delete("BOX_URL")
     ENV["PACKAGE"] = File.join(@directory, "sidekick.deb")
   end
 
@@ -158,6 +159,17 @@ class PackageTest < VagrantTest
     build("2.99")
     ENV["BOX"] = "ours/base"
     assert_package_accepted
+  end
+
+  def test_a_box_from_a_url_has_a_name_of_its_own_and_is_checked
+    build("2.36")
+    cluster = Cluster.new("pair")
+    assert_nil cluster.box_url
+    ENV["BOX_URL"] = "https://boxes.example/jammy-vagrant.box?key=1"
+    assert_equal [ENV.fetch("BOX_URL"), "jammy-vagrant"], [cluster.box_url, cluster.box]
+    assert_includes refusal { package }, "set BOX_URL to a box with the C library 2.36"
+    ENV["BOX"] = "ours"
+    assert_equal "ours", cluster.box
   end
 
   def test_a_host_without_dpkg_is_warned
