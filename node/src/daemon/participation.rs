@@ -109,11 +109,12 @@ impl Daemon {
             is_new,
             how_started,
         } = arrival;
+        let mut how_started = Some(how_started);
         let mut guard = CloneGuard::new(&member, is_new);
         let mut answered = BTreeSet::new();
         let mut agents_wait = member.identity.kind == MemberKind::Server;
         let mut told = None;
-        loop {
+        while !*member.out().borrow() {
             answered.extend(recalled.answered.keys());
             let waits_for = match guard.judge(&member, &recalled).await {
                 Err(why) => return self.end_restored(&member, why).await,
@@ -123,9 +124,20 @@ impl Daemon {
                         tokio::spawn(Arc::clone(&self).run_agents(Arc::clone(&member)));
                     }
                     if is_enough(&voters_known(&member), member.id(), &answered) {
-                        break;
+                        // The only voter of a pair is a majority by itself, and so is its clone.
+                        let is_unchecked =
+                            !is_new && answered.is_empty() && !others_known(&member).is_empty();
+                        member.dialer.hold_back(is_unchecked);
+                        if let Some(how) = how_started.take() {
+                            self.admit(&member, how);
+                        }
+                        if !is_unchecked {
+                            return;
+                        }
+                        "the other server has said what it hears of this member"
+                    } else {
+                        "a majority has said what it remembers of this member"
                     }
-                    "a majority has said what it remembers of this member"
                 }
             };
             if told.replace(waits_for) != Some(waits_for) {
@@ -137,11 +149,17 @@ impl Daemon {
                 return self.end_restored(&member, error.to_string()).await;
             }
         }
-        note_run(&member);
+    }
+
+    fn admit(self: &Arc<Self>, member: &Arc<Member>, how_started: String) {
+        note_run(member);
         member.consensus.admit();
-        if let Err(rejection) = member.announce_start(how_started).await {
-            self.end_restored(&member, rejection.to_string()).await;
-        }
+        let (daemon, member) = (Arc::clone(self), Arc::clone(member));
+        tokio::spawn(async move {
+            if let Err(rejection) = member.announce_start(how_started).await {
+                daemon.end_restored(&member, rejection.to_string()).await;
+            }
+        });
     }
 
     /// Fences everything once it is known that another machine has taken the place of this run (R19).

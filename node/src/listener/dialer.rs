@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, TcpStream as BlockingStream};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -45,6 +46,7 @@ pub struct MemberDialer {
     own: Arc<ArcSwap<Vec<SocketAddr>>>,
     /// New addresses of members that the cluster state does not have yet.
     moved: Arc<Mutex<BTreeMap<ServerId, Vec<SocketAddr>>>>,
+    is_held_back: AtomicBool,
 }
 
 impl MemberDialer {
@@ -55,12 +57,26 @@ impl MemberDialer {
             security,
             own: Arc::new(ArcSwap::from_pointee(own)),
             moved: Arc::default(),
+            is_held_back: AtomicBool::new(false),
         }
     }
 
     /// Dials from other addresses from now on.
     pub fn set_own(&self, own: Vec<SocketAddr>) {
         self.own.store(Arc::new(own));
+    }
+
+    /// While this is set, it opens no connection for Raft, heartbeats or a mirror, because this member may be a clone (R19).
+    pub fn hold_back(&self, is_held_back: bool) {
+        self.is_held_back.store(is_held_back, Ordering::SeqCst);
+    }
+
+    fn check_not_held_back(&self, peer: ServerId) -> io::Result<()> {
+        if self.is_held_back.load(Ordering::SeqCst) {
+            let why = format!("server {peer} has not answered since this daemon started");
+            return Err(io::Error::new(io::ErrorKind::NotConnected, why));
+        }
+        Ok(())
     }
 
     /// The addresses that it dials from.
@@ -92,6 +108,7 @@ impl MemberDialer {
         addresses: &[SocketAddr],
         preferred_lan: usize,
     ) -> io::Result<(BlockingStream, ClientConnection)> {
+        self.check_not_held_back(peer)?;
         let stream = self
             .dial_any(peer, addresses, preferred_lan, ALPN_MIRROR)
             .await?;
@@ -115,6 +132,7 @@ impl MemberDialer {
             security: Arc::clone(&self.security),
             own: Arc::clone(&self.own),
             moved: Arc::clone(&self.moved),
+            is_held_back: AtomicBool::new(false),
         };
         let (dialer, known) = (Arc::new(dialer), Arc::new(addresses.to_vec()));
         over(first, move || {
@@ -186,6 +204,7 @@ impl MemberDialer {
 #[async_trait]
 impl Dialer for MemberDialer {
     async fn dial(&self, peer: ServerId, lan: usize, address: SocketAddr) -> io::Result<BoxStream> {
+        self.check_not_held_back(peer)?;
         let stream = self.dial_one(peer, lan, address, ALPN_GRPC).await?;
         Ok(Box::new(stream))
     }

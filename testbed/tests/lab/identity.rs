@@ -13,12 +13,11 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const SPARE: &str = "c";
 
 /// A mirror without an application, led by s1, and one more machine; `None` where no cluster can run.
-fn mirror() -> Option<Cluster> {
+fn mirror(mut topology: Topology) -> Option<Cluster> {
     if let Some(why) = testbed::cluster::missing() {
         eprintln!("skipped: {why}");
         return None;
     }
-    let mut topology = Topology::mirror();
     topology.nodes.push(Node {
         name: SPARE.to_owned(),
         kind: NodeKind::Server,
@@ -73,7 +72,9 @@ fn boot_clone(cluster: &mut Cluster, original: &str, keeps_addresses: bool) {
 /// Goal (R19): no clone disturbs its original, and an original that was replaced while it was cut off ends when it hears of that.
 #[test]
 fn regression_two_machines_never_act_as_one_member() {
-    let Some(mut cluster) = mirror() else { return };
+    let Some(mut cluster) = mirror(Topology::mirror()) else {
+        return;
+    };
     let starts = |cluster: &Cluster| {
         let events = cluster.events_of("s2").unwrap();
         events.iter().filter(|e| e.text.contains("(run ")).count()
@@ -103,11 +104,34 @@ fn regression_two_machines_never_act_as_one_member() {
     wait_said(&cluster, "s1", "two machines have its identity");
 }
 
+/// Goal (R19): the clone of a pair's only voter is a majority by itself. It boots before its network, and still disturbs nobody.
+#[test]
+fn regression_the_clone_of_an_only_voter_disturbs_nobody() {
+    let Some(mut cluster) = mirror(Topology::named("pair").unwrap()) else {
+        return;
+    };
+    let epoch = cluster.module_state("s2").unwrap().epoch;
+    cluster.lab().isolate(SPARE).unwrap();
+    boot_clone(&mut cluster, "s1", true);
+    wait::until("the clone to commit its start", DEADLINE, || {
+        let events = cluster.events_of(SPARE).map_err(|e| format!("{e:#}"))?;
+        let has_started = events.iter().any(|e| e.text.contains("s1 started (run 2)"));
+        has_started.then_some(()).ok_or_else(String::new)
+    })
+    .unwrap();
+    cluster.lab().heal().unwrap();
+    wait_said(&cluster, SPARE, "takes part in nothing");
+    assert_eq!(cluster.wait_mirrored(DEADLINE).unwrap(), "s1");
+    assert_eq!(cluster.module_state("s2").unwrap().epoch, epoch);
+}
+
 /// Goal: a server whose clock was far ahead at its start comes back by itself. A cluster whose members all boot with new addresses says so,
 /// and comes back with the commands of the manual.
 #[test]
 fn regression_a_wrong_clock_and_new_addresses_leave_nothing_behind() {
-    let Some(mut cluster) = mirror() else { return };
+    let Some(mut cluster) = mirror(Topology::mirror()) else {
+        return;
+    };
     let clock = |offset_s| WallClock {
         offset_s,
         drift_ppm: 0,
