@@ -249,8 +249,15 @@ impl Lab {
     /// # Errors
     /// `sknode` is missing, or the server has no power.
     pub fn start_daemon(&mut self, name: &str) -> anyhow::Result<()> {
-        let program = files::program("sknode")?;
-        self.server_mut(name)?.start_daemon(&program)
+        self.start_program(name, &files::program("sknode")?)
+    }
+
+    /// As `start_daemon`, with this `sknode`.
+    ///
+    /// # Errors
+    /// The server has no power.
+    pub fn start_program(&mut self, name: &str, sknode: &Path) -> anyhow::Result<()> {
+        self.server_mut(name)?.start_daemon(sknode)
     }
 
     /// Gives each server's daemon, and the processes that it starts, a wall clock of their own from its next start on.

@@ -41,6 +41,7 @@ mod topologies;
 mod trees;
 mod tuning;
 mod unfit_disks;
+mod upgrade;
 mod upkeep;
 mod watch_words;
 mod words;
@@ -223,6 +224,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         .chain(farm::SCENARIOS)
         .chain(status::SCENARIOS)
         .chain(topologies::SCENARIOS)
+        .chain(upgrade::SCENARIOS)
 }
 
 /// A scenario by its name.
