@@ -1,19 +1,21 @@
 //! Extended attributes, ACLs among them.
 
-use rustix::fs::{XattrFlags, getxattr, listxattr, removexattr, setxattr};
+use rustix::fs::{Mode, XattrFlags, chmod, getxattr, listxattr, removexattr, setxattr};
 
 use crate::copy::OWN_ATTRIBUTE;
 use crate::copy::errno::Errno;
 use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::shipping::Completion;
 use crate::fs::{Changed, Fs, SMALL_CHANGE_BYTES};
-use crate::stream::change::Change;
+use crate::stream::change::{AttributeChange, Change};
 
 /// Longest value, and longest list of names, in bytes: the limits of the kernel.
 pub(crate) const XATTR_BYTES_MAX: usize = 64 * 1024;
 
 /// Labels belong to the policy of each server, which sets them itself and may refuse ours.
 const NOT_REPLICATED: &[u8] = b"security.selinux";
+
+const ACCESS_ACL: &[u8] = b"system.posix_acl_access";
 
 impl<C: Completion> Fs<C> {
     /// `getxattr(2)`: the value.
@@ -64,6 +66,40 @@ impl<C: Completion> Fs<C> {
         let path = inode.path()?;
         self.on_disk("setxattr", || setxattr(path.as_c_str(), name, value, flags))?;
         self.ship_xattr(&inode, name, Some(value))
+    }
+
+    /// Before the attribute `name` is set: a new ACL clears the setgid bit as `chmod` does, unless the caller `may_keep` it for the group
+    /// of the object. The file system below does not do that, because the daemon has every right.
+    pub(crate) fn before_acl(
+        &self,
+        node: NodeId,
+        name: &[u8],
+        may_keep: impl FnOnce(u32) -> bool,
+    ) -> Result<(), Errno> {
+        if name != ACCESS_ACL {
+            return Ok(());
+        }
+        self.admit_change(SMALL_CHANGE_BYTES)?;
+        let inode = self.inode(node)?;
+        // The kernel holds the lock of the inode, so nobody changes its mode or group meanwhile.
+        let stat = self.checked("stat", inode.stat())?;
+        let mode = Mode::from_raw_mode(stat.st_mode & 0o7777);
+        if !mode.contains(Mode::SGID) || may_keep(stat.st_gid) {
+            return Ok(());
+        }
+        let _changing = self.changing()?;
+        self.bind_on_use(&inode);
+        let mut order = inode.order.lock();
+        self.mark_bytes(&inode, &mut order, 0..0)?;
+        let (path, mode) = (inode.path()?, mode - Mode::SGID);
+        self.on_disk("chmod", || chmod(path.as_c_str(), mode))?;
+        let change = AttributeChange {
+            mode: Some(mode.as_raw_mode()),
+            ..AttributeChange::default()
+        };
+        // The answer waits for the ACL, which follows in the order of the object.
+        self.ship_for(&inode, |file| Change::SetAttributes { file, change });
+        Ok(())
     }
 
     /// `removexattr(2)`.

@@ -2,6 +2,7 @@
 
 mod answer;
 mod convert;
+mod groups;
 mod replies;
 
 use std::cell::RefCell;
@@ -46,8 +47,10 @@ const NEEDED: [InitFlags; 3] = [
     InitFlags::FUSE_HANDLE_KILLPRIV_V2,
 ];
 
-/// Features that make the mount faster.
-const WELCOME: [InitFlags; 5] = [
+/// Features that make the mount faster, and one that makes it give out no file handles, which would be stale as soon as the kernel has
+/// dropped the inode.
+const WELCOME: [InitFlags; 6] = [
+    InitFlags::FUSE_NO_EXPORT_SUPPORT,
     InitFlags::FUSE_DO_READDIRPLUS,
     InitFlags::FUSE_READDIRPLUS_AUTO,
     InitFlags::FUSE_PARALLEL_DIROPS,
@@ -118,7 +121,7 @@ impl Filesystem for Frontend {
             }
         }
         for flag in WELCOME {
-            // Without it the same work takes more requests.
+            // The mount works without it.
             let _ = config.add_capabilities(flag);
         }
         if self.fs.gathers_writes()
@@ -540,11 +543,11 @@ impl Filesystem for Frontend {
         _position: u32,
         reply: ReplyEmpty,
     ) {
-        self.reply_done(
-            self.fs_for(req)
-                .set_xattr(NodeId(ino.0), name.as_bytes(), value, flags as u32),
-            reply,
-        );
+        let (fs, node, name) = (self.fs_for(req), NodeId(ino.0), name.as_bytes());
+        let set = fs
+            .before_acl(node, name, |group| groups::may_keep_setgid(req, group))
+            .and_then(|()| fs.set_xattr(node, name, value, flags as u32));
+        self.reply_done(set, reply);
     }
 
     fn getxattr(&self, _req: &Request, ino: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr) {
@@ -645,6 +648,7 @@ impl Filesystem for Frontend {
         let to = match (u64::try_from(offset), whence) {
             (Ok(offset), libc::SEEK_DATA) => Seek::Data(offset),
             (Ok(offset), libc::SEEK_HOLE) => Seek::Hole(offset),
+            (Err(_), libc::SEEK_DATA | libc::SEEK_HOLE) => return reply.error(Errno::ENXIO),
             _ => return reply.error(Errno::EINVAL),
         };
         match self.fs.seek(HandleId(fh.0), to) {

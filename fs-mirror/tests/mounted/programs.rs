@@ -134,3 +134,79 @@ fn direct_and_mapped_access() {
     std::fs::write(mounted.path().join("check.py"), include_str!("check.py")).unwrap();
     mounted.sh("python3 check.py");
 }
+
+/// Runs a Python program in a plain directory and on the mount. Both must pass, so the program asks nothing that Linux does not do.
+fn passes_as_below(program: &str) {
+    let Some(mut mounted) = Mounted::new(MountAccess::ReadWrite).filter(|_| has("python3")) else {
+        return;
+    };
+    let script = format!("chmod 755 .; python3 - <<'END'\n{program}\nEND");
+    mounted.sh(&script);
+    mounted.unmount();
+    mounted.sh(&format!("rm -rf ./*; {script}"));
+}
+
+/// Goal: as `generic/375` of xfstests: an ACL from an owner who is not in the group of the object clears its setgid bit.
+#[test]
+fn regression_an_acl_from_outside_the_group_clears_setgid() {
+    passes_as_below(
+        r#"
+import os, struct
+entries = [(1, 7, -1), (2, 5, 7), (4, 7, -1), (16, 7, -1), (32, 7, -1)]
+acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *each) for each in entries)
+callers = [(100, 100, [], 0o777), (100, 100, [5], 0o777), (100, 101, [], 0o2777), (100, 100, [5, 101], 0o2777), (0, 0, [], 0o2777)]
+for number, (user, group, groups, expected) in enumerate(callers):
+    for make in os.mknod, os.mkdir:
+        name = f"{make.__name__}{number}"
+        make(name); os.chown(name, 100, 101); os.chmod(name, 0o2755)
+        if os.fork() == 0:
+            os.setgroups(groups); os.setgid(group); os.setuid(user)
+            os.setxattr(name, "system.posix_acl_access", acl)
+            os._exit(0)
+        assert os.wait()[1] == 0
+        assert os.stat(name).st_mode & 0o7777 == expected, (name, oct(os.stat(name).st_mode))
+"#,
+    );
+}
+
+/// Goal: as `generic/448` of xfstests.
+#[test]
+fn regression_there_is_neither_hole_nor_data_before_the_start() {
+    passes_as_below(
+        r#"
+import errno, os
+file = os.open("f", os.O_CREAT | os.O_RDWR); os.write(file, b"data")
+for whence in os.SEEK_HOLE, os.SEEK_DATA:
+    for offset in -1, -2**63:
+        try: found = os.lseek(file, offset, whence)
+        except OSError as error: found = errno.errorcode[error.errno]
+        assert found == "ENXIO", (whence, offset, found)
+"#,
+    );
+}
+
+/// Goal: as `generic/426` and `generic/467` of xfstests: a file handle that was given out opens its file after the kernel has dropped the
+/// inode. Method: the kernel drops it when the last name that it knows is removed. Without `-I` Python would list the other name.
+#[test]
+fn regression_no_file_handle_is_given_out_that_goes_stale() {
+    let Some(mounted) = Mounted::with(MountAccess::ReadWrite, |data| {
+        std::fs::write(data.join("kept"), "content").unwrap();
+        std::fs::hard_link(data.join("kept"), data.join("seen")).unwrap();
+    })
+    .filter(|_| has("python3")) else {
+        return;
+    };
+    mounted.sh(
+        r#"python3 -I - <<'END'
+import ctypes, errno, os, re, struct, sys
+if [int(part) for part in re.findall(r"\d+", os.uname().release)[:2]] < [6, 9]:
+    print("skipped: this kernel cannot refuse handles"); sys.exit()
+libc, handle = ctypes.CDLL(None, use_errno=True), ctypes.create_string_buffer(struct.pack("Ii", 128, 0), 136)
+if libc.name_to_handle_at(-100, b"seen", handle, ctypes.byref(ctypes.c_int()), 0):
+    assert ctypes.get_errno() == errno.EOPNOTSUPP
+else:
+    os.unlink("seen")
+    assert libc.open_by_handle_at(os.open(".", os.O_RDONLY), handle, os.O_RDONLY) >= 0, os.strerror(ctypes.get_errno())
+END"#,
+    );
+}
