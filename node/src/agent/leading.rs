@@ -341,7 +341,13 @@ impl Leading {
 
     async fn end(self, how: Unmount) -> (anyhow::Result<()>, bool) {
         let Leading { primary, tasks, .. } = self;
-        drop(tasks);
+        let Tasks([warden, moving, partnership]) = &tasks;
+        partnership.abort();
+        // A clean end serves processes outside the module for some seconds more, and syncs their files, so the gate must follow the lease.
+        if how == Unmount::Abort {
+            warden.abort();
+            moving.abort();
+        }
         let ended = blocking(move || {
             let stopped = primary.stop(how).map_err(anyhow::Error::new);
             (stopped, primary.is_confirmed())
