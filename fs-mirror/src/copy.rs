@@ -14,6 +14,7 @@ mod custody;
 mod disk;
 mod doubt;
 mod epoch_file;
+mod former;
 mod identity;
 mod inode_key;
 pub(crate) mod journaling;
@@ -44,6 +45,7 @@ pub(crate) use custody::{Custody, Foreign, MovedIn};
 use disk::Disk;
 pub use epoch_file::EpochError;
 use epoch_file::EpochFile;
+pub use former::{FormerCopy, Freshness};
 pub(crate) use identity::ATTRIBUTE as OWN_ATTRIBUTE;
 use identity::{CopyIdentity, NotThisCopy};
 pub use inner_mounts::MountInside;
@@ -51,7 +53,7 @@ pub(crate) use inode_key::InodeKey;
 pub(crate) use local_files::Border;
 pub use local_files::LocalFiles;
 pub use sealed::SealedError;
-pub(crate) use unmarked::Unmarked;
+pub(crate) use unmarked::{OnFound, Unmarked};
 
 /// How long a mounted file system may take to say that it is alive.
 const ALIVE_WITHIN: Duration = Duration::from_secs(2);
@@ -198,6 +200,7 @@ pub struct Copy {
     current_use: Mutex<UseId>,
     is_beside_state: bool,
     epoch: Mutex<EpochFile>,
+    former: Mutex<Option<FormerCopy>>,
 }
 
 impl Copy {
@@ -238,6 +241,7 @@ impl Copy {
                 rule,
                 root: Arc::clone(&root),
             }),
+            former: Mutex::new(FormerCopy::of(root.as_fd())),
             module: config.module,
             tuning: config.tuning,
             directory,
@@ -478,7 +482,9 @@ impl Copy {
     /// # Errors
     /// `Stale` when the copy has seen a newer epoch; an I/O error otherwise. The old epoch stays in force then.
     pub fn persist_epoch(&self, epoch: Epoch) -> Result<(), EpochError> {
-        self.epoch.lock().advance(epoch)
+        self.epoch.lock().advance(epoch)?;
+        self.forget_former();
+        Ok(())
     }
 }
 
@@ -508,6 +514,10 @@ fn detach_dead_mounts(config: &CopyConfig) -> Result<(), OpenError> {
     for _ in 0..DEAD_MOUNTS_MAX {
         if !is_dead(directory)? {
             return Ok(());
+        }
+        // The path may be a symbolic link, which the slash makes the kernel follow.
+        if mount_table::OwnCover::is_on(&directory.join("")) {
+            return Err(OpenError::AlreadyMounted(directory.to_owned()));
         }
         mount_table::detach(directory).map_err(|source| OpenError::Io {
             action: "detach the dead mount on",

@@ -9,6 +9,7 @@
 
 mod aside;
 mod copy;
+mod cover;
 mod names;
 mod primary;
 mod secondary;
@@ -17,6 +18,7 @@ mod tests;
 
 pub use aside::AsideGroup;
 pub use copy::CopyGroup;
+pub use cover::CoverGroup;
 pub use names::{StreamName, is_state_of_directory, state_of_directory};
 pub use primary::PrimaryGroup;
 pub use secondary::SecondaryGroup;

@@ -27,8 +27,8 @@ pub use copy::{Copy, CopyConfig, DiskCall, EpochError, LocalFiles, OpenError};
 pub use epoch::Epoch;
 pub use gate::Gate;
 pub use group::{
-    AsideGroup, CopyGroup, PrimaryGroup, SecondaryGroup, StreamName, is_state_of_directory,
-    state_of_directory,
+    AsideGroup, CopyGroup, CoverGroup, PrimaryGroup, SecondaryGroup, StreamName,
+    is_state_of_directory, state_of_directory,
 };
 pub use primary::resync::{Progress, ResyncLimit, ResyncPhase};
 pub use primary::{DrainError, Primary, PrimaryEvent, PrimaryOptions, StopError, Unmount};

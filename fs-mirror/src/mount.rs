@@ -6,7 +6,9 @@
 pub mod fuse;
 
 mod control;
+mod cover;
 mod inner;
+mod label;
 mod program;
 mod served;
 mod watch;
@@ -15,7 +17,6 @@ mod writeback;
 use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc;
@@ -31,6 +32,7 @@ use rustix::process::{getgid, getuid};
 use crate::copy::mount_table;
 use crate::fs::{Fs, MountAccess};
 use crate::mount::fuse::{Answer, Frontend};
+pub(crate) use cover::Cover;
 pub use served::abort_all;
 use watch::MountWatch;
 pub use watch::OnLost;
@@ -69,6 +71,16 @@ pub enum MountError {
         #[source]
         source: io::Error,
     },
+}
+
+impl MountError {
+    fn of(directory: &Path, source: io::Error) -> MountError {
+        let directory = directory.to_owned();
+        match source.kind() {
+            io::ErrorKind::PermissionDenied => MountError::NotPermitted { directory },
+            _ => MountError::Io { directory, source },
+        }
+    }
 }
 
 /// Why a mount did not come off cleanly.
@@ -125,18 +137,21 @@ impl Mount {
         directory: &Path,
         threads: usize,
     ) -> Result<Mount, MountError> {
-        let access = fs.access();
-        std::fs::metadata("/dev/fuse").map_err(MountError::NoFuse)?;
-        let failed = |source: io::Error| match source.kind() {
-            io::ErrorKind::PermissionDenied => MountError::NotPermitted {
-                directory: directory.to_owned(),
-            },
-            _ => MountError::Io {
-                directory: directory.to_owned(),
-                source,
-            },
+        let (access, label) = (fs.access(), label::option_for(&fs));
+        let failed = |source| MountError::of(directory, source);
+        let device = match (mount_over(directory, access, label.as_deref()), label) {
+            // A takeover must not depend on the policy: the application may not be confined.
+            (Err(error), Some(label)) => {
+                let error = &error as &dyn std::error::Error;
+                tracing::warn!(
+                    error,
+                    label,
+                    "could not mount with the SELinux label of the directory, so its files are fusefs_t: see `ausearch -m avc`"
+                );
+                mount_over(directory, access, None)?
+            }
+            (device, _) => device?,
         };
-        let device = mount_over(directory, access).map_err(failed)?;
         let frontend = Frontend::new(Arc::clone(&fs));
         let session = Session::from_fd(frontend, device, SessionACL::All, config(threads));
         let session = session.map_err(|error| given_up(directory, failed(error)))?;
@@ -216,7 +231,7 @@ impl Mount {
             }
             (MountEnd::Abort, false) => {
                 self.abort_if_alive();
-                watch::look(&self.directory).map(drop)
+                mount_table::device_of(&self.directory).map(drop)
             }
         };
         match outcome {
@@ -312,16 +327,25 @@ fn config(threads: usize) -> Config {
 
 /// Mounts a connection that nobody serves yet. fuser must not do it, because at the end of a session it takes one more
 /// mount off the directory: the disk of the copy, or a later mount of somebody else.
-fn mount_over(directory: &Path, access: MountAccess) -> io::Result<OwnedFd> {
+fn mount_over(
+    directory: &Path,
+    access: MountAccess,
+    label: Option<&str>,
+) -> Result<OwnedFd, MountError> {
+    std::fs::metadata("/dev/fuse").map_err(MountError::NoFuse)?;
+    let failed = |errno: Errno| MountError::of(directory, errno.into());
     let flags = OFlags::RDWR | OFlags::CLOEXEC;
-    let device = openat(CWD, c"/dev/fuse", flags, Mode::empty())?;
-    let options = format!(
+    let device = openat(CWD, c"/dev/fuse", flags, Mode::empty()).map_err(failed)?;
+    let mut options = format!(
         "fd={},rootmode={:o},user_id={},group_id={},default_permissions,allow_other",
         device.as_raw_fd(),
-        std::fs::metadata(directory)?.mode(),
+        libc::S_IFDIR,
         getuid().as_raw(),
         getgid().as_raw(),
     );
+    if let Some(label) = label {
+        options = format!("{options},{label}");
+    }
     let options = CString::new(options).expect("numbers and words have no NUL");
     let flags = match access {
         MountAccess::ReadWrite => MountFlags::empty(),
@@ -333,7 +357,8 @@ fn mount_over(directory: &Path, access: MountAccess) -> io::Result<OwnedFd> {
         "fuse",
         flags,
         Some(&*options),
-    )?;
+    )
+    .map_err(failed)?;
     Ok(device)
 }
 

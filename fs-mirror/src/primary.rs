@@ -29,7 +29,7 @@ use crate::Aside;
 use crate::Copy;
 use crate::Epoch;
 use crate::Gate;
-use crate::copy::UseId;
+use crate::copy::{OnFound, UseId};
 use crate::fs::shipping::{Shipping, Ticket};
 use crate::fs::{DiskFault, Fs, MountAccess};
 use crate::mount::fuse::Answer;
@@ -45,6 +45,9 @@ use crate::primary::sweeper::{Sweeper, join_within};
 use crate::stream::link::Link;
 use crate::stream::stats::ReplicationStats;
 use crate::stream::wire::{Hello, Start};
+
+/// Why a session that began without a comparison is abandoned when this copy shows a change that did not pass the mount.
+pub const CHANGED_IN_SWITCHOVER: &str = "the copy of the primary was changed during the switchover";
 
 /// How long processes may take to leave the directory before a clean unmount becomes an abort.
 pub const USERS_LEAVE_WITHIN: Duration = Duration::from_secs(5);
@@ -185,7 +188,10 @@ impl Primary {
     /// See [`AttachError`]; no session began.
     pub fn attach(&self, link: Link, hello: Hello) -> Result<(), AttachError> {
         let mut resync = self.resync.lock();
-        if hello.start == Start::Identical {
+        let is_identical = hello.start == Start::Identical;
+        let on_found = is_identical.then(|| self.abandoning(hello.session));
+        self.copy.unmarked.on_found(on_found);
+        if is_identical {
             let journaling = self.begin_session(link, &hello, Dialogue::default())?;
             journaling.start_checkpoints(self.copy.journal.checkpoints().len() != 1);
             return Ok(());
@@ -206,6 +212,16 @@ impl Primary {
         *self.shown.lock() = Some(source);
         *resync = Some(Resync { thread });
         Ok(())
+    }
+
+    fn abandoning(&self, session: u64) -> OnFound {
+        let replicator = Arc::downgrade(&self.replicator);
+        OnFound(Box::new(move || {
+            if let Some(replicator) = replicator.upgrade() {
+                tracing::warn!("{CHANGED_IN_SWITCHOVER}: the copies are compared");
+                replicator.abandon(session, CHANGED_IN_SWITCHOVER);
+            }
+        }))
     }
 
     fn begin_session(

@@ -17,7 +17,7 @@ use crate::Alone;
 use crate::Copy;
 use crate::Epoch;
 use crate::Gate;
-use crate::copy::UseId;
+use crate::copy::{OnFound, UseId};
 use crate::fs::{Fs, MountAccess};
 use crate::mount::{Mount, MountEnd, MountError, THREADS_DEFAULT, UnmountError};
 use crate::secondary::session::{
@@ -80,7 +80,7 @@ pub struct Secondary {
     mount: Option<Mount>,
     is_mount_lost: Arc<AtomicBool>,
     on_receipt: Arc<OnReceipt>,
-    running: Mutex<FollowingState>,
+    running: Arc<Mutex<FollowingState>>,
 }
 
 #[derive(Default)]
@@ -160,7 +160,7 @@ impl Secondary {
             mount: Some(mount),
             is_mount_lost,
             on_receipt: Arc::default(),
-            running: Mutex::default(),
+            running: Arc::default(),
         })
     }
 
@@ -203,6 +203,8 @@ impl Secondary {
             self.copy.begin_rewriting();
         }
         let (events, id) = (self.events.clone(), hello.session);
+        let on_found = (hello.start == Start::Identical).then(|| self.closing(id));
+        self.copy.unmarked.on_found(on_found);
         let on_end =
             Box::new(move |cause| events(SecondaryEvent::SessionEnded { session: id, cause }));
         let options = SessionOptions {
@@ -223,6 +225,23 @@ impl Secondary {
             session,
         });
         Ok(())
+    }
+
+    /// Closes session `id` from a thread of its own, because whoever has the lock may be waiting for the thread that found the change.
+    fn closing(&self, id: u64) -> OnFound {
+        let running = Arc::downgrade(&self.running);
+        let close = move || {
+            if let Some(running) = running.upgrade()
+                && let Some(followed) = &running.lock().session
+                && followed.session.id() == id
+            {
+                tracing::warn!(
+                    "this copy was changed during the switchover: it does not count until it has been compared"
+                );
+                followed.session.close();
+            }
+        };
+        OnFound(Box::new(move || drop(std::thread::spawn(close))))
     }
 
     /// Closes the session, because this copy must not count. Nothing is applied or acknowledged until another session
@@ -305,7 +324,7 @@ impl Secondary {
         let Some(mount) = self.mount.take() else {
             return Ok(());
         };
-        // Nothing is applied any more, and the directory is about to be open to everybody.
+        // Nothing is applied any more, and the mount is about to go.
         self.copy.end_use(self.use_id);
         unmount(mount)
     }

@@ -416,6 +416,11 @@ impl Foreign {
         self.gaps.iter().any(|gap| gap.to < gap.from)
     }
 
+    /// True when everything counts as foreign because the copy was never whole.
+    pub(super) fn is_of_new_copy(&self) -> bool {
+        self.gaps.iter().any(|gap| gap.from == UnixNs::MIN)
+    }
+
     pub(crate) fn is_nothing(&self) -> bool {
         self.gaps.is_empty()
     }

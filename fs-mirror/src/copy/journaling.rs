@@ -104,7 +104,11 @@ impl Copy {
             until(is_found || is_over())
         });
         match walked {
-            _ if is_found => self.give_up_until_resync(CHANGED_BY_HAND),
+            _ if is_found => {
+                let given_up = self.give_up_until_resync(CHANGED_BY_HAND);
+                self.unmarked.tell_found();
+                given_up
+            }
             Ok(ControlFlow::Continue(())) => Ok(()),
             Ok(ControlFlow::Break(())) => Err(Errno::CANCELED.into()),
             Err(errno) => {

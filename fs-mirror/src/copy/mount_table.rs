@@ -6,10 +6,44 @@ use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
+use parking_lot::Mutex;
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+use rustix::io::Errno;
 use rustix::mount::{UnmountFlags, unmount};
 
 /// `fsname` of our mounts, as shown by `mount` and `df`.
 pub(crate) const SOURCE: &str = "sidekick";
+
+/// The connections of the covers of this process, which look like the mounts of a dead daemon.
+static OWN_COVERS: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
+
+/// Keeps a cover in that list.
+#[derive(Debug)]
+pub(crate) struct OwnCover(u32);
+
+impl OwnCover {
+    pub(crate) fn note(connection: u32) -> OwnCover {
+        OWN_COVERS.lock().insert(connection);
+        OwnCover(connection)
+    }
+
+    pub(super) fn is_on(directory: &Path) -> bool {
+        matches!(device_of(directory), Ok((0, minor)) if OWN_COVERS.lock().contains(&minor))
+    }
+}
+
+impl Drop for OwnCover {
+    fn drop(&mut self) {
+        OWN_COVERS.lock().remove(&self.0);
+    }
+}
+
+/// The device that `directory` leads to. Asks no file system, so that it can neither wait for our own threads nor for a dead mount.
+pub(crate) fn device_of(directory: &Path) -> Result<(u32, u32), Errno> {
+    let flags = AtFlags::STATX_DONT_SYNC | AtFlags::NO_AUTOMOUNT | AtFlags::SYMLINK_NOFOLLOW;
+    let found = statx(CWD, directory, flags, StatxFlags::empty())?;
+    Ok((found.stx_dev_major, found.stx_dev_minor))
+}
 
 /// True when the topmost mount on `directory` (canonical) is a mirror of this or another process.
 pub(crate) fn is_mirror(directory: &Path) -> bool {

@@ -20,6 +20,15 @@ pub(super) fn change_time(stat: &Stat) -> ChangeTime {
     (stat.st_ctime, stat.st_ctime_nsec as i64)
 }
 
+/// Called once, by the thread that finds the change. That may hold locks of the file system or of a session.
+pub(crate) struct OnFound(pub(crate) Box<dyn FnOnce() + Send>);
+
+impl std::fmt::Debug for OnFound {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("OnFound")
+    }
+}
+
 /// The evidence of one copy.
 #[derive(Debug, Default)]
 pub(crate) struct Unmarked {
@@ -27,6 +36,7 @@ pub(crate) struct Unmarked {
     pub(super) unexamined: Mutex<Foreign>,
     /// A change by hand was seen or cannot be ruled out, and no resync has begun since.
     pub(super) is_found: AtomicBool,
+    on_found: Mutex<Option<OnFound>>,
     /// The last stamp, and the change time that applications knew before it.
     stamped: Mutex<Option<(ChangeTime, ChangeTime)>>,
 }
@@ -37,7 +47,24 @@ impl Unmarked {
         let unexamined = self.unexamined.lock();
         let is_foreign = unexamined.is_foreign(stat);
         self.is_found.fetch_or(is_foreign, Ordering::AcqRel);
+        drop(unexamined);
+        if is_foreign {
+            self.tell_found();
+        }
         is_foreign
+    }
+
+    /// Sets what a change by hand means for the session that begins. One that compares nothing must end then, because the copies differ.
+    pub(crate) fn on_found(&self, on_found: Option<OnFound>) {
+        let is_new = self.unexamined.lock().is_of_new_copy();
+        *self.on_found.lock() = on_found.filter(|_| !is_new);
+    }
+
+    pub(super) fn tell_found(&self) {
+        let on_found = self.on_found.lock().take();
+        if let Some(OnFound(tell)) = on_found {
+            tell();
+        }
     }
 
     /// Moves the change time of the replicated directory on, if `is_wanted`, so that an earlier state of its disk can be told by it.

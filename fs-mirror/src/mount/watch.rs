@@ -1,6 +1,6 @@
 //! Notices that the path of a mounted directory does not lead to our mount any more.
 //!
-//! Somebody unmounts it, or mounts something else over it. The application would go on in the bare directory, and its
+//! Somebody unmounts it, or mounts something else over it. The application would go on outside the mirror, and its
 //! writes there are not replicated. The end of the FUSE connection does not show that, because the connection lives on
 //! as long as a process has a file open.
 
@@ -12,9 +12,10 @@ use std::time::Duration;
 use std::{io, thread};
 
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatxFlags, openat, statx};
+use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
 
+use crate::copy::mount_table::device_of;
 use crate::tick::until_tick;
 
 /// The kernel reports mounts at once, but never the renaming of a directory above one. So the path is also looked at
@@ -78,7 +79,9 @@ impl Drop for MountWatch {
 impl MountState {
     fn run(&self, mounts: &OwnedFd, directory: PathBuf, connection: u32, on_lost: OnLost) {
         while !self.is_over.load(Ordering::Acquire) {
-            if is_lost(look(&directory), connection) && !self.is_leaving.load(Ordering::Acquire) {
+            if is_lost(device_of(&directory), connection)
+                && !self.is_leaving.load(Ordering::Acquire)
+            {
                 tracing::error!(directory = %directory.display(), "somebody took the mirror off the directory, or mounted something over it");
                 return on_lost();
             }
@@ -105,14 +108,7 @@ fn is_lost(found: Result<(u32, u32), Errno>, connection: u32) -> bool {
 
 /// True when a process that opens `directory` now gets to the mount with this connection.
 pub(super) fn leads_to(directory: &Path, connection: u32) -> bool {
-    look(directory).is_ok_and(|device| device == (0, connection))
-}
-
-/// The device that `directory` leads to. Asks no file system, so that it can neither wait for our own threads nor for a dead mount.
-pub(super) fn look(directory: &Path) -> Result<(u32, u32), Errno> {
-    let flags = AtFlags::STATX_DONT_SYNC | AtFlags::NO_AUTOMOUNT | AtFlags::SYMLINK_NOFOLLOW;
-    let found = statx(CWD, directory, flags, StatxFlags::empty())?;
-    Ok((found.stx_dev_major, found.stx_dev_minor))
+    device_of(directory).is_ok_and(|device| device == (0, connection))
 }
 
 #[cfg(test)]

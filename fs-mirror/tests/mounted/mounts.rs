@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use fs_mirror::fs::MountAccess;
 use fs_mirror::mount::{MountEnd, UnmountError};
-use fs_mirror::{Copy, CopyConfig, OpenError};
+use fs_mirror::{Copy, CopyConfig, CopyGroup, CoverGroup, OpenError};
 
 use crate::Mounted;
 
@@ -333,4 +333,46 @@ fn regression_somebody_elses_umount_is_noticed_and_the_disk_below_stays() {
     assert!(lost.try_recv().is_err());
     drop(mounted);
     run("umount", &[data.as_os_str()]);
+}
+
+/// Goal: however a mirror comes off, nobody reaches the bare directory while it is covered; and the cover does not outlive its owner.
+#[test]
+fn regression_a_covered_directory_is_never_bare() {
+    use fs_mirror::SecondaryGroup;
+    if !Mounted::can_mount() {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let (data, state_dir) = (
+        directory.path().join("data"),
+        directory.path().join("state"),
+    );
+    std::fs::create_dir(&data).unwrap();
+    std::fs::write(data.join("f"), "x").unwrap();
+    let config = CopyConfig {
+        module: "test".into(),
+        directory: data.clone(),
+        run_dir: state_dir.clone(),
+        local_files: None,
+        tuning: Default::default(),
+        state_dir,
+    };
+    let copies = CopyGroup::open(vec![config.clone()]).unwrap();
+    let cover = CoverGroup::over(&copies).unwrap();
+    for ending in ["in order", "with a reader", "by somebody else"] {
+        let secondary = SecondaryGroup::start(&copies, Box::new(drop)).unwrap();
+        assert_eq!(std::fs::read_to_string(data.join("f")).unwrap(), "x");
+        let _reader = (ending == "with a reader").then(|| std::fs::File::open(&data).unwrap());
+        if ending == "by somebody else" {
+            run("umount", &["-l".as_ref(), data.as_os_str()]);
+        }
+        secondary.stop().unwrap();
+        // `skcli module place` asks this at any time.
+        assert!(!Copy::is_elsewhere(&config).unwrap());
+        let refused = std::fs::write(data.join("f"), "past the mirror").unwrap_err();
+        assert_eq!(refused.kind(), std::io::ErrorKind::NotConnected, "{ending}");
+        assert!(cover.is_in_place());
+    }
+    drop(cover);
+    assert!(copies.is_in_place());
 }

@@ -1,14 +1,12 @@
 //! A copy whose path leads elsewhere, because its disk was unmounted or mounted, or somebody unmounted the mirror.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::state::Epoch;
 use tokio::sync::{mpsc, watch};
 
-use super::{Agent, Report, Request, blocking};
+use super::{Report, Request};
 use crate::core::module_agent::ModuleAgent;
-use crate::core::plan::Step;
 
 /// The state that outlives the agent until the directory can be opened again.
 pub(super) struct Displaced {
@@ -37,19 +35,6 @@ impl Displaced {
         let mut brain = ModuleAgent::new(Duration::ZERO, lease_length);
         brain.set_led_at(self.led_at);
         brain
-    }
-}
-
-impl Agent {
-    /// Checks, before something is mounted over the directory, that its path still leads to the directory that was opened at the
-    /// installation or at the start of the daemon.
-    pub(super) async fn is_displaced_before(&mut self, step: Step) -> bool {
-        if !matches!(step, Step::StartFollowing | Step::MountPrimary { .. }) {
-            return false;
-        }
-        let copy = Arc::clone(&self.installed.copy);
-        self.is_displaced = !blocking(move || copy.is_in_place()).await.unwrap_or(true);
-        self.is_displaced
     }
 }
 

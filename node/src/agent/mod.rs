@@ -11,6 +11,7 @@ mod checker_switch;
 mod configured;
 mod copy_health;
 mod copy_trouble;
+mod cover;
 mod deaths;
 mod disk_failure;
 mod disk_watch;
@@ -86,6 +87,7 @@ use crate::member::Member;
 use crate::seats::Seat;
 use configured::Configured;
 use copy_trouble::CopyTrouble;
+use cover::Cover;
 use disk_failure::DiskFailure;
 use displaced::Displaced;
 use giving_way::GivingWay;
@@ -202,6 +204,8 @@ struct Agent {
     requests: mpsc::Receiver<Request>,
     report: watch::Sender<Report>,
     local: Local,
+    /// Below the mounts of `local`, and so dropped after them.
+    cover: Cover,
     fresh: watch::Receiver<bool>,
     out: watch::Receiver<bool>,
     swap: Option<(Epoch, oneshot::Sender<Result<Epoch, SwapRefused>>)>,
@@ -276,6 +280,7 @@ impl Agent {
             requests: kept.requests,
             report: kept.report,
             local: Local::Nothing,
+            cover: Cover::default(),
             swap: None,
             hand_over: swapping::HandOverNotes::default(),
             leaving: None,
@@ -308,11 +313,15 @@ impl Agent {
         let mut shortened = self.member.lease_watch.shortened();
         let mut disk_failed = self.disk_failure.changed();
         let _disk_watch = self.watch_disks();
+        let mut former = None;
         loop {
             applied.borrow_and_update();
             lease.borrow_and_update();
             disk_failed.borrow_and_update();
             let record = self.record();
+            if let Some(record) = &record {
+                former = removal::former_copy(record, self.member.id());
+            }
             self.look_at_early_session(record.as_ref());
             self.end_setting_aside(record.as_ref());
             self.tell_what_counts(record.as_ref());
@@ -331,12 +340,16 @@ impl Agent {
             let failures = self.failures();
             let view = self.view(record.as_ref(), &failures);
             let goal = self.look(&view);
+            self.uncover_when_stopped(&view, goal).await;
             self.publish(record.as_ref(), goal);
             self.log_differences();
             if self.brain.has_left(&view) && self.says_that_it_left() {
                 return None;
             }
             if record.is_none() && matches!(self.local, Local::Nothing) && self.is_at_rest() {
+                if let Some(former) = former {
+                    removal::leave_note(&self.installed.copy, former).await;
+                }
                 removal::remove(&self.member, &self.module, &self.installed.application).await;
                 return None;
             }
@@ -403,9 +416,6 @@ impl Agent {
     }
 
     async fn perform(&mut self, step: Step) -> bool {
-        if self.is_displaced_before(step).await {
-            return true;
-        }
         self.hold_helpers_for(step).await;
         let outcome = match step {
             Step::StartFollowing => self.start_following().await,
@@ -439,7 +449,16 @@ impl Agent {
         }
     }
 
+    /// False when a path does not lead to the directory that was opened at the installation or at the start of the daemon.
+    async fn cover_directories(&mut self) -> anyhow::Result<bool> {
+        self.is_displaced = !self.cover.put_on(&self.installed.copy).await?;
+        Ok(!self.is_displaced)
+    }
+
     async fn start_following(&mut self) -> anyhow::Result<()> {
+        if !self.cover_directories().await? {
+            return Ok(());
+        }
         self.prestart_look = PrestartLook::None;
         let copy = Arc::clone(&self.installed.copy);
         let module = self.module.clone();
@@ -488,9 +507,12 @@ impl Agent {
     }
 
     async fn mount_primary(&mut self, epoch: Epoch, counts_peer: bool) -> anyhow::Result<()> {
+        if !self.cover_directories().await? {
+            return Ok(());
+        }
         self.becoming_since.get_or_insert_with(Instant::now);
         self.hand_over.stop_began = None;
-        let is_first_tenure = self.brain.begin_tenure(epoch);
+        let is_first_tenure = self.brain.begin_tenure(epoch) && self.cover.has_held();
         self.arm_watchdog().await;
         let parts = LeadingParts {
             member: Arc::clone(&self.member),
@@ -556,6 +578,9 @@ impl Agent {
                 is_clean: unmounted.is_ok(),
             };
             self.brain.end_tenure(epoch, ending);
+            if is_confirmed {
+                self.cover.set_compared();
+            }
             // While the mirror was mounted, no process could reach the bare directory. A search would only delay the next primary's
             // secondary.
             self.is_directory_checked = ending.is_clean;

@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 use consensus::ProposeError;
 use consensus::state::{Command, Epoch, MirrorRecord, ModuleName, ServerId};
+use fs_mirror::primary::CHANGED_IN_SWITCHOVER;
+use fs_mirror::primary::replicator::LossCause;
 use fs_mirror::{Hello, PrimaryEvent, PrimaryGroup, Start};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
@@ -197,6 +199,9 @@ impl Partnership {
     fn on_event(&mut self, event: PrimaryEvent) {
         match event {
             PrimaryEvent::SessionLost { session, cause } => {
+                if matches!(cause, LossCause::Abandoned(CHANGED_IN_SWITCHOVER)) {
+                    self.by_hand.keep_differing();
+                }
                 if let Some(wait) = self.stream.on_lost(self.started.elapsed(), session) {
                     self.primary.end_session();
                     self.reintegration.lock().on_lost(self.primary.progress());

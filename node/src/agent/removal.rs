@@ -1,15 +1,40 @@
 //! Cleans up after a module that was uninstalled.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::{fs, io};
 
-use fs_mirror::{ASIDE_BELOW_STATE, is_state_of_directory};
+use fs_mirror::copy::{FormerCopy, Freshness};
+use fs_mirror::{ASIDE_BELOW_STATE, CopyGroup, Epoch, is_state_of_directory};
 
-use consensus::state::ModuleName;
+use consensus::state::{MirrorRecord, ModuleName, ServerId};
 
 use super::scripts::Application;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
+
+/// What the directories of `me` would have to remember of `record`. `None`: the module was never started, so an earlier note still holds.
+pub(super) fn former_copy(record: &MirrorRecord, me: ServerId) -> Option<FormerCopy> {
+    let was = match (record.in_sync.contains(&me), record.in_sync.len()) {
+        (_, 0) => return None,
+        (false, _) => Freshness::Older,
+        (true, 1) => Freshness::Newer,
+        (true, _) => Freshness::Equal,
+    };
+    let epoch = Epoch(record.epoch.0);
+    Some(FormerCopy { epoch, was })
+}
+
+/// Notes in each directory which copy is newer, for the next module that has it.
+pub(super) async fn leave_note(copies: &CopyGroup, former: FormerCopy) {
+    for copy in copies.copies() {
+        let noted = Arc::clone(copy);
+        if let Err(error) = blocking(move || noted.set_former(former)).await {
+            let directory = copy.directory().display();
+            tracing::warn!(module = copy.module(), %error, was = ?former.was, "could not note in {directory} which copy is newer: `skcli module prim` may not warn of the older one");
+        }
+    }
+}
 
 /// Removes the state of an uninstalled module. The data stay, and the files that a force set aside.
 pub(super) async fn remove(member: &Member, module: &ModuleName, application: &Application) {

@@ -235,9 +235,10 @@ impl Agent {
             return;
         }
         let is_credible = hello.start != Start::Identical
-            || record
-                .as_ref()
-                .is_some_and(|record| is_in_step(record, &hello, me));
+            || self.cover.has_held()
+                && record
+                    .as_ref()
+                    .is_some_and(|record| is_in_step(record, &hello, me));
         // When a record at least as new names another primary, this caller must not even end the running session.
         let is_usurped = record.as_ref().is_some_and(|record| {
             let named = record.primary.map(|primary| primary.0);
@@ -256,6 +257,7 @@ impl Agent {
                 let is_first = StreamName::of(&hello.module).directory == 0;
                 if accepted.is_ok() && is_first && hello.start == Start::Compare {
                     self.forget_failures();
+                    self.cover.set_compared();
                 }
                 if accepted.is_ok() {
                     self.was_led = true;

@@ -9,6 +9,7 @@ use anyhow::{Context as _, ensure};
 use api::v1::{CopyPlace, ModuleState};
 use std::fs;
 use std::path::Path;
+use std::process::Child;
 use std::time::Duration;
 
 /// A state is reached within this time.
@@ -66,6 +67,71 @@ pub(super) fn disk_not_mounted(arena: &mut Arena) -> anyhow::Result<Figures> {
     skcli.run(&["module", "place", "-m", MODULE, "--server", "s2"])?;
     arena.cluster().wait_mirrored(SOON)?;
     ensure!(read(arena, "s2", "row")? == "only s1 has it");
+    Ok(Figures::default())
+}
+
+/// Appends to `$1` by its path until the file `$2` is gone. Fails when it has opened `$3`, which is that file below the mirror.
+const BY_PATH: &str = r#"
+exec 2>/dev/null 4<> <(:)
+echo >"$2.runs"
+while [ -e "$2" ]; do
+    { echo row >&3; [ ! /dev/fd/3 -ef "$3" ] || exit 1; } 3>>"$1"
+    read -rt 0.001 -u 4
+done
+exit 0
+"#;
+/// Keeps `$1` open, and writes each row to `$2` as well. A shell would close a descriptor of it for each row, which passes the row on.
+const KEEPS_OPEN: &str =
+    r#"while echo row; do sleep 0.2; done | tee --output-error=exit -a "$1" >"$2" 2>/dev/null"#;
+
+/// Goal: programs outside the module lose nothing in a switchover, and write nothing past the mirror. Method: first one on each server
+/// opens a file by its path again and again. Then one keeps a file open, whose writes the kernel gathers.
+pub(super) fn outside_writers(arena: &mut Arena) -> anyhow::Result<Figures> {
+    let package = package::write_bare(arena.lab())?;
+    let path = package.join("conf/userconfig.xml");
+    let text = fs::read_to_string(&path)?;
+    fs::write(path, text.replace("<rfs ", "<rfs cache=\"writeback\" "))?;
+    arena.cluster().install_package(&package, "s1")?;
+    let directory = package::replicated_directory(arena.lab());
+    let skcli = arena.cluster().skcli("s1")?;
+    let swap = ["module", "swap", "-m", MODULE, "--wait", "60"];
+    let start = |server, script, file, notes: &Path| -> anyhow::Result<Child> {
+        let mut command = arena.lab().command(server, &["bash", "-c", script, "-"])?;
+        command.arg(directory.join(file)).arg(notes);
+        Ok(command.arg(below(arena, server, file)).spawn()?)
+    };
+    let has_begun = |notes: &Path| {
+        wait::answer("a writer", || {
+            ensure!(fs::metadata(notes)?.len() > 0, "it has written nothing");
+            Ok(())
+        })
+    };
+
+    let mut writers = Vec::new();
+    for server in ["s1", "s2"] {
+        let wish = arena.lab().root(server).join("writer");
+        fs::write(&wish, "")?;
+        writers.push((start(server, BY_PATH, "log", &wish)?, wish.clone()));
+        has_begun(&wish.with_extension("runs"))?;
+    }
+    skcli.run(&swap)?;
+    for (mut writer, wish) in writers {
+        fs::remove_file(wish)?;
+        let ended = wait::end_of(&mut writer, SOON)?.context("a writer does not end")?;
+        ensure!(ended.success(), "a writer has reached the bare directory");
+    }
+    arena.cluster().wait_mirrored(SOON)?;
+    arena.verify_trees()?;
+
+    let notes = arena.lab().root("s2").join("written");
+    let mut writer = start("s2", KEEPS_OPEN, "open", &notes)?;
+    has_begun(&notes)?;
+    skcli.run(&swap)?;
+    wait::end_of(&mut writer, SOON)?.context("the writer was not cut off")?;
+    let written = fs::read_to_string(notes)?.lines().count();
+    let arrived = read(arena, "s1", "open")?.lines().count();
+    // The rows between the last sync and the cut were neither synced nor closed.
+    ensure!(2 * arrived > written, "{arrived} of {written} rows arrived");
     Ok(Figures::default())
 }
 

@@ -186,6 +186,13 @@ pub(super) const ALL: &[Scenario] = &[
         round: copies::foreign_files,
     },
     Scenario {
+        name: "outside_writers",
+        about: "programs outside the module write during switchovers: nothing passes the mirror, and gathered writes arrive",
+        start: Start::Formed,
+        bounds: &[],
+        round: copies::outside_writers,
+    },
+    Scenario {
         name: "several_directories",
         about: "a module with two directories on two file systems: swap, lost LAN, power cut, return without one disk",
         start: Start::Formed,
@@ -208,7 +215,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "reinstalled_at_once",
-        about: "a module is uninstalled and installed again at once, three times",
+        about: "a module is uninstalled and installed again at once; the copy that was out of date leads only by force",
         start: Start::Formed,
         bounds: &[],
         round: force::reinstalled_at_once,

@@ -228,6 +228,11 @@ fn foreign_files() {
 }
 
 #[test]
+fn outside_writers() {
+    one_round("outside_writers");
+}
+
+#[test]
 fn stop_script_defies() {
     one_round("stop_script_defies");
 }

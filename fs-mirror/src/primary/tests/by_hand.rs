@@ -209,3 +209,47 @@ fn regression_a_takeover_does_not_look_for_changes_by_hand() {
     }
     pair.primary().stop(Unmount::Clean).unwrap();
 }
+
+/// Goal: copies that a switchover took for equal stop counting as that when either server finds a change from the time between its
+/// mounts, also when the application hides the time of that change.
+#[test]
+fn regression_a_change_during_a_switchover_ends_the_session() {
+    for (on_primary, is_hidden) in [(true, false), (true, true), (false, false)] {
+        println!("on the primary: {on_primary}; hidden: {is_hidden}");
+        let (ours, theirs) = (TestCopy::in_memory(), TestCopy::in_memory());
+        let Some(mut pair) = Pair::of(ours, theirs, false, "seq 10 > log") else {
+            return;
+        };
+        pair.follow();
+        pair.primary().set_equal();
+        pair.primary().checkpoint(crate::testing::PATIENCE);
+        pair.primary.take().unwrap().stop(Unmount::Clean).unwrap();
+        pair.secondary.take().unwrap().stop().unwrap();
+        let (next, former) = (pair.theirs, pair.ours);
+        by_hand(if on_primary { &next } else { &former }, "echo row >> log");
+
+        let mut pair = Pair::of(next, former, true, "true").unwrap();
+        pair.attach(true);
+        // It waits for its answer until the record drops the secondary.
+        let mut chmod = is_hidden.then(|| {
+            let log = pair.ours.path().join("log");
+            Command::new("chmod").arg("600").arg(log).spawn().unwrap()
+        });
+        if !is_hidden {
+            pair.primary().checkpoint(Duration::ZERO);
+        }
+        eventually("the session ends", || {
+            pair.primary().replicator.session() == 0
+        });
+        pair.primary().set_record(Epoch(2), false).unwrap();
+        assert!(
+            chmod
+                .as_mut()
+                .is_none_or(|chmod| chmod.wait().unwrap().success())
+        );
+        let changed = if on_primary { &pair.ours } else { &pair.theirs };
+        eventually("the next resync compares everything", || {
+            changed.copy.journal.checkpoints().is_empty()
+        });
+    }
+}

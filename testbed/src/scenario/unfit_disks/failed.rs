@@ -38,7 +38,7 @@ fn thin_disk(arena: &mut Arena, role: Role) -> anyhow::Result<Figures> {
     let directory = replicated_directory(arena.lab()).display().to_string();
     let thin = format!("{directory}-thin");
     let put_on = format!(
-        "set -e; umount -l {directory} 2>/dev/null || true; mkdir {thin}; mount -t tmpfs -o size={ROOM_BYTES} none {thin}; cd {thin}; \
+        "set -e; while umount -l {directory} 2>/dev/null; do :; done; mkdir {thin}; mount -t tmpfs -o size={ROOM_BYTES} none {thin}; cd {thin}; \
          dd if=/dev/zero of=image bs=1M count={IMAGE_MIB} 2>/dev/null; mkfs.ext4 -qF -b {BLOCK_BYTES} -E nodiscard image; \
          dd if=image of=image bs=1M conv=notrunc 2>/dev/null; mkdir below; mount -o loop image below; rmdir below/lost+found; \
          cp -a {directory}/. below/; mount --bind below {directory}"
@@ -77,7 +77,7 @@ fn thin_disk(arena: &mut Arena, role: Role) -> anyhow::Result<Figures> {
 
     arena.lab_mut().kill_daemon(&victim)?;
     let again = format!(
-        "set -e; cd {thin}; umount -l {directory}; umount {directory}; umount below; mount -o loop image below; sha256sum <below/{WRITTEN}"
+        "set -e; cd {thin}; umount -l {directory}; umount -l {directory}; umount {directory}; umount below; mount -o loop image below; sha256sum <below/{WRITTEN}"
     );
     let on_disk = shell(arena, &victim, &again)?.stdout;
     let whole = arena.lab().data_below(&survivor).join("app").join(WRITTEN);
