@@ -24,6 +24,7 @@ mod farm;
 mod farm_commands;
 mod farm_risks;
 mod force;
+mod former_copies;
 mod health;
 mod installing;
 mod joining;

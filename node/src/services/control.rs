@@ -177,6 +177,7 @@ async fn control_here(
         Verb::StopLast | Verb::StayStarted => super::stopping::here(daemon, request).await,
         Verb::CheckersOn | Verb::CheckersOff => super::switching::here(daemon, request).await,
         Verb::KeepAll => super::diverged::keep_all_here(daemon, request).await,
+        Verb::FormerCopies => super::former_copies::here(daemon, request).await,
         Verb::Unspecified => Err(Refusal::invalid(
             "nothing was done",
             "this version does not know the verb",

@@ -1,13 +1,16 @@
 //! `skcli module prim --force`: makes a server primary although its copy lacks acknowledged writes (R6).
 
-use consensus::state::command::Force;
+use consensus::state::command::{ClaimFirst, Force};
 use std::sync::Arc;
 
 use api::v1::{ChangeReply, ForceRequest, ModuleRequest};
 use consensus::ReadError;
-use consensus::state::{ClusterState, Command, Epoch, MirrorRecord, ServerId};
+use consensus::state::{
+    ClusterState, Command, Epoch, MirrorRecord, REASON_MAX, Rejection, ServerId,
+};
 
-use super::change::VerbChange;
+use super::change::{NO_RISK, VerbChange};
+use super::former_copies::why_older;
 use super::lookup::{CHANGE_DEADLINE, require_member, require_mirror, servers_named};
 use super::refusal::{Refusal, not_read};
 use super::waiting::{Until, WaitGoal, settled};
@@ -55,20 +58,40 @@ pub(super) async fn force(
     let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run)
         .because(reason)
         .awaited();
-    change
-        .make(Command::Force(Force {
-            module: record.name.clone(),
+    let module = record.name.clone();
+    let older = why_older(daemon, &member, &record, server).await;
+    let command = match older {
+        None => Command::Force(Force {
+            module,
             epoch,
             server,
             reason: reason.to_owned(),
-        }))
-        .await
-        .map_err(|refusal| match next_without_copy(&state, &record, server) {
+        }),
+        Some(_) if reason.is_empty() || reason.chars().count() > REASON_MAX => {
+            return Err(Refusal::rejected(WHAT, &Rejection::ForceReason));
+        }
+        // To the cluster this is a first start, which keeps every file of the other server that differs.
+        Some(_) => Command::ClaimFirst(ClaimFirst {
+            module,
+            epoch,
+            server,
+        }),
+    };
+    change.make(command).await.map_err(|refusal| {
+        match next_without_copy(&state, &record, server) {
             Some(next) if epoch == record.epoch => refusal.next(next),
             Some(_) | None => refusal,
-        })?;
+        }
+    })?;
     let mut lines = change.lines();
     if change.is_dry_run() {
+        if let Some(why) = older {
+            lines.retain(|line| line != NO_RISK);
+            lines.push(format!(
+                "risk: {why}; files that differ there are set aside (skcli module diverged {})",
+                record.name
+            ));
+        }
         lines.push(format!(
             "to do it: skcli module prim -m {} --server {name} --force --epoch {epoch} --reason TEXT",
             record.name

@@ -26,8 +26,8 @@ use super::lookup::{
 use super::refusal::Refusal;
 use super::waiting::{Until, WaitGoal, settled};
 use super::{
-    asking, configuring, control, discarding, diverged, explain, force, installing, log, state,
-    stopping, switching, verifying, watched,
+    asking, configuring, control, discarding, diverged, explain, force, former_copies, installing,
+    log, state, stopping, switching, verifying, watched,
 };
 use crate::daemon::Daemon;
 use crate::packages;
@@ -149,6 +149,12 @@ impl ModuleService {
                 state::of_server(&self.daemon, &member, &state, &record.outline(), server).await;
             check_in_place(&there, what)?;
         }
+        if let Some(why) = former_copies::why_older(&self.daemon, &member, &record, server).await {
+            let module = &record.name;
+            return Err(Refusal::not_now(what, why).next(format!(
+                "type this for the other server; to give its writes up instead (this shows what is lost): skcli module prim -m {module} --server {name} --force"
+            )));
+        }
         let claim = Command::ClaimFirst(ClaimFirst {
             module: record.name.clone(),
             epoch: record.epoch,
@@ -214,7 +220,8 @@ impl Module for ModuleService {
         check_newest(&member, WHAT, &request.module, request.expected_epoch).await?;
         let record = require_module(&member, WHAT, &request.module).await?;
         let name = record.name;
-        let files = if member.state().modules.contains_key(&name) {
+        let mirror = member.state().modules.get(&name).cloned();
+        let files = if mirror.is_some() {
             "; the replicated files stay"
         } else {
             ""
@@ -226,8 +233,11 @@ impl Module for ModuleService {
             }))
             .await?;
         let done = format!("module {name} removed{files}");
+        let mut lines = change.lines_or(vec![done]);
+        let warning = mirror.and_then(|mirror| former_copies::warning(&member, &mirror));
+        lines.extend(warning.map(|warning| format!("risk: {warning}")));
         Ok(Response::new(ChangeReply {
-            lines: change.lines_or(vec![done]),
+            lines,
             epoch: record.epoch.0,
         }))
     }

@@ -123,10 +123,11 @@ impl Drop for Follower {
     }
 }
 
-/// Goal: a module that is installed again at once, over the same directory, is not removed by leftovers of the former one.
+/// Goal: a module that is installed again at once, over the same directory, is not removed by leftovers of the former one,
+/// and does not lead with the copy that was out of date.
 pub(super) fn reinstalled_at_once(arena: &mut Arena) -> anyhow::Result<Figures> {
     let cluster = arena.cluster();
-    for _ in 0..3 {
+    for _ in 0..2 {
         cluster.install_bare("s1")?;
         write(arena, "s1", "kept", "both have it")?;
         let skcli = cluster.skcli("s1")?;
@@ -136,10 +137,51 @@ pub(super) fn reinstalled_at_once(arena: &mut Arena) -> anyhow::Result<Figures> 
     cluster.install_bare("s1")?;
     ensure!(arena.primary()? == "s1");
     ensure!(read(arena, "s2", "kept")? == "both have it");
-    let skcli = cluster.skcli("s1")?;
-    skcli.run(&["module", "stop", "-m", MODULE, "--all", "--wait", "30"])?;
-    skcli.run(&["module", "uninstall", "-m", MODULE])?;
+    older_copy_needs_force(arena)?;
     Ok(Figures::default())
+}
+
+/// `s1` misses a write. The directories remember that through one installation that starts nothing and into the next.
+fn older_copy_needs_force(arena: &Arena) -> anyhow::Result<()> {
+    let skcli = arena.cluster().skcli("s1")?;
+    let module = |words: &str| {
+        let words = Vec::from_iter(words.split(' '));
+        skcli.try_run(&[&["module"], &words[..], &["-m", MODULE]].concat())
+    };
+    let done = |words: &str| {
+        let done = module(words)?;
+        ensure!(done.is_success(), "{words}: {}", done.summary());
+        Ok(done.stdout)
+    };
+    done("stop --server s1 --wait 30")?;
+    wait_state(arena, "s2", ModuleState::Alone)?;
+    write(arena, "s2", "kept", "only s2 has it")?;
+    done("stop --all --wait 30")?;
+    let package = package::write_bare(arena.lab())?;
+    let mut said = String::new();
+    for _ in 0..2 {
+        said += &done("uninstall")?;
+        done(&format!("install {}", package.display()))?;
+        let refused = module("prim --server s1")?;
+        let code = refused.status.and_then(|status| status.code());
+        ensure!(
+            code == Some(REFUSED) && refused.stderr.contains("writes that s2 has"),
+            "{}",
+            refused.summary()
+        );
+    }
+    ensure!(said.contains("start it on s2"), "{said}");
+    done("prim --server s2 --dry-run")?;
+    let epoch = arena.cluster().module_state("s1")?.epoch;
+    done(&format!(
+        "prim --server s1 --force --epoch {epoch} --reason drill --wait 30"
+    ))?;
+    done("second --server s2 --wait 30")?;
+    arena.verify_trees()?;
+    let kept = done("diverged")?;
+    ensure!(kept.contains("overwritten"), "{kept}");
+    done("stop --all --wait 30")?;
+    done("uninstall").map(drop)
 }
 
 /// A force is refused while both copies are whole.
