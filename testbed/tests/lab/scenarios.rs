@@ -93,6 +93,11 @@ fn farm_bad_input() {
 }
 
 #[test]
+fn farm_firewalls() {
+    one_round("farm_firewalls");
+}
+
+#[test]
 fn farm_beside_others() {
     one_round("farm_beside_others");
 }
