@@ -1,20 +1,19 @@
 //! `skcli module explain`: the latest role changes, each with its causes, the evidence of the servers that saw them, and its
 //! cost.
 
+mod outage;
+
 use std::collections::BTreeSet;
 
 use api::v1::{ExplainStep, ModuleState, ModuleStateReply, Quality, ServerModuleReply};
-use consensus::liveness::Timing;
-use consensus::state::{ClusterState, Event, EventId, EventKind, ModuleName, ServerId};
+use consensus::state::{ClusterState, Event, EventId, EventKind, ModuleName};
 
-use crate::core::past::{is_unplanned, stop_ms};
+use crate::core::past::is_unplanned;
 
 /// Lines shown: one screen. The newest change is shown even if it needs more.
 const LINES_MAX: usize = 40;
 /// Lines of causes after which no earlier cause is shown.
 const CAUSES_MAX: usize = 8;
-/// A new primary learns of its role within this time. A greater difference comes from the clocks of the two servers.
-const LEARNING_MS_MAX: u64 = 2_000;
 
 /// Lines shown of what a server did without a change of roles.
 pub(super) const NOTES_MAX: usize = 8;
@@ -146,52 +145,13 @@ fn cost(state: &ClusterState, event: &Event) -> (Vec<String>, u64) {
         seconds(after_ms),
         start.entry
     )];
-    let gap_ms = if let Some(first_missed) = first_missed_unix_ms(state, event) {
-        start.at_unix_ms.saturating_sub(first_missed)
-    } else if let Some(stop_ms) = stop_ms(event) {
-        let learning_ms = start
-            .at_unix_ms
-            .saturating_sub(event.at_unix_ms)
-            .saturating_sub(after_ms);
-        let learning_ms = if learning_ms > LEARNING_MS_MAX {
-            0
-        } else {
-            learning_ms
-        };
-        stop_ms.saturating_add(learning_ms).saturating_add(after_ms)
-    } else {
-        return (lines, after_ms);
-    };
-    lines.push(format!("about {} without service in all", seconds(gap_ms)));
-    (lines, gap_ms)
-}
-
-/// The approximate time at which the former primary was last heard. A voter waits for a lease and a margin before it declares a
-/// server down. The lease may have changed since; this takes its present length.
-fn first_missed_unix_ms(state: &ClusterState, event: &Event) -> Option<u64> {
-    let EventKind::FailedOver { from, .. } = &event.kind else {
-        return None;
-    };
-    let profile = Timing::new(state.cluster.as_ref()?.lease_ms);
-    let declared = first_declared(state, from.id, event.id)?;
-    let waited_ns = profile.of_server(state, from.id).declare_after_ns();
-    Some(declared.at_unix_ms.saturating_sub(waited_ns / 1_000_000))
-}
-
-/// The first declaration of the silence that led to event `before`.
-fn first_declared(state: &ClusterState, server: ServerId, before: EventId) -> Option<&Event> {
-    let earlier = state.events.iter().rev().filter(|event| event.id < before);
-    earlier
-        .take_while(|event| !is_back(event, server))
-        .filter(|event| {
-            matches!(&event.kind, EventKind::Declared { server: who, .. } if who.id == server)
-        })
-        .last()
-}
-
-/// True when `server` started or was heard again with this event.
-fn is_back(event: &Event, server: ServerId) -> bool {
-    matches!(&event.kind, EventKind::ServerStarted { server: who, .. } | EventKind::ServerUp { server: who } if who.id == server)
+    let gap_ms = outage::length_ms(state, event, start, after_ms);
+    match gap_ms {
+        Some(gap_ms) => lines.push(format!("about {} without service in all", seconds(gap_ms))),
+        None if matches!(event.kind, EventKind::PrimaryClaimed { .. }) => {}
+        None => lines.push("for how long the service was lost before that is not known".to_owned()),
+    }
+    (lines, gap_ms.unwrap_or(0))
 }
 
 fn seconds(ms: u64) -> String {
@@ -207,7 +167,7 @@ mod tests {
     use super::*;
     use crate::services::story::{S1, S2, Story};
     use consensus::state::command::{ApplicationStarted, Declare, Switchover};
-    use consensus::state::{Command, Incarnation, Round};
+    use consensus::state::{Command, Incarnation, Round, ServerId};
 
     const W: ServerId = ServerId(3);
 
@@ -226,20 +186,26 @@ mod tests {
         })
     }
 
+    fn start_application(story: &mut Story, server: ServerId) {
+        story.apply(Command::ApplicationStarted(ApplicationStarted {
+            module: story.record().name.clone(),
+            epoch: story.record().epoch,
+            server,
+            after_ms: 840,
+        }));
+    }
+
     /// Goal: a takeover names the servers that last heard the former primary, the LANs, the deciding entries and the cost.
     #[test]
     fn takeover_explains_itself() {
         let mut story = Story::mirrored();
+        start_application(&mut story, S1);
         story.apply(declare(W, "w"));
         story.apply(declare(S2, "s2"));
+        tell_ages(&mut story, "; last on LAN 1 1.9 s ago");
         let module = story.record().name.clone();
         let entry = story.index;
-        story.apply(Command::ApplicationStarted(ApplicationStarted {
-            module: module.clone(),
-            epoch: story.record().epoch,
-            server: S2,
-            after_ms: 840,
-        }));
+        start_application(&mut story, S2);
         let steps = steps(&story.state, &module);
         let last = steps.last().expect("a step");
         assert_eq!(
@@ -262,6 +228,55 @@ mod tests {
         assert_eq!(last.cost[0], started);
         // A lease and its grace before the first voice, and the start.
         assert!(last.service_gap_ms >= 1815, "{}", last.service_gap_ms);
+    }
+
+    /// Gives the declaration of s2 this evidence, and that of the witness none, as after its start.
+    fn tell_ages(story: &mut Story, ages: &str) {
+        for event in &mut story.state.events {
+            if matches!(&event.kind, EventKind::Declared { voter, .. } if voter.id == S2) {
+                event.evidence = format!("s1 not heard by s2 for 1.9 s on any LAN{ages}");
+            }
+        }
+    }
+
+    /// The declarations waited for a quorum, and the outage was counted from their time.
+    #[test]
+    fn regression_an_outage_counts_from_the_loss_of_the_service_or_is_unknown() {
+        let long = "; last on LAN 1 200.0 s ago; last on LAN 2 9000.5 s ago";
+        for (had_started, ages, seconds) in [
+            (true, long, Some(200)),
+            (true, "; never heard since s2 watches it", None),
+            (false, long, None),
+        ] {
+            let mut story = Story::mirrored();
+            if had_started {
+                start_application(&mut story, S1);
+            }
+            story.apply(declare(W, "w"));
+            story.apply(declare(S2, "s2"));
+            tell_ages(&mut story, ages);
+            start_application(&mut story, S2);
+            story
+                .state
+                .events
+                .iter_mut()
+                .for_each(|event| event.at_unix_ms = 1 << 40);
+            let last = steps(&story.state, &story.record().name).pop().unwrap();
+            assert_eq!(last.service_gap_ms / 1000, seconds.unwrap_or(0), "{last:?}");
+            assert_eq!(last.cost[1].ends_with("not known"), seconds.is_none());
+        }
+    }
+
+    /// The time that the start script took was shown as the length of the outage.
+    #[test]
+    fn regression_a_start_after_a_rest_has_no_known_gap() {
+        let mut story = Story::mirrored();
+        story.want(S2, consensus::state::Wanted::Stopped);
+        story.want(S1, consensus::state::Wanted::Stopped);
+        story.want(S1, consensus::state::Wanted::Started);
+        start_application(&mut story, S1);
+        let last = steps(&story.state, &story.record().name).pop().unwrap();
+        assert_eq!((last.service_gap_ms, last.cost.len()), (0, 2), "{last:?}");
     }
 
     #[test]
@@ -287,6 +302,11 @@ mod tests {
             event.at_unix_ms = story.state.events.back().unwrap().at_unix_ms - earlier_ms;
             assert_eq!(gap_ms(&story.state, &event), Some(expected));
         }
+        // The application had died at an unknown time before this stop.
+        event
+            .evidence
+            .insert_str(0, crate::core::default_primary::MOVED_BY_FAILURE);
+        assert_eq!(gap_ms(&story.state, &event), None);
     }
 
     #[test]
