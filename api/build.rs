@@ -7,7 +7,7 @@ const ADMIN_ANSWERS: &str = "ConfigurationVersion DivergedFile DivergedServer Di
 const CONSOLE_ANSWERS: &str = "Beat Bucket Gone Headline Hearing HistoryReply MemberView MirrorFigures ModuleServer ModuleView Overview \
     QuietTime";
 /// Messages that are also kept in files, which a later version may have written.
-const KEPT: &str = "Event Sentence Trouble";
+const KEPT: &str = "Acceptance Event Sentence Trouble";
 /// Messages that people send as well, so an unknown field is a typing error.
 const SENT: &str = "Channel Grant GroupGrant Ldap OpenId";
 
@@ -17,6 +17,7 @@ fn main() -> std::io::Result<()> {
         "proto/sidekick/console/v1/access.proto",
         "proto/sidekick/console/v1/overview.proto",
         "proto/sidekick/peer/v1/peer.proto",
+        "proto/sidekick/peer/v1/survey.proto",
     ];
     let mut builder = tonic_prost_build::configure()
         .bytes(".")

@@ -20,6 +20,8 @@ pub(crate) const REFUSED: u8 = 4;
 pub(crate) const NO_ANSWER: u8 = 5;
 /// `module verify` has found differences, and they are still there.
 pub(crate) const DIFFERS: u8 = 6;
+/// `cluster check` cannot say that all is well.
+pub(crate) const NOT_READY: u8 = 7;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {

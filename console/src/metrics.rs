@@ -100,9 +100,14 @@ fn of_cluster(out: &mut Exposition, overview: &Overview) {
             );
         }
     }
-    for trouble in overview.troubles.iter().filter(|trouble| trouble.is_open) {
+    for trouble in &overview.troubles {
+        let name = match trouble.accepted {
+            Some(_) => "finding_accepted",
+            None if trouble.is_open => "trouble",
+            None => continue,
+        };
         out.flag(
-            "trouble",
+            name,
             &[
                 ("kind", &trouble.kind),
                 ("module", &trouble.module),

@@ -100,9 +100,13 @@ browserSuite("faults", prepare, () => {
     const marie = await visit(server, { ticket });
     await lab.cutOff(server);
     const cutAt = Date.now();
-    const sentence = new RegExp(`${server} has heard no majority for (\\d+) s. Below is what was true then`);
+    const sentence = new RegExp(`${server} has heard no majority for (\\d+) s. Not running on ${server}: shop.`);
     await marie.sees(sentence, marie.headline);
     within(t, "from the cut to the sentence", Date.now() - cutAt, 3000);
+    await marie.sees(
+      `start these members or mend the network to them: ${partnerOf(server)}, w.`,
+      marie.page.locator(".headline.down"),
+    );
     await marie.seesSign("shop", "unknown");
     const { epoch } = await viewOf("shop", server, ticket);
     const typed = lab.exec(server, "sh", "-c", `skcli module stop shop --all --expect-epoch ${epoch} --dry-run`);
@@ -117,6 +121,18 @@ browserSuite("faults", prepare, () => {
     const alike = (text) => text.replace(/within [\d.]+s|last leader seen: [\w()]+/g, "");
     assert(parts.length >= 2);
     for (const part of parts) assert(alike(stderr).includes(alike(part)), `"${part}" is not in: ${stderr}`);
+  });
+
+  it("a finding is shown with its remedy, and stays visible when it is accepted", async () => {
+    await mended();
+    const [marie, paul] = await Promise.all(["en", "fr"].map((language) => visit("s2", { ticket, language })));
+    const folder = await lab.writeMirror("mill", { start: "/opt/mill/run &" });
+    await lab.skcli("s1", "module", "install", folder, "-m", "mill", "--servers", "s1,s2");
+    await marie.sees(/s1 lacks what mill needs: .opt.mill.run. Next: .* skcli cluster accept program_missing:mill:s1/);
+    await lab.skcli("s1", "cluster", "accept", "program_missing:mill:s1", "--reason", "<b>lundi");
+    await paul.sees(/Il manque sur s1 ce dont mill a besoin.* Accepté par .* <b>lundi/);
+    await inspect(paul);
+    await lab.skcli("s1", "module", "uninstall", "mill");
   });
 
   it("without its daemon the page says so, and is live again when the daemon is", async () => {

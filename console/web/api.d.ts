@@ -1,5 +1,14 @@
 // Made from the OpenAPI document by console/src/openapi/tests.rs.
 
+export interface Acceptance {
+  at_unix_ms?: number;
+  author?: string;
+  id?: string;
+  installation?: number;
+  names?: string;
+  reason?: string;
+}
+
 export interface Account {
   modules: Array<string>;
   name: string;
@@ -485,6 +494,8 @@ export interface TemplateView {
 }
 
 export interface Trouble {
+  accept_command: string;
+  accepted: Acceptance | null;
   cause: string;
   id: string;
   is_open: boolean;

@@ -98,5 +98,7 @@ export const frenchEvents = {
   checkers_on: "les règles de bascule sont rétablies",
   changes_off: "les consoles sont en lecture seule",
   changes_on: "les consoles peuvent faire des modifications",
+  finding_accepted: "le constat {id:en} est accepté : {reason}",
+  finding_revoked: "le constat {id:en} n’est plus accepté",
   console_certificate_changed: "les consoles ont un nouveau certificat",
 };

@@ -58,6 +58,7 @@ export const texts = {
   daemonSilent: "The Sidekick daemon on {server} has not answered for {age}.",
   serverSilent: "No answer from {server} for {age}.",
   lookFrom: "Look at it from:",
+  lookFromCut: "If only the network is cut, the modules may be running on the other side:",
   notLive: "This page is not live.",
   noAnswer: "The server did not answer.",
   changesOff: "The consoles are read-only. To end that, type on a server:",
@@ -65,6 +66,8 @@ export const texts = {
   // The overview
   troubles: "Troubles",
   lasting: "for {age}",
+  acceptedBy: "Accepted by {name}, {time}:",
+  orAccept: "Or, to accept it:",
   noModule: "No module yet.",
   aboutModules:
     "A module is an application with its files and its address. Sidekick keeps it running when a server fails.",

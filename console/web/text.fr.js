@@ -61,6 +61,7 @@ export const texts = {
   daemonSilent: "Le démon Sidekick de {server} ne répond plus depuis {age}.",
   serverSilent: "Aucune réponse de {server} depuis {age}.",
   lookFrom: "Regardez depuis :",
+  lookFromCut: "Si seul le réseau est coupé, les modules tournent peut-être de l’autre côté :",
   notLive: "Cette page n’est pas en direct.",
   noAnswer: "Le serveur n’a pas répondu.",
   changesOff: "Les consoles sont en lecture seule. Pour y mettre fin, tapez sur un serveur :",
@@ -68,6 +69,8 @@ export const texts = {
   // The overview
   troubles: "Problèmes",
   lasting: "depuis {age}",
+  acceptedBy: "Accepté par {name}, {time} :",
+  orAccept: "Ou, pour l’accepter :",
   noModule: "Aucun module pour l’instant.",
   aboutModules:
     "Un module est une application avec ses fichiers et son adresse. Sidekick la maintient en service quand un serveur tombe en panne.",
@@ -461,6 +464,20 @@ export const sentences = {
   disk_full: "Il reste {percent} % de place sur {member} dans {directory:en}",
   certificate_late: "Le certificat de {member} n’a pas été renouvelé ; jours avant son refus : {days}",
   set_aside: "Fichiers de {module} qui vous attendent sur {member} : {files}",
+  single_voter: "{member} est le seul votant : sa perte arrête {names} sur l’autre serveur aussi",
+  single_server: "{module} n’a qu’un serveur, {member}",
+  program_missing: "Il manque sur {member} ce dont {module} a besoin : {names:en}",
+  owners_differ:
+    "Des propriétaires des fichiers de {module} n’ont pas les mêmes numéros sur {first} et {second} : {names:en}",
+  nfs_export:
+    "Les clients du serveur NFS du noyau sur {member} ne survivent pas à une bascule de {module} : {names:en}",
+  disk_smaller:
+    "{member} a un disque plus petit que {other}, que les données de {module} finiront par remplir : {names:en}",
+  file_systems_differ:
+    "{module} repose sur des systèmes de fichiers différents sur {first} et {second} ; l’un peut refuser ce que l’autre accepte : {names:en}",
+  clock_differs: "L’horloge de {member} s’écarte de {seconds} s de celle de {other}",
+  console_certificate: "Le certificat des consoles expire bientôt ; jours avant son refus par les navigateurs : {days}",
+  unchecked: "{member} n’a pas vérifié qu’il est prêt pour {module} : {detail:en}",
   all_well: "Tout va bien",
   all_off: "Tous les modules sont arrêtés",
   no_modules: "Aucun module n’est encore installé",
@@ -473,6 +490,8 @@ export const sentences = {
   reintegrating: "La copie de {module} sur {member} se met à jour",
   copy_stopped: "{module} n’a qu’une copie, car il est arrêté sur {member}",
   not_ready: "{module} n’est pas prêt sur {member} : {detail:en}",
+  not_running: "Hors service sur {member} : {names}",
+  regain_majority: "Pour retrouver la majorité, démarrez ces membres ou réparez le réseau vers eux : {names}",
   not_known: "{member} ne donne pas son état",
   more: "Autres problèmes : {count}",
 };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use api::peer::v1::ServerSurvey;
 use consensus::liveness::{BootTime, Timing};
 use consensus::state::{
     ClusterState, Command, Incarnation, MemberName, ModuleName, Proposal, Rejection, ServerId,
@@ -51,6 +52,10 @@ pub struct Member {
     pub seats: Seats,
     /// What it says of itself while somebody watches.
     pub reported: OnDemand<Reported>,
+    /// What it has found of its readiness.
+    pub survey: watch::Sender<Arc<ServerSurvey>>,
+    /// Counts the requests for a new survey.
+    pub surveys_asked: watch::Sender<u64>,
     fresh: watch::Sender<bool>,
     out: watch::Sender<bool>,
     sessions: AtomicU64,
@@ -98,6 +103,8 @@ impl Member {
             starts: Starts::default(),
             seats: Seats::default(),
             reported: OnDemand::default(),
+            survey: watch::Sender::default(),
+            surveys_asked: watch::Sender::default(),
             fresh: watch::Sender::new(false),
             out: watch::Sender::new(false),
             sessions: AtomicU64::new(incarnation.0 << 32),

@@ -28,6 +28,26 @@ tests:
         values: _x10 1 stale
       - series: 'sidekick_trouble{kind="not_ready",server="s2",cluster="lab",module="shop",member="s1"}'
         values: _x11 1 stale
+      - series: 'sidekick_trouble{kind="single_voter",server="s2",cluster="lab",member="s1"}'
+        values: _x12 1 stale
+      - series: 'sidekick_trouble{kind="single_server",server="s2",cluster="lab",module="shop",member="s1"}'
+        values: _x13 1 stale
+      - series: 'sidekick_trouble{kind="program_missing",server="s2",cluster="lab",module="shop",member="s1"}'
+        values: _x14 1 stale
+      - series: 'sidekick_trouble{kind="owners_differ",server="s2",cluster="lab",module="shop"}'
+        values: _x15 1 stale
+      - series: 'sidekick_trouble{kind="nfs_export",server="s2",cluster="lab",module="shop",member="s1"}'
+        values: _x16 1 stale
+      - series: 'sidekick_trouble{kind="disk_smaller",server="s2",cluster="lab",module="shop",member="s1"}'
+        values: _x17 1 stale
+      - series: 'sidekick_trouble{kind="file_systems_differ",server="s2",cluster="lab",module="shop"}'
+        values: _x18 1 stale
+      - series: 'sidekick_trouble{kind="clock_differs",server="s2",cluster="lab",member="s1"}'
+        values: _x19 1 stale
+      - series: 'sidekick_trouble{kind="console_certificate",server="s2",cluster="lab"}'
+        values: _x20 1 stale
+      - series: 'sidekick_trouble{kind="unchecked",server="s2",cluster="lab",module="shop",member="s1"}'
+        values: _x21 1 stale
     alert_rule_test:
       - alertname: SidekickNoPrimary
         eval_time: 1m
@@ -84,6 +104,56 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab, module: shop, member: s1 }
             exp_annotations: { summary: "shop is not ready on s1", next: "skcli module state -m shop" }
+      - alertname: SidekickSingleVoter
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, member: s1 }
+            exp_annotations: { summary: "the loss of s1 stops modules on the other server too", next: "skcli cluster check" }
+      - alertname: SidekickSingleServer
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, module: shop, member: s1 }
+            exp_annotations: { summary: "shop has only one server, s1", next: "skcli cluster check" }
+      - alertname: SidekickProgramMissing
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, module: shop, member: s1 }
+            exp_annotations: { summary: "s1 lacks a program or unit of shop", next: "skcli cluster check" }
+      - alertname: SidekickOwnersDiffer
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, module: shop }
+            exp_annotations: { summary: "owners of the files of shop have other numbers on the other server", next: "skcli cluster check" }
+      - alertname: SidekickNfsExport
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, module: shop, member: s1 }
+            exp_annotations: { summary: "the NFS clients of s1 do not survive a failover of shop", next: "skcli cluster check" }
+      - alertname: SidekickDiskSmaller
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, module: shop, member: s1 }
+            exp_annotations: { summary: "the data of shop will outgrow the disk of s1", next: "skcli cluster check" }
+      - alertname: SidekickFileSystemsDiffer
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, module: shop }
+            exp_annotations: { summary: "shop lies on unlike file systems", next: "skcli cluster check" }
+      - alertname: SidekickClockDiffers
+        eval_time: 19m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, member: s1 }
+            exp_annotations: { summary: "the clock of s1 differs from the others", next: "skcli cluster check" }
+      - alertname: SidekickConsoleCertificate
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab }
+            exp_annotations: { summary: "the certificate of the consoles ends soon", next: "skcli cluster check" }
+      - alertname: SidekickUnchecked
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, module: shop, member: s1 }
+            exp_annotations: { summary: "s1 has not checked its readiness for shop", next: "skcli cluster check" }
       - { alertname: SidekickNoPrimary, eval_time: 2m, exp_alerts: [] }
   - name: a silence or a failure must last
     interval: 1m

@@ -68,6 +68,66 @@ groups:
         annotations:
           summary: "{{ $labels.module }} is not ready on {{ $labels.member }}"
           next: "skcli module state -m {{ $labels.module }}"
+      - alert: SidekickSingleVoter
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="single_voter"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "the loss of {{ $labels.member }} stops modules on the other server too"
+          next: "skcli cluster check"
+      - alert: SidekickSingleServer
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="single_server"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.module }} has only one server, {{ $labels.member }}"
+          next: "skcli cluster check"
+      - alert: SidekickProgramMissing
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="program_missing"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} lacks a program or unit of {{ $labels.module }}"
+          next: "skcli cluster check"
+      - alert: SidekickOwnersDiffer
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="owners_differ"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "owners of the files of {{ $labels.module }} have other numbers on the other server"
+          next: "skcli cluster check"
+      - alert: SidekickNfsExport
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="nfs_export"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "the NFS clients of {{ $labels.member }} do not survive a failover of {{ $labels.module }}"
+          next: "skcli cluster check"
+      - alert: SidekickDiskSmaller
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="disk_smaller"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "the data of {{ $labels.module }} will outgrow the disk of {{ $labels.member }}"
+          next: "skcli cluster check"
+      - alert: SidekickFileSystemsDiffer
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="file_systems_differ"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.module }} lies on unlike file systems"
+          next: "skcli cluster check"
+      - alert: SidekickClockDiffers
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="clock_differs"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "the clock of {{ $labels.member }} differs from the others"
+          next: "skcli cluster check"
+      - alert: SidekickConsoleCertificate
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="console_certificate"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "the certificate of the consoles ends soon"
+          next: "skcli cluster check"
+      - alert: SidekickUnchecked
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="unchecked"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} has not checked its readiness for {{ $labels.module }}"
+          next: "skcli cluster check"
       - alert: SidekickConsoleSilent
         expr: up{job=~"sidekick.*"} == 0
         for: 1m

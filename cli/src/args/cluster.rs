@@ -26,6 +26,10 @@ pub(crate) enum ClusterVerb {
     State,
     /// What each server carries, what it would carry after the loss of another one, and what would not suffice
     Plan,
+    /// Check now whether the other server could take over each module; exit code 7 if not
+    Check,
+    /// Live with a finding of the check: it stays in the status, but sets no sign and raises no alert
+    Accept(Accept),
     /// What happened, newest last
     Events(Events),
 }
@@ -127,6 +131,21 @@ pub(crate) struct Set {
         group = "what"
     )]
     pub(crate) addresses: Vec<String>,
+    /// Say what would be done, do nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Accept {
+    /// The finding, as `skcli cluster check` names it
+    pub(crate) id: String,
+    /// Why it may stay; recorded with your name
+    #[arg(long, value_name = "TEXT", required_unless_present = "revoke")]
+    pub(crate) reason: Option<String>,
+    /// Let the finding count again
+    #[arg(long, conflicts_with = "reason")]
+    pub(crate) revoke: bool,
     /// Say what would be done, do nothing
     #[arg(long)]
     pub(crate) dry_run: bool,

@@ -14,6 +14,7 @@ const READ_ONLY: &[&str] = &[
     "status",
     "cluster state",
     "cluster plan",
+    "cluster check",
     "cluster events",
     "farm state",
     "farm explain",

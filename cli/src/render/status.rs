@@ -46,9 +46,20 @@ fn trouble(trouble: &Trouble, now_unix_ms: u64) -> String {
         .as_ref()
         .map_or(&trouble.kind, |said| &said.text)
         .replace('\n', " ");
+    if let Some(accepted) = &trouble.accepted {
+        let (author, reason) = (&accepted.author, &accepted.reason);
+        return format!(
+            "accepted: {what}\n  why:  {reason} ({author})\n  undo: skcli cluster accept {} --revoke\n",
+            trouble.id
+        );
+    }
+    let or_accept = match trouble.accept_command.as_str() {
+        "" => String::new(),
+        command => format!("  or:   {command}\n"),
+    };
     let lasted = duration(now_unix_ms.saturating_sub(trouble.since_unix_ms));
     format!(
-        "{} for {lasted}: {what}\n  next: {}\n",
+        "{} for {lasted}: {what}\n  next: {}\n{or_accept}",
         trouble.weight, trouble.next_command
     )
 }

@@ -1,7 +1,7 @@
 //! The verbs of `skcli cluster`.
 
 use crate::args::cluster::{
-    ClusterVerb, Events, Init, Join, Lease, Leave, Remove, Renew, Set, Token,
+    Accept, ClusterVerb, Events, Init, Join, Lease, Leave, Remove, Renew, Set, Token,
 };
 use crate::args::values::member_name;
 use crate::author::author;
@@ -10,6 +10,7 @@ use crate::connection::{DaemonClient, answer};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::render::{cluster as text, json, placement};
+use api::console::v1::AcceptRequest;
 use api::v1::{
     ChangeReply, ClusterPlanRequest, ClusterStateRequest, CreateTokenRequest, EventsRequest,
     InitRequest, JoinRequest, LeaseProfile, LeaveRequest, RemoveRequest, RenewCertificateRequest,
@@ -39,6 +40,8 @@ pub(crate) async fn run(
         ClusterVerb::Set(args) => set(args, daemon, output).await,
         ClusterVerb::State => state(daemon, output).await,
         ClusterVerb::Plan => plan(daemon, output).await,
+        ClusterVerb::Check => super::status::check(daemon, output).await,
+        ClusterVerb::Accept(args) => accept(args, daemon, output).await,
         ClusterVerb::Events(args) => events(args, daemon, output).await,
     }
 }
@@ -162,6 +165,21 @@ async fn set(args: &Set, daemon: &DaemonClient, output: &Output) -> Result<u8, F
         author: author(),
     };
     let reply = answer(CHANGE_WAIT_S, daemon.cluster().await?.set(request)).await?;
+    if args.dry_run {
+        return planned(&reply.lines, output);
+    }
+    changed(&reply, output)
+}
+
+async fn accept(args: &Accept, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
+    let request = AcceptRequest {
+        id: args.id.clone(),
+        reason: args.reason.clone().unwrap_or_default(),
+        revoke: args.revoke,
+        dry_run: args.dry_run,
+        author: author(),
+    };
+    let reply = answer(CHANGE_WAIT_S, daemon.observer().await?.accept(request)).await?;
     if args.dry_run {
         return planned(&reply.lines, output);
     }

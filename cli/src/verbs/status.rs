@@ -1,16 +1,28 @@
-//! `skcli status`.
+//! `skcli status` and `skcli cluster check`.
 
 use crate::connection::{DaemonClient, answer};
-use crate::failure::Failure;
+use crate::failure::{Failure, NOT_READY};
 use crate::output::Output;
 use crate::render::status::{json, text};
 use api::console::v1::update::Change;
-use api::console::v1::{Overview, WatchRequest};
+use api::console::v1::{CheckRequest, Overview, WatchRequest};
 use std::time::Duration;
 
 /// The daemon sends a beat every two seconds. An old picture must not stay on the screen as if it were true.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 const EVENTS_MAX: usize = 50;
+/// The daemon waits this long for the surveys of the servers.
+const CHECK_WAIT_S: u64 = 30;
+
+pub(crate) async fn check(daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
+    let mut observer = daemon.observer().await?;
+    let overview = answer(CHECK_WAIT_S, observer.check(CheckRequest {})).await?;
+    output.answer(|| json(&overview), || text(&overview))?;
+    let sign = overview.headline.as_ref().map(|each| each.sign.as_str());
+    let is_well = matches!(sign, Some("ready" | "off"))
+        && overview.troubles.iter().all(|each| each.accepted.is_some());
+    Ok(if is_well { 0 } else { NOT_READY })
+}
 
 pub(crate) async fn status(
     watches: bool,

@@ -29,6 +29,7 @@ module_reintegration_left_seconds gauge Time until the last sync of the reintegr
 farm_buckets gauge Share of this server in the first group of the farm, of 1024.
 farm_open gauge 1 while this server takes new clients of the farm.
 trouble gauge 1 while the trouble is open; absent otherwise.
+finding_accepted gauge 1 while a finding that an operator has accepted holds.
 notifications_failed_total counter Deliveries by this console that have failed.
 console_streams gauge Open event streams of this console.
 logins_refused_total counter Logins that this console has refused.";

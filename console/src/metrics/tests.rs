@@ -48,6 +48,7 @@ fn overview() -> Overview {
     let trouble = |(kind, is_open): (&str, bool)| Trouble {
         kind: kind.into(),
         is_open,
+        accepted: (kind == "single_voter").then(Default::default),
         ..Trouble::default()
     };
     let hears = vec![Hearing {
@@ -70,6 +71,7 @@ fn overview() -> Overview {
             ("lan_silent", true),
             ("lan_silent", true),
             ("one_copy", false),
+            ("single_voter", false),
         ]
         .map(trouble)
         .into(),
@@ -127,6 +129,7 @@ fn values_have_the_units_of_prometheus() {
         assert!(text.lines().any(|each| each == line), "{line} in {text}");
     }
     assert_eq!(text.matches("sidekick_trouble{").count(), 1);
+    assert!(text.contains(r#"sidekick_finding_accepted{kind="single_voter""#));
 }
 
 #[test]

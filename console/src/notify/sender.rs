@@ -136,7 +136,7 @@ impl Sender {
         let shared = overview
             .troubles
             .iter()
-            .filter(|trouble| trouble.kind != "no_majority");
+            .filter(|trouble| trouble.kind != "no_majority" && trouble.accepted.is_none());
         self.draft
             .observe(world, &shared.cloned().collect::<Vec<Trouble>>(), &news);
         self.propose(world, turn?)

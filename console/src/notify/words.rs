@@ -45,6 +45,16 @@ disk_full||il reste {percent} % de place sur {member} dans {directory}
 certificate_late||le certificat de {member} n'a pas été renouvelé ; jours avant son refus : {days}
 set_aside||fichiers de {module} qui vous attendent sur {member} : {files}
 not_ready||{module} n'est pas prêt sur {member} : {detail}
+single_voter||{member} est le seul votant : sa perte arrête {names} sur l'autre serveur aussi
+single_server||{module} n'a qu'un serveur, {member}
+program_missing||il manque sur {member} ce dont {module} a besoin : {names}
+owners_differ||des propriétaires des fichiers de {module} n'ont pas les mêmes numéros sur {first} et {second} : {names}
+nfs_export||les clients du serveur NFS du noyau sur {member} ne survivent pas à une bascule de {module} : {names}
+disk_smaller||{member} a un disque plus petit que {other}, que les données de {module} finiront par remplir : {names}
+file_systems_differ||{module} repose sur des systèmes de fichiers différents sur {first} et {second} ; l'un peut refuser ce que l'autre accepte : {names}
+clock_differs||l'horloge de {member} s'écarte de {seconds} s de celle de {other}
+console_certificate||le certificat des consoles expire bientôt ; jours avant son refus par les navigateurs : {days}
+unchecked||{member} n'a pas vérifié qu'il est prêt pour {module} : {detail}
 test|{author} has sent this test|{author} a envoyé cet essai";
 
 /// A message, ready for any kind of channel.

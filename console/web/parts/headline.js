@@ -25,15 +25,18 @@ function Advice() {
   const server = picture.value?.answered_by ?? "";
   const { of, refusal } = silence.value ?? {};
   if (refusal) return loaded({ error: refusal }, String);
-  const others = members.value.filter((each) => !each.is_witness && each.name !== server);
+  const others = members.value.filter((each) => !each.is_witness && !each.is_down && each.name !== server);
+  const [, ...told] = of ? [] : (picture.value?.headline?.sentences ?? []);
   const links = others.map(({ name, addresses }, index) => {
     const host = addresses[0].replace(/\d+$/, location.port);
     return html`${index > 0 && ","} <a href="https://${host}/${location.hash}">${name}</a>`;
   });
   return html`
     ${of === "daemon" && html`<p>${t("next")} <code>systemctl status sidekick</code></p>`}
+    ${told.map((each) => html`<p><b>${tell(each)}</b></p>`)}
+    ${!of && html`<p>${t("next")} <code>skcli cluster state</code></p>`}
     ${!of && html`<p>${t("onlyItself", { server })}</p>`}
-    ${links.length > 0 && html`<p>${t("lookFrom")}${links}</p>`}`;
+    ${links.length > 0 && html`<p>${t(of ? "lookFrom" : "lookFromCut")}${links}</p>`}`;
 }
 
 /** @param {string} title @param {string} sign */
@@ -61,7 +64,7 @@ export function Headline({ isLarge }) {
 /** Screen readers say what is added here: each trouble once. */
 export const Announcer = () => html`
   <div class="unseen" role="log" aria-relevant="additions">
-    ${troubles.value.map(({ id, what }) => what && html`<${Once} key=${id}>${tell(what)}<//>`)}
+    ${troubles.value.map(({ id, what, accepted }) => what && !accepted && html`<${Once} key=${id}>${tell(what)}<//>`)}
     ${silence.value && html`<p>${t("notLive")}</p>`}
   </div>`;
 

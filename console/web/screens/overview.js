@@ -10,7 +10,7 @@ import { isNeverStarted, LastMove, Progress, Role } from "../parts/roles.js";
 import { Sign, SignWord } from "../parts/sign.js";
 import { useLayoutEffect } from "../vendor.js";
 
-/** @import { ModuleView, QuietTime } from "../api.js" */
+/** @import { ModuleView, QuietTime, Trouble } from "../api.js" */
 /** @import { Loaded } from "../parts/loading.js" */
 
 const verbs = () => import("../dialogs/module.js");
@@ -63,18 +63,34 @@ function ModuleList() {
   return html`<ul class="list">${sorted.map((module) => html`<${ModuleLine} key=${module.name} module=${module} />`)}</ul>`;
 }
 
-function Troubles() {
-  const lines = troubles.value
-    .toSorted((a, b) => a.weight.localeCompare(b.weight) || a.id.localeCompare(b.id))
-    .map(
-      ({ weight, what, since_unix_ms, next_command }) => html`
+/** @param {Trouble} trouble */
+function troubleLine({ weight, what, since_unix_ms, next_command, accept_command, accepted }) {
+  if (accepted) {
+    const { author = "", at_unix_ms = 0, reason } = accepted;
+    const by = t("acceptedBy", { name: author.split(",")[0], time: moment(at_unix_ms) });
+    return html`
       <li>
-        <${Sign} sign=${liveSign(weight === "critical" ? "down" : "at_risk")} />
-        <div>${what && tell(what)}</div>
-        <code class="muted">${next_command}</code>
-        <small>${t("lasting", { age: age(since_unix_ms) })}</small>
-      </li>`,
-    );
+        <${Sign} sign=${liveSign("off")} />
+        <div>${what && tell(what)}<p class="muted">${by} ${reason}</p></div>
+      </li>`;
+  }
+  return html`
+    <li>
+      <${Sign} sign=${liveSign(weight === "critical" ? "down" : "at_risk")} />
+      <div>
+        ${what && tell(what)}
+        ${accept_command && html`<p class="muted advice">${t("next")} <code>${next_command}</code></p>`}
+        ${accept_command && html`<p class="muted advice">${t("orAccept")} <code>${accept_command}</code></p>`}
+      </div>
+      ${!accept_command && html`<code class="muted">${next_command}</code>`}
+      <small>${t("lasting", { age: age(since_unix_ms) })}</small>
+    </li>`;
+}
+
+function Troubles() {
+  /** @param {Trouble} trouble */
+  const order = ({ accepted, weight, id }) => `${accepted ? 1 : 0} ${weight} ${id}`;
+  const lines = troubles.value.toSorted((a, b) => order(a).localeCompare(order(b))).map(troubleLine);
   return lines.length > 0 && html`<ul class="list troubles" aria-label=${t("troubles")}>${lines}</ul>`;
 }
 

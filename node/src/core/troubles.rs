@@ -1,10 +1,11 @@
 //! Turns the cluster state and the reports of the members into troubles, signs and the headline (`docs/troubles.md`).
 //!
-//! `modules` and `members` find what is wrong at this moment. [`Troubles`] adds for how long it has been so.
+//! `modules`, `members` and `readiness` find what is wrong at this moment. [`Troubles`] adds for how long it has been so.
 
 mod headline;
 mod members;
 mod modules;
+mod readiness;
 mod sentences;
 mod sight;
 #[cfg(test)]
@@ -17,6 +18,9 @@ use consensus::state::ModuleName;
 
 pub use members::sign_of_member;
 pub use modules::sign_of_server;
+pub use readiness::{
+    ACCEPTANCES, Surveyed, acceptance_of, acceptances, foreseen, stopped_by_voter,
+};
 pub use sentences::sentence;
 pub use sight::{Reported, Sight};
 
@@ -114,6 +118,7 @@ impl Finding {
 
     fn sets_signs(&self) -> bool {
         match self.course {
+            _ if self.trouble.accepted.is_some() => false,
             Course::Lasting => true,
             Course::Passing | Course::Planned => self.trouble.is_open,
             Course::Mending => false,
@@ -154,9 +159,18 @@ struct Age {
 pub struct Troubles {
     ages: BTreeMap<String, Age>,
     has_seen_majority: bool,
+    is_check: bool,
 }
 
 impl Troubles {
+    /// For one look that an operator has asked for: it also lists the servers that are not ready only just now, or were not checked.
+    pub fn of_check() -> Troubles {
+        Troubles {
+            is_check: true,
+            ..Troubles::default()
+        }
+    }
+
     /// Judges `sight`. `passed_ms` is the time since the last look, by a clock that nobody sets.
     pub fn look(&mut self, sight: &Sight<'_>, passed_ms: u64) -> Verdict {
         let open = self.ages.iter().filter(|(_, age)| age.is_open);
@@ -168,10 +182,14 @@ impl Troubles {
         for record in sight.state.outlines() {
             modules::judge(sight, &record, &mut found);
         }
+        if sight.has_majority {
+            readiness::judge(sight, self.is_check, &mut found);
+        }
         self.date(sight, passed_ms, &mut found.troubles);
-        found
-            .troubles
-            .retain(|each| each.course != Course::Planned || each.trouble.is_open);
+        found.troubles.retain(|each| {
+            let is_asked_for = self.is_check && each.trouble.kind == "not_ready";
+            each.course != Course::Planned || each.trouble.is_open || is_asked_for
+        });
         found.troubles.sort_by_key(headline::rank);
         for each in found.troubles.iter().filter(|each| each.sets_signs()) {
             let name = each.trouble.module.parse::<ModuleName>().ok();
@@ -208,7 +226,7 @@ impl Troubles {
             };
             age.is_open |= age.lasted_ms >= finding.delay_ms;
             finding.trouble.since_unix_ms = age.since_unix_ms;
-            finding.trouble.is_open = age.is_open;
+            finding.trouble.is_open = age.is_open && finding.trouble.accepted.is_none();
             self.ages.insert(finding.trouble.id.clone(), age);
         }
         self.has_seen_majority |= sight.has_majority;

@@ -23,7 +23,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
 use self::documents::Writing;
-pub(super) use self::documents::note_on_module;
+pub(super) use self::documents::{console_certificate_until, note_on_module};
 use super::refusal::Refusal;
 use crate::core::access::links::Links;
 use crate::core::access::{notifications, people};

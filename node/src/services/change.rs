@@ -20,6 +20,7 @@ use super::diverged::risk_of_filling;
 use super::farm_risks::farm_risks;
 use super::lookup::{APPLIED_HERE_MAX, CHANGE_DEADLINE};
 use super::refusal::{NO_MAJORITY, Refusal, not_proposed};
+use crate::core::troubles::stopped_by_voter;
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
 
@@ -351,6 +352,13 @@ fn risks(before: &ClusterState, after: &ClusterState) -> Vec<String> {
             fewer.len()
         ));
     }
+    let single =
+        stopped_by_voter(after).filter(|now| Some(now) != stopped_by_voter(before).as_ref());
+    risks.extend(single.map(|(voter, modules)| {
+        format!(
+            "{voter} is the only voter, so its loss stops {modules} on the other server too, until a witness joins"
+        )
+    }));
     risks.extend(farm_risks(before, after));
     for (name, earlier) in &before.modules {
         match after.modules.get(name) {

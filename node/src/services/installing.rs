@@ -11,6 +11,7 @@ use module::{Mode, Package};
 use super::arguments::parse;
 use super::change::VerbChange;
 use super::lookup::{member_named, newest_outline, newest_state, require_member, require_outline};
+use super::observer::readiness;
 use super::refusal::{Refusal, chain};
 use super::{configuring, farm_commands, members, module_leases, preflight};
 use crate::daemon::Daemon;
@@ -35,6 +36,7 @@ pub(super) async fn install(
     };
     let needs = preflight::request_of(configuration);
     let in_use = preflight::check_everywhere(&member, WHAT, &needs, &servers).await?;
+    let findings = readiness::notices(&member, &request.module, &package, &servers).await;
     let notices = package.notices().iter().map(ToString::to_string);
     let notices = notices
         .chain(module_leases::notice(
@@ -48,6 +50,7 @@ pub(super) async fn install(
             configuration,
         ))
         .chain(in_use)
+        .chain(findings)
         .collect();
     let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run);
     if !change.is_dry_run() {

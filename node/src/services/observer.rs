@@ -2,13 +2,14 @@
 //!
 //! Each member keeps its own report (`own`, `disks`) and streams it to the others (`reporter`, `following`). `picture` draws the
 //! overview from them (`views`), and `updates` tells each watcher what has changed for it. All of that runs only while somebody
-//! watches; `recorder` alone runs always.
+//! watches; only `recorder` and `readiness` run always.
 
 mod disks;
 mod figures;
 mod following;
 mod own;
 mod picture;
+pub(super) mod readiness;
 mod recorder;
 pub(super) mod reporter;
 mod updates;
@@ -18,11 +19,11 @@ use std::sync::Arc;
 
 use api::console::v1::observer_server::{Observer, ObserverServer};
 use api::console::v1::{
-    DaemonLogReply, DaemonLogRequest, HistoryReply, HistoryRequest, Login, Noted, ServerLogRequest,
-    Update, WatchRequest,
+    AcceptRequest, CheckRequest, DaemonLogReply, DaemonLogRequest, HistoryReply, HistoryRequest,
+    Login, Noted, Overview, ServerLogRequest, Update, WatchRequest,
 };
 use api::peer::v1::reporter_client::ReporterClient;
-use api::v1::{LogLine, LogRequest};
+use api::v1::{ChangeReply, LogLine, LogRequest};
 use consensus::state::ServerId;
 use futures_util::stream::BoxStream;
 use tonic::transport::Channel;
@@ -36,6 +37,7 @@ use crate::daemon_log;
 use crate::member::Member;
 use crate::on_demand::OnDemand;
 use picture::Picture;
+use readiness::accepting;
 use recorder::Recorder;
 
 pub(super) struct ObserverService {
@@ -45,9 +47,10 @@ pub(super) struct ObserverService {
 }
 
 impl ObserverService {
-    /// Begins to write the history, so a daemon has one such service.
+    /// Begins to write the history and to survey this server, so a daemon has one such service.
     pub(super) fn server(daemon: Arc<Daemon>) -> ObserverServer<Self> {
         let recorder = Recorder::start(Arc::clone(&daemon));
+        tokio::spawn(readiness::keep_surveyed(Arc::clone(&daemon)));
         ObserverServer::new(Self {
             daemon,
             picture: OnDemand::default(),
@@ -98,6 +101,22 @@ impl Observer for ObserverService {
             .picture
             .subscribe(|publisher| Box::pin(picture::keep_drawn(daemon, recorder, publisher)));
         Ok(Response::new(updates::stream(pictures)))
+    }
+
+    async fn check(&self, _: Request<CheckRequest>) -> Result<Response<Overview>, Status> {
+        let member = require_member(&self.daemon, "nothing was checked")?;
+        let checked = picture::checked(&self.daemon, member, &self.recorder);
+        Ok(Response::new(checked.await))
+    }
+
+    async fn accept(
+        &self,
+        request: Request<AcceptRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        let member = require_member(&self.daemon, accepting::WHAT)?;
+        let checked = picture::checked(&self.daemon, Arc::clone(&member), &self.recorder).await;
+        let reply = accepting::accept(&member, request.get_ref(), &checked.troubles).await?;
+        Ok(Response::new(reply))
     }
 
     async fn history(

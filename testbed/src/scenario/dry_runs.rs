@@ -198,6 +198,12 @@ fn cases(arena: &Arena, fresh: &Fresh) -> anyhow::Result<Vec<Case>> {
         case("cluster leave", "s1", &["--alone"], ToAPlan),
         case("cluster leave", "fresh", &["--yes"], ToTheRefusal),
         case("cluster remove", "s1", &["s2", "--yes"], ToTheRefusal),
+        case(
+            "cluster accept",
+            "s2",
+            &["single_voter:s1", "--reason", "a lab"],
+            ToTheRefusal,
+        ),
         case("cluster renew", "s2", &[], ToAPlan),
         case("cluster set", "s1", &["s2", "--name", "s9"], ToAPlan),
         case("cluster set", "s1", &["s2", "--name", "w"], ToTheRefusal),

@@ -1,6 +1,8 @@
 //! The picture, the history and the expected epoch, as `skcli status` and the console use them.
 
-use super::arena::Arena;
+mod readiness;
+
+use super::arena::{Arena, hold};
 use super::figures::Figures;
 use super::{Scenario, Start};
 use crate::cluster::MODULE;
@@ -18,16 +20,19 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(30);
+/// Longer than a takeover with a majority.
+const WITHOUT_MAJORITY: Duration = Duration::from_secs(4);
 
 pub(super) const SCENARIOS: &[Scenario] = &[Scenario {
     name: "status_and_troubles",
-    about: "skcli status tells a switchover, a takeover and a lost majority; of two switchovers one is done; the history has each event once",
+    about: "skcli status tells a switchover, a takeover and a lost majority; of two switchovers one is done; the history has each event once; cluster check finds what would spoil a takeover; an outage counts with its time without a majority",
     start: Start::Formed,
     bounds: &[],
     round: status_and_troubles,
 }];
 
 fn status_and_troubles(arena: &mut Arena) -> anyhow::Result<Figures> {
+    arena.lab_mut().own_wall_clocks()?;
     let watcher = Watcher::on(arena, "s2")?;
     arena.cluster().install_bare("s1")?;
     one_of_two_switchovers_is_done(arena, &watcher)?;
@@ -52,6 +57,8 @@ fn status_and_troubles(arena: &mut Arena) -> anyhow::Result<Figures> {
     arena.mend()?;
     watcher.mirrored_by("s2")?;
     history_has_each_event_once(arena)?;
+    readiness::findings_come_and_go(arena, &watcher)?;
+    an_outage_without_majority_has_its_whole_length(arena, &watcher)?;
     arena
         .cluster()
         .skcli("s1")?
@@ -60,6 +67,40 @@ fn status_and_troubles(arena: &mut Arena) -> anyhow::Result<Figures> {
         seen["modules"][0]["sign"] == "off" && seen["modules"][0]["stopped"]["author"] == "marie"
     })?;
     Ok(Figures::default())
+}
+
+fn an_outage_without_majority_has_its_whole_length(
+    arena: &mut Arena,
+    watcher: &Watcher,
+) -> anyhow::Result<()> {
+    watcher.mirrored_by("s2")?;
+    arena
+        .cluster()
+        .skcli("s2")?
+        .run(&["module", "swap", MODULE])?;
+    watcher.until("the application on s1", |seen| {
+        seen["modules"][0]["primary"] == "s1" && seen["modules"][0]["last_gap_ms"].is_u64()
+    })?;
+    watcher.mirrored_by("s1")?;
+    let cut = arena.lab_mut().power_cut_all(&["s1", "w"])?.done_ns;
+    wait_status(
+        arena,
+        "down: s2 hears no majority. not running on s2: app. to regain the majority",
+    )?;
+    hold(cut, WITHOUT_MAJORITY);
+    let without_ms = (wait::boot_ns() - cut) / 1_000_000;
+    arena.lab_mut().power_on("w")?;
+    arena.lab_mut().start_daemon("w")?;
+    let seen = watcher.until("the length of the outage", |seen| {
+        seen["modules"][0]["primary"] == "s2" && seen["modules"][0]["last_gap_ms"].is_u64()
+    })?;
+    let told_ms = seen["modules"][0]["last_gap_ms"].as_u64();
+    ensure!(
+        told_ms >= Some(without_ms),
+        "{told_ms:?} ms, but {without_ms} ms without a majority"
+    );
+    arena.mend()?;
+    watcher.mirrored_by("s2").map(drop)
 }
 
 fn one_of_two_switchovers_is_done(arena: &Arena, watcher: &Watcher) -> anyhow::Result<()> {

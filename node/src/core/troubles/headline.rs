@@ -3,24 +3,30 @@
 use std::cmp::Reverse;
 
 use api::console::v1::{Headline, Sentence, Trouble};
+use consensus::state::{Outline, Wanted};
 
+use super::readiness::listed;
 use super::sentences::PATTERNS;
 use super::{Finding, Findings, Sight, Sign, sentence};
 use crate::core::past::{follows_failure, moved};
 
-/// Sorts the most urgent trouble first.
-pub(super) fn rank(finding: &Finding) -> (Reverse<Sign>, Option<usize>) {
+/// Sorts the most urgent trouble first, and accepted ones last.
+pub(super) fn rank(finding: &Finding) -> (bool, Reverse<Sign>, Option<usize>) {
     let position = PATTERNS
         .iter()
         .position(|(kind, _)| *kind == finding.trouble.kind);
-    (Reverse(finding.sign), position)
+    (
+        finding.trouble.accepted.is_some(),
+        Reverse(finding.sign),
+        position,
+    )
 }
 
 /// The troubles of `found` are sorted by [`rank`].
 pub(super) fn of(sight: &Sight<'_>, found: &Findings) -> Headline {
     let (sign, sentences) = match found.troubles.iter().find(|each| each.sets_signs()) {
         Some(worst) if sight.has_majority => (worst.sign, story(sight, &worst.trouble, found)),
-        Some(worst) => (Sign::Unknown, story(sight, &worst.trouble, found)),
+        Some(worst) => without_majority(sight, &worst.trouble, found),
         None => {
             let (sign, said) = without_trouble(found);
             (sign, vec![said])
@@ -35,6 +41,11 @@ pub(super) fn of(sight: &Sight<'_>, found: &Findings) -> Headline {
 }
 
 fn story(sight: &Sight<'_>, worst: &Trouble, found: &Findings) -> Vec<Sentence> {
+    // A finding of the readiness check may stand for months, and must not hide what is wrong just now.
+    let remark = found.remarks.iter().find(|(sign, _)| *sign == Sign::AtRisk);
+    if let Some((_, said)) = remark.filter(|_| !worst.accept_command.is_empty()) {
+        return [said.clone()].into_iter().chain(more(found, 0)).collect();
+    }
     let cause = found
         .troubles
         .iter()
@@ -45,13 +56,46 @@ fn story(sight: &Sight<'_>, worst: &Trouble, found: &Findings) -> Vec<Sentence> 
         .chain(cause)
         .filter_map(|each| each.what.clone())
         .collect();
-    let untold = found.troubles.len() - told.len();
-    let more = (untold > 0).then(|| sentence("more", &[("count", &untold.to_string())]));
+    let more = more(found, told.len());
     takeover(sight, worst)
         .into_iter()
         .chain(told)
         .chain(more)
         .collect()
+}
+
+fn more(found: &Findings, told: usize) -> Option<Sentence> {
+    let counted = found
+        .troubles
+        .iter()
+        .filter(|each| each.trouble.accepted.is_none());
+    let untold = counted.count().saturating_sub(told);
+    (untold > 0).then(|| sentence("more", &[("count", &untold.to_string())]))
+}
+
+/// This server knows nothing of the others, but it knows what it does not serve itself, and whom it needs.
+fn without_majority(sight: &Sight<'_>, worst: &Trouble, found: &Findings) -> (Sign, Vec<Sentence>) {
+    let is_idle = |record: &Outline| {
+        let report = sight.report(&record.name, sight.me);
+        report.is_some_and(|report| !report.takes_clients)
+            && record
+                .hosts()
+                .any(|host| record.wanted_on(host) == Wanted::Started)
+    };
+    let idle = sight.state.outlines().filter(is_idle);
+    let idle = listed(idle.map(|record| record.name.to_string()))
+        .map(|names| sentence("not_running", &[("member", &sight.name), ("names", &names)]));
+    let voters = sight.state.all_voters().into_iter();
+    let silent = voters.filter(|voter| *voter != sight.me && sight.live(*voter).is_none());
+    let remedy = listed(silent.map(|voter| sight.state.name_of(voter)))
+        .map(|names| sentence("regain_majority", &[("names", &names)]));
+    let sign = if idle.is_some() {
+        Sign::Down
+    } else {
+        Sign::Unknown
+    };
+    let sentences = [worst.what.clone(), idle, remedy, more(found, 1)];
+    (sign, sentences.into_iter().flatten().collect())
 }
 
 /// The takeover from the server that has this trouble.

@@ -69,6 +69,7 @@ pub fn sign_of_member(sight: &Sight<'_>, member: &Member, troubles: &[Trouble]) 
         Sign::Unknown
     } else if troubles
         .iter()
+        .filter(|each| each.accepted.is_none())
         .any(|each| each.member == member.name.as_str() && each.kind != "one_copy")
     {
         Sign::AtRisk

@@ -33,6 +33,43 @@ pub(super) const PATTERNS: &[(&str, &str)] = &[
         "files of {module} that wait for you on {member}: {files}",
     ),
     ("not_ready", "{module} is not ready on {member}: {detail}"),
+    (
+        "single_voter",
+        "{member} is the only voter, so its loss stops {names} on the other server too",
+    ),
+    ("single_server", "{module} has only one server, {member}"),
+    (
+        "program_missing",
+        "{member} lacks what {module} needs: {names}",
+    ),
+    (
+        "owners_differ",
+        "owners of the files of {module} do not have the same numbers on {first} and {second}: {names}",
+    ),
+    (
+        "nfs_export",
+        "clients of the kernel's NFS server on {member} do not survive a failover of {module}: {names}",
+    ),
+    (
+        "disk_smaller",
+        "{member} has a smaller disk than {other}, which the data of {module} will outgrow: {names}",
+    ),
+    (
+        "file_systems_differ",
+        "{module} lies on unlike file systems on {first} and {second}, so one may refuse what the other stores: {names}",
+    ),
+    (
+        "clock_differs",
+        "the clock of {member} differs from that of {other} by {seconds} s",
+    ),
+    (
+        "console_certificate",
+        "the certificate of the consoles ends soon; days until browsers refuse it: {days}",
+    ),
+    (
+        "unchecked",
+        "{member} has not checked its readiness for {module}: {detail}",
+    ),
     ("all_well", "all is well"),
     ("all_off", "all modules are stopped"),
     ("no_modules", "no module is installed yet"),
@@ -51,6 +88,11 @@ pub(super) const PATTERNS: &[(&str, &str)] = &[
         "{module} has only one copy, because it is stopped on {member}",
     ),
     ("not_known", "{member} does not report"),
+    ("not_running", "not running on {member}: {names}"),
+    (
+        "regain_majority",
+        "to regain the majority, start these members or mend the network to them: {names}",
+    ),
     ("more", "further troubles: {count}"),
 ];
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::peer::v1::{MemberReport, ModuleReport};
+use api::peer::v1::{MemberReport, ModuleReport, ServerSurvey};
 use consensus::state::{ClusterState, EventKind, ModuleName, ServerId};
 
 use crate::core::past::Past;
@@ -15,6 +15,10 @@ pub struct Reported {
     pub member: MemberReport,
     /// Of each of its modules.
     pub modules: BTreeMap<String, Arc<ModuleReport>>,
+    /// Of its readiness; `None`: its release makes no survey.
+    pub survey: Option<Arc<ServerSurvey>>,
+    /// How far its wall clock is ahead of the one here, at least; negative when it is behind.
+    pub clock_ahead_ms: Option<i64>,
     /// Stays the same while only ages change.
     pub revision: u64,
     /// When it arrived, or when this server first asked in vain.

@@ -1,5 +1,7 @@
 //! Situations that the real `apply` made, and what is said of them.
 
+mod readiness;
+
 use std::sync::Arc;
 
 use api::console::v1::Hearing;
@@ -382,7 +384,7 @@ fn what_is_not_known_is_neither_good_nor_down() {
                 }
                 scene.has_majority = false;
             },
-            "unknown: s2 hears no majority. further troubles: 1 | unknown | no_majority:s2 disk_failed:db:s2!",
+            "down: s2 hears no majority. not running on s2: db. further troubles: 1 | unknown | no_majority:s2 disk_failed:db:s2!",
         ),
         (
             |scene| scene.of(S1).is_live = false,
@@ -405,7 +407,17 @@ fn what_is_not_known_is_neither_good_nor_down() {
                 scene.lose_s1();
                 scene.has_majority = false;
             },
-            "unknown: s2 hears no majority | unknown | no_majority:s2",
+            "down: s2 hears no majority. not running on s2: db | unknown | no_majority:s2",
+        ),
+        (
+            |scene| {
+                scene.lose_s1();
+                scene.says(S2, Alone, Ready);
+                scene.of(S1).is_live = false;
+                scene.of(W).is_live = false;
+                scene.has_majority = false;
+            },
+            "unknown: s2 hears no majority. to regain the majority, start these members or mend the network to them: s1, w | unknown | no_majority:s2",
         ),
     ]);
 }

@@ -207,6 +207,16 @@ fn open<T: Content>(member: &Member, document: Option<&Document>) -> Result<T, R
     })
 }
 
+/// When the certificate of the consoles ends; `None`: the cluster has none, or this member cannot read it.
+pub(in crate::services) fn console_certificate_until(
+    member: &Member,
+    state: &ClusterState,
+) -> Option<u64> {
+    let document = state.documents.get(KeptCertificate::NAME)?;
+    let kept: KeptCertificate = open(member, Some(document)).ok()?;
+    Some(kept.until_unix_ms)
+}
+
 /// Records a verb that leaves no event of its own. Nobody waits for that, because such verbs work without a majority.
 /// A cluster that does not use the console records nothing, because it may have members that cannot read the entry.
 pub(in crate::services) fn note_on_module(

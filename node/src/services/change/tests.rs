@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::services::story::{S1, S2, Story};
-use consensus::state::command::{Force, SetWanted};
+use consensus::state::command::{Force, RemoveMember, SetWanted};
 
 fn risks_of(story: &Story, command: Command) -> Vec<String> {
     let mut after = Story {
@@ -82,6 +82,20 @@ fn a_force_says_what_is_given_up_and_that_the_other_lives() {
     );
     assert!(
         risks[2].contains("s1 counts as up and serves db"),
+        "{risks:?}"
+    );
+}
+
+#[test]
+fn regression_the_plan_without_the_witness_names_the_only_voter() {
+    let server = ServerId(3);
+    let risks = risks_of(
+        &Story::mirrored(),
+        Command::RemoveMember(RemoveMember { server }),
+    );
+    let named = "s1 is the only voter, so its loss stops db on the other server too";
+    assert!(
+        risks.iter().any(|risk| risk.starts_with(named)),
         "{risks:?}"
     );
 }

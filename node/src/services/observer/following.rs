@@ -7,12 +7,12 @@ use std::time::Duration;
 use anyhow::Context as _;
 use api::peer::v1::peer_client::PeerClient;
 use api::peer::v1::reporter_client::ReporterClient;
-use api::peer::v1::{MemberReport, ModuleReport, ReportRequest, WatchReportsRequest};
+use api::peer::v1::{ClockRequest, MemberReport, ModuleReport, ReportRequest, WatchReportsRequest};
 use api::v1::{ModuleState, Quality};
 use consensus::state::{ClusterState, MODULES_MAX, ServerId};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 use tonic::transport::Channel;
 
@@ -20,6 +20,7 @@ use super::{dial, own};
 use crate::core::troubles::Reported;
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
+use crate::services::arguments::millis;
 
 /// Further reports wait in their streams.
 const WAITING_MAX: usize = 64;
@@ -27,6 +28,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 const DIAL_AGAIN: Duration = Duration::from_millis(500);
 /// For a member of the first release.
 const ASK_EVERY: Duration = Duration::from_secs(1);
+const READ_CLOCK_EVERY: Duration = Duration::from_secs(10);
 
 type Word = (ServerId, Arc<Reported>);
 
@@ -152,8 +154,13 @@ impl Follower {
                 answer => break answer?.into_inner(),
             }
         };
-        let mut modules = BTreeMap::new();
+        let (mut modules, mut survey, mut clock_at) = (BTreeMap::new(), None, Instant::now());
         loop {
+            if Instant::now() >= clock_at {
+                clock_at = Instant::now() + READ_CLOCK_EVERY;
+                self.last.clock_ahead_ms =
+                    timeout(SILENCE_MAX, clock_ahead_ms(&mut client)).await?;
+            }
             let reports = timeout(SILENCE_MAX, stream.message())
                 .await??
                 .context("the stream has ended")?;
@@ -169,6 +176,8 @@ impl Follower {
                 "it names too many modules"
             );
             self.last.modules.clone_from(&modules);
+            survey = reports.survey.map(Arc::new).or(survey);
+            self.last.survey.clone_from(&survey);
             (self.last.member, self.last.revision) =
                 (reports.member.unwrap_or_default(), reports.revision);
             self.on_heard().await;
@@ -204,4 +213,13 @@ impl Follower {
         self.on_heard().await;
         Ok(())
     }
+}
+
+/// The least difference that fits the time which the answer took, so that a slow link is no wrong clock. `None`: its release does not say.
+async fn clock_ahead_ms(client: &mut ReporterClient<Channel>) -> Option<i64> {
+    let asked = Instant::now();
+    let there = client.read_clock(ClockRequest {}).await.ok()?.into_inner();
+    let least = i64::try_from(there.unix_ms).ok()? - i64::try_from(unix_ms()).ok()?;
+    let most = least.saturating_add_unsigned(millis(asked.elapsed()));
+    Some(0.clamp(least, most))
 }

@@ -75,6 +75,7 @@ impl Own<'_> {
         publisher: Publisher<Reported>,
     ) {
         let mut applied = self.member.consensus.watch();
+        let mut surveys = self.member.survey.subscribe();
         // The figures of a slow disk follow later.
         let _ = timeout(FIRST_DISKS_MAX, disks.changed()).await;
         let mut beat_at = Instant::now();
@@ -85,11 +86,15 @@ impl Own<'_> {
             self.look_at_modules();
             let measured = disks.borrow().clone();
             self.look_at_member(measured);
+            let survey = Some(Arc::clone(&surveys.borrow_and_update()));
+            self.reported.revision += u64::from(survey != self.reported.survey);
+            self.reported.survey = survey;
             if self.reported.revision != revision || Instant::now() >= beat_at {
                 beat_at = Instant::now() + BEAT - TICK;
                 let now = Reported {
                     at_unix_ms: unix_ms(),
                     is_live: true,
+                    clock_ahead_ms: Some(0),
                     ..self.reported.clone()
                 };
                 publisher.send_replace(Some(Arc::new(now)));
@@ -101,6 +106,7 @@ impl Own<'_> {
             }
             tokio::select! {
                 Ok(()) = applied.changed() => {}
+                Ok(()) = surveys.changed() => {}
                 Some(()) = agents.next() => {}
                 () = sleep(until_tick(TICK)) => {}
             }

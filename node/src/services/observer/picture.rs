@@ -1,17 +1,19 @@
 //! The one task that draws the picture for all watchers. It waits for no disk, no member and no watcher.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::console::v1::{Headline, Overview};
-use consensus::state::ClusterState;
+use api::peer::v1::ServerSurvey;
+use consensus::state::{ClusterState, ServerId};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::figures::{self, Figures};
 use super::following::Following;
 use super::own::{BEAT, GATHER, TICK, has_majority};
 use super::recorder::Recorder;
-use super::views;
+use super::{readiness, views};
 use crate::core::past::Past;
 use crate::core::troubles::{Sight, Sign, Troubles, sentence};
 use crate::daemon::Daemon;
@@ -22,6 +24,8 @@ use crate::services::joining::host_name;
 
 /// The first picture waits this long for the reports, and a member that has just started for a majority.
 const FIRST_WORD_MAX: Duration = Duration::from_millis(800);
+/// The same for a check, in which a late report is a finding.
+const CHECK_WORD_MAX: Duration = Duration::from_secs(5);
 
 /// The cluster at one moment.
 #[derive(Clone, Default)]
@@ -41,15 +45,7 @@ pub(super) async fn keep_drawn(
 ) {
     loop {
         if let Some(member) = daemon.member().filter(|_| daemon.unfit().is_none()) {
-            let painter = Painter {
-                daemon: &daemon,
-                member,
-                recorder: &recorder,
-                following: Following::new(),
-                troubles: Troubles::default(),
-                figures: Figures::new(),
-                drawn_at: Instant::now(),
-            };
+            let painter = Painter::new(&daemon, member, &recorder, Troubles::default());
             painter.run(&publisher).await;
         }
         publisher.send_replace(Some(Arc::new(of_outsider(&daemon))));
@@ -58,6 +54,18 @@ pub(super) async fn keep_drawn(
             () = sleep(BEAT) => {}
         }
     }
+}
+
+/// One picture, with surveys that are made for it.
+pub(super) async fn checked(
+    daemon: &Arc<Daemon>,
+    member: Arc<Member>,
+    recorder: &Recorder,
+) -> Overview {
+    let surveys = readiness::renewed_everywhere(&member).await;
+    let mut painter = Painter::new(daemon, member, recorder, Troubles::of_check());
+    painter.wait_for_first_words(CHECK_WORD_MAX).await;
+    painter.draw(Some(&surveys)).overview
 }
 
 /// The picture of a server that has no cluster, or must not take part in it.
@@ -103,11 +111,28 @@ struct Painter<'a> {
     drawn_at: Instant,
 }
 
-impl Painter<'_> {
+impl<'a> Painter<'a> {
+    fn new(
+        daemon: &'a Arc<Daemon>,
+        member: Arc<Member>,
+        recorder: &'a Recorder,
+        troubles: Troubles,
+    ) -> Self {
+        Painter {
+            daemon,
+            member,
+            recorder,
+            following: Following::new(),
+            troubles,
+            figures: Figures::new(),
+            drawn_at: Instant::now(),
+        }
+    }
+
     /// Returns when this server takes no part any more.
     async fn run(mut self, publisher: &Publisher<Picture>) {
         let mut applied = self.member.consensus.watch();
-        self.wait_for_first_words().await;
+        self.wait_for_first_words(FIRST_WORD_MAX).await;
         let mut beat_at = Instant::now();
         while self.daemon.unfit().is_none() {
             applied.mark_unchanged();
@@ -119,12 +144,12 @@ impl Painter<'_> {
                     std::mem::take(&mut self.figures),
                 );
             }
-            let picture = self.draw();
+            let picture = self.draw(None);
             let may_open = picture
                 .overview
                 .troubles
                 .iter()
-                .any(|trouble| !trouble.is_open);
+                .any(|trouble| !trouble.is_open && trouble.accepted.is_none());
             publisher.send_replace(Some(Arc::new(picture)));
             // However many modules change, the picture leaves most of the time to their agents.
             sleep(GATHER.max(3 * self.drawn_at.elapsed()).min(TICK)).await;
@@ -138,16 +163,17 @@ impl Painter<'_> {
     }
 
     /// What has not come by then is drawn as unknown.
-    async fn wait_for_first_words(&mut self) {
+    async fn wait_for_first_words(&mut self, patience: Duration) {
         if self.member.majority_age().is_none() {
-            self.member.hear_majority(FIRST_WORD_MAX).await;
+            self.member.hear_majority(patience).await;
         }
         let state = self.member.state();
         self.following.update(self.daemon, &self.member, &state);
-        let _ = timeout(FIRST_WORD_MAX, self.following.first_reports(&state)).await;
+        let _ = timeout(patience, self.following.first_reports(&state)).await;
     }
 
-    fn draw(&mut self) -> Picture {
+    /// `surveys` take the place of those in the reports, which may be older.
+    fn draw(&mut self, surveys: Option<&BTreeMap<ServerId, Arc<ServerSurvey>>>) -> Picture {
         let passed = std::mem::replace(&mut self.drawn_at, Instant::now()).elapsed();
         let member = &self.member;
         // Read these first: then the state is at least as new as they say.
@@ -155,6 +181,11 @@ impl Painter<'_> {
         let is_catching_up = !*member.fresh().borrow();
         let status = member.consensus.status();
         self.following.update(self.daemon, member, &status.state);
+        if let Some(surveys) = surveys {
+            for (server, reported) in &mut self.following.reports {
+                Arc::make_mut(reported).survey = surveys.get(server).cloned();
+            }
+        }
         let sight = Sight {
             state: &status.state,
             past: Past::of(&status.state),

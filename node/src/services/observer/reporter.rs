@@ -2,17 +2,23 @@
 
 use api::console::v1::{DaemonLogReply, DaemonLogRequest};
 use api::peer::v1::reporter_server::Reporter;
-use api::peer::v1::{ModuleReport, Reports, WatchReportsRequest};
+use api::peer::v1::{
+    ClockReply, ClockRequest, ModuleReport, ModuleSurvey, Needs, Reports, ServerSurvey,
+    SurveyRequest, WatchReportsRequest,
+};
 use api::v1::{LogLine, LogRequest};
 use futures_util::stream::{BoxStream, unfold};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-use super::own;
+use super::{own, readiness};
 use crate::core::troubles::Reported;
 use crate::daemon_log;
+use crate::member::unix_ms;
 use crate::services::caller::PeerCaller;
 use crate::services::{PeerService, Refusal, log};
+
+const NO_SURVEY: &str = "there is no survey";
 
 #[tonic::async_trait]
 impl Reporter for PeerService {
@@ -34,6 +40,35 @@ impl Reporter for PeerService {
             (!is_removed).then(|| (Ok(changes(&sent, &now)), (own, now, member)))
         });
         Ok(Response::new(Box::pin(reports)))
+    }
+
+    async fn survey_server(
+        &self,
+        request: Request<SurveyRequest>,
+    ) -> Result<Response<ServerSurvey>, Status> {
+        self.require_peer(PeerCaller::of(&request)).await?;
+        let survey = readiness::renewed(&self.member).await;
+        let survey = survey.ok_or_else(|| Refusal::unavailable(NO_SURVEY, "it takes too long"))?;
+        Ok(Response::new(Arc::unwrap_or_clone(survey)))
+    }
+
+    async fn survey_needs(
+        &self,
+        request: Request<Needs>,
+    ) -> Result<Response<ModuleSurvey>, Status> {
+        self.require_servers(PeerCaller::of(&request)).await?;
+        let survey = readiness::try_out(&self.member, request.get_ref()).await;
+        let survey =
+            survey.ok_or_else(|| Refusal::not_now(NO_SURVEY, "a directory cannot be opened"))?;
+        Ok(Response::new(survey))
+    }
+
+    async fn read_clock(
+        &self,
+        request: Request<ClockRequest>,
+    ) -> Result<Response<ClockReply>, Status> {
+        self.require_peer(PeerCaller::of(&request)).await?;
+        Ok(Response::new(ClockReply { unix_ms: unix_ms() }))
     }
 
     type LogStream = BoxStream<'static, Result<LogLine, Status>>;
@@ -92,5 +127,10 @@ fn changes(sent: &Reported, now: &Reported) -> Reports {
             .cloned()
             .collect(),
         revision: now.revision,
+        survey: now
+            .survey
+            .as_deref()
+            .filter(|_| now.survey != sent.survey)
+            .cloned(),
     }
 }

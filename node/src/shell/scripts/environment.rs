@@ -10,8 +10,6 @@ use module::{VirtualHost, When};
 /// What SafeKit's scripts read to get the virtual host name.
 const ENV_FILE: &str =
     "# Sidekick has given this script its host name already: nothing is left to do.\n";
-/// The directories in which scripts find programs, after the daemon's own.
-const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The environment of scripts. They see these variables, the usual directories of programs, and nothing of the daemon's own environment.
 #[derive(Clone, Debug)]
@@ -39,6 +37,9 @@ pub struct ScriptEnvironment {
 }
 
 impl ScriptEnvironment {
+    /// The directories in which scripts find programs, after the daemon's own.
+    pub const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
     pub(super) fn bin(&self) -> PathBuf {
         self.package.join("bin")
     }
@@ -83,7 +84,7 @@ impl ScriptEnvironment {
             .iter()
             .map(|(name, value)| (name.clone(), value.into()))
             .collect();
-        let path = format!("{}:{SYSTEM_PATH}", self.programs.display());
+        let path = format!("{}:{}", self.programs.display(), Self::SYSTEM_PATH);
         let own: [(&str, OsString); 12] = [
             ("SAFE", self.safe.clone().into()),
             ("SIDEKICK_ROOT", self.root.clone().into()),

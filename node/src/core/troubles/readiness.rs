@@ -1,0 +1,335 @@
+//! Readiness: what would keep the other server from taking over, although everything runs.
+//!
+//! Each server surveys itself (`services/observer/readiness.rs`); here the surveys are compared. An operator may accept each of these findings.
+
+use std::collections::BTreeSet;
+
+use api::console::v1::{Acceptance, Acceptances, Sentence, Trouble};
+use api::peer::v1::{CopySurvey, ModuleSurvey, Owner};
+use consensus::state::{ClusterState, ModuleName, Outline, ServerId};
+use prost::Message as _;
+
+use super::{Finding, Findings, Sight, Sign, sentence};
+
+/// The document with the [`Acceptances`]. It is not sealed, so a witness shows the same status as the servers.
+pub const ACCEPTANCES: &str = "acceptances";
+const CLOCKS_APART_MS_MAX: u64 = 5_000;
+const DAY_MS: u64 = 86_400_000;
+/// The cluster renews its own certificate for the consoles ten days before this.
+const CONSOLE_CERTIFICATE_MS_MIN: u64 = 20 * DAY_MS;
+/// A sentence counts further names.
+const NAMES_MAX: usize = 8;
+
+/// The name of a server, and its survey for one module.
+pub type Surveyed<'a> = (&'a str, &'a ModuleSurvey);
+
+/// With `is_check`, a server that has no survey is a finding; otherwise its survey is about to come, or its release has none.
+pub(super) fn judge(sight: &Sight<'_>, is_check: bool, found: &mut Findings) {
+    let mut findings = Vec::from_iter(single_voter(sight.state));
+    findings.extend(clocks(sight));
+    findings.extend(console_certificate(sight));
+    for record in sight.state.outlines() {
+        findings.extend(single_server(sight.state, &record));
+        findings.extend(of_module(sight, &record, is_check));
+    }
+    let accepted = acceptances(sight.state);
+    for finding in &mut findings {
+        let trouble = &mut finding.trouble;
+        let same = acceptance_of(sight.state, trouble);
+        trouble.accept_command = format!("skcli cluster accept {} --reason TEXT", trouble.id);
+        trouble.accepted = accepted
+            .iter()
+            .find(|each| {
+                (&each.id, &each.names, each.installation)
+                    == (&same.id, &same.names, same.installation)
+            })
+            .cloned();
+    }
+    found.troubles.extend(findings);
+}
+
+/// All that operators have accepted. A document that cannot be read accepts nothing.
+pub fn acceptances(state: &ClusterState) -> Vec<Acceptance> {
+    let document = state.documents.get(ACCEPTANCES);
+    let decoded = document.and_then(|each| Acceptances::decode(each.content.as_slice()).ok());
+    decoded.unwrap_or_default().all
+}
+
+/// What an acceptance of `trouble` covers: not further names, and not another module of the same name.
+pub fn acceptance_of(state: &ClusterState, trouble: &Trouble) -> Acceptance {
+    let module = trouble.module.parse::<ModuleName>().ok();
+    let names = trouble.what.as_ref().and_then(|what| {
+        let fields = &what.fields;
+        fields.get("names").or(fields.get("until_unix_ms")).cloned()
+    });
+    Acceptance {
+        id: trouble.id.clone(),
+        names: names.unwrap_or_default(),
+        installation: module
+            .and_then(|module| state.outline(&module))
+            .map_or(0, |record| record.installation),
+        ..Acceptance::default()
+    }
+}
+
+/// The only voter, and the modules that its loss stops on other servers too.
+pub fn stopped_by_voter(state: &ClusterState) -> Option<(String, String)> {
+    let [voter] = Vec::from_iter(state.voters())[..] else {
+        return None;
+    };
+    let stops = |record: &Outline| {
+        let needs_quorum = state.modules.contains_key(&record.name) || !record.addresses.is_empty();
+        needs_quorum && record.hosts().any(|host| host != voter)
+    };
+    let names = state.outlines().filter(stops);
+    let names = listed(names.map(|record| record.name.to_string()))?;
+    Some((state.name_of(voter), names))
+}
+
+/// The findings about a module that is not installed yet.
+pub fn foreseen(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Trouble> {
+    let findings = compare(module, surveys).into_iter();
+    findings.map(|finding| finding.trouble).collect()
+}
+
+fn finding(subject: &str, what: Sentence, next_command: &str) -> Finding {
+    Finding::new(Sign::AtRisk, subject, what, next_command)
+}
+
+/// `None` when there is no name.
+pub(super) fn listed(names: impl IntoIterator<Item = String>) -> Option<String> {
+    let mut names = Vec::from_iter(BTreeSet::from_iter(names));
+    if names.len() > NAMES_MAX {
+        let more = names.split_off(NAMES_MAX).len();
+        names.push(format!("+{more}"));
+    }
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+fn single_voter(state: &ClusterState) -> Option<Finding> {
+    let (voter, names) = stopped_by_voter(state)?;
+    let what = sentence("single_voter", &[("member", &voter), ("names", &names)]);
+    let next = "skcli cluster token --witness    # and join a third machine with it";
+    Some(finding(&voter, what, next))
+}
+
+fn single_server(state: &ClusterState, record: &Outline) -> Option<Finding> {
+    state.farm(&record.name).filter(|farm| !farm.is_light)?;
+    let [host] = Vec::from_iter(record.hosts())[..] else {
+        return None;
+    };
+    let (module, host) = (record.name.as_str(), state.name_of(host));
+    let what = sentence("single_server", &[("module", module), ("member", &host)]);
+    let next = format!("skcli module place -m {module} --server NAME");
+    Some(finding(module, what, &next))
+}
+
+/// The clock in the middle counts as right, so that every server names the same ones.
+fn clocks(sight: &Sight<'_>) -> Vec<Finding> {
+    let read = |id: &ServerId| Some((sight.live(*id)?.clock_ahead_ms?, *id));
+    let mut clocks: Vec<(i64, ServerId)> = sight.state.members.keys().filter_map(read).collect();
+    clocks.sort_unstable();
+    let Some(&(middle_ms, middle)) = clocks.get(clocks.len().saturating_sub(1) / 2) else {
+        return Vec::new();
+    };
+    let other = sight.state.name_of(middle);
+    let differs = |(ahead_ms, id): (i64, ServerId)| {
+        let apart_ms = ahead_ms.abs_diff(middle_ms);
+        (apart_ms > CLOCKS_APART_MS_MAX).then(|| {
+            let name = sight.state.name_of(id);
+            let seconds = (apart_ms.saturating_add(500) / 1000).to_string();
+            let what = sentence(
+                "clock_differs",
+                &[("member", &name), ("other", &other), ("seconds", &seconds)],
+            );
+            let next = format!("timedatectl set-ntp true    # on {name} and {other}");
+            finding(&name, what, &next)
+        })
+    };
+    clocks.into_iter().filter_map(differs).collect()
+}
+
+fn console_certificate(sight: &Sight<'_>) -> Option<Finding> {
+    let surveys = sight.state.members.keys();
+    let surveys = surveys.filter_map(|id| sight.live(*id)?.survey.as_ref());
+    let until = surveys
+        .filter_map(|survey| survey.console_certificate_until_unix_ms)
+        .max()?;
+    let left_ms = until.saturating_sub(sight.now_unix_ms);
+    (left_ms <= CONSOLE_CERTIFICATE_MS_MIN).then(|| {
+        let (days, until) = ((left_ms / DAY_MS).to_string(), until.to_string());
+        let what = sentence(
+            "console_certificate",
+            &[("days", &days), ("until_unix_ms", &until)],
+        );
+        finding(
+            "cluster",
+            what,
+            "skcli console certificate CHAIN.pem KEY.pem",
+        )
+    })
+}
+
+fn of_module(sight: &Sight<'_>, record: &Outline, is_check: bool) -> Vec<Finding> {
+    let module = record.name.as_str();
+    let hosts = record.hosts().map(|host| (host, sight.state.name_of(host)));
+    let hosts: Vec<(ServerId, String)> = hosts.collect();
+    let (mut surveys, mut findings) = (Vec::new(), Vec::new());
+    for (host, name) in &hosts {
+        let whole = sight
+            .reports
+            .get(host)
+            .and_then(|last| last.survey.as_ref());
+        let survey = whole.and_then(|whole| whole.modules.get(module));
+        match survey.filter(|survey| survey.installation == record.installation) {
+            Some(survey) => surveys.push((name.as_str(), survey)),
+            None if is_check && sight.live(*host).is_some() => {
+                let why = match whole {
+                    Some(_) => "its package or its directory is not open there",
+                    None => "it runs an earlier release, or did not answer in time",
+                };
+                findings.push(unchecked(module, name, why));
+            }
+            None => {}
+        }
+    }
+    findings.extend(compare(module, &surveys));
+    findings
+}
+
+fn unchecked(module: &str, server: &str, why: &str) -> Finding {
+    let what = sentence(
+        "unchecked",
+        &[("module", module), ("member", server), ("detail", why)],
+    );
+    let next = format!("skcli module state -m {module}");
+    finding(&format!("{module}:{server}"), what, &next)
+}
+
+fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for &(server, survey) in surveys {
+        let failure = survey.failure.as_ref();
+        findings.extend(failure.map(|why| unchecked(module, server, why)));
+        for (kind, names, next) in [
+            (
+                "program_missing",
+                &survey.missing,
+                format!("skcli cluster check    # after installing them on {server}"),
+            ),
+            (
+                "nfs_export",
+                &survey.exported,
+                format!("exportfs -v    # on {server}: end the export, and use the template nfs"),
+            ),
+        ] {
+            findings.extend(listed(names.iter().cloned()).map(|names| {
+                let fields = [("module", module), ("member", server), ("names", &names)];
+                finding(
+                    &format!("{module}:{server}"),
+                    sentence(kind, &fields),
+                    &next,
+                )
+            }));
+        }
+    }
+    if let [first, second] = *surveys {
+        findings.extend(owners_differ(module, first, second));
+        findings.extend(file_systems_differ(module, first, second));
+        findings.extend(disk_smaller(module, first, second));
+        findings.extend(disk_smaller(module, second, first));
+    }
+    findings
+}
+
+/// Before the first reintegration the copies have different files, so one name may have two numbers; afterwards one number has two meanings.
+fn owners_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Option<Finding> {
+    let clash = |one: &Owner, other: &Owner| {
+        let is_same_name = one.name == other.name;
+        one.is_group == other.is_group
+            && !one.name.is_empty()
+            && is_same_name != (one.number == other.number)
+    };
+    let mut names = Vec::new();
+    for (here, there) in [(first.1, second.1), (second.1, first.1)] {
+        let clashing = here.owners.iter().filter(|one| {
+            !there.owners.contains(one) && there.owners.iter().any(|other| clash(one, other))
+        });
+        names.extend(clashing.map(|one| {
+            let kind = if one.is_group { "group" } else { "user" };
+            format!("{kind} {}", one.name)
+        }));
+    }
+    let what = of_pair("owners_differ", module, first, second, &listed(names)?);
+    let next = format!(
+        "id NAME    # on {} and {}; then make the numbers equal with usermod -u and groupmod -g",
+        first.0, second.0
+    );
+    Some(finding(module, what, &next))
+}
+
+fn file_systems_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Option<Finding> {
+    let unlike = copies(first, second).filter(|(one, other)| one.file_system != other.file_system);
+    let names = listed(unlike.map(|(one, other)| {
+        format!(
+            "{} ({}, {})",
+            one.directory, one.file_system, other.file_system
+        )
+    }))?;
+    let what = of_pair("file_systems_differ", module, first, second, &names);
+    let next = format!(
+        "skcli module place -m {module} --server NAME    # after giving that server the file system of the other"
+    );
+    Some(finding(module, what, &next))
+}
+
+/// A disk that is a little smaller is no finding, nor is one that has room for as much data again and half the free room of the other.
+fn disk_smaller(module: &str, smaller: Surveyed<'_>, larger: Surveyed<'_>) -> Option<Finding> {
+    let is_outgrown = |(small, large): &(&CopySurvey, &CopySurvey)| {
+        let data = small.content_bytes.max(large.content_bytes);
+        let fills_first = small.free_bytes < large.free_bytes
+            && small.free_bytes < data.max(large.free_bytes / 2);
+        small.size_bytes < large.size_bytes / 10 * 9 && (fills_first || data > small.size_bytes)
+    };
+    let outgrown = copies(smaller, larger).filter(is_outgrown);
+    let names = listed(outgrown.map(|(small, _)| small.directory.clone()))?;
+    let (server, other) = (smaller.0, larger.0);
+    let what = sentence(
+        "disk_smaller",
+        &[
+            ("module", module),
+            ("member", server),
+            ("other", other),
+            ("names", &names),
+        ],
+    );
+    let next = format!("lsblk -f    # on {server}: enlarge that file system");
+    Some(finding(&format!("{module}:{server}"), what, &next))
+}
+
+/// The two copies of each directory.
+fn copies<'a>(
+    first: Surveyed<'a>,
+    second: Surveyed<'a>,
+) -> impl Iterator<Item = (&'a CopySurvey, &'a CopySurvey)> {
+    let pairs = first.1.copies.iter().zip(&second.1.copies);
+    pairs.filter(|(one, other)| one.directory == other.directory)
+}
+
+fn of_pair(
+    kind: &str,
+    module: &str,
+    first: Surveyed<'_>,
+    second: Surveyed<'_>,
+    names: &str,
+) -> Sentence {
+    sentence(
+        kind,
+        &[
+            ("module", module),
+            ("first", first.0),
+            ("second", second.0),
+            ("names", names),
+        ],
+    )
+}

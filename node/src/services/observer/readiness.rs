@@ -1,0 +1,255 @@
+//! The survey of this server: the facts from which `core/troubles/readiness.rs` tells whether it could take over.
+//!
+//! One task keeps the survey current, also while nobody watches. The reports carry it to the other members. `needs` reads what a package
+//! asks for, `machine` looks whether it is there, and `accepting` records the findings that an operator lives with.
+
+pub(super) mod accepting;
+mod exports;
+mod machine;
+mod needs;
+mod walk;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::peer::v1::reporter_client::ReporterClient;
+use api::peer::v1::{ModuleSurvey, Needs, ServerSurvey, SurveyRequest};
+use consensus::state::{ClusterState, EventId, ModuleName, Outline, PackageHash, ServerId};
+use futures_util::future::join_all;
+use module::Package;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::dial;
+use crate::core::past::Past;
+use crate::core::troubles::{Surveyed, foreseen};
+use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::packages;
+use crate::services::access::console_certificate_until;
+use crate::services::disk_threads;
+use crate::services::lookup::CATCH_UP_MAX;
+use machine::{Machine, Roots};
+
+const SURVEY_EVERY: Duration = Duration::from_secs(120);
+/// The pause after a change of the cluster state, in which further ones gather.
+const SETTLE: Duration = Duration::from_millis(300);
+/// While the agent of a module has not opened it, the survey tries this often.
+const OPEN_AGAIN: Duration = Duration::from_secs(1);
+/// The time for which one survey reads directories, for all modules together. The next one goes on from there.
+const WALK_MAX: Duration = Duration::from_millis(200);
+/// The same when an operator waits for the result.
+const WALK_ASKED_MAX: Duration = Duration::from_secs(5);
+/// A server that takes longer has no survey.
+const ANSWER_MAX: Duration = Duration::from_secs(30);
+
+/// What the task remembers of one module.
+struct Known {
+    installation: u64,
+    package: PackageHash,
+    needs: Needs,
+    machine: Machine,
+    /// The newest event of the module at its last survey.
+    surveyed_after: Option<EventId>,
+}
+
+struct Surveyor {
+    daemon: Arc<Daemon>,
+    member: Arc<Member>,
+    known: BTreeMap<ModuleName, Known>,
+}
+
+/// Surveys each module after each of its events, and all of them every few minutes and on request.
+pub(super) async fn keep_surveyed(daemon: Arc<Daemon>) {
+    let member = daemon.until_member().await;
+    let mut applied = member.consensus.watch();
+    let mut asked = member.surveys_asked.subscribe();
+    let mut surveyor = Surveyor {
+        daemon,
+        member,
+        known: BTreeMap::new(),
+    };
+    let (mut answered, mut all_at) = (0, Instant::now());
+    loop {
+        let round = *asked.borrow_and_update();
+        let is_asked = answered != round;
+        if is_asked || Instant::now() >= all_at {
+            all_at = Instant::now() + SURVEY_EVERY;
+            for known in surveyor.known.values_mut() {
+                known.surveyed_after = None;
+            }
+        }
+        let state = Arc::clone(&applied.borrow_and_update().state);
+        let is_whole = surveyor.survey(&state, answered, is_asked).await;
+        if is_asked {
+            // The agent of a module that was installed just now is still opening it.
+            if !is_whole {
+                sleep(OPEN_AGAIN).await;
+            }
+            answered = round;
+            surveyor.survey(&state, answered, true).await;
+        }
+        tokio::select! {
+            changed = applied.changed() => match changed {
+                Ok(()) => sleep(SETTLE).await,
+                Err(_ended) => return,
+            },
+            _ = asked.changed() => {}
+            () = sleep(OPEN_AGAIN), if !is_whole => {}
+            () = sleep_until(all_at) => {}
+        }
+    }
+}
+
+impl Surveyor {
+    /// Publishes the result. False when a module is not open yet.
+    async fn survey(&mut self, state: &ClusterState, round: u64, is_asked: bool) -> bool {
+        let me = self.member.id();
+        let here: Vec<Outline> = state.outlines().filter(|each| each.is_on(me)).collect();
+        self.known.retain(|name, known| {
+            let now = (known.installation, known.package);
+            here.iter()
+                .any(|each| each.name == *name && (each.installation, each.package) == now)
+        });
+        let before = Arc::clone(&self.member.survey.borrow());
+        let mut survey = ServerSurvey {
+            round,
+            console_certificate_until_unix_ms: console_certificate_until(&self.member, state),
+            ..ServerSurvey::default()
+        };
+        let (past, mut is_whole) = (Past::of(state), true);
+        let walk_max = if is_asked { WALK_ASKED_MAX } else { WALK_MAX };
+        let walk_max = walk_max / u32::try_from(here.len().max(1)).unwrap_or(u32::MAX);
+        for record in &here {
+            let newest = past.of_module(&record.name).next();
+            let newest = Some(newest.map_or(record.last_cause, |event| event.id));
+            let last = before.modules.get(record.name.as_str());
+            let known = self.known.get(&record.name);
+            let now = if known.is_some_and(|known| known.surveyed_after == newest) {
+                last.cloned()
+            } else {
+                let now = self.of_module(record, newest, walk_max).await;
+                is_whole &= now.is_some();
+                // A copy closes for a moment at some changes, which mends nothing.
+                now.or(last.filter(|_| !is_asked).cloned())
+            };
+            let name = record.name.to_string();
+            survey.modules.extend(now.map(|now| (name, now)));
+        }
+        if survey != *before {
+            self.member.survey.send_replace(Arc::new(survey));
+        }
+        is_whole
+    }
+
+    /// `None` while the agent has not fetched the package or opened the copy.
+    async fn of_module(
+        &mut self,
+        record: &Outline,
+        newest: Option<EventId>,
+        walk_max: Duration,
+    ) -> Option<ModuleSurvey> {
+        if !self.known.contains_key(&record.name) {
+            let path = self.member.paths.package(&record.package);
+            let needs = disk_threads::STATE.run("the package was not read", move || {
+                let package = packages::read(&path)?.and_then(|bytes| Package::read(&bytes).ok());
+                Ok(package.as_ref().map(needs::of))
+            });
+            let known = Known {
+                installation: record.installation,
+                package: record.package,
+                needs: needs.await.ok()??,
+                machine: Machine::default(),
+                surveyed_after: None,
+            };
+            self.known.insert(record.name.clone(), known);
+        }
+        let known = self.known.get_mut(&record.name)?;
+        let roots = if known.needs.directories.is_empty() {
+            Roots::ByPath
+        } else {
+            let report = self.daemon.agent(&record.name)?.report();
+            Roots::Open(report.borrow().copies.clone())
+        };
+        let survey = known.machine.survey(&known.needs, roots, walk_max).await?;
+        known.surveyed_after = newest;
+        Some(ModuleSurvey {
+            installation: record.installation,
+            ..survey
+        })
+    }
+}
+
+/// A survey of this server that begins after this call.
+pub(super) async fn renewed(member: &Member) -> Option<Arc<ServerSurvey>> {
+    // A module that was installed on another server a moment ago is checked too. The picture tells of a missing majority.
+    let _ = member.consensus.read_index(CATCH_UP_MAX).await;
+    let mut round = 0;
+    member.surveys_asked.send_modify(|asked| {
+        *asked += 1;
+        round = *asked;
+    });
+    let mut surveys = member.survey.subscribe();
+    let answered = timeout(ANSWER_MAX, surveys.wait_for(|each| each.round >= round));
+    let survey = Arc::clone(&*answered.await.ok()?.ok()?);
+    Some(survey)
+}
+
+/// New surveys of all members that count as up and give one.
+pub(super) async fn renewed_everywhere(member: &Member) -> BTreeMap<ServerId, Arc<ServerSurvey>> {
+    let ask = |server: ServerId| async move {
+        if server == member.id() {
+            return Some((server, renewed(member).await?));
+        }
+        let mut client = ReporterClient::new(dial(member, server).await.ok()?);
+        let reply = timeout(ANSWER_MAX, client.survey_server(SurveyRequest {})).await;
+        Some((server, Arc::new(reply.ok()?.ok()?.into_inner())))
+    };
+    let state = member.state();
+    let up = state.members.values().filter(|each| !each.is_down);
+    let asked: Vec<_> = up.map(|each| ask(each.id)).collect();
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
+/// The survey of this server for a module that is not installed. There is none below our own mounts, which may wait for this daemon.
+pub(super) async fn try_out(member: &Member, needs: &Needs) -> Option<ModuleSurvey> {
+    let state = member.state();
+    let mut ours = state.modules.values().flat_map(|each| &each.directories);
+    let is_below = |mount: &String| {
+        let mut directories = needs.directories.iter();
+        directories.any(|each| std::path::Path::new(each).starts_with(mount))
+    };
+    if ours.any(is_below) {
+        return None;
+    }
+    let machine = Machine::default();
+    machine.survey(needs, Roots::ByPath, WALK_MAX).await
+}
+
+/// The findings that `package` would have on `servers`, each with its remedy. The status tells those of a server that does not answer now.
+pub(in crate::services) async fn notices(
+    member: &Member,
+    module: &str,
+    package: &Package,
+    servers: &[ServerId],
+) -> Vec<String> {
+    let needs = &needs::of(package);
+    let ask = |server: ServerId| async move {
+        let survey = if server == member.id() {
+            try_out(member, needs).await?
+        } else {
+            let mut client = ReporterClient::new(dial(member, server).await.ok()?);
+            let reply = timeout(ANSWER_MAX, client.survey_needs(needs.clone())).await;
+            reply.ok()?.ok()?.into_inner()
+        };
+        Some((member.name_of(server), survey))
+    };
+    let asked: Vec<_> = servers.iter().copied().map(ask).collect();
+    let answers = join_all(asked).await;
+    let surveys = answers.iter().flatten();
+    let surveys: Vec<Surveyed<'_>> = surveys.map(|(name, each)| (name.as_str(), each)).collect();
+    let findings = foreseen(module, &surveys).into_iter();
+    findings
+        .filter_map(|each| Some(format!("{}; next: {}", each.what?.text, each.next_command)))
+        .collect()
+}

@@ -1,0 +1,67 @@
+//! The exports of the kernel's NFS server that lead into a replicated directory.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// What is exported now, and what would be after a takeover or a boot. It blocks.
+pub(super) fn of(directories: &[String]) -> Vec<String> {
+    let more = fs::read_dir("/etc/exports.d")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let more = more.map(|entry| entry.path());
+    let more = more.filter(|path| path.extension().is_some_and(|end| end == "exports"));
+    let files = ["/var/lib/nfs/etab", "/etc/exports"].map(PathBuf::from);
+    let texts = files
+        .into_iter()
+        .chain(more)
+        .filter_map(|path| fs::read(path).ok());
+    texts
+        .flat_map(|text| exported(&String::from_utf8_lossy(&text), directories))
+        .collect()
+}
+
+/// An export above a directory reaches its mount with `crossmnt` alone.
+fn exported(text: &str, directories: &[String]) -> Vec<String> {
+    let of_line = |line: &str| {
+        let line = line.trim_start();
+        let (path, options) = match line.strip_prefix('"') {
+            Some(quoted) => quoted.split_once('"')?,
+            None => line.split_once(char::is_whitespace).unwrap_or((line, "")),
+        };
+        let path = path.replace("\\040", " ");
+        let options = options.split('#').next().unwrap_or_default();
+        let crosses = options
+            .split(|sign: char| !sign.is_ascii_alphabetic())
+            .any(|option| option == "crossmnt");
+        let leads_into = |directory: &String| {
+            Path::new(&path).starts_with(directory)
+                || crosses && Path::new(directory).starts_with(&path)
+        };
+        (path.starts_with('/') && directories.iter().any(leads_into)).then_some(path)
+    };
+    text.replace("\\\n", " ")
+        .lines()
+        .filter_map(of_line)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exports_count_when_they_lead_into_the_directory() {
+        let text = r#"
+# /srv/my\040db old(rw)
+/srv/my\040db *(rw)
+  "/srv/my db/inner" a(rw)
+/srv/my\040dbs *(rw)
+/srv *(rw,nocrossmnt) # crossmnt
+/ a(ro) \
+  b(ro,crossmnt)
+"#;
+        let found = exported(text, &["/srv/my db".to_owned()]);
+        assert_eq!(found, ["/srv/my db", "/srv/my db/inner", "/"]);
+    }
+}

@@ -1,0 +1,139 @@
+//! Finds the owners and the size of a copy, a little at a time, so that a large tree costs no more for each survey than a small one.
+
+use std::collections::BTreeSet;
+use std::os::fd::BorrowedFd;
+use std::time::Instant;
+
+use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, fstat, openat, statat};
+
+/// Most users and groups of one copy that are compared: those with the lowest numbers, where the accounts of services are.
+const OWNERS_MAX: usize = 1024;
+/// Each level holds a descriptor. Deeper directories are not read.
+const DEPTH_MAX: usize = 48;
+const BLOCK_BYTES: u64 = 512;
+
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub(super) struct Content {
+    /// Each number, and whether it is that of a group.
+    pub(super) owners: BTreeSet<(u32, bool)>,
+    pub(super) bytes: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Walk {
+    /// For each level, how many entries of its directory are done. Empty between two passes.
+    position: Vec<usize>,
+    this_pass: Content,
+    last_pass: Content,
+}
+
+impl Walk {
+    /// Goes on until `until`, or to the end of a pass that this call has begun. Returns all that is known.
+    pub(super) fn advance(&mut self, root: BorrowedFd<'_>, until: Instant) -> Content {
+        while let Ok(top) = fstat(root) {
+            let is_from_start = self.position.is_empty();
+            self.note(&top);
+            if !self.read(root, c".", &top, 0, until) {
+                break;
+            }
+            self.last_pass = std::mem::take(&mut self.this_pass);
+            if is_from_start || Instant::now() >= until {
+                break;
+            }
+        }
+        Content {
+            owners: &self.this_pass.owners | &self.last_pass.owners,
+            bytes: self.this_pass.bytes.max(self.last_pass.bytes),
+        }
+    }
+
+    /// False when the time is over. The application changes the tree meanwhile; what one pass misses, the next one finds.
+    fn read(
+        &mut self,
+        parent: BorrowedFd<'_>,
+        name: &std::ffi::CStr,
+        top: &Stat,
+        depth: usize,
+        until: Instant,
+    ) -> bool {
+        let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::NOATIME | OFlags::CLOEXEC;
+        let Ok(mut directory) = openat(parent, name, flags, Mode::empty()).and_then(Dir::new)
+        else {
+            self.position.truncate(depth);
+            return true;
+        };
+        if self.position.len() == depth {
+            self.position.push(0);
+        }
+        directory.by_ref().take(self.position[depth]).for_each(drop);
+        while let (Some(Ok(entry)), Ok(here)) = (directory.read(), directory.fd()) {
+            let name = entry.file_name();
+            let found = statat(here, name, AtFlags::SYMLINK_NOFOLLOW).ok();
+            if let Some(found) = found.filter(|_| name != c"." && name != c"..") {
+                let is_directory = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
+                let is_mounted = is_directory && found.st_dev != top.st_dev;
+                if !is_mounted {
+                    self.note(&found);
+                    let descends = is_directory && depth < DEPTH_MAX;
+                    if descends && !self.read(here, name, top, depth + 1, until) {
+                        return false;
+                    }
+                }
+            }
+            self.position.truncate(depth + 1);
+            self.position[depth] += 1;
+            if Instant::now() >= until {
+                return false;
+            }
+        }
+        self.position.truncate(depth);
+        true
+    }
+
+    fn note(&mut self, found: &Stat) {
+        let Content { owners, bytes } = &mut self.this_pass;
+        // Root is root everywhere.
+        let both = [(found.st_uid, false), (found.st_gid, true)];
+        owners.extend(both.into_iter().filter(|(number, _)| *number != 0));
+        while owners.len() > OWNERS_MAX {
+            owners.pop_last();
+        }
+        let blocks = found.st_blocks / (found.st_nlink as i64).max(1);
+        *bytes = bytes.saturating_add(blocks.unsigned_abs().saturating_mul(BLOCK_BYTES));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::fd::AsFd as _;
+    use std::time::Duration;
+
+    use super::*;
+
+    /// Goal: a tree that is too large for one survey is still read to its end. Method: each call has time for one entry.
+    #[test]
+    fn a_walk_without_time_goes_on_where_it_stopped_and_forgets_a_former_owner() {
+        if !rustix::process::geteuid().is_root() {
+            eprintln!("skipped: only root gives files away");
+            return;
+        }
+        let top = tempfile::tempdir().unwrap();
+        let files = ["a/b/c/deep", "a/near", "z/other", "top"].map(|name| top.path().join(name));
+        for (number, file) in (4101..).zip(&files) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, [1; 8192]).unwrap();
+            std::os::unix::fs::chown(file, Some(number), Some(0)).unwrap();
+        }
+        let (root, mut walk) = (fs::File::open(top.path()).unwrap(), Walk::default());
+        let users = |found: Content| Vec::from_iter(found.owners.iter().map(|each| each.0));
+        assert!(walk.advance(root.as_fd(), Instant::now()).owners.len() < 2);
+        let steps = std::iter::repeat_with(|| walk.advance(root.as_fd(), Instant::now()));
+        let found = steps.take(30).last().unwrap();
+        assert!(found.bytes >= 4 * 8192, "{found:?}");
+        assert_eq!(users(found), [4101, 4102, 4103, 4104]);
+        std::os::unix::fs::chown(&files[0], Some(4102), None).unwrap();
+        let found = walk.advance(root.as_fd(), Instant::now() + Duration::from_secs(60));
+        assert_eq!(users(found), [4102, 4103, 4104]);
+    }
+}
