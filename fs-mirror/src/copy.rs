@@ -23,7 +23,7 @@ mod opened;
 mod probing;
 mod sealed;
 mod unmarked;
-mod walk;
+pub(crate) mod walk;
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};

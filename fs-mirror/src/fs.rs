@@ -22,6 +22,7 @@ mod dir_read;
 mod dir_stream;
 mod dir_write;
 mod entries;
+mod expecting;
 mod file_handle;
 mod handles;
 mod inode_read;
@@ -30,7 +31,7 @@ pub(crate) mod inodes;
 pub(crate) mod listing;
 mod local;
 mod marking;
-mod names;
+pub(crate) mod names;
 mod on_behalf;
 mod other_names;
 mod rename;
@@ -183,6 +184,10 @@ impl<C: Completion> Fs<C> {
             .root()
             .try_clone_to_owned()
             .map_err(|e| Errno::from_io_error(&e).unwrap_or(Errno::IO))?;
+        let inodes = InodeTable::new(root, descriptors)?;
+        if access == MountAccess::ReadOnly {
+            inodes.set_only_read();
+        }
         Ok(Fs {
             access,
             gathers_writes: access == MountAccess::ReadWrite && copy.tuning().get().gathers_writes,
@@ -191,7 +196,7 @@ impl<C: Completion> Fs<C> {
             on_fault,
             on_stale: OnceLock::new(),
             is_mounting: AtomicBool::new(false),
-            inodes: InodeTable::new(root, descriptors)?,
+            inodes,
             files: Handles::default(),
             directories: Handles::default(),
             namespace: Mutex::new(()),
@@ -350,7 +355,7 @@ impl<C: Completion> Fs<C> {
         self.namespace.lock()
     }
 
-    fn next_file_id(&self) -> FileId {
+    pub(crate) fn next_file_id(&self) -> FileId {
         FileId(self.file_id_next.fetch_add(1, Ordering::Relaxed))
     }
 

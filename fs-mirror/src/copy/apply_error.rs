@@ -29,6 +29,9 @@ pub enum ApplyError {
         /// Bytes that may be used: some are left free.
         free: u64,
     },
+    /// An object that no journal has marked is missing, shorter or of another kind.
+    #[error("it was removed, cut short or replaced past the mirror; all files are compared next")]
+    Damaged,
     /// The primary names an object that it has not introduced.
     #[error("object {} is not known in this session", .0.0)]
     Unbound(FileId),
@@ -50,6 +53,7 @@ impl ApplyError {
             ApplyError::NotSynced(errno) => Some(*errno),
             ApplyError::System { errno, .. } => is_disk_failure(*errno).then_some(*errno),
             ApplyError::NoRoom { .. }
+            | ApplyError::Damaged
             | ApplyError::Unbound(_)
             | ApplyError::AlreadyBound(_)
             | ApplyError::WrongKind(_)
@@ -57,11 +61,31 @@ impl ApplyError {
         }
     }
 
+    /// True when the file system has no room for the change, or cannot store such a thing at all.
+    pub fn is_limit_of_disk(&self) -> bool {
+        const LIMITS: [Errno; 7] = [
+            Errno::NOSPC,
+            Errno::DQUOT,
+            Errno::FBIG,
+            Errno::TOOBIG,
+            Errno::RANGE,
+            Errno::MLINK,
+            Errno::OPNOTSUPP,
+        ];
+        matches!(self, ApplyError::System { errno, .. } if LIMITS.contains(errno))
+    }
+
+    /// True when the copy is not what the journals say it is.
+    pub(crate) fn is_unexplained(&self) -> bool {
+        !self.is_limit_of_disk() && !matches!(self, ApplyError::NoRoom { .. })
+    }
+
     /// The error that the primary gets, as in `errno(3)`.
     pub fn errno(&self) -> i32 {
         match self {
             ApplyError::System { errno, .. } | ApplyError::NotSynced(errno) => errno.raw_os_error(),
             ApplyError::NoRoom { .. } => Errno::NOSPC.raw_os_error(),
+            ApplyError::Damaged => Errno::NOENT.raw_os_error(),
             ApplyError::Unbound(_) => Errno::BADF.raw_os_error(),
             ApplyError::AlreadyBound(_) => Errno::EXIST.raw_os_error(),
             ApplyError::WrongKind(_) | ApplyError::NotListed(_) => Errno::INVAL.raw_os_error(),

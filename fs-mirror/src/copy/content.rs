@@ -1,10 +1,17 @@
 //! Writing file content: the one way in which both copies do it.
 
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::AsFd;
 
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, FallocateFlags, SeekFrom, fadvise, fallocate, fstat, ftruncate, seek};
 use rustix::io::{Errno, pwrite};
+
+/// The extended attribute with a program's capabilities, `capabilities(7)`. The kernel removes it when content, size or owner are set.
+pub(crate) const CAPABILITY: &[u8] = b"security.capability";
+/// The mode of `fallocate(2)` that makes a hole.
+pub(crate) const PUNCH: FallocateFlags =
+    FallocateFlags::PUNCH_HOLE.union(FallocateFlags::KEEP_SIZE);
 
 /// Bytes given to the kernel at once, and the boundary they do not cross. The size of a write decides the size of the
 /// page cache's folios, and ext4 looks at every block of a folio for each later write into it: in a file written by the
@@ -49,6 +56,49 @@ pub(crate) fn write(file: impl AsFd, offset: u64, data: &[u8]) -> WriteOutcome {
         bytes,
         failure: None,
     }
+}
+
+/// True unless the file system knows all these bytes to be a hole. Moves the position of `file`.
+pub(crate) fn has_data(file: impl AsFd, bytes: Range<u64>) -> bool {
+    match seek(file, SeekFrom::Data(bytes.start)) {
+        Ok(data) => data < bytes.end,
+        Err(errno) => errno != Errno::NXIO,
+    }
+}
+
+/// Gives the file the content and size that `fallocate(2)` would, on a file system that lacks this mode. It reserves no room.
+pub(crate) fn imitate_allocation(
+    file: impl AsFd,
+    mode: FallocateFlags,
+    bytes: Range<u64>,
+) -> Result<(), Errno> {
+    if !(PUNCH | FallocateFlags::ZERO_RANGE).contains(mode) {
+        return Err(Errno::OPNOTSUPP);
+    }
+    let size = fstat(&file)?.st_size as u64;
+    let within = bytes.start..bytes.end.min(size);
+    if mode.intersects(FallocateFlags::PUNCH_HOLE | FallocateFlags::ZERO_RANGE)
+        && !within.is_empty()
+    {
+        match fallocate(&file, PUNCH, within.start, within.end - within.start) {
+            Err(Errno::OPNOTSUPP) => write_zeros(&file, within)?,
+            outcome => outcome?,
+        }
+    }
+    if bytes.end > size && !mode.contains(FallocateFlags::KEEP_SIZE) {
+        ftruncate(&file, bytes.end)?;
+    }
+    Ok(())
+}
+
+fn write_zeros(file: impl AsFd, bytes: Range<u64>) -> Result<(), Errno> {
+    let zeros = vec![0; PIECE_BYTES as usize];
+    bytes.clone().step_by(zeros.len()).try_for_each(|offset| {
+        let length = PIECE_BYTES.min(bytes.end - offset) as usize;
+        write(&file, offset, &zeros[..length])
+            .failure
+            .map_or(Ok(()), Err)
+    })
 }
 
 /// The end of the stretch of its file that this write completes, if it does.

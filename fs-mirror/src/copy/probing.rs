@@ -52,6 +52,20 @@ impl Copy {
         }
     }
 
+    /// The names of the extended attributes of the object at `path`, each followed by NUL.
+    pub(crate) fn xattr_names(&self, path: &[u8]) -> Result<Vec<u8>, Errno> {
+        xattr_names(&ProcPath::of(&self.open_replicated(path)?.0))
+    }
+
+    /// Opens the regular file at `path`.
+    pub(crate) fn open_file(&self, path: &[u8]) -> Result<OwnedFd, Errno> {
+        let (object, stat) = self.open_replicated(path)?;
+        match FileType::from_raw_mode(stat.st_mode).is_file() {
+            true => for_reading(&object),
+            false => Err(Errno::NOENT),
+        }
+    }
+
     fn open_replicated(&self, path: &[u8]) -> Result<(OwnedFd, Stat), Errno> {
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
@@ -59,7 +73,7 @@ impl Copy {
         let object = openat2(self.root(), relative, flags, Mode::empty(), resolve)?;
         let stat = fstat(&object)?;
         let is_directory = FileType::from_raw_mode(stat.st_mode).is_dir();
-        if !path.is_empty() && self.is_local(path, is_directory) {
+        if !path.is_empty() && self.tree().is_local(path, is_directory) {
             return Err(Errno::NOENT);
         }
         // A subvolume has a device of its own without being mounted.
@@ -92,15 +106,24 @@ fn status(object: &OwnedFd, stat: &Stat) -> Result<ObjectStatus, Errno> {
     })
 }
 
-/// Does not depend on the order in which the file system lists them.
-fn xattrs_digest(path: &ProcPath) -> Result<u128, Errno> {
+fn xattr_names(path: &ProcPath) -> Result<Vec<u8>, Errno> {
     let mut list = vec![0; XATTR_LIST_BYTES_MAX];
     let length = match listxattr(path.as_c_str(), &mut list[..]) {
-        Ok(0) | Err(Errno::OPNOTSUPP) => return Ok(0),
+        Err(Errno::OPNOTSUPP) => 0,
         length => length?,
     };
+    list.truncate(length);
+    Ok(list)
+}
+
+/// Does not depend on the order in which the file system lists them.
+fn xattrs_digest(path: &ProcPath) -> Result<u128, Errno> {
+    let list = xattr_names(path)?;
+    if list.is_empty() {
+        return Ok(0);
+    }
     let (mut value, mut digest) = (vec![0; XATTR_VALUE_BYTES_MAX], 0);
-    for name in list[..length].split(|byte| *byte == 0) {
+    for name in list.split(|byte| *byte == 0) {
         if !name.is_empty() && !LOCAL_XATTRS.contains(&name) {
             let length = getxattr(path.as_c_str(), name, &mut value[..])?;
             digest ^= xxh3_128_with_seed(&value[..length], xxh3_64(name));

@@ -2,23 +2,49 @@
 
 use std::ffi::OsStr;
 use std::ops::ControlFlow;
+use std::os::fd::BorrowedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, Stat, openat2, statat};
 use rustix::io::Errno;
 
-use super::Copy;
+use super::{Border, Copy};
 use crate::journal::marks::joined;
 
+/// The replicated part of a real directory.
+#[derive(Clone, Copy)]
+pub(crate) struct ReplicatedTree<'a> {
+    pub(crate) root: BorrowedFd<'a>,
+    pub(crate) border: Option<&'a Border>,
+}
+
 impl Copy {
-    /// Calls `visit` with the path and status of everything below the directory `top`, until it breaks off.
+    pub(super) fn tree(&self) -> ReplicatedTree<'_> {
+        ReplicatedTree {
+            root: self.root(),
+            border: self.border.as_ref(),
+        }
+    }
+
+    /// See [`ReplicatedTree::walk`].
     pub(super) fn walk(
+        &self,
+        top: &[u8],
+        visit: impl FnMut(&[u8], &Stat) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, Errno> {
+        self.tree().walk(top, visit)
+    }
+}
+
+impl ReplicatedTree<'_> {
+    /// Calls `visit` with the path and status of everything below the directory `top`, until it breaks off.
+    pub(crate) fn walk(
         &self,
         top: &[u8],
         mut visit: impl FnMut(&[u8], &Stat) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, Errno> {
-        let device = rustix::fs::fstat(self.root())?.st_dev;
+        let device = rustix::fs::fstat(self.root)?.st_dev;
         let mut directories = vec![top.to_vec()];
         while let Some(directory) = directories.pop() {
             let Some(mut entries) = self.open_below(&directory)? else {
@@ -53,7 +79,6 @@ impl Copy {
     pub(super) fn is_local(&self, path: &[u8], is_directory: bool) -> bool {
         let path = Path::new(OsStr::from_bytes(path));
         self.border
-            .as_ref()
             .is_some_and(|border| border.is_local_path(path, is_directory))
     }
 
@@ -62,7 +87,7 @@ impl Copy {
         let path = if path.is_empty() { b"." } else { path };
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOATIME | OFlags::CLOEXEC;
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
-        match openat2(self.root(), path, flags, Mode::empty(), resolve) {
+        match openat2(self.root, path, flags, Mode::empty(), resolve) {
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::XDEV) => Ok(None),
             opened => opened.and_then(Dir::new).map(Some),
         }

@@ -2,17 +2,22 @@
 //! that are identical outside the marks of their journals. There, each directory on the way is listed first.
 //!
 //! The kernel keeps the name of every open descriptor up to date for us, renames included: the path below
-//! `/proc/self/fd` is walked from the root, and every directory on the way is bound as well.
+//! `/proc/self/fd` is walked from the root, and every directory on the way is bound as well. A file that is open by a hard
+//! link that was removed has no such path, so the tree is searched for it.
 
+use std::ops::ControlFlow;
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use rustix::fs::{CWD, readlinkat};
 
 use crate::copy::errno::Errno;
-use crate::fs::Fs;
-use crate::fs::inodes::Inode;
+use crate::copy::walk::ReplicatedTree;
+use crate::fs::entries::FollowedDirectory;
+use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::shipping::Completion;
+use crate::fs::{Fs, attributes};
 use crate::stream::change::{Change, FileId};
 
 impl<C: Completion> Fs<C> {
@@ -26,48 +31,100 @@ impl<C: Completion> Fs<C> {
     /// Binds `inode` before its first change, in a session that binds on use. With no lock held.
     pub(super) fn bind_on_use(&self, inode: &Inode) {
         let session = self.shipping.session();
-        if inode.binding.file_in(session).is_some() || !self.binds_on_use(session) {
+        if !needs_binding(inode, session) || !self.binds_on_use(session) {
             return;
         }
+        let namespace = self.lock_namespace();
+        if !needs_binding(inode, session)
+            || self.bind_by_path(inode, session).is_ok()
+            || inode.is_gone()
+        {
+            return;
+        }
+        // Names come and go during this search, so it proves nothing. Mostly it saves the one for which they have to wait.
+        drop(namespace);
+        let found = self.search_name(inode);
         let _namespace = self.lock_namespace();
+        if self.shipping.session() != session {
+            return;
+        }
+        if let Ok(Some(path)) = found {
+            // Whatever has taken the path meanwhile may be local, and must not be bound.
+            if self.open_as(inode, self.inodes.root(), &path).is_some()
+                && self.bind_along(&path, inode, session).is_ok()
+            {
+                return;
+            }
+        }
         self.bind_locked(inode, session);
     }
 
     /// The same with the namespace lock held.
     pub(super) fn bind_locked(&self, inode: &Inode, session: u64) {
-        if inode.binding.file_in(session).is_some() {
+        // An object without a name is not on the secondary, and nobody can look it up there.
+        if !needs_binding(inode, session)
+            || self.bind_by_path(inode, session).is_ok()
+            || inode.is_gone()
+        {
             return;
         }
-        match self.bind_by_path(inode, session) {
-            Ok(()) => {}
-            // The object has no name left: the secondary does not have it, and nobody can look it up there.
-            Err(_) if inode.is_gone() => {}
-            Err(errno) => {
-                self.note_fault("find the name", errno);
-                tracing::info!(%errno, "could not find the name of a changed file: the secondary must synchronise again");
-                self.shipping.abandon(session, "an object cannot be named");
-                // A resync from the journals would meet the same object again.
-                self.needs_whole_listing.store(true, Ordering::Release);
+        let bound = self.search_name(inode).and_then(|found| match found {
+            Some(path) => self.bind_along(&path, inode, session),
+            None => {
+                inode.is_left_out.store(true, Ordering::Relaxed);
+                Ok(())
             }
+        });
+        if let Err(errno) = bound {
+            self.note_fault("find the name", errno);
+            tracing::info!(%errno, "could not find the name of a changed file: the secondary must synchronise again");
+            self.shipping.abandon(session, "an object cannot be named");
+            // A resync from the journals would meet the same object again.
+            self.needs_whole_listing.store(true, Ordering::Release);
         }
     }
 
+    /// Searches the tree for a replicated name of a file whose own name is gone or local.
+    fn search_name(&self, inode: &Inode) -> Result<Option<Vec<u8>>, Errno> {
+        if inode.is_directory() {
+            return Err(Errno::NOENT);
+        }
+        let (root, wanted) = (self.inodes.root().fd()?, inode.stat()?);
+        let tree = ReplicatedTree {
+            root: root.as_fd(),
+            border: self.border.as_ref(),
+        };
+        let mut found = None;
+        let _ = tree.walk(&[], |path, stat| {
+            if (stat.st_dev, stat.st_ino) != (wanted.st_dev, wanted.st_ino) {
+                return ControlFlow::Continue(());
+            }
+            found = Some(path.to_vec());
+            ControlFlow::Break(())
+        })?;
+        Ok(found)
+    }
+
+    /// Binds the object by the name of its descriptor.
     fn bind_by_path(&self, inode: &Inode, session: u64) -> Result<(), Errno> {
-        let root = self.inodes.root();
-        let root_file = self.bind_root(session);
-        if Arc::as_ptr(root) == std::ptr::from_ref(inode) {
+        if inode.node == NodeId::ROOT {
+            self.bind_root(session);
             return Ok(());
         }
-        if self.is_local_object(inode).ok_or(Errno::NOENT)? {
-            // Another name of the file may be replicated, and only a comparison finds it.
-            let has_one_name = inode.is_directory() || inode.stat()?.st_nlink == 1;
-            return if has_one_name {
-                Ok(())
-            } else {
-                Err(Errno::MLINK)
-            };
+        if !self.is_local_object(inode).ok_or(Errno::NOENT)? {
+            return self.bind_along(&self.path_below_root(inode)?, inode, session);
         }
-        let path = self.path_below_root(inode)?;
+        // Another name of the file may be replicated.
+        if !inode.is_directory() && inode.stat()?.st_nlink > 1 {
+            return Err(Errno::MLINK);
+        }
+        inode.is_left_out.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Binds everything on a replicated path. Fails unless `inode` is bound afterwards.
+    fn bind_along(&self, path: &[u8], inode: &Inode, session: u64) -> Result<(), Errno> {
+        let (root, root_file) = (self.inodes.root(), self.bind_root(session));
         let mut parent = (Arc::clone(root), root_file);
         for name in path.split(|byte| *byte == b'/') {
             self.list_or_abandon(&parent.0, session);
@@ -123,7 +180,9 @@ impl<C: Completion> Fs<C> {
         let file = {
             let _order = child.order.lock();
             child.binding.file_in(session).unwrap_or_else(|| {
-                let file = self.next_file_id();
+                let (file, directory) = (self.next_file_id(), parent_file);
+                let place = FollowedDirectory { session, directory };
+                self.expect(place, name, &stat, attributes::on_wire(&stat).size);
                 self.shipping.ship(
                     session,
                     &Change::Bind {
@@ -143,6 +202,10 @@ impl<C: Completion> Fs<C> {
         self.release_node(child.node, 1);
         Ok((child, file))
     }
+}
+
+fn needs_binding(inode: &Inode, session: u64) -> bool {
+    inode.binding.file_in(session).is_none() && !inode.is_left_out.load(Ordering::Relaxed)
 }
 
 fn path_of(inode: &Inode) -> Result<Vec<u8>, Errno> {

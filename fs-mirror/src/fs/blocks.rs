@@ -3,18 +3,23 @@
 //! Reading happens without the order lock, so that the application's writes do not wait for the disk; when the file was
 //! written meanwhile, it is read again with the lock held.
 
+use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use rustix::fs::OFlags;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::copy::content::{PUNCH, has_data};
 use crate::copy::errno::Errno;
 use crate::fs::Fs;
 use crate::fs::inode_read::read_full;
 use crate::fs::inodes::Inode;
 use crate::fs::shipping::{Completion, Ticket};
 use crate::stream::change::{Change, FileId};
+
+/// The unit in which holes are found.
+const HOLE_BYTES_MIN: usize = 4096;
 
 /// The result of shipping a block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,14 +60,16 @@ impl<C: Completion> Fs<C> {
         block: BlockOf<'_>,
         buffer: &mut Vec<u8>,
     ) -> Result<BlockShipment, Errno> {
-        let offset = block.offset;
-        self.ship_block(session, block, buffer, xxh3_128, |file, data, digest| {
-            Change::BlockDigest {
+        let BlockOf { file, offset, .. } = block;
+        self.ship_block(session, block, buffer, xxh3_128, |data, digest| {
+            let length = data.len() as u32;
+            let change = Change::BlockDigest {
                 file,
                 offset,
-                length: data.len() as u32,
+                length,
                 digest,
-            }
+            };
+            (self.shipping.ship(session, &change), length)
         })
     }
 
@@ -76,31 +83,51 @@ impl<C: Completion> Fs<C> {
         block: BlockOf<'_>,
         buffer: &mut Vec<u8>,
     ) -> Result<BlockShipment, Errno> {
-        let offset = block.offset;
-        let shipped = self.ship_block(
-            session,
-            block,
-            buffer,
-            |_| (),
-            |file, data, ()| Change::Write { file, offset, data },
-        )?;
-        if let BlockShipment::Shipped { .. } = shipped {
-            // The secondary's copy has a new time now; ours must follow it.
-            let _order = block.inode.order.lock();
+        let ship = |data: &[u8], ()| {
+            let shipped = self.ship_with_holes(session, block, data);
+            // These writes give the secondary's file a new time, and remove its capabilities.
             self.mark_times(block.inode);
-        }
-        Ok(shipped)
+            self.ship_capability(block.inode);
+            shipped
+        };
+        self.ship_block(session, block, buffer, |_| (), ship)
     }
 
-    /// Ships the change that `change` builds from the block's bytes and the result of `prepare`. `prepare` runs without
-    /// the lock, and again with it if the file was written meanwhile.
+    /// Zeros would take room on the secondary where this copy has a hole. Returns the last ticket, and the bytes of data.
+    fn ship_with_holes(&self, session: u64, block: BlockOf<'_>, data: &[u8]) -> (Ticket, u32) {
+        let mut runs: Vec<(bool, Range<usize>)> = Vec::new();
+        for (index, page) in data.chunks(HOLE_BYTES_MIN).enumerate() {
+            let (start, end) = (index * HOLE_BYTES_MIN, index * HOLE_BYTES_MIN + page.len());
+            let in_file = block.offset + start as u64..block.offset + end as u64;
+            let is_hole = page.iter().all(|byte| *byte == 0) && !has_data(block.open, in_file);
+            match runs.last_mut() {
+                Some((was_hole, run)) if *was_hole == is_hole => run.end = end,
+                Some(_) | None => runs.push((is_hole, start..end)),
+            }
+        }
+        let (mut last, mut bytes) = (Ticket::NotShipped, 0);
+        for (is_hole, run) in runs {
+            let (file, offset, data) = (block.file, block.offset + run.start as u64, &data[run]);
+            let change = if is_hole {
+                punch(file, offset..offset + data.len() as u64)
+            } else {
+                bytes += data.len() as u32;
+                Change::Write { file, offset, data }
+            };
+            last = self.shipping.ship(session, &change);
+        }
+        (last, bytes)
+    }
+
+    /// Calls `ship` with the order lock held, with the block's bytes and the result of `prepare`. `prepare` runs without the lock, and
+    /// again with it if the file was written meanwhile.
     fn ship_block<P>(
         &self,
         session: u64,
         block: BlockOf<'_>,
         buffer: &mut Vec<u8>,
         prepare: impl Fn(&[u8]) -> P,
-        change: impl for<'a> Fn(FileId, &'a [u8], P) -> Change<'a>,
+        ship: impl FnOnce(&[u8], P) -> (Ticket, u32),
     ) -> Result<BlockShipment, Errno> {
         let BlockOf {
             inode,
@@ -122,15 +149,19 @@ impl<C: Completion> Fs<C> {
         if read == 0 || inode.binding.file_in(session) != Some(file) {
             return Ok(BlockShipment::Nothing);
         }
-        let ticket = self
-            .shipping
-            .ship(session, &change(file, &buffer[..read], prepared));
-        Ok(match ticket {
-            Ticket::Shipped { seq, .. } => BlockShipment::Shipped {
-                seq,
-                length: read as u32,
-            },
-            Ticket::NotShipped => BlockShipment::SessionOver,
+        Ok(match ship(&buffer[..read], prepared) {
+            (Ticket::Shipped { seq, .. }, length) => BlockShipment::Shipped { seq, length },
+            (Ticket::NotShipped, _) => BlockShipment::SessionOver,
         })
+    }
+}
+
+/// The change that makes a hole of these bytes.
+pub(crate) fn punch(file: FileId, bytes: Range<u64>) -> Change<'static> {
+    Change::Allocate {
+        file,
+        mode: PUNCH.bits(),
+        offset: bytes.start,
+        length: bytes.end - bytes.start,
     }
 }

@@ -71,7 +71,8 @@ impl<C: Completion> Fs<C> {
                 length as usize,
             )
         });
-        let length = self.checked("copy", copied)? as u32;
+        let copied = self.checked("copy", copied);
+        let length = copied.inspect_err(|_| self.ship_failure(&to.inode))? as u32;
         let ticket = on_wire.map_or(Ticket::NotShipped, |(source, file)| {
             self.shipping.ship(
                 session,

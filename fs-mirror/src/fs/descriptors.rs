@@ -135,6 +135,26 @@ impl Descriptors {
         Some(is_closed)
     }
 
+    /// Closes the descriptors that read-only mounts keep and do not use right now. The kernel is not told when replication removes a
+    /// file, so one that a reader has looked at keeps its room on the disk until then.
+    pub(crate) fn close_those_of_readers(&self) {
+        let mut of_readers = Vec::new();
+        self.queue.lock().retain(|held| {
+            let is_only_read =
+                |held: &Arc<HeldObject>| held.volume.is_only_read.load(Ordering::Relaxed);
+            held.upgrade()
+                .filter(is_only_read)
+                .map(|held| of_readers.push(held))
+                .is_none()
+        });
+        for held in of_readers {
+            // The first attempt may only take the mark of a recent use away.
+            if !held.close_unless_used() && !held.close_unless_used() {
+                self.queue.lock().push_back(Arc::downgrade(&held));
+            }
+        }
+    }
+
     /// Opens something; when the system refuses because too much is open, a few objects give up theirs first.
     pub(crate) fn with_room<T>(&self, open: impl Fn() -> Result<T, Errno>) -> Result<T, Errno> {
         match open() {
@@ -186,6 +206,8 @@ pub(crate) struct Volume {
     descriptors: Arc<Descriptors>,
     /// A real descriptor to open handles with; none where handles cannot be used.
     mount: Option<OwnedFd>,
+    /// Its objects are those of a read-only mount, so none has to outlive its names.
+    is_only_read: AtomicBool,
 }
 
 impl Volume {
@@ -208,7 +230,15 @@ impl Volume {
                 None
             }
         };
-        Ok(Arc::new(Volume { descriptors, mount }))
+        Ok(Arc::new(Volume {
+            descriptors,
+            mount,
+            is_only_read: AtomicBool::new(false),
+        }))
+    }
+
+    pub(crate) fn set_only_read(&self) {
+        self.is_only_read.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn descriptors(&self) -> &Arc<Descriptors> {
@@ -360,7 +390,7 @@ impl HeldObject {
         let Ok(stat) = fstat(&**open) else {
             return false;
         };
-        if is_in_use || stat.st_nlink == 0 {
+        if is_in_use || (stat.st_nlink == 0 && !self.volume.is_only_read.load(Ordering::Relaxed)) {
             return false;
         }
         if handle.is_none() {

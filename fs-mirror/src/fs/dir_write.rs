@@ -2,6 +2,7 @@
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use rustix::fs::{AtFlags, Dev, FileType, Mode, OFlags, Stat};
 use rustix::fs::{linkat, mkdirat, mknodat, openat, symlinkat, unlinkat};
@@ -169,6 +170,8 @@ impl<C: Completion> Fs<C> {
         let paths = self.mark_creation((&parent, new.name), is_directory)?;
         // A listing that this request causes must not find the new name.
         self.place_of_name(&parent, new.name, is_directory)?;
+        // Before, because a creation that fails may move the time too.
+        self.mark_times(&parent);
         let made = self.on_disk("create", || make(&parent))?;
         match self.register(&parent, new.name, new.mode, new.caller) {
             Ok(registered) => {
@@ -206,15 +209,23 @@ impl<C: Completion> Fs<C> {
         }
         let _changing = self.changing()?;
         let _namespace = self.lock_namespace();
-        let place = match (
-            self.is_local_object(&inode),
-            self.is_local_name(&parent, name, false)?,
-        ) {
-            (Some(before), after) if before != after => return Err(Errno::XDEV),
-            (None, false) if !is_unnamed && self.was_left_out(&inode) => return Err(Errno::XDEV),
-            (_, true) => None,
-            (_, false) => self.place_for_link(&inode, &parent),
+        let is_local = self.is_local_name(&parent, name, false)?;
+        let was_local = self.is_local_object(&inode);
+        if was_local.is_some_and(|was_local| was_local != is_local) {
+            return Err(Errno::XDEV);
+        }
+        let place = if is_local {
+            if was_local.is_some() && inode.stat()?.st_nlink == 1 {
+                // Saves the search for a replicated name that a file with several names needs.
+                inode.is_left_out.store(true, Ordering::Relaxed);
+            }
+            self.place_of_name(&parent, name, false)?
+        } else {
+            self.place_for_link(&inode, &parent)
         };
+        if was_local.is_none() && !is_local && !is_unnamed && self.was_left_out(&inode) {
+            return Err(Errno::XDEV);
+        }
         self.mark_link(&inode, (&parent, name))?;
         self.on_disk("link", || {
             linkat(

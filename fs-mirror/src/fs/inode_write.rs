@@ -2,17 +2,18 @@
 //! and its shipping.
 
 use std::os::fd::AsFd;
+use std::sync::Arc;
 
 use rustix::fs::{AtFlags, FallocateFlags, Gid, Mode, Timestamps, Uid};
 use rustix::fs::{chmod, chownat, fallocate, fdatasync, fsync, ftruncate, utimensat};
 
-use crate::copy::content::{self, WriteOutcome};
+use crate::copy::content::{self, CAPABILITY, WriteOutcome};
 use crate::copy::errno::Errno;
 use crate::fs::attributes::{self, SetAttributes, timespec};
 use crate::fs::handles::{HandleId, OpenFile};
 use crate::fs::inodes::{Inode, NodeId, Order};
 use crate::fs::shipping::{Completion, Ticket};
-use crate::fs::{Caller, Changed, Fs, KernelAttributes, SMALL_CHANGE_BYTES, act_for};
+use crate::fs::{Caller, Changed, Fs, KernelAttributes, SMALL_CHANGE_BYTES, act_for, xattr};
 use crate::stream::change::{AttributeChange, Change};
 
 /// `O_WRONLY` as `open(2)` takes it.
@@ -60,7 +61,8 @@ impl<C: Completion> Fs<C> {
             order.version += 1;
             let written = self.on_disk("write", || {
                 write_full(&handle.file, writing.offset, writing.data)
-            })?;
+            });
+            let written = written.inspect_err(|_| self.ship_failure(&handle.inode))?;
             let (offset, data) = (writing.offset, &writing.data[..written]);
             let ticket = self.ship_for(&handle.inode, |file| Change::Write { file, offset, data });
             self.mark_times(&handle.inode);
@@ -129,7 +131,7 @@ impl<C: Completion> Fs<C> {
         if let Err(Errno::NOSPC | Errno::DQUOT) = allocated {
             self.ship_partial_allocation(&handle.inode, flags)?;
         }
-        allocated?;
+        allocated.inspect_err(|_| self.ship_failure(&handle.inode))?;
         let ticket = self.ship_for(&handle.inode, |file| Change::Allocate {
             file,
             mode,
@@ -146,7 +148,6 @@ impl<C: Completion> Fs<C> {
             let stat = self.checked("stat", inode.stat())?;
             let change = AttributeChange {
                 size: Some(stat.st_size as u64),
-                mtime: Some(attributes::mtime(&stat)),
                 ..AttributeChange::default()
             };
             self.ship_for(inode, |file| Change::SetAttributes { file, change });
@@ -154,6 +155,33 @@ impl<C: Completion> Fs<C> {
             self.abandon(self.shipping.session(), "a range may be zeroed in part");
         }
         Ok(())
+    }
+
+    /// A change that fails may have moved the time and removed the capabilities before. With the order lock held.
+    pub(super) fn ship_failure(&self, inode: &Arc<Inode>) {
+        self.mark_times(inode);
+        if !self.ship_capability(inode) {
+            let name = CAPABILITY;
+            self.ship_for(inode, |file| Change::RemoveXattr { file, name });
+        }
+    }
+
+    /// Gives the secondary back the capabilities that a change has removed there and not here. False when the file has none. With the
+    /// order lock held.
+    pub(super) fn ship_capability(&self, inode: &Inode) -> bool {
+        let name = CAPABILITY;
+        match self.checked("getxattr", xattr::value(inode, name)) {
+            Ok(value) => {
+                let value = &value;
+                self.ship_for(inode, |file| Change::SetXattr { file, name, value });
+                true
+            }
+            Err(Errno::NODATA | Errno::OPNOTSUPP) => false,
+            Err(_) => {
+                self.abandon(self.shipping.session(), "an attribute cannot be read");
+                true
+            }
+        }
     }
 
     /// `fsync(2)` or `fdatasync(2)`: both copies have the file on disk before the request is answered.
@@ -242,7 +270,9 @@ impl<C: Completion> Fs<C> {
         let stat = self.checked("stat", inode.stat())?;
         let change = shipped_change(set, &stat);
         let ticket = self.ship_for(&inode, |file| Change::SetAttributes { file, change });
-        self.checked("set attributes", applied)?;
+        self.checked("set attributes", applied).inspect_err(|_| {
+            self.ship_capability(&inode);
+        })?;
         Ok(Changed {
             ticket,
             value: self.attributes_of(stat),

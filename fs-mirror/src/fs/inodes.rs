@@ -44,6 +44,8 @@ pub(crate) struct Inode {
     pub(super) other_names: Mutex<OtherNames>,
     /// The modification time has moved since it was last shipped.
     pub(crate) has_times_pending: AtomicBool,
+    /// All its names are local, or outside the directory. No rename or link can change that.
+    pub(super) is_left_out: AtomicBool,
     /// A directory whose only name was removed.
     is_removed: AtomicBool,
 }
@@ -57,6 +59,8 @@ pub(crate) struct Order {
     pub(crate) lacks_privileges: bool,
     /// The paths under which its changes are marked in this generation.
     pub(crate) paths: Option<(crate::journal::Generation, MarkedPaths)>,
+    /// The size that a file had when these paths were found, until a change reaches beyond it.
+    pub(crate) former_end: Option<u64>,
 }
 
 /// The paths of an object, for the journal.
@@ -78,6 +82,7 @@ impl Inode {
             binding,
             other_names: Mutex::default(),
             has_times_pending: AtomicBool::new(false),
+            is_left_out: AtomicBool::new(false),
             is_removed: AtomicBool::new(false),
         }
     }

@@ -312,6 +312,13 @@ impl<C: Completion> Fs<C> {
         let xattrs = replicated_names(inode)?;
         let known = inode.binding.file_in(session);
         let file = known.unwrap_or_else(|| self.next_file_id());
+        let is_forgotten = known.is_none() && self.forgotten.lock().remove(&inode.node);
+        if known.is_none()
+            && !is_forgotten
+            && let Some(size) = self.unmarked_size(inode, &stat, &marked)?
+        {
+            self.expect(place, name, &stat, size);
+        }
         self.listed_count.fetch_add(1, Ordering::Relaxed);
         let entry = Change::Entry {
             parent,
@@ -329,7 +336,7 @@ impl<C: Completion> Fs<C> {
             inode.binding.bind(session, file, 1);
             // The secondary may make such a file anew, while its marks are those of this name alone.
             let is_linked = stat.st_nlink > 1 && !inode.is_directory();
-            let is_whole = is_linked || self.forgotten.lock().remove(&inode.node);
+            let is_whole = is_linked || is_forgotten;
             self.remember(
                 inode,
                 file,

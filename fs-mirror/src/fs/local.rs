@@ -4,6 +4,7 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use crate::copy::errno::Errno;
 use crate::fs::Fs;
@@ -25,17 +26,15 @@ impl<C: Completion> Fs<C> {
         }
     }
 
-    /// As [`Fs::place`], but `None` for a local name.
+    /// As [`Fs::place`], but `None` for a local name. That moves the time of its directory too, so the directory is bound all the same.
     pub(super) fn place_of_name(
         &self,
         parent: &Inode,
         name: &[u8],
         is_directory: bool,
     ) -> Result<Option<FollowedDirectory>, Errno> {
-        Ok(match self.is_local_name(parent, name, is_directory)? {
-            true => None,
-            false => self.place(parent),
-        })
+        let is_local = self.is_local_name(parent, name, is_directory)?;
+        Ok(self.place(parent).filter(|_| !is_local))
     }
 
     /// True when the name by which we know the object is local. `None` when that name is gone: the object may have others.
@@ -50,12 +49,13 @@ impl<C: Completion> Fs<C> {
         is_same.then(|| border.is_local_path(path, inode.is_directory()))
     }
 
-    /// True when a listing of everything has not found the object, so that all its names are local.
+    /// True when a search, or a listing of everything, has not found the object, so that all its names are local.
     pub(super) fn was_left_out(&self, inode: &Inode) -> bool {
         let session = self.shipping.session();
         let is_all_bound = self.is_bound(self.inodes.root())
             && !self.is_listing(session)
             && !self.binds_on_use(session);
-        is_all_bound && inode.binding.file_in(session).is_none()
+        inode.is_left_out.load(Ordering::Relaxed)
+            || (is_all_bound && inode.binding.file_in(session).is_none())
     }
 }

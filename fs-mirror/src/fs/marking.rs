@@ -39,6 +39,14 @@ impl<C: Completion> Fs<C> {
         let Some(generation) = self.journal.generation() else {
             return Ok(());
         };
+        self.paths_of(inode, order, generation)?;
+        // The block at the former end counts as data to its last byte. Without a mark the secondary would be expected to have all of it.
+        if let Some(end) = order.former_end.take_if(|end| bytes.end > *end)
+            && bytes.start > end
+        {
+            let paths = self.paths_of(inode, order, generation)?;
+            self.mark_paths(paths, &Part::Bytes(end - 1..end))?;
+        }
         let part = match inode.node {
             // Only a listing of the root carries its attributes.
             NodeId::ROOT => Part::Below(Reach::Directory),
@@ -187,13 +195,17 @@ impl<C: Completion> Fs<C> {
     ) -> Result<&'o mut MarkedPaths, Errno> {
         let paths = match order.paths.take() {
             Some((of, paths)) if of == generation => paths,
-            Some(_) | None => self.find_paths(inode)?,
+            Some(_) | None => {
+                let stat = self.checked("stat", inode.stat())?;
+                order.former_end =
+                    Some(stat.st_size as u64).filter(|end| *end > 0 && inode.kind.is_file());
+                self.find_paths(inode, &stat)?
+            }
         };
         Ok(&mut order.paths.insert((generation, paths)).1)
     }
 
-    fn find_paths(&self, inode: &Inode) -> Result<MarkedPaths, Errno> {
-        let stat = self.checked("stat", inode.stat())?;
+    fn find_paths(&self, inode: &Inode, stat: &Stat) -> Result<MarkedPaths, Errno> {
         let has_one_name = inode.is_directory() || stat.st_nlink == 1;
         let path = has_one_name
             .then(|| (0..PATH_ATTEMPTS).find_map(|_| self.checked_path(inode)))
@@ -204,7 +216,7 @@ impl<C: Completion> Fs<C> {
         if is_local || inode.is_gone() {
             return Ok(MarkedPaths::Known(Vec::new()));
         }
-        self.check_by_hand(&stat)?;
+        self.check_by_hand(stat)?;
         if path.is_none() {
             self.journal.note_move();
         }

@@ -10,6 +10,7 @@ use crate::fs::Fs;
 use crate::fs::SMALL_CHANGE_BYTES;
 use crate::fs::entries::FollowedDirectory;
 use crate::fs::inodes::{Inode, NodeId};
+use crate::fs::marking::NameIn;
 use crate::fs::names;
 use crate::fs::shipping::{Completion, Ticket};
 use crate::stream::change::Change;
@@ -54,6 +55,9 @@ impl<C: Completion> Fs<C> {
         let _namespace = self.lock_namespace();
         let is_local = self.is_local_rename(renaming, &from, &to)?;
         let place = if is_local {
+            // Bound for their times.
+            self.place(&from);
+            self.place(&to);
             None
         } else {
             self.list_both(&from, &to);
@@ -88,10 +92,25 @@ impl<C: Completion> Fs<C> {
         self.note_moved_name(old, new);
         if mode.contains(RenameFlags::EXCHANGE) {
             self.note_moved_name(new, old);
+            if from.node != to.node {
+                self.mark_times_of_directory(old);
+                self.mark_times_of_directory(new);
+            }
         }
         self.mark_times(&from);
         self.mark_times(&to);
         Ok(Changed { ticket, value: () })
+    }
+
+    /// XFS moves the time of a directory that an exchange gives another parent.
+    fn mark_times_of_directory(&self, (parent, name): NameIn<'_>) {
+        if let Ok(stat) = self.stat_child(parent, name)
+            && let Some(moved) = self.inodes.get(self.inodes.node_of(stat.st_ino))
+            && moved.is_directory()
+        {
+            self.place(&moved);
+            self.mark_times(&moved);
+        }
     }
 
     /// True when both names are local; EXDEV when anything would cross the border.

@@ -2,6 +2,7 @@
 //! has it.
 
 use crate::stream::change::Change;
+use crate::stream::notice::Expected;
 
 /// Position of a shipped change in its session, or that nothing was shipped because no session is up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,6 +65,9 @@ pub trait Shipping<C: Completion>: Send + Sync + 'static {
     /// `FileId` of one session never travels in another. Called with the lock that orders the change held; copies,
     /// never blocks. The objects it names must be bound in `session`.
     fn ship(&self, session: u64, change: &Change<'_>) -> Ticket;
+
+    /// Says what the next `Bind` or `Entry` of `session` relies on, if its peer can check that. Never blocks.
+    fn expect(&self, _session: u64, _expected: Expected) {}
 
     /// Ends `session`, if it still runs: the file system changed something that it cannot name to the secondary.
     fn abandon(&self, session: u64, reason: &'static str);

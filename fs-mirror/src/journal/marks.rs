@@ -285,6 +285,25 @@ impl Marked {
         child
     }
 
+    /// True when nothing says that the directory may have gained or lost this name.
+    pub(crate) fn leaves_out(&self, name: &[u8]) -> bool {
+        self.reach == Reach::Name && !self.children.contains_key(name)
+    }
+
+    /// The bytes of a file of this size that are not marked.
+    pub(crate) fn gaps_within(&self, size: u64) -> Vec<Range<u64>> {
+        if self.is_whole() {
+            return Vec::new();
+        }
+        let runs = self.bytes.runs().take_while(|run| run.start < size);
+        let (mut gaps, mut start) = (Vec::new(), 0);
+        for run in runs.chain(std::iter::once(size..size)) {
+            gaps.extend((start < run.start).then_some(start..run.start));
+            start = run.end;
+        }
+        gaps
+    }
+
     /// The marked bytes of a file of this size.
     pub(crate) fn bytes_within(mut self, size: u64) -> Vec<Range<u64>> {
         if self.is_whole() {

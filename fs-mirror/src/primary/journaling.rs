@@ -10,10 +10,11 @@ use crate::Copy;
 use crate::fs::Fs;
 use crate::fs::inodes::Inode;
 use crate::fs::shipping::{Completion, Shipping};
-use crate::journal::marks::{Marked, Marks};
+use crate::journal::marks::{Mark, Marked, Marks};
 use crate::journal::{CheckpointId, STANDSTILL_PAUSE};
 use crate::primary::dialogue::Dialogue;
 use crate::primary::replicator::Replicator;
+use crate::primary::resync::clearing::Clearing;
 use crate::stream::notice::ToSecondary;
 
 /// Linux writes changed pages back after the same time, so a checkpoint adds little to the work of the disk.
@@ -37,7 +38,11 @@ impl<C: Completion> Journaling<C> {
     /// The session is over, or a journal that must not be used cannot be removed.
     pub(super) fn begin_resync(&self) -> io::Result<Arc<Inode>> {
         let journal = &self.copy.journal;
-        if let Some(theirs) = self.marks_of_secondary()?.map(|marks| marks.list()) {
+        let theirs = self.marks_of_secondary()?.map(|marks| marks.list());
+        if self.replicator.is_peer_full() && self.replicator.has_notices(self.session) {
+            self.make_room(theirs.as_deref())?;
+        }
+        if let Some(theirs) = theirs {
             for _ in 0..LINK_SEARCHES_MAX {
                 let still = self.standing_still()?;
                 let moves = journal.moves();
@@ -53,6 +58,19 @@ impl<C: Completion> Journaling<C> {
             }
         }
         Ok(self.fs.begin_resync(self.session, Marked::whole()))
+    }
+
+    /// Removes from the secondary what the resync would remove sooner or later.
+    fn make_room(&self, theirs: Option<&[Mark]>) -> io::Result<()> {
+        self.copy.resolve_links(&|| self.dialogue.is_over())?;
+        let marked = match (self.copy.journal.marks(), theirs) {
+            (Some(mut marks), Some(theirs)) => {
+                marks.add_all(theirs);
+                marks.into_tree()
+            }
+            (None, _) | (_, None) => Marked::whole(),
+        };
+        Clearing::new(self).run(marked)
     }
 
     fn standing_still(&self) -> io::Result<RwLockWriteGuard<'_, ()>> {

@@ -36,7 +36,7 @@ use crate::primary::acknowledgement::{AckAction, AckEvent, AnswerTime, Core, Pee
 use crate::primary::resync::ResyncListener;
 use crate::stream::change::Change;
 use crate::stream::link::Link;
-use crate::stream::notice::ToSecondary;
+use crate::stream::notice::{Expected, ToSecondary};
 use crate::stream::stats::ReplicationStats;
 use crate::stream::wire::{Hello, HelloReply, Message, Start, WireError};
 use crate::stream::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_FRAMES_MAX};
@@ -75,6 +75,8 @@ struct ReplicatorShared<C: Completion> {
     /// Copies of facts in `state`, read without its lock.
     session: AtomicU64,
     binds_on_use: AtomicBool,
+    /// The peer has refused a change for want of room, and no resync has ended since.
+    is_peer_full: AtomicBool,
     delivery: Delivery<C>,
     events: EventSink,
     tuning: Arc<Tuning>,
@@ -126,6 +128,7 @@ impl<C: Completion> Replicator<C> {
             changed: Condvar::new(),
             session: AtomicU64::new(0),
             binds_on_use: AtomicBool::new(false),
+            is_peer_full: AtomicBool::new(false),
             delivery: Delivery::new(gate),
             events,
             tuning,
@@ -162,7 +165,13 @@ impl<C: Completion> Replicator<C> {
     /// The secondary now has everything that was changed here before and during `session` and not shipped: every
     /// object is bound, every block compared, and the barrier acknowledged.
     pub fn set_resynced(&self, session: u64) {
+        self.shared.is_peer_full.store(false, Ordering::Release);
         self.shared.step(AckEvent::Resynced { session });
+    }
+
+    /// True when the peer has run out of room since the last resync ended.
+    pub(crate) fn is_peer_full(&self) -> bool {
+        self.shared.is_peer_full.load(Ordering::Acquire)
     }
 
     /// From now on requests wait for the peer as if it were in the in-sync set (R6). Returns once everything shipped
@@ -358,6 +367,13 @@ impl<C: Completion> Shipping<C> for Replicator<C> {
         }
     }
 
+    fn expect(&self, session: u64, expected: Expected) {
+        let running = self.with_notices(session);
+        if let Some(running) = running.filter(|running| running.has_expectations) {
+            running.outbox.append_notice(&ToSecondary::Expect(expected));
+        }
+    }
+
     fn abandon(&self, session: u64, reason: &'static str) {
         if let Some(running) = self
             .shared
@@ -497,6 +513,13 @@ impl<C: Completion> ReplicatorShared<C> {
 
     /// The reading thread of `session` has ended: nothing will be acknowledged any more.
     fn on_session_over(&self, session: &Session, cause: LossCause) {
+        if let LossCause::Refused {
+            errno: libc::ENOSPC | libc::EDQUOT,
+            ..
+        } = cause
+        {
+            self.is_peer_full.store(true, Ordering::Release);
+        }
         let mut state = self.state.lock();
         state.stats.bytes_sent = session.outbox.bytes_sent();
         state.stats.is_peer_slow = false;

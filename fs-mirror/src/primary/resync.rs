@@ -1,8 +1,9 @@
 //! Bringing a copy up to date while the application runs: the source's half, on the primary.
 //!
-//! `source` walks the tree, binds every object and compares block digests; its decisions are in the pure `core`. The
-//! replication hands it what the secondary answers through [`ResyncListener`].
+//! `source` walks the tree, binds every object and compares block digests; its decisions are in the pure `core`. On a
+//! secondary that has run out of room, `clearing` goes first. The replication hands it what the secondary answers through [`ResyncListener`].
 
+pub(super) mod clearing;
 mod core;
 pub mod source;
 mod stopwatch;

@@ -1,11 +1,14 @@
 //! Both servers of a module in one process: two mounts, one link over loopback.
 
 mod by_hand;
+mod damage;
 mod former_tenure;
 mod journals;
 mod load;
 mod local_files;
+mod metadata;
 mod posix;
+mod room;
 mod tuning;
 mod verify;
 
@@ -204,6 +207,18 @@ impl Pair {
         self.attach(false);
         self.wait_resynced();
         self.secondary.as_ref().unwrap().set_whole();
+    }
+
+    /// Begins sessions until a resync ends, as the node does. Returns their number.
+    fn follow_with_retries(&mut self) -> usize {
+        for sessions in 1..=3 {
+            self.attach(false);
+            match self.next_event() {
+                PrimaryEvent::Resynced { .. } => return sessions,
+                event => println!("{event:?}"),
+            }
+        }
+        panic!("the secondary does not come back");
     }
 
     fn stop_secondary(&mut self) {

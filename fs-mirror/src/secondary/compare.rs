@@ -18,10 +18,17 @@ use crate::copy::InodeKey;
 use crate::copy::MovedIn;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::Keeper;
+use crate::journal::marks::{Part, Reach};
+use crate::secondary::session::apply::with_room_of_readers;
+use crate::secondary::session::journaling::of_journal;
 use crate::secondary::session::object::{Object, OpenFiles};
 use crate::secondary::session::tree::{NameInDirectory, ObjectTree, open_beneath};
 use crate::stream::change::{Attributes, FileId, Kind};
+use crate::stream::notice::Expected;
 use crate::stream::wire::Block;
+
+/// Inodes that a reintegration leaves free for this server's own records, where they are on the same disk.
+const INODES_LEFT_FREE: u64 = 16;
 
 /// The listing that is going on. At most one: the primary holds its namespace order meanwhile.
 #[derive(Debug, Default)]
@@ -57,8 +64,11 @@ impl ListingTarget {
             return Err(ApplyError::NotListed(directory));
         }
         let object = tree.directory(directory)?;
-        if directory == FileId::ROOT {
-            // No entry names the extended attributes of the root: the primary ships them all after this.
+        if directory == FileId::ROOT && !object.xattr_names()?.is_empty() {
+            // No entry names the extended attributes of the root: the primary ships them all after this. If the session ends
+            // before, only this mark says that they differ.
+            let listed = Part::Below(Reach::Directory);
+            tree.copy.journal.mark(&[], &listed).map_err(of_journal)?;
             object.prune_xattrs(&[])?;
         }
         object.set_all(&tree.open_files, &object.stat()?, attributes)?;
@@ -124,6 +134,20 @@ pub(crate) fn compare(
     Ok((!is_equal).then_some(block))
 }
 
+/// Fails unless the name has the object that the primary expects. An `Entry` would make a missing one anew, with the right size and
+/// time, and zeros wherever nothing is marked.
+pub(crate) fn check_expected(
+    tree: &ObjectTree,
+    place: NameInDirectory<'_>,
+    expected: &Expected,
+) -> Result<(), ApplyError> {
+    let fits = tree.look_up(place)?.is_some_and(|(_, stat)| {
+        FileType::from_raw_mode(stat.st_mode) == FileType::from_raw_mode(expected.mode)
+            && stat.st_size as u64 >= expected.size_min
+    });
+    fits.then_some(()).ok_or(ApplyError::Damaged)
+}
+
 /// Removes a name that the primary does not have, unless it is local or missing.
 pub(crate) fn remove_absent(
     tree: &ObjectTree,
@@ -179,10 +203,27 @@ fn match_or_make(tree: &mut ObjectTree, entry: &ListedEntry<'_>) -> Result<(), A
             make_way(tree, entry.place)?;
             tree.make(entry.place, entry.file, entry.kind, entry.attributes.mode)?
         }
-        None => tree.make(entry.place, entry.file, entry.kind, entry.attributes.mode)?,
+        None => {
+            let failed = during("leave room for this server's own records");
+            with_room_of_readers(|| leave_inodes(tree).map_err(&failed))?;
+            tree.make(entry.place, entry.file, entry.kind, entry.attributes.mode)?
+        }
     };
     object.prune_xattrs(entry.xattrs)?;
     object.set_all(&tree.open_files, &stat, &entry.attributes)
+}
+
+/// Without an inode this server could not note the epoch of the session that makes room.
+fn leave_inodes(tree: &ObjectTree) -> Result<(), Errno> {
+    if !tree.copy.is_beside_state() {
+        return Ok(());
+    }
+    let disk = rustix::fs::fstatvfs(tree.copy.root())?;
+    // A file system without a limit counts none.
+    match disk.f_files > 0 && disk.f_ffree <= INODES_LEFT_FREE {
+        true => Err(Errno::NOSPC),
+        false => Ok(()),
+    }
 }
 
 fn is_same_kind(fd: &OwnedFd, stat: &Stat, kind: Kind<'_>) -> Result<bool, ApplyError> {

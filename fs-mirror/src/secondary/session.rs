@@ -7,11 +7,12 @@
 //! refused, and the session is over (R11).
 
 pub(crate) mod apply;
-mod journaling;
+pub(crate) mod journaling;
 pub(crate) mod object;
 mod pool;
 mod probing;
 mod receiver;
+mod subject;
 pub(crate) mod tree;
 
 #[cfg(test)]
@@ -104,6 +105,8 @@ pub enum EndCause {
     NotApplied {
         /// The change.
         seq: u64,
+        /// Its file and attribute in words for operators, if it has any.
+        subject: Option<String>,
         /// Why.
         #[source]
         error: ApplyError,

@@ -286,6 +286,11 @@ impl Link {
         self.version > u64::from(wire::WIRE_VERSION)
     }
 
+    /// True when the peer understands the notice `Expect`.
+    pub(crate) fn has_expectations(&self) -> bool {
+        self.version >= 4
+    }
+
     /// A handle to end the link from another thread.
     pub fn handle(&self) -> LinkHandle {
         LinkHandle(self.receiver.shared.clone())

@@ -24,6 +24,20 @@ pub(crate) enum ToSecondary {
     Probes(Vec<Probe>),
     /// The same at this point of the order: after every change before it, and before every later one.
     ProbeInOrder(Probe),
+    /// Comes before a `Bind` or an `Entry`. The secondary refuses it unless it has the object. Since version 4.
+    Expect(Expected),
+}
+
+/// What the secondary has under a name unless its copy is damaged, because no journal has marked it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Expected {
+    /// The number of the directory.
+    pub(crate) parent: u64,
+    pub(crate) name: Vec<u8>,
+    /// As in `st_mode`. Only the kind counts.
+    pub(crate) mode: u32,
+    /// The least size of a regular file; 0 for other kinds.
+    pub(crate) size_min: u64,
 }
 
 /// From the secondary.
@@ -48,9 +62,14 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> 
 impl Outbox {
     /// Sends a notice after everything that was appended before. Does not block.
     pub(crate) fn notify(&self, notice: &impl Serialize) {
+        self.append_notice(notice);
+        self.wake_pulse();
+    }
+
+    /// The same for one that goes out with the next change.
+    pub(crate) fn append_notice(&self, notice: &impl Serialize) {
         let bytes = postcard::to_stdvec(notice).expect("a notice has only numbers and lists");
         self.append(0, &Message::Notice(&bytes));
-        self.wake_pulse();
     }
 }
 
@@ -84,5 +103,17 @@ mod tests {
             })
         ));
         assert!(matches!(decode(&[3]), Ok(ToPrimary::Leaving)));
+    }
+
+    #[test]
+    fn the_sample_of_version_4_is_understood() {
+        let expected = Expected {
+            parent: 1,
+            name: b"f".to_vec(),
+            mode: 0o100_000,
+            size_min: 9,
+        };
+        let sample = [4, 1, 1, b'f', 0x80, 0x80, 2, 9];
+        assert!(matches!(decode(&sample), Ok(ToSecondary::Expect(found)) if found == expected));
     }
 }

@@ -13,13 +13,18 @@ pub(crate) struct SmallDisk {
 impl SmallDisk {
     /// Of 4 MiB. `None` where this machine cannot mount, after saying why.
     pub(crate) fn new() -> Option<SmallDisk> {
+        SmallDisk::with_options("size=4m")
+    }
+
+    /// With these options of tmpfs.
+    pub(crate) fn with_options(options: &str) -> Option<SmallDisk> {
         if !rustix::process::geteuid().is_root() {
             println!("skipped: mounting a small file system needs root");
             return None;
         }
         let mounted = tempfile::tempdir().unwrap();
         let status = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", "size=4m", "none"])
+            .args(["-t", "tmpfs", "-o", options, "none"])
             .arg(mounted.path())
             .status();
         assert!(status.unwrap().success());
@@ -28,17 +33,25 @@ impl SmallDisk {
 
     /// XFS, which has reflinks, in the least room that it accepts.
     pub(crate) fn with_reflinks() -> Option<SmallDisk> {
+        SmallDisk::made_by("mkfs.xfs -q -m reflink=1")
+    }
+
+    pub(crate) fn ext4() -> Option<SmallDisk> {
+        SmallDisk::made_by("mkfs.ext4 -q -b 4096")
+    }
+
+    fn made_by(mkfs: &str) -> Option<SmallDisk> {
         let (image, mounted) = (
             tempfile::NamedTempFile::new_in("/dev/shm").unwrap(),
             tempfile::tempdir().unwrap(),
         );
-        let script = "truncate -s 300M $0 && mkfs.xfs -q -m reflink=1 $0 && mount -o loop $0 $1";
+        let script = format!("truncate -s 300M $0 && {mkfs} $0 && mount -o loop $0 $1");
         let status = Command::new("sh")
-            .args(["-c", script])
+            .args(["-c", &script])
             .args([image.path(), mounted.path()])
             .status();
         if !status.unwrap().success() {
-            println!("skipped: reflinks need root, mkfs.xfs and a loop device");
+            println!("skipped: this needs root, a loop device and {mkfs}");
             return None;
         }
         Some(SmallDisk { mounted })

@@ -44,10 +44,21 @@ impl CopyTrouble {
             EndCause::Finished | EndCause::Link(_) | EndCause::Silent { .. } => return,
         };
         let text = match cause {
-            EndCause::NotApplied { seq, error } => {
-                let failure = format!("change {seq} of the primary could not be applied: {error}");
+            EndCause::NotApplied {
+                seq,
+                subject,
+                error,
+            } => {
+                let text = match subject {
+                    Some(subject) if error.is_limit_of_disk() => format!(
+                        "its file system cannot store {subject}: {error}; the copy comes back by itself when this file system can, or the primary no longer has it"
+                    ),
+                    Some(subject) => format!("{subject}: {error}"),
+                    None => error.to_string(),
+                };
+                let failure = format!("change {seq} of the primary could not be applied: {text}");
                 self.0.lock().failure = Some(failure);
-                error.to_string()
+                text
             }
             other => other.to_string(),
         };
@@ -125,8 +136,29 @@ mod tests {
         let operation = "write to file";
         EndCause::NotApplied {
             seq: 7,
+            subject: None,
             error: ApplyError::System { operation, errno },
         }
+    }
+
+    #[test]
+    fn what_the_disk_cannot_store_is_named() {
+        let trouble = CopyTrouble::default();
+        trouble.note(&EndCause::NotApplied {
+            seq: 7,
+            subject: Some("\"/srv/a\"".to_owned()),
+            error: ApplyError::System {
+                operation: "write to file",
+                errno: rustix::io::Errno::FBIG,
+            },
+        });
+        let text = trouble.text().unwrap();
+        assert!(
+            text.starts_with(
+                "its file system cannot store \"/srv/a\": write to file: File too large"
+            ),
+            "{text}"
+        );
     }
 
     #[test]

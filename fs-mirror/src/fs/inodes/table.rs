@@ -76,6 +76,11 @@ impl InodeTable {
         self.volume.descriptors()
     }
 
+    /// See [`Descriptors::close_those_of_readers`].
+    pub(crate) fn set_only_read(&self) {
+        self.volume.set_only_read();
+    }
+
     pub(crate) fn root(&self) -> &Arc<Inode> {
         &self.root
     }

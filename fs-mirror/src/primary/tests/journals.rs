@@ -5,14 +5,18 @@ use crate::testing::PATIENCE;
 
 impl Pair {
     /// Two copies that are equal and share a checkpoint.
-    fn in_sync(fill: &str) -> Option<Pair> {
-        let mut pair = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, fill)?;
+    pub(super) fn in_sync(fill: &str) -> Option<Pair> {
+        Pair::in_sync_on(TestCopy::in_memory(), TestCopy::in_memory(), fill)
+    }
+
+    pub(super) fn in_sync_on(ours: TestCopy, theirs: TestCopy, fill: &str) -> Option<Pair> {
+        let mut pair = Pair::of(ours, theirs, false, fill)?;
         assert!(!pair.come_back().is_from_journals);
         Some(pair)
     }
 
     /// Reintegrates, and makes the two checkpoints after which no coarse mark is left.
-    fn come_back(&mut self) -> Progress {
+    pub(super) fn come_back(&mut self) -> Progress {
         self.follow();
         self.primary().set_equal();
         self.primary().checkpoint(PATIENCE);
@@ -27,7 +31,7 @@ impl Pair {
         (self.ours.reopened(), self.theirs.reopened())
     }
 
-    fn assert_equal(&self) {
+    pub(super) fn assert_equal(&self) {
         self.primary().drain(PATIENCE).unwrap();
         let below = |copy: &TestCopy| {
             let root = std::os::fd::AsRawFd::as_raw_fd(&copy.copy.root());
@@ -69,6 +73,7 @@ fn each_kind_of_change_is_sent_or_taken_back() {
         "ln a/big third",
         "truncate -s 0 a/sparse; truncate -s 6M a/sparse",
         "rm a/sparse; truncate -s 6M a/sparse",
+        "truncate -s 200 d/e/f1; echo far | dd of=d/e/f2 bs=4k seek=9; echo new | dd of=a/new bs=4k seek=9",
         "rm -r d; echo file > d; rm s; mkdir s",
         "chmod 700 . d/e; chown 3:4 d/e/f1",
         "exec 3<> d/e/f1; echo 1 >&3; mv d/e/f1 a/b/f; seq 400000 >&3",
@@ -116,6 +121,28 @@ fn regression_a_file_that_has_lost_its_first_name_keeps_the_secondary() {
         pair.sh("echo more >> kept");
         assert_eq!(pair.primary().replicator.session(), session);
         pair.finish_equal();
+    }
+}
+
+#[test]
+fn regression_a_write_to_a_file_without_a_known_name_keeps_the_secondary() {
+    // The other name is replicated, or outside the directory.
+    for (other, expected) in [("d/b", "a\nrow\n"), ("../outside", "")] {
+        let Some(mut pair) = Pair::in_sync(&format!("mkdir d; echo a > a; ln a {other}")) else {
+            return;
+        };
+        let path = pair.ours.path().join("a");
+        let mut open = std::fs::File::options().append(true).open(&path).unwrap();
+        std::fs::remove_file(path).unwrap();
+        for _ in 0..2 {
+            pair.stop_secondary();
+            assert!(pair.come_back().is_from_journals);
+        }
+        std::io::Write::write_all(&mut open, b"row\n").unwrap();
+        pair.assert_equal();
+        assert_eq!(pair.primary().replicator.session(), pair.session);
+        let theirs = std::fs::read_to_string(format!("{}/d/b", pair.below_secondary()));
+        assert_eq!(theirs.unwrap_or_default(), expected);
     }
 }
 
@@ -203,10 +230,7 @@ fn random_histories_end_with_equal_copies() {
             }
             let load = load::Load::start(&pair.ours.path(), round % 2 * 2, round);
             pair.attach(false);
-            while !matches!(pair.next_event(), PrimaryEvent::Resynced { .. }) {
-                println!("again");
-                pair.attach(false);
-            }
+            pair.wait_resynced();
             pair.primary().checkpoint(PATIENCE);
             load.stop();
             from_journals += u64::from(pair.primary().progress().is_from_journals);

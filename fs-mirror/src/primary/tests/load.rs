@@ -7,6 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 
+use rustix::fs::{CWD, FallocateFlags, RenameFlags, XattrFlags};
+
+/// `cap_net_bind_service=ep`, as `setcap` stores it.
+pub(super) const CAPABILITY: [u8; 20] =
+    [1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+
 /// Runs until it is stopped.
 pub(super) struct Load {
     is_stopped: Arc<AtomicBool>,
@@ -73,6 +79,15 @@ pub(super) fn run(directory: &Path, seed: u64, operations: u64) {
     }
 }
 
+fn set_xattr(path: &Path, name: &str, value: &[u8]) -> std::io::Result<()> {
+    Ok(rustix::fs::setxattr(
+        path,
+        name,
+        value,
+        XattrFlags::empty(),
+    )?)
+}
+
 /// xorshift64*: the same seed, the same numbers.
 struct Dice(u64);
 
@@ -109,7 +124,7 @@ impl Worker {
     /// One operation; many fail since others were faster, which is fine.
     fn step(&mut self) {
         let (one, two) = (self.name(), self.name());
-        let _ = match self.dice.roll(16) {
+        let _ = match self.dice.roll(20) {
             0 | 1 => fs::write(
                 &one,
                 vec![self.dice.roll(256) as u8; self.dice.roll(300_000) as usize],
@@ -124,20 +139,20 @@ impl Worker {
             8 => fs::hard_link(&one, &two),
             9 => fs::remove_file(&one),
             10 => fs::create_dir(self.directory()),
-            11 => fs::remove_dir(self.directory()),
+            // Never the root, which can be removed while it is empty and not mounted.
+            11 => fs::remove_dir(self.directory().join(format!("d{}", self.dice.roll(4)))),
             12 => symlink("somewhere", &one),
             13 => fs::set_permissions(
                 &one,
                 fs::Permissions::from_mode(self.dice.roll(0o1000) as u32),
             ),
             14 => self.truncate(&one),
-            _ => rustix::fs::setxattr(
-                &one,
-                "user.x",
-                &[self.dice.roll(256) as u8],
-                rustix::fs::XattrFlags::empty(),
-            )
-            .map_err(Into::into),
+            15 => set_xattr(&one, "security.capability", &CAPABILITY),
+            16 => std::os::unix::fs::lchown(&one, Some(self.dice.roll(3) as u32), None),
+            17 => self.punch_hole(),
+            18 => rustix::fs::renameat_with(CWD, &one, CWD, &two, RenameFlags::EXCHANGE)
+                .map_err(Into::into),
+            _ => set_xattr(&one, "user.x", &[self.dice.roll(256) as u8]),
         };
     }
 
@@ -165,6 +180,15 @@ impl Worker {
     fn write_to(&mut self, file: &fs::File) -> std::io::Result<()> {
         let data = vec![self.dice.roll(256) as u8; 1 + self.dice.roll(9000) as usize];
         file.write_all_at(&data, self.dice.roll(400_000))
+    }
+
+    fn punch_hole(&mut self) -> std::io::Result<()> {
+        let Some(file) = &self.open else {
+            return Ok(());
+        };
+        let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        let (offset, length) = (self.dice.roll(300_000), 1 + self.dice.roll(50_000));
+        Ok(rustix::fs::fallocate(file, hole, offset, length)?)
     }
 
     fn truncate(&mut self, path: &Path) -> std::io::Result<()> {

@@ -185,14 +185,42 @@ fn a_file_with_a_replicated_name_is_replicated() {
     pair.attach(true);
     pair.primary().set_record(Epoch(1), false).unwrap();
     pair.sh("echo first >f1");
-    pair.wait_lost();
-    pair.follow();
     pair.sh("echo second >>f1");
     pair.stop_both();
     assert_eq!(
         fs::read(pair.theirs.path().join("row")).unwrap(),
         b"first\nsecond\n"
     );
+}
+
+#[test]
+fn regression_a_file_with_two_local_names_keeps_the_secondary() {
+    let Some(mut pair) = pair_in_sync("mkdir d1; echo old >f1; ln f1 d1/x", "true") else {
+        return;
+    };
+    pair.primary().set_record(Epoch(1), false).unwrap();
+    pair.sh("echo new >>f1; echo own >d1/y; ln d1/y d1/z; chmod 600 d1/z");
+    pair.stop_both();
+    assert_eq!(fs::read(pair.theirs.path().join("f1")).unwrap(), b"old\n");
+}
+
+#[test]
+fn regression_local_files_leave_the_times_of_directories_equal() {
+    const SAME_TIMES: &str = "find . -exec touch -d @1 {} +";
+    for change in [
+        "touch a/f1",
+        "rm b/f1",
+        "mv b/f1 a/",
+        "ln b/f1 a/f1",
+        "mv d1 old",
+    ] {
+        let fill = format!("mkdir a b d1; touch b/f1; {SAME_TIMES}");
+        let Some(pair) = pair_in_sync(&fill, &format!("touch d1/own; {SAME_TIMES}")) else {
+            return;
+        };
+        pair.sh(change);
+        assert_eq!(pair.verify().listed(), [], "{change}");
+    }
 }
 
 #[test]

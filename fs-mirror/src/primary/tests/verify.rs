@@ -12,7 +12,7 @@ fn mirrored(fill: &str) -> Option<Pair> {
 }
 
 impl Pair {
-    fn verify(&self) -> Verification {
+    pub(super) fn verify(&self) -> Verification {
         let found = Verification::default();
         self.primary()
             .verifier()
@@ -23,7 +23,7 @@ impl Pair {
     }
 
     /// The secondary's directory below its mount.
-    fn below_secondary(&self) -> String {
+    pub(super) fn below_secondary(&self) -> String {
         format!(
             "/proc/{}/fd/{}",
             std::process::id(),

@@ -3,7 +3,9 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 
-use rustix::fs::{AtFlags, FileType, RenameFlags, Stat, statat};
+use rustix::fs::{
+    AtFlags, FileType, RenameFlags, Stat, Timespec, Timestamps, UTIME_OMIT, fstat, futimens, statat,
+};
 use rustix::io::Errno;
 
 use super::{Level, Parent, is_local, is_shared, remove};
@@ -81,7 +83,7 @@ fn set_crossing_aside(
         };
         if is_local(tree, parent, &name)? {
             if !border.is_local_path(&target, is_directory(&stat)) {
-                remove(tree, parent, &name)?;
+                remove_unnoticed(tree, parent, &name)?;
             }
         } else if is_directory(&stat) {
             let below = Level::open(tree, parent, &name)?;
@@ -89,6 +91,27 @@ fn set_crossing_aside(
         }
     }
     Ok(())
+}
+
+/// Removes a name and keeps the time of its directory, which has not changed on the primary.
+fn remove_unnoticed(
+    tree: &ObjectTree,
+    directory: Parent<'_>,
+    name: &[u8],
+) -> Result<(), ApplyError> {
+    let before = fstat(directory.fd).map_err(during("stat"))?;
+    let removed = remove(tree, directory, name);
+    let times = Timestamps {
+        last_access: Timespec {
+            tv_sec: 0,
+            tv_nsec: UTIME_OMIT,
+        },
+        last_modification: Timespec {
+            tv_sec: before.st_mtime,
+            tv_nsec: before.st_mtime_nsec as _,
+        },
+    };
+    removed.and(futimens(directory.fd, &times).map_err(during("change times")))
 }
 
 /// Sets aside the local file with this name; false for a directory or a replicated file.

@@ -11,6 +11,7 @@ use rustix::io::Errno;
 use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::content::{stretch_end, write_behind};
+use crate::fs::descriptors::Descriptors;
 use crate::fs::room::Room;
 use crate::secondary::compare::{ListedEntry, ListingTarget, compare, local, remove_absent};
 use crate::secondary::session::object::{Object, OpenFiles};
@@ -176,7 +177,9 @@ impl Namespace {
             Change::SetAttributes { file, change } => {
                 tree.object(file)?.set(&tree.open_files, &change)
             }
-            Change::SetXattr { file, name, value } => tree.object(file)?.set_xattr(name, value),
+            Change::SetXattr { file, name, value } => {
+                with_room_of_readers(|| tree.object(file)?.set_xattr(name, value))
+            }
             Change::RemoveXattr { file, name } => tree.object(file)?.remove_xattr(name),
             Change::Write { file, .. }
             | Change::Allocate { file, .. }
@@ -185,6 +188,22 @@ impl Namespace {
             | Change::BlockDigest { file, .. } => Err(ApplyError::WrongKind(file)),
             Change::Barrier => Err(ApplyError::WrongKind(FileId::ROOT)),
         }
+    }
+}
+
+/// Takes a step that may be repeated. If the disk is full, it gets the room of removed files that the read-only mount still holds.
+pub(crate) fn with_room_of_readers<T>(
+    step: impl Fn() -> Result<T, ApplyError>,
+) -> Result<T, ApplyError> {
+    match step() {
+        Err(ApplyError::System {
+            errno: Errno::NOSPC | Errno::DQUOT,
+            ..
+        }) => {
+            Descriptors::of_process().close_those_of_readers();
+            step()
+        }
+        outcome => outcome,
     }
 }
 

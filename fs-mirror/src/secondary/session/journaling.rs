@@ -54,6 +54,8 @@ impl SessionState {
                 self.on_probe_in_order(copy, &probe);
                 return Ok(());
             }
+            // Only the receiving thread knows the tree, and it has taken this notice.
+            ToSecondary::Expect(_) => return Err(WireError::Unexpected(tag::NOTICE)),
         };
         // A probe must not take it, because the next checkpoint waits for the changes before the probe too.
         let applied = applied();
@@ -148,6 +150,6 @@ fn checkpoint(
     Ok(ToPrimary::Checkpointed { id, is_durable })
 }
 
-pub(super) fn of_journal(error: io::Error) -> ApplyError {
+pub(crate) fn of_journal(error: io::Error) -> ApplyError {
     during("keep the journal")(Errno::from_io_error(&error).unwrap_or(Errno::IO))
 }

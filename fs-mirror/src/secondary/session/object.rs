@@ -5,7 +5,10 @@
 //! open.
 
 use std::collections::VecDeque;
+use std::ffi::OsStr;
 use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -19,7 +22,7 @@ use rustix::io::Errno;
 use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::Keeper;
-use crate::copy::content;
+use crate::copy::content::{self, CAPABILITY};
 use crate::copy::{InodeKey, MovedIn, OWN_ATTRIBUTE};
 use crate::fs::descriptors::{HeldObject, ObjectPath};
 use crate::stream::change::{AttributeChange, Attributes, FileId, Time};
@@ -27,8 +30,7 @@ use crate::stream::change::{AttributeChange, Attributes, FileId, Time};
 /// Files that stay open for reading and writing.
 pub(crate) const OPEN_FILES_MAX: usize = 1024;
 
-/// The extended attribute with a program's capabilities, `capabilities(7)`; it has 24 bytes at the most so far.
-const CAPABILITY: &[u8] = b"security.capability";
+/// Capabilities have 24 bytes at the most so far.
 const CAPABILITY_BYTES_MAX: usize = 256;
 
 /// One object.
@@ -261,7 +263,13 @@ impl Object {
         self.keep_own_content()?;
         let content = self.content(open_files)?;
         let flags = FallocateFlags::from_bits_retain(mode);
-        rustix::fs::fallocate(&content, flags, offset, length).map_err(during("allocate space"))
+        match rustix::fs::fallocate(&content, flags, offset, length) {
+            Err(Errno::OPNOTSUPP) => {
+                content::imitate_allocation(&content, flags, offset..offset.saturating_add(length))
+            }
+            outcome => outcome,
+        }
+        .map_err(during("allocate space"))
     }
 
     pub(crate) fn sync(
@@ -363,12 +371,16 @@ impl Object {
             // A primary of the first release ships the attribute of its own copy, if a later release ran there before.
             return Ok(());
         }
-        rustix::fs::setxattr(
-            self.proc_path()?.as_c_str(),
-            name,
-            value,
-            XattrFlags::empty(),
-        )
+        let path = self.proc_path()?;
+        let set = || rustix::fs::setxattr(path.as_c_str(), name, value, XattrFlags::empty());
+        match set() {
+            // The file system may want room for the new value beside the old one, even if they are equal.
+            Err(Errno::NOSPC | Errno::DQUOT) => {
+                self.remove_xattr(name)?;
+                set()
+            }
+            outcome => outcome,
+        }
         .map_err(during("set extended attribute"))
     }
 
@@ -383,13 +395,13 @@ impl Object {
         }
     }
 
-    /// Removes every extended attribute whose name is not in `kept` (names, each followed by NUL).
-    pub(crate) fn prune_xattrs(&self, kept: &[u8]) -> Result<(), ApplyError> {
+    /// The names of the extended attributes, without the one that marks the copy.
+    pub(crate) fn xattr_names(&self) -> Result<Vec<Vec<u8>>, ApplyError> {
         let path = self.proc_path()?;
         let mut list = [0u8; 4096];
         let list = match rustix::fs::listxattr(path.as_c_str(), &mut list[..]) {
             Ok(length) => list[..length].to_vec(),
-            Err(Errno::OPNOTSUPP) => return Ok(()),
+            Err(Errno::OPNOTSUPP) => Vec::new(),
             Err(Errno::RANGE) => {
                 let mut whole = vec![0u8; 64 << 10];
                 let length = rustix::fs::listxattr(path.as_c_str(), &mut whole[..])
@@ -399,11 +411,16 @@ impl Object {
             }
             Err(errno) => return Err(during("list extended attributes")(errno)),
         };
+        let names = list.split(|byte| *byte == 0);
+        let names = names.filter(|name| !name.is_empty() && *name != OWN_ATTRIBUTE);
+        Ok(names.map(<[u8]>::to_vec).collect())
+    }
+
+    /// Removes every extended attribute whose name is not in `kept` (names, each followed by NUL).
+    pub(crate) fn prune_xattrs(&self, kept: &[u8]) -> Result<(), ApplyError> {
         let kept: Vec<&[u8]> = kept.split(|byte| *byte == 0).collect();
-        for name in list
-            .split(|byte| *byte == 0)
-            .filter(|name| !name.is_empty() && !kept.contains(name) && *name != OWN_ATTRIBUTE)
-        {
+        let names = self.xattr_names()?;
+        for name in names.iter().filter(|name| !kept.contains(&name.as_slice())) {
             match self.remove_xattr(name) {
                 // Labels that a security module of this server adds by itself are its own business.
                 Err(_) if name.starts_with(b"security.") => {}
@@ -411,6 +428,16 @@ impl Object {
             }
         }
         Ok(())
+    }
+
+    /// The whole path, for messages.
+    pub(crate) fn path(&self) -> Option<PathBuf> {
+        let path_of = |bytes: &[u8]| PathBuf::from(OsStr::from_bytes(bytes));
+        let known = rustix::fs::readlink(self.proc_path().ok()?.as_c_str(), Vec::new()).ok()?;
+        // The kernel may not know the name of a file that was opened by its handle.
+        Some(path_of(known.as_bytes()))
+            .filter(|path| path != Path::new("/"))
+            .or_else(|| Some(path_of(&self.held.former_path()?)))
     }
 
     /// A path that leads to the object itself, whatever happens to its names.

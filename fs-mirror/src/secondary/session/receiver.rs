@@ -10,16 +10,20 @@ use parking_lot::Mutex;
 use crate::Copy;
 use crate::Epoch;
 use crate::copy::apply_error::ApplyError;
-use crate::secondary::session::apply::{ChangeOrder, Files, Namespace};
+use crate::fs::names;
+use crate::secondary::compare::check_expected;
+use crate::secondary::session::apply::{ChangeOrder, Files, Namespace, with_room_of_readers};
 use crate::secondary::session::journaling::{Answering, of_journal};
 use crate::secondary::session::object::Object;
 use crate::secondary::session::pool::{Job, JobHandler, Owed, Pool};
-use crate::secondary::session::tree::ObjectTree;
-use crate::secondary::session::{EndCause, OnReceipt, PRIMARY_SILENCE_MAX, SessionOptions};
+use crate::secondary::session::tree::{NameInDirectory, ObjectTree};
+use crate::secondary::session::{
+    EndCause, OnReceipt, PRIMARY_SILENCE_MAX, SessionOptions, subject,
+};
 use crate::stream::IN_FLIGHT_BYTES_MAX;
-use crate::stream::change::Change;
+use crate::stream::change::{Change, FileId};
 use crate::stream::link::{LinkError, LinkHandle, LinkReceiver, LinkSender, Received, TICK};
-use crate::stream::notice::{self, ToSecondary};
+use crate::stream::notice::{self, Expected, ToSecondary};
 use crate::stream::outbox::Outbox;
 use crate::stream::wire::{self, FRAME_BYTES_MAX, Message, WireError};
 
@@ -45,8 +49,16 @@ pub(super) struct SessionState {
     pub(super) is_finishing: AtomicBool,
     /// A change could not be applied; `failure` says which.
     has_failed: AtomicBool,
-    failure: Mutex<Option<(u64, ApplyError)>>,
+    failure: Mutex<Option<Failure>>,
     is_over: Mutex<bool>,
+}
+
+/// See [`EndCause::NotApplied`].
+#[derive(Clone, Debug)]
+struct Failure {
+    seq: u64,
+    subject: Option<String>,
+    error: ApplyError,
 }
 
 impl SessionState {
@@ -76,12 +88,20 @@ impl SessionState {
 
     /// The first failure ends the session: nothing is applied after it.
     pub(super) fn fail(&self, seq: u64, error: ApplyError) {
+        self.fail_about(None, seq, error);
+    }
+
+    fn fail_about(&self, subject: Option<String>, seq: u64, error: ApplyError) {
         if let Some(errno) = error.of_disk() {
             self.files.copy.note_disk_failure(errno);
         }
         let mut failure = self.failure.lock();
         if failure.is_none() {
-            *failure = Some((seq, error));
+            *failure = Some(Failure {
+                seq,
+                subject,
+                error,
+            });
             self.has_failed.store(true, Ordering::Release);
             self.outbox.append(
                 0,
@@ -95,7 +115,10 @@ impl SessionState {
 
     /// Call it after a wait for the workers, because they skip their changes after a failure.
     fn check_applied(&self) -> Result<(), ApplyError> {
-        self.failure.lock().map_or(Ok(()), |(_, error)| Err(error))
+        let failure = self.failure.lock();
+        failure
+            .as_ref()
+            .map_or(Ok(()), |failure| Err(failure.error))
     }
 
     fn apply_to(
@@ -104,7 +127,7 @@ impl SessionState {
         owed: Owed,
         change: &Change<'_>,
     ) -> Result<(), ApplyError> {
-        if let Some(block) = self.files.apply(object, change)? {
+        if let Some(block) = with_room_of_readers(|| self.files.apply(object, change))? {
             self.outbox.append(0, &Message::NeedBlock(block));
         }
         self.on_applied(owed);
@@ -153,7 +176,7 @@ impl JobHandler for SessionState {
             self.outbox.kick();
         }
         if let Err(error) = self.apply_to(object, job.owed, &change) {
-            self.fail(job.owed.seq(), error);
+            self.fail_about(subject::of_object(object, &change), job.owed.seq(), error);
         }
     }
 
@@ -217,17 +240,39 @@ impl Receiver {
         };
         self.pool.wait_all();
         self.shared.outbox.kick();
-        let failure = *self.shared.failure.lock();
+        let failure = self.shared.failure.lock().clone();
         let cause = match failure {
-            Some((seq, error)) => {
+            Some(Failure {
+                seq,
+                subject,
+                error,
+            }) => {
+                if error.is_unexplained() {
+                    self.give_up_journal();
+                }
                 self.linger();
-                EndCause::NotApplied { seq, error }
+                EndCause::NotApplied {
+                    seq,
+                    subject,
+                    error,
+                }
             }
             None => cause,
         };
         self.shared.link.close();
         self.shared.set_over();
         cause
+    }
+
+    /// A reintegration from the journals would mend the marked parts of a damaged copy, and call it equal.
+    fn give_up_journal(&self) {
+        if let Err(error) = self
+            .copy
+            .journal
+            .give_up("this copy could not take a change")
+        {
+            tracing::warn!(module = self.copy.module(), %error, "could not remove the journal");
+        }
     }
 
     fn receive(&mut self) -> Result<Infallible, EndCause> {
@@ -324,7 +369,8 @@ impl Receiver {
                         return Ok(());
                     }
                     Err(error) => {
-                        self.shared.fail(seq, error);
+                        let subject = subject::of_change(&self.namespace.tree, &change);
+                        self.shared.fail_about(subject, seq, error);
                         return Err(EndCause::Finished);
                     }
                 }
@@ -339,14 +385,16 @@ impl Receiver {
                 self.shared.outbox.kick();
             }
             Message::Received { bytes } => self.shared.link.confirm(bytes),
-            Message::Notice(bytes) => {
-                let notice = notice::decode(bytes)?;
-                if matches!(notice, ToSecondary::ProbeInOrder(_)) {
-                    self.pool.wait_all_changed();
+            Message::Notice(bytes) => match notice::decode(bytes)? {
+                ToSecondary::Expect(expected) => self.on_expected(&expected)?,
+                notice => {
+                    if matches!(notice, ToSecondary::ProbeInOrder(_)) {
+                        self.pool.wait_all_changed();
+                    }
+                    let applied = || std::mem::replace(&mut self.since_notice, mpsc::channel()).1;
+                    self.shared.on_notice(&self.copy, notice, applied)?;
                 }
-                let applied = || std::mem::replace(&mut self.since_notice, mpsc::channel()).1;
-                self.shared.on_notice(&self.copy, notice, applied)?;
-            }
+            },
             other @ (Message::Hello(_)
             | Message::HelloReply(_)
             | Message::Pong
@@ -359,6 +407,20 @@ impl Receiver {
             self.flush();
         }
         Ok(())
+    }
+
+    /// Refuses the change that follows, unless this copy has what that change relies on.
+    fn on_expected(&self, expected: &Expected) -> Result<(), EndCause> {
+        let place = NameInDirectory {
+            parent: FileId(expected.parent),
+            name: names::check(&expected.name).map_err(|_| WireError::Name)?,
+        };
+        let tree = &self.namespace.tree;
+        check_expected(tree, place, expected).map_err(|error| {
+            let subject = subject::of_name(tree, place);
+            self.shared.fail_about(subject, self.last_seq + 1, error);
+            EndCause::Finished
+        })
     }
 
     fn flush(&mut self) {
@@ -436,7 +498,7 @@ fn apply(
             pool.wait_changed(source.id);
             pool.wait_changed(target.id);
             shared.check_applied()?;
-            shared.files.copy(source, target, change)?;
+            with_room_of_readers(|| shared.files.copy(source, target, change))?;
             shared.on_applied(placed.owed);
         }
         ChangeOrder::Everything(root) => {

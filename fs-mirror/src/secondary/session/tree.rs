@@ -17,6 +17,7 @@ use crate::copy::{Border, InodeKey};
 use crate::fs::covered::open_covered;
 use crate::fs::descriptors::{Descriptors, Volume};
 use crate::fs::unnamed::open_unnamed;
+use crate::secondary::session::apply::with_room_of_readers;
 use crate::secondary::session::object::{Object, OpenFiles};
 use crate::stream::change::{Attributes, FileId, Kind};
 
@@ -198,12 +199,8 @@ impl ObjectTree {
     ) -> Result<(Arc<Object>, Stat), ApplyError> {
         let directory = self.directory(place.parent)?.fd()?;
         // Set-id bits only once the owner is right.
-        make_node(
-            &directory,
-            place.name,
-            kind,
-            Mode::from_raw_mode(mode & 0o777),
-        )?;
+        let mode = Mode::from_raw_mode(mode & 0o777);
+        with_room_of_readers(|| make_node(&directory, place.name, kind, mode))?;
         let (fd, stat) = self
             .look_up(place)?
             .ok_or(during("look up name")(Errno::NOENT))?;
@@ -229,11 +226,11 @@ impl ObjectTree {
         attributes: &Attributes,
     ) -> Result<(), ApplyError> {
         let directory = self.directory(parent)?.fd()?;
-        let made = self
-            .volume
-            .descriptors()
-            .with_room(|| open_unnamed(&directory, Mode::empty()));
-        let fd = made.map_err(during("create a file without a name"))?;
+        let fd = with_room_of_readers(|| {
+            let descriptors = self.volume.descriptors();
+            let made = descriptors.with_room(|| open_unnamed(&directory, Mode::empty()));
+            made.map_err(during("create a file without a name"))
+        })?;
         let stat = rustix::fs::fstat(&fd).map_err(during("stat"))?;
         let object = self.insert(self.new_object(file, fd, &stat))?;
         // The file of the primary may have inherited the ACL of another directory.
@@ -244,14 +241,11 @@ impl ObjectTree {
     pub(crate) fn link(&self, file: FileId, place: NameInDirectory<'_>) -> Result<(), ApplyError> {
         let path = self.object(file)?.proc_path()?;
         let directory = self.directory(place.parent)?.fd()?;
-        rustix::fs::linkat(
-            CWD,
-            path.as_c_str(),
-            &*directory,
-            place.name,
-            AtFlags::SYMLINK_FOLLOW,
-        )
-        .map_err(during("link"))
+        with_room_of_readers(|| {
+            let follow = AtFlags::SYMLINK_FOLLOW;
+            rustix::fs::linkat(CWD, path.as_c_str(), &*directory, place.name, follow)
+                .map_err(during("link"))
+        })
     }
 
     pub(crate) fn unlink(&self, place: NameInDirectory<'_>) -> Result<(), ApplyError> {

@@ -186,7 +186,7 @@ fn a_change_that_was_acknowledged_and_cannot_be_applied_is_told() {
     eventually("the primary is told", || replicator.session() == 0);
     assert_eq!(replicator.stats().frames_in_flight, 0, "acknowledged first");
     session.finish();
-    let EndCause::NotApplied { seq: 3, error } = ended.try_recv().unwrap() else {
+    let EndCause::NotApplied { seq: 3, error, .. } = ended.try_recv().unwrap() else {
         panic!("another end");
     };
     assert_eq!(error.errno(), Errno::NOENT.raw_os_error());

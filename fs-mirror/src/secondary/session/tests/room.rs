@@ -54,7 +54,35 @@ fn regression_reserved_space_leaves_room_for_the_log() {
         .ship(session, &allocate(FallocateFlags::empty()));
     mirror.replicator.flush();
     match mirror.ended.recv_timeout(PATIENCE).unwrap() {
-        EndCause::NotApplied { seq: 3, error } => assert_eq!(error.errno(), libc::ENOSPC),
+        EndCause::NotApplied { seq: 3, error, .. } => assert_eq!(error.errno(), libc::ENOSPC),
         other => panic!("{other}"),
     }
+}
+
+#[test]
+fn what_the_disk_cannot_store_is_named() {
+    let Some(disk) = SmallDisk::ext4() else {
+        return;
+    };
+    let (source, copy) = (tempfile::tempdir().unwrap(), disk.copy());
+    let path = copy.path().join("picture");
+    std::fs::write(&path, "").unwrap();
+    let mirror = Mirror::over(source, copy);
+    let (parent, name, file) = (FileId::ROOT, b"picture", FileId(2));
+    let attribute = Change::SetXattr {
+        file,
+        name: b"user.stream",
+        value: &[7; 8000],
+    };
+    for change in [Change::Bind { parent, name, file }, attribute] {
+        mirror.replicator.ship(mirror.replicator.session(), &change);
+    }
+    mirror.replicator.flush();
+    let EndCause::NotApplied { subject, error, .. } = mirror.ended.recv_timeout(PATIENCE).unwrap()
+    else {
+        panic!("another end");
+    };
+    assert!(error.is_limit_of_disk(), "{error}");
+    let expected = format!("the attribute \"user.stream\" of {path:?}, which has 8000 bytes");
+    assert_eq!(subject, Some(expected));
 }
