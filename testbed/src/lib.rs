@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod console;
 pub mod demo;
 pub mod exploration;
+pub mod file_operations;
 pub mod fuzz;
 pub mod guest;
 pub mod lab;

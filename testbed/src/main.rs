@@ -9,8 +9,8 @@ use testbed::planted::table::PlantedOptions;
 use testbed::scenario::command_line::ScenarioCommand;
 use testbed::simulation::command_line::SimulateOptions;
 use testbed::{
-    bench, chaos, console, demo, exploration, fuzz, guest, lab, ledger, matrix, planted, posix,
-    power_cuts, scenario, simulation,
+    bench, chaos, console, demo, exploration, file_operations, fuzz, guest, lab, ledger, matrix,
+    planted, posix, power_cuts, scenario, simulation,
 };
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -52,6 +52,8 @@ enum Action {
     Posix(posix::Options),
     /// Unsynced data dropped at random points, a reintegration and an audit after each
     PowerCuts(power_cuts::Options),
+    /// Random file operations across switchovers, takeovers and returns, a verification after each
+    FileOperations(file_operations::Options),
     /// The main job, narrated: a database that survives its primary
     Demo(demo::Options),
     /// The figures, as ratios against baselines measured in the same run
@@ -62,6 +64,8 @@ enum Action {
     Hold { plan: String },
     #[command(name = "__change-tree", hide = true)]
     ChangeTree(power_cuts::load::Options),
+    #[command(name = "__operate-files", hide = true)]
+    OperateFiles(file_operations::writer::Options),
     #[command(name = "__init", hide = true)]
     Init,
     #[command(name = "__enter", hide = true)]
@@ -112,6 +116,8 @@ fn run(action: Action) -> anyhow::Result<ExitCode> {
         Action::Posix(options) => posix::run(&options),
         Action::PowerCuts(options) => power_cuts::run(&options),
         Action::ChangeTree(options) => power_cuts::load::run(&options),
+        Action::FileOperations(options) => file_operations::run(&options),
+        Action::OperateFiles(options) => file_operations::writer::run(&options),
         Action::Demo(options) => demo::run(&options),
         Action::Bench(options) => bench::run(&options),
         Action::Ledger(options) => ledger::run(&options),

@@ -1,7 +1,7 @@
-//! Short parts of the long runs: the day's slice of the matrix of cuts, and a few faults of chaos.
+//! Short parts of the long runs: the day's slice of the matrix of cuts, a few faults of chaos, power cuts and file operations.
 
 use testbed::cluster::package::Acknowledgement;
-use testbed::{chaos, matrix};
+use testbed::{chaos, file_operations, matrix};
 
 fn is_skipped() -> bool {
     let missing = testbed::cluster::missing();
@@ -67,6 +67,21 @@ fn power_cuts_of_each_kind() {
     assert!(status.success(), "{said}");
     let (_, said) = run(&["--lose-marks"]);
     assert!(said.contains("the copies differ"), "{said}");
+}
+
+/// Goal: copies that are in sync are equal. Method: one round of random file operations for each kind of event.
+#[test]
+fn file_operations_across_each_event() {
+    if is_skipped() {
+        return;
+    }
+    let options = file_operations::Options {
+        minutes: 5,
+        rounds: Some(6),
+        seed: Some(1),
+        ack: Acknowledgement::Disk,
+    };
+    file_operations::perform(&options).unwrap();
 }
 
 /// A seed whose first two faults are quick ones: a daemon killed, a power cut.
