@@ -8,6 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use consensus::state::{FarmRecord, ServerId};
 use module::{Configuration, Probe, Protocol};
 
+/// Looks in a row, a second or more apart, in which a server must fail. Meanwhile the others probe it again, so one lost probe, or an
+/// application that opens its port late, moves no clients.
+const FAILED_LOOKS_MIN: u32 = 5;
+
 /// How a server answers on the worst of the ports.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Answer {
@@ -26,9 +30,18 @@ pub struct Reach {
     pub found: BTreeMap<ServerId, Answer>,
     /// Its answers to the probes of the others.
     pub given: Vec<Answer>,
+    failed_looks: u32,
 }
 
 impl Reach {
+    /// Counts a look at what the others have found of `me`.
+    pub fn on_looked(&mut self, me: ServerId) {
+        self.failed_looks = match self.is_unreached(me) {
+            true => self.failed_looks.saturating_add(1),
+            false => 0,
+        };
+    }
+
     /// The other servers that pass the probe of `me`.
     pub fn passing(&self, me: ServerId) -> impl Iterator<Item = ServerId> {
         let best = self.found.get(&me).copied();
@@ -54,7 +67,7 @@ impl Reach {
             *power == 0 || heirs.iter().any(|heir| heir.powers.get(group) > Some(&0))
         };
         let own = farm.servers.get(&me);
-        self.is_unreached(me)
+        self.failed_looks >= FAILED_LOOKS_MIN
             && own.is_some_and(|own| own.share.powers.iter().enumerate().all(has_heir))
     }
 }
@@ -83,10 +96,15 @@ mod tests {
 
     /// `found` begins with the answer of the first server to itself.
     fn is_blocked(farm: &FarmRecord, found: [Answer; 3], given: &[Answer]) -> bool {
-        let reach = Reach {
+        let mut reach = Reach {
             found: SERVERS.into_iter().zip(found).collect(),
             given: given.to_vec(),
+            failed_looks: 0,
         };
+        for _ in 0..FAILED_LOOKS_MIN {
+            assert!(!reach.is_blocked(farm, SERVERS[0]), "blocked too early");
+            reach.on_looked(SERVERS[0]);
+        }
         reach.is_blocked(farm, SERVERS[0])
     }
 

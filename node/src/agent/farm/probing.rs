@@ -1,6 +1,6 @@
 //! Probes the ports of a farm on its servers, and learns what the others have found of this one (`core/farm_reach.rs`).
 //!
-//! A finding is the resource `port.SERVER`, because every release tells its resources to the other servers.
+//! A finding is the resource `port.SERVER_PORT`, because every release tells its resources to the other servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -26,7 +26,7 @@ use crate::shell::blocking::blocking;
 const CLASS: &str = "port";
 /// Pause between two looks at the record, and two questions to the others.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The pause between two probes doubles from `LOOK_EVERY` to this while nothing changes.
+/// The pause between two probes doubles from `LOOK_EVERY` to this while every server accepts.
 const PROBE_EVERY_MAX: Duration = Duration::from_secs(10);
 /// The kernel repeats a lost SYN after one second.
 const ANSWER_WAIT: Duration = Duration::from_millis(1500);
@@ -103,8 +103,8 @@ impl Prober {
             let running = self.running();
             if running != probed || Instant::now() >= probe_at {
                 let found = self.probe(&running).await;
-                let is_same = running == probed && found == reach.found;
-                pause = if is_same {
+                let is_well = running == probed && found.values().all(|is| *is == Answer::Accepts);
+                pause = if is_well {
                     (pause * 2).min(PROBE_EVERY_MAX)
                 } else {
                     LOOK_EVERY
@@ -112,6 +112,7 @@ impl Prober {
                 (reach.found, probed, probe_at) = (found, running, Instant::now() + pause);
             }
             self.listen(&mut reach).await;
+            reach.on_looked(self.member.id());
             tell.send_replace(reach.clone());
             sleep(LOOK_EVERY).await;
         }
@@ -145,43 +146,56 @@ impl Prober {
         let places: Vec<_> = places.filter(|(_, ip)| is_of_clients(ip)).collect();
         let places = blocking(move || on_link(interface, places)).await;
         let places: BTreeMap<ServerId, IpAddr> = places.into_iter().flatten().collect();
-        let worst = places.into_iter().map(|(server, ip)| async move {
-            let ports = self
-                .ports
-                .iter()
-                .map(|port| answer_of(SocketAddr::new(ip, *port)));
-            Some((server, join_all(ports).await.into_iter().flatten().min()?))
+        let probes = places.iter().flat_map(|(server, ip)| {
+            self.ports.iter().map(move |port| async move {
+                Some((*server, answer_of(SocketAddr::new(*ip, *port)).await?))
+            })
         });
-        let found: Vec<_> = join_all(worst).await.into_iter().flatten().collect();
-        let shown = found.iter().filter_map(|(server, (answer, at))| {
-            let (_, value, words) = SHOWN.iter().find(|(each, ..)| each == answer)?;
-            Some((state.name_of(*server), *value, format!("{at} {words}")))
-        });
-        self.resources.show_class(CLASS, &shown.collect::<Vec<_>>());
-        found
+        let (mut worst, mut shown) = (BTreeMap::new(), Vec::new());
+        for (server, (answer, at)) in join_all(probes.collect::<Vec<_>>())
+            .await
             .into_iter()
-            .map(|(server, (answer, _))| (server, answer))
-            .collect()
+            .flatten()
+        {
+            let known = worst.entry(server).or_insert(answer);
+            *known = answer.min(*known);
+            let id = resource_id(&state.name_of(server), at.port());
+            let how = SHOWN.iter().find(|(each, ..)| *each == answer);
+            shown.extend(how.map(|(_, value, words)| (id, *value, format!("{at} {words}"))));
+        }
+        self.resources.show_class(CLASS, &shown);
+        worst
     }
 
     /// Asks the servers that pass the probe what they have found of this one, until one has got through.
     async fn listen(&self, reach: &mut Reach) {
         let me = self.member.id();
-        let own = ResourceName {
+        let name = self.member.name();
+        // A server with another configuration may probe further ports.
+        let own = self.ports.iter().map(|port| ResourceName {
             class: CLASS.to_owned(),
-            id: self.member.name().to_string(),
-        };
+            id: resource_id(name.as_str(), *port),
+        });
+        let own: Vec<ResourceName> = own.collect();
         reach.given.clear();
         for server in reach.passing(me).collect::<Vec<_>>() {
             let word = (self.ask)(Arc::clone(&self.member), self.module.clone(), server).await;
-            let said = word.and_then(|word| word.states.get(&own).copied());
-            let given = SHOWN.iter().find(|(_, value, _)| Some(*value) == said);
-            reach.given.extend(given.map(|(answer, ..)| *answer));
+            let answers = own.iter().filter_map(|port| {
+                let said = word.as_ref()?.states.get(port)?;
+                let (answer, ..) = SHOWN.iter().find(|(_, value, _)| value == said)?;
+                Some(*answer)
+            });
+            let given = answers.min();
+            reach.given.extend(given);
             if given.is_some() && !reach.is_unreached(me) {
                 return;
             }
         }
     }
+}
+
+fn resource_id(server: &str, port: u16) -> String {
+    format!("{server}_{port}")
 }
 
 /// Connects, and closes the connection at once. `None`: this server could not try.
