@@ -1,6 +1,6 @@
 //! The daemon: idle until it belongs to a cluster, then a member with one agent per module.
 
-mod clones;
+pub(crate) mod clones;
 mod leftovers;
 mod own_record;
 mod participation;

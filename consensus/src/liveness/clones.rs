@@ -94,7 +94,9 @@ impl CloneCheck {
                 newer_heartbeats: 0,
                 said_at: now,
             });
-            doubt.newer_heartbeats += u32::from(sighting.newest > doubt.newest);
+            // A member that applies old starts names ever newer runs, without a heartbeat.
+            let is_heartbeat = sighting.newest.at > BootTime::default();
+            doubt.newer_heartbeats += u32::from(is_heartbeat && sighting.newest > doubt.newest);
             doubt.newest = sighting.newest;
             doubt.said_at = now;
             if doubt.newer_heartbeats >= NEWER_HEARTBEATS_MIN {

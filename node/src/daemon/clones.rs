@@ -15,6 +15,7 @@ use crate::recall::Recalled;
 
 /// The file in the state directory that says where the last run took part.
 const LAST_RUN: &str = "last-run";
+const IS_CLONE: &str = "this machine is a clone or a restored snapshot of a member that runs";
 
 /// The check of a daemon that has started and takes no part yet.
 pub(super) struct CloneGuard {
@@ -47,9 +48,12 @@ impl CloneGuard {
         };
         let name = member.name();
         let own = member.dialer.own();
-        let has_address = own.iter().chain(&recalled.found_at).any(|at| is_here(*at));
-        // The original may be the only member that runs.
-        if !has_address && member.dialer.channel(member.id(), &own).await.is_ok() {
+        let has_address = || own.iter().chain(&recalled.found_at).any(|at| is_here(*at));
+        // The original may be the only member that runs. If an address has come meanwhile, this daemon may have answered itself.
+        if !has_address()
+            && member.dialer.channel(member.id(), &own).await.is_ok()
+            && !has_address()
+        {
             return Err(is_clone(&format!(
                 "another machine answers as {name} at its address"
             )));
@@ -61,18 +65,22 @@ impl CloneGuard {
             ))),
             CloneVerdict::Unsure => Ok(Some("no other daemon of this member can hold a lease")),
             // The original may be off, with newer files. If nobody answers, it is rather a cable to a dead server that has no link.
-            CloneVerdict::NoOtherRun if !has_address && !recalled.answered.is_empty() => Ok(Some(
-                "this machine has an address of this member: see `skcli cluster state`",
-            )),
+            CloneVerdict::NoOtherRun if !has_address() && !recalled.answered.is_empty() => Ok(
+                Some("this machine has an address of this member: see `skcli cluster state`"),
+            ),
             CloneVerdict::NoOtherRun => Ok(None),
         }
     }
 }
 
 fn is_clone(evidence: &str) -> String {
-    format!(
-        "this machine is a clone or a restored snapshot of a member that runs: {evidence}. While that one lives, this machine can join only under another name, without --replaces"
-    )
+    format!("{IS_CLONE}: {evidence}")
+}
+
+/// The commands for a machine that takes no part for this reason, if it is a clone. It must not replace its original.
+pub(crate) fn way_out_of_clone(why: &str) -> Option<&'static str> {
+    let commands = "skcli cluster leave --alone    then    skcli cluster join ADDRESS TOKEN --server ANOTHER-NAME ...";
+    why.starts_with(IS_CLONE).then_some(commands)
 }
 
 /// Returns the reason once the log or a voter shows that another machine has taken the place of this run.

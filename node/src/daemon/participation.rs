@@ -11,7 +11,7 @@ use std::time::Duration;
 use consensus::OpenError;
 use consensus::state::{ClusterState, Incarnation, MemberKind, ServerId};
 
-use super::clones::{CloneGuard, note_run, superseded};
+use super::clones::{CloneGuard, note_run, superseded, way_out_of_clone};
 use super::{Daemon, StartError};
 use crate::agent::open_addition::replace_durably;
 use crate::member::Member;
@@ -212,6 +212,10 @@ impl Parting {
             Parting::Wanted { .. } => tracing::info!(
                 why,
                 "this server leaves its cluster, as was asked here, and ends what it served"
+            ),
+            Parting::Unwanted { .. } if way_out_of_clone(&why).is_some() => tracing::warn!(
+                why,
+                "this machine takes part in nothing; type `skcli cluster leave --alone` here"
             ),
             Parting::Unwanted { .. } => tracing::warn!(
                 why,

@@ -8,6 +8,7 @@ use consensus::{ProposeError, ReadError};
 
 use super::refusal::{NO_MAJORITY, REJOIN, Refusal, not_proposed, not_read};
 use crate::daemon::Daemon;
+use crate::daemon::clones::way_out_of_clone;
 use crate::member::Member;
 
 /// How long a change looks for a leader before it is refused.
@@ -24,7 +25,7 @@ pub(super) fn require_member(daemon: &Daemon, what: &str) -> Result<Arc<Member>,
     if let Some(why) = daemon.unfit() {
         return Err(
             Refusal::not_now(what, format!("this server takes part in nothing: {why}"))
-                .next(REJOIN),
+                .next(way_out_of_clone(&why).unwrap_or(REJOIN)),
         );
     }
     daemon.member().ok_or_else(|| {

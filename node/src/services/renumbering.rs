@@ -35,6 +35,11 @@ pub(super) async fn set(
     let state = member.state();
     let expected = member_named(&state, what, &request.member).ok();
     let may_be_member = expected.is_some() || state.members.is_empty();
+    // A member that has kept one of its addresses records no others by itself.
+    let recorded = expected.and_then(|id| state.members.get(&id));
+    if recorded.is_some_and(|record| record.addresses.iter().any(|at| addresses.contains(at))) {
+        return Ok(None);
+    }
     // With a quorum the other member still has to learn where this one is, because it may know none of the new addresses.
     if !may_be_member || !meet(member, expected, addresses, !request.dry_run).await || has_quorum {
         return Ok(None);

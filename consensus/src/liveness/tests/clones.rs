@@ -93,6 +93,19 @@ fn a_lost_answer_lets_no_clone_in_and_a_lost_member_bars_no_start() {
 }
 
 #[test]
+fn a_member_that_applies_old_starts_hears_no_clone() {
+    let mut check = CloneCheck::new(Timing::default(), None);
+    for old in 1..10 {
+        let sighting = Sighting {
+            newest: at(old, 0),
+            may_live: true,
+        };
+        let verdict = check.on_answers(&BTreeMap::from([(W3, sighting)]), ms(old * 200));
+        assert_eq!(verdict, CloneVerdict::Unsure);
+    }
+}
+
+#[test]
 fn a_run_is_superseded_by_a_committed_start_and_by_a_twin_that_is_ahead() {
     let (mut script, mut watcher) = (trio(), witness());
     hear(&mut watcher, 1, 9000);
