@@ -19,6 +19,11 @@ impl CoverGroup {
         covers.collect::<Result<_, _>>().map(CoverGroup)
     }
 
+    /// True when a mirror is still mounted over one of them, which then cannot come off.
+    pub fn is_below_mirror(&self) -> bool {
+        self.0.iter().any(Cover::is_below_mirror)
+    }
+
     /// True when every path leads to its cover. To be called while no mirror is mounted.
     pub fn is_in_place(&self) -> bool {
         self.0.iter().all(Cover::is_in_place)

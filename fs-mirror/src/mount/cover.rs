@@ -41,6 +41,10 @@ impl Cover {
         })
     }
 
+    pub(crate) fn is_below_mirror(&self) -> bool {
+        mount_table::connection_of(&self.directory).is_some_and(|top| top != self.connection)
+    }
+
     /// True when the path leads to this cover, so that nothing is mounted over it.
     pub(crate) fn is_in_place(&self) -> bool {
         watch::leads_to(&self.directory, self.connection)

@@ -32,6 +32,18 @@ impl Cover {
         Ok(self.mounts.is_some())
     }
 
+    /// Uncovers the directories. While a fenced mirror is still coming off one of them, the cover stays for the next call.
+    pub(super) async fn take_off(&mut self) {
+        let Some(mounts) = self.mounts.take() else {
+            return;
+        };
+        match blocking(move || Some(mounts).filter(CoverGroup::is_below_mirror)).await {
+            Ok(left) => self.mounts = left,
+            Err(error) => tracing::error!(%error, "could not uncover the directories"),
+        }
+        self.was_open = true;
+    }
+
     /// False when a switchover must compare the copies, because anybody could write to this one, and may have left no trace.
     pub(super) fn has_held(&self) -> bool {
         !self.was_open
@@ -51,12 +63,8 @@ impl Agent {
             || wanted != Some(Wanted::Started)
             || view.asked.is_leaving
             || self.installed.application.state() == ScriptState::Stop;
-        if is_stopped
-            && matches!(self.local, Local::Nothing)
-            && let Some(mounts) = self.cover.mounts.take()
-            && let Err(error) = blocking(move || drop(mounts)).await
-        {
-            tracing::error!(module = %self.module, %error, "could not uncover the directories");
+        if is_stopped && matches!(self.local, Local::Nothing) {
+            self.cover.take_off().await;
         }
     }
 }

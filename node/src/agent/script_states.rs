@@ -81,6 +81,10 @@ impl Agent {
             Local::Following(_) => application.revive_helpers(),
             Local::Nothing if are_needed => {
                 self.was_covered = false;
+                // `prestart` is promised a directory that it can write to.
+                if application.must_revive_helpers() {
+                    self.cover.take_off().await;
+                }
                 application.release_helpers();
                 application.revive_helpers()
             }

@@ -62,11 +62,14 @@ impl Application {
         self.runner.release_helpers();
     }
 
+    /// True when the helpers were killed, and `prestart` has not run since.
+    pub(in crate::agent) fn must_revive_helpers(&self) -> bool {
+        *self.runner.helpers.lock() == Helpers::Lost
+    }
+
     /// Runs `prestart` beside the agent if the helpers were killed and no other script runs; true when it has begun.
     pub(in crate::agent) fn revive_helpers(&mut self) -> bool {
-        let is_due = *self.runner.helpers.lock() == Helpers::Lost
-            && !self.is_busy()
-            && !self.is_changing_beside();
+        let is_due = self.must_revive_helpers() && !self.is_busy() && !self.is_changing_beside();
         if is_due {
             let runner = self.runner.clone();
             self.beside = Some(tokio::spawn(async move { runner.prestart().await }));
