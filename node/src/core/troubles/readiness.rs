@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use api::console::v1::{Acceptance, Acceptances, Sentence, Trouble};
 use api::peer::v1::{CopySurvey, ModuleSurvey, Owner};
-use consensus::state::{ClusterState, ModuleName, Outline, ServerId};
+use consensus::state::{ClusterState, MemberKind, ModuleName, Outline, ServerId};
 use prost::Message as _;
 
 use super::{Finding, Findings, Sight, Sign, sentence};
@@ -33,7 +33,15 @@ pub(super) fn judge(sight: &Sight<'_>, is_check: bool, found: &mut Findings) {
         findings.extend(of_module(sight, &record, is_check));
     }
     let accepted = acceptances(sight.state);
+    let is_mixed = sight.state.members.values().any(|member| {
+        let reported = sight.live(member.id);
+        member.kind == MemberKind::Server && reported.is_some_and(|it| it.clock_ahead_ms.is_none())
+    });
     for finding in &mut findings {
+        // The console of an earlier release would tell each open finding as over, again and again.
+        if is_mixed {
+            finding.delay_ms = u64::MAX;
+        }
         let trouble = &mut finding.trouble;
         let same = acceptance_of(sight.state, trouble);
         trouble.accept_command = format!("skcli cluster accept {} --reason TEXT", trouble.id);
@@ -55,12 +63,16 @@ pub fn acceptances(state: &ClusterState) -> Vec<Acceptance> {
     decoded.unwrap_or_default().all
 }
 
-/// What an acceptance of `trouble` covers: not further names, and not another module of the same name.
+/// What an acceptance of `trouble` covers: not further names, another cause or ten times the seconds, and not another module of the same name.
 pub fn acceptance_of(state: &ClusterState, trouble: &Trouble) -> Acceptance {
     let module = trouble.module.parse::<ModuleName>().ok();
     let names = trouble.what.as_ref().and_then(|what| {
         let fields = &what.fields;
-        fields.get("names").or(fields.get("until_unix_ms")).cloned()
+        let named = ["names", "until_unix_ms", "detail"].map(|key| fields.get(key).cloned());
+        let magnitude = fields
+            .get("seconds")
+            .map(|seconds| seconds.len().to_string());
+        named.into_iter().flatten().next().or(magnitude)
     });
     Acceptance {
         id: trouble.id.clone(),
@@ -283,11 +295,12 @@ fn file_systems_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) 
     Some(finding(module, what, &next))
 }
 
-/// A disk that is a little smaller is no finding, nor is one that has room for as much data again and half the free room of the other.
+/// A disk that is a little smaller or nearly empty is no finding, nor is one that has room for as much data again and half the free room of the other.
 fn disk_smaller(module: &str, smaller: Surveyed<'_>, larger: Surveyed<'_>) -> Option<Finding> {
     let is_outgrown = |(small, large): &(&CopySurvey, &CopySurvey)| {
         let data = small.content_bytes.max(large.content_bytes);
-        let fills_first = small.free_bytes < large.free_bytes
+        let fills_first = data >= small.size_bytes / 10
+            && small.free_bytes < large.free_bytes
             && small.free_bytes < data.max(large.free_bytes / 2);
         small.size_bytes < large.size_bytes / 10 * 9 && (fills_first || data > small.size_bytes)
     };

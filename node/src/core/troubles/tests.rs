@@ -36,6 +36,7 @@ impl Scene {
     fn well() -> Scene {
         let live = Arc::new(Reported {
             is_live: true,
+            clock_ahead_ms: Some(0),
             ..Reported::default()
         });
         let mut scene = Scene {

@@ -141,6 +141,10 @@ fn harmless_differences_are_no_finding() {
             WELL,
         ),
         (
+            |scene| disks(scene, [("xfs", 100, 99, 1), ("xfs", 250, 249, 1)]),
+            WELL,
+        ),
+        (
             |scene| disks(scene, [("xfs", 80, 79, 1), ("xfs", 100, 99, 1)]),
             WELL,
         ),
@@ -224,6 +228,16 @@ fn an_accepted_finding_stays_visible_and_counts_again_when_it_grows() {
         scene.look(0),
         "at_risk: s2 lacks what db needs: nginx, smbd | at_risk | program_missing:db:s2!"
     );
+}
+
+#[test]
+fn a_finding_causes_no_message_while_a_server_runs_an_earlier_release() {
+    let mut scene = Scene::well();
+    survey(&mut scene, S1).missing = vec!["smbd".to_owned()];
+    scene.of(S2).clock_ahead_ms = None;
+    assert!(scene.look(0).ends_with("| at_risk | program_missing:db:s1"));
+    scene.of(S2).clock_ahead_ms = Some(0);
+    assert!(scene.look(0).ends_with("| program_missing:db:s1!"));
 }
 
 #[test]

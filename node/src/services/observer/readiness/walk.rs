@@ -21,8 +21,8 @@ pub(super) struct Content {
 
 #[derive(Default)]
 pub(super) struct Walk {
-    /// For each level, how many entries of its directory are done. Empty between two passes.
-    position: Vec<usize>,
+    /// For each level, the offset of the first entry of its directory that is not done. Empty between two passes.
+    position: Vec<i64>,
     this_pass: Content,
     last_pass: Content,
 }
@@ -65,7 +65,10 @@ impl Walk {
         if self.position.len() == depth {
             self.position.push(0);
         }
-        directory.by_ref().take(self.position[depth]).for_each(drop);
+        if directory.seek(self.position[depth]).is_err() {
+            self.position.truncate(depth);
+            return true;
+        }
         while let (Some(Ok(entry)), Ok(here)) = (directory.read(), directory.fd()) {
             let name = entry.file_name();
             let found = statat(here, name, AtFlags::SYMLINK_NOFOLLOW).ok();
@@ -81,7 +84,7 @@ impl Walk {
                 }
             }
             self.position.truncate(depth + 1);
-            self.position[depth] += 1;
+            self.position[depth] = entry.offset();
             if Instant::now() >= until {
                 return false;
             }
