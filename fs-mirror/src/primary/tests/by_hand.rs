@@ -214,7 +214,7 @@ fn regression_a_takeover_does_not_look_for_changes_by_hand() {
 /// mounts, also when the application hides the time of that change.
 #[test]
 fn regression_a_change_during_a_switchover_ends_the_session() {
-    for (on_primary, is_hidden) in [(true, false), (true, true), (false, false)] {
+    for (on_primary, is_hidden) in [(true, false), (true, true), (false, false), (false, true)] {
         println!("on the primary: {on_primary}; hidden: {is_hidden}");
         let (ours, theirs) = (TestCopy::in_memory(), TestCopy::in_memory());
         let Some(mut pair) = Pair::of(ours, theirs, false, "seq 10 > log") else {
