@@ -260,13 +260,15 @@ impl Object {
         length: u64,
     ) -> Result<(), ApplyError> {
         self.give_up_doubted(open_files)?;
-        self.keep_own_content()?;
         let content = self.content(open_files)?;
         let flags = FallocateFlags::from_bits_retain(mode);
+        let bytes = offset..offset.saturating_add(length);
+        // A hole where there is one loses nothing, and a copy of the file would take the room that it is to make.
+        if flags != content::PUNCH || content::has_data(&content, bytes.clone()) {
+            self.keep_own_content()?;
+        }
         match rustix::fs::fallocate(&content, flags, offset, length) {
-            Err(Errno::OPNOTSUPP) => {
-                content::imitate_allocation(&content, flags, offset..offset.saturating_add(length))
-            }
+            Err(Errno::OPNOTSUPP) => content::imitate_allocation(&content, flags, bytes),
             outcome => outcome,
         }
         .map_err(during("allocate space"))
@@ -389,8 +391,8 @@ impl Object {
             return Ok(());
         }
         match rustix::fs::removexattr(self.proc_path()?.as_c_str(), name) {
-            // Replaying a removal must give the same result twice.
-            Ok(()) | Err(Errno::NODATA) => Ok(()),
+            // Replaying a removal must give the same result twice. A file system without attributes has none to remove.
+            Ok(()) | Err(Errno::NODATA | Errno::OPNOTSUPP) => Ok(()),
             Err(errno) => Err(during("remove extended attribute")(errno)),
         }
     }
