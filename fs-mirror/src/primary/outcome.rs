@@ -47,7 +47,7 @@ pub enum PrimaryEvent {
     MountLost,
 }
 
-/// Called from any thread, with no lock held; must not block, nor call back into [`Primary`].
+/// Called from any thread, with no lock held; must not block, nor call back into [`Primary`](super::Primary).
 pub type PrimaryEventSink = Box<dyn Fn(PrimaryEvent) + Send + Sync>;
 
 /// Why a server could not become primary.
