@@ -84,8 +84,8 @@ pub struct LocalRoutes {
 pub struct Daemon {
     /// Where things are on disk.
     pub paths: Paths,
-    /// Started as a witness: joins with a witness token only, runs no module.
-    pub is_witness: bool,
+    /// Joins with a witness token only. Without it, the token decides: see [`Daemon::is_witness`].
+    pub started_as_witness: bool,
     services: Services,
     watchdog: Watchdog,
     member: ArcSwapOption<Member>,
@@ -177,7 +177,7 @@ impl Daemon {
         let watchdog = Watchdog::new(watchdog.filter(|_| !is_witness), &paths.state());
         Ok(Arc::new(Self {
             paths,
-            is_witness,
+            started_as_witness: is_witness,
             services,
             watchdog,
             member: ArcSwapOption::empty(),
@@ -204,9 +204,7 @@ impl Daemon {
         // This one comes first, because the console takes a control socket without it for a daemon of the first release.
         let console = ControlSocket::bind_console(&self.paths.console_socket());
         let control = ControlSocket::bind(&self.paths.control_socket())?;
-        if !self.is_witness {
-            tokio::spawn(self.watchdog.clone().keep_beating());
-        }
+        self.spawn_for_server(self.watchdog.clone().keep_beating());
         if let Some(identity) = Identity::load(&self.paths.identity())? {
             let author = format!("{} {}", identity.kind, identity.server);
             self.become_member_again(identity, &author).await?;

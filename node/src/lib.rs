@@ -24,3 +24,4 @@ pub mod shell;
 pub mod starts;
 mod unfinished;
 pub mod versions;
+pub mod witness;

@@ -11,6 +11,7 @@ use clap::{Parser, ValueEnum};
 use node::daemon::{Daemon, End};
 use node::paths::Paths;
 use node::services;
+use node::witness::has_joined_as_witness;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tracing_subscriber::filter::Targets;
@@ -29,7 +30,8 @@ struct Arguments {
     /// address or port.
     #[arg(long, default_value = "/")]
     root: Vec<PathBuf>,
-    /// A witness: votes, holds no files, runs no module.
+    /// Join with the token of a witness only; needed for more than one --root. Without it, the token decides whether this machine is a
+    /// server or a witness.
     #[arg(long)]
     witness: bool,
     /// The hardware watchdog that resets this server when nothing softer helps, e.g. /dev/watchdog; `none` for no watchdog.
@@ -65,19 +67,21 @@ fn main() -> anyhow::Result<()> {
     if arguments.root.len() > 1 && !arguments.witness {
         bail!("only a witness serves several clusters: a server belongs to one, give --root once");
     }
+    let is_witness = arguments.witness
+        || matches!(arguments.root.as_slice(), [root] if has_joined_as_witness(&Paths::new(root)));
     let daemons = arguments
         .root
         .iter()
         .map(|root| {
             Daemon::new(
                 Paths::new(root),
-                arguments.witness,
+                is_witness,
                 watchdog.clone(),
                 services::ALL,
             )
         })
         .collect::<anyhow::Result<Vec<_>>>()?;
-    let workers = if arguments.witness { 1 } else { 2 };
+    let workers = if is_witness { 1 } else { 2 };
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers)
         .enable_all()
@@ -85,10 +89,9 @@ fn main() -> anyhow::Result<()> {
     let end = runtime.block_on(async {
         stop_on_signal(daemons.clone())?;
         if let [server] = daemons.as_slice()
-            && !arguments.witness
             && !arguments.no_health
         {
-            tokio::spawn(services::serve_health(Arc::clone(server), arguments.health));
+            server.spawn_for_server(services::serve_health(Arc::clone(server), arguments.health));
         }
         run_all(daemons).await
     });

@@ -150,10 +150,7 @@ fn steps(name: &str, servers: &[Server], here: Option<usize>, has_cluster: bool)
     }
     // An even number of servers can split into halves, of which none is a majority.
     if servers.len().is_multiple_of(2) {
-        lines.push(
-            "on another machine, which runs sknode --witness, with a token of skcli cluster token --witness:"
-                .to_owned(),
-        );
+        lines.push("on another machine, with a token of skcli cluster token --witness:".to_owned());
         lines.push(format!(
             "    skcli cluster join {contact} TOKEN --server witness --address HOST:{PORT}"
         ));

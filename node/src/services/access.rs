@@ -53,10 +53,8 @@ pub(super) fn with_console(daemon: &Arc<Daemon>, routes: Routes) -> LocalRoutes 
         remembered: setup::remembered(&daemon.paths),
         turn: tokio::sync::Mutex::default(),
     });
-    if !daemon.is_witness {
-        tokio::spawn(Arc::clone(&console).keep_remembered());
-        tokio::spawn(Arc::clone(&console).keep_certificate());
-    }
+    daemon.spawn_for_server(Arc::clone(&console).keep_remembered());
+    daemon.spawn_for_server(Arc::clone(&console).keep_certificate());
     let control = routes.add_service(AccessServer::new(AccessService(Arc::clone(&console))));
     LocalRoutes {
         console: gate::before(control.clone(), console),
@@ -66,7 +64,7 @@ pub(super) fn with_console(daemon: &Arc<Daemon>, routes: Routes) -> LocalRoutes 
 
 impl Console {
     fn refuse_witness(&self, what: &str) -> Result<(), Refusal> {
-        if self.daemon.is_witness {
+        if self.daemon.is_witness() {
             return Err(Refusal::not_now(what, "a witness has no console")
                 .next("skcli console open    # on a server"));
         }

@@ -102,9 +102,7 @@ impl Cluster for ClusterService {
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
-        Ok(Response::new(
-            joining::join(&self.daemon, request.into_inner()).await?,
-        ))
+        Ok(Response::new(joining::join(&self.daemon, request).await?))
     }
 
     async fn leave(&self, request: Request<LeaveRequest>) -> Result<Response<ChangeReply>, Status> {

@@ -4,11 +4,12 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::console::v1::caller::Who;
 use api::peer::v1::peer_client::PeerClient;
 use api::peer::v1::{EnrolReply, EnrolRequest};
 use api::v1::{InitReply, InitRequest, JoinReply, JoinRequest, LeaseProfile};
 use consensus::state::{MemberName, NAME_LENGTH_MAX};
-use tonic::Response;
+use tonic::{Request, Response};
 
 use super::arguments::{address_of_member, parse};
 use super::change::NO_RISK;
@@ -23,12 +24,14 @@ use crate::security::{Enrolment, Identity, JoinToken};
 const FIRST_MAJORITY_MAX: Duration = Duration::from_secs(5);
 /// The port of a member that joins without an address.
 const PORT_DEFAULT: u16 = 9453;
+/// The words with which a member of any release refuses the token of a witness to a server.
+const TOKEN_IS_FOR_WITNESS: &str = "this token lets in a witness";
 
 /// Makes this server the first member of a new cluster.
 pub(super) async fn init(daemon: &Arc<Daemon>, request: InitRequest) -> Result<InitReply, Refusal> {
     const WHAT: &str = "no cluster was made";
     refuse_if_member(daemon, WHAT)?;
-    if daemon.is_witness {
+    if daemon.started_as_witness {
         let why = "this daemon was started as a witness";
         return Err(Refusal::not_now(WHAT, why).next("skcli cluster join ADDRESS TOKEN"));
     }
@@ -104,9 +107,11 @@ fn init_plan(
 /// Makes this server a member of the cluster to which the given address belongs.
 pub(super) async fn join(
     daemon: &Arc<Daemon>,
-    mut request: JoinRequest,
+    request: Request<JoinRequest>,
 ) -> Result<JoinReply, Refusal> {
     const WHAT: &str = "this server did not join";
+    let is_from_console = request.extensions().get::<Who>().is_some();
+    let mut request = request.into_inner();
     refuse_if_member(daemon, WHAT)?;
     let token: JoinToken =
         request
@@ -130,7 +135,7 @@ pub(super) async fn join(
         server: server.to_string(),
         addresses: addresses.iter().map(ToString::to_string).collect(),
         certificate_request_pem: String::new(),
-        witness: daemon.is_witness,
+        witness: daemon.started_as_witness,
         knows_farms: true,
         knows_documents: true,
         replaces: request.replaces,
@@ -139,7 +144,7 @@ pub(super) async fn join(
         dry_run: request.dry_run,
     };
     let enrolment = Enrolment::prepare().map_err(|error| Refusal::failed(WHAT, chain(error)))?;
-    let reply = ask_in(&contact, enrol, &enrolment).await?;
+    let reply = ask_in(&contact, enrol, &enrolment, is_from_console).await?;
     if request.dry_run {
         return Ok(JoinReply {
             plan: join_plan(&reply.plan, &request.address, &doubts),
@@ -226,10 +231,13 @@ struct Contact<'a> {
 }
 
 /// Asks the member at `contact` to add this server. With `dry_run` it only answers with the plan.
+///
+/// Only the cluster knows whom a token lets in. A refusal leaves the token unused, so this machine can ask again as a witness.
 async fn ask_in(
     contact: &Contact<'_>,
     mut request: EnrolRequest,
     enrolment: &Enrolment,
+    is_from_console: bool,
 ) -> Result<EnrolReply, Refusal> {
     const WHAT: &str = "this server did not join";
     let address = contact.address;
@@ -237,9 +245,18 @@ async fn ask_in(
         .await
         .map_err(|error| Refusal::unavailable(WHAT, format!("{address}: {}", chain(error))))?;
     request.certificate_request_pem = enrolment.request_pem().to_owned();
-    PeerClient::new(channel)
-        .enrol(request)
-        .await
+    let mut client = PeerClient::new(channel);
+    let mut answer = client.enrol(request.clone()).await;
+    if matches!(&answer, Err(status) if status.message().contains(TOKEN_IS_FOR_WITNESS)) {
+        if is_from_console {
+            // The console would end before it could tell the result.
+            let why = "this token lets in a witness, and a witness has no console";
+            return Err(Refusal::not_now(WHAT, why).next("paste the line on this machine as root"));
+        }
+        request.witness = true;
+        answer = client.enrol(request).await;
+    }
+    answer
         .map(Response::into_inner)
         .map_err(|status| Refusal::passed_on(WHAT, &address.to_string(), &status))
 }

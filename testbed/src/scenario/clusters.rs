@@ -1,4 +1,4 @@
-//! One process as the witness of several clusters.
+//! Witnesses beside those of the lab: one that its token made, and one process as the witness of several clusters.
 
 use super::arena::Arena;
 use super::figures::Figures;
@@ -27,6 +27,64 @@ impl Drop for Process {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+/// Goal: the token alone makes a machine a witness, and it stays one. Method: the witness of the lab leaves; a daemon without
+/// `--witness` joins in its place, loses its power and starts again.
+pub(super) fn witness_by_token(arena: &mut Arena) -> anyhow::Result<Figures> {
+    let roots = [arena.lab().site().directory().join("plain")];
+    let flags = ["--health", "127.0.0.1:9011"];
+    let (first, former) = (arena.cluster().skcli("s1")?, arena.cluster().skcli("w")?);
+    former.json(&["cluster", "leave", "--yes"])?;
+    let _daemon = run(arena, "w", &flags, &roots)?;
+    let plain = answering(&roots[0])?;
+    wait_health_port(arena, true)?;
+    let token = first.json(&["cluster", "token", "--witness"])?;
+    let token = token["token"].as_str().context("no token")?;
+    let contact = format!("{}:9453", topology::address_v4(1, 1));
+    let own = format!("{}:9653", topology::address_v4(1, 3));
+    let join = ["cluster", "join", &contact, token];
+    let join = [&join[..], &["--server", "ww", "--address", &own]].concat();
+    let plan = plain.json(&[&join[..], &["--dry-run"]].concat())?;
+    ensure!(plan.to_string().contains("witness"), "the plan: {plan}");
+    plain.json(&join)?;
+    verify_witness(arena, &roots[0])?;
+    arena.lab_mut().power_cut("w")?;
+    arena.lab_mut().power_on("w")?;
+    let _daemon = run(arena, "w", &flags, &roots)?;
+    verify_witness(arena, &roots[0])?;
+    Ok(Figures::default())
+}
+
+/// The daemon on `root` votes as a witness, and has neither a console nor a health port.
+fn verify_witness(arena: &Arena, root: &Path) -> anyhow::Result<()> {
+    let witness = answering(root)?;
+    wait::until("the vote of the witness", ANSWER_DEADLINE, || {
+        let state = witness.json(&["cluster", "state"]);
+        let state = state.map_err(|e| format!("{e:#}"))?;
+        let mut members = state["members"].as_array().into_iter().flatten();
+        let votes =
+            members.any(|m| m["name"] == "ww" && m["is_witness"] == true && m["is_voter"] == true);
+        (votes && state["has_quorum"] == true)
+            .then_some(())
+            .ok_or_else(|| state.to_string())
+    })?;
+    let opened = witness.try_run(&["console", "open"])?;
+    let is_refused = opened.stderr.contains("a witness has no console");
+    ensure!(is_refused, "the console of a witness: {}", opened.summary());
+    wait_health_port(arena, false)
+}
+
+fn wait_health_port(arena: &Arena, is_open: bool) -> anyhow::Result<()> {
+    let probe = ["bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/9011"];
+    wait::until("the health port", ANSWER_DEADLINE, || {
+        match arena.lab().exec("w", &probe, ANSWER_DEADLINE) {
+            Ok(probed) if probed.is_success() == is_open => Ok(()),
+            Ok(probed) => Err(probed.summary()),
+            Err(error) => Err(format!("{error:#}")),
+        }
+    })?;
+    Ok(())
 }
 
 /// Goal: one witness process with two roots is a member of two clusters at once, each with its own keys, log and port; a server

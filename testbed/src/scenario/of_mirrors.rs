@@ -564,6 +564,13 @@ pub(super) const ALL: &[Scenario] = &[
         round: unfit_disks::unfit_disk_of_primary,
     },
     Scenario {
+        name: "witness_by_token",
+        about: "a daemon without --witness joins with the token of a witness, and stays one after a restart",
+        start: Start::Formed,
+        bounds: &[],
+        round: clusters::witness_by_token,
+    },
+    Scenario {
         name: "witness_of_two_clusters",
         about: "one witness process is a member of two clusters at once",
         start: Start::Formed,

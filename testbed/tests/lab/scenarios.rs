@@ -421,6 +421,11 @@ fn unfit_disks() {
 }
 
 #[test]
+fn witness_by_token() {
+    one_round("witness_by_token");
+}
+
+#[test]
 fn witness_of_two_clusters() {
     one_round("witness_of_two_clusters");
 }

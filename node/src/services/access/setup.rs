@@ -89,6 +89,8 @@ impl Console {
     }
 
     fn setup(&self) -> Result<Setup, Refusal> {
+        // A console that ran before this machine joined as a witness ends at this.
+        self.refuse_witness("the console does not go on")?;
         let certificate = self.certificate()?;
         let secret = self
             .daemon

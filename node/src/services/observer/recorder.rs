@@ -50,10 +50,9 @@ impl Recorder {
             reading: Arc::default(),
             role_changes: Mutex::default(),
         });
-        if !recorder.daemon.is_witness {
-            tokio::spawn(Arc::clone(&recorder).follow_events());
-            tokio::spawn(Arc::clone(&recorder).keep_written());
-        }
+        let daemon = &recorder.daemon;
+        daemon.spawn_for_server(Arc::clone(&recorder).follow_events());
+        daemon.spawn_for_server(Arc::clone(&recorder).keep_written());
         recorder
     }
 

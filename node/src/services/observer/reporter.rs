@@ -101,7 +101,7 @@ impl PeerService {
             .members
             .get(&caller)
             .map(|each| each.kind);
-        if self.daemon.is_witness || kind != Some(consensus::state::MemberKind::Server) {
+        if self.daemon.is_witness() || kind != Some(consensus::state::MemberKind::Server) {
             let why =
                 "a witness neither sends nor gets logs, because it may serve other clusters too";
             return Err(Refusal::not_now(log::NO_LOG, why));
