@@ -1,0 +1,143 @@
+//! Why a tie-breaker cannot be used. Each text is whole: it names the cause and the remedy.
+
+use std::io;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::process::ExitStatus;
+
+/// After an error of `create` or `switch_off` it is unknown whether the call has acted, or still will.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the text of each variant describes it")]
+pub enum Error {
+    #[error("{problem}: {remedy}")]
+    Invalid {
+        problem: String,
+        remedy: &'static str,
+    },
+    #[error(
+        "the settings of the tie-breaker cannot be read ({0}): if a later release has written them, update this server"
+    )]
+    Settings(serde_json::Error),
+    #[error("{} {problem}", .file.display())]
+    SecretFile { file: PathBuf, problem: String },
+    #[error(
+        "cannot start a thread ({0}): look at the memory and the limit of tasks of this server"
+    )]
+    NoThread(io::Error),
+    #[error(
+        "{what} did not answer within {seconds} s: check that it runs and that this server reaches it"
+    )]
+    Silent { what: String, seconds: u64 },
+
+    #[error(
+        "{place} is the tie-breaker of another cluster, {name} ({id}): choose another directory or prefix, or remove {file} there if that cluster is gone"
+    )]
+    OtherCluster {
+        place: String,
+        name: String,
+        id: String,
+        file: &'static str,
+    },
+    #[error("{file} in {place} is no mark of Sidekick: choose another directory or prefix")]
+    ForeignMark { place: String, file: String },
+    #[error(
+        "{place} lacks the folder {folder} or its mark, so it was emptied or is not the store that was set: make both servers reach the same store, or run `skcli cluster tiebreaker set` again"
+    )]
+    Unmarked { place: String, folder: String },
+    #[error("{place} is full: free some space there, or raise its quota")]
+    Full { place: String },
+
+    #[error("{} does not exist: mount the share on both servers, and make this directory in it", .directory.display())]
+    NoDirectory { directory: PathBuf },
+    #[error("{} is a local directory, not a network share: mount an NFS or SMB share of a third machine there, on both servers", .directory.display())]
+    NoShare { directory: PathBuf },
+    #[error("the share at {} has no hard links, which pick the winner: use NFS, an SMB server that has them, or a bucket", .directory.display())]
+    NoLinks { directory: PathBuf },
+    #[error("cannot {action} {}: {cause}; check that the share is mounted and that root of this server may write there", .path.display())]
+    Share {
+        action: &'static str,
+        path: PathBuf,
+        cause: io::Error,
+    },
+
+    #[error("cannot reach {host}: {cause}; check the address, and that the store runs")]
+    Unreachable { host: String, cause: io::Error },
+    #[error(
+        "no TLS with {host}: {cause}; check that it speaks https under this name, and that this server trusts its authority (update-ca-certificates)"
+    )]
+    Tls { host: String, cause: io::Error },
+    #[error("the bucket or container of {place} does not exist: create it, or correct its name")]
+    NoBucket { place: String },
+    #[error("{place} does not accept the key in {} ({code}): put a valid one there, on both servers", .file.display())]
+    WrongKey {
+        place: String,
+        file: PathBuf,
+        code: String,
+    },
+    #[error("{place} denies access to the key in {} ({code}): allow it to list the bucket, and to read, write and delete below the prefix", .file.display())]
+    Denied {
+        place: String,
+        file: PathBuf,
+        code: String,
+    },
+    #[error(
+        "{place} refuses requests because its clock and that of this server differ: set both right, for example with NTP"
+    )]
+    WrongClock { place: String },
+    #[error(
+        "{place} is in the region {region}: give that with --region, and its address with --endpoint"
+    )]
+    WrongRegion { place: String, region: String },
+    #[error(
+        "{place} redirects to another address, which is never followed: give the final address of the store"
+    )]
+    Redirected { place: String },
+    #[error(
+        "{place} has no conditional writes, which pick the winner: update it, or use another store"
+    )]
+    Unconditional { place: String },
+    #[error(
+        "{place} answered with status {status} ({code}): check that this is the address of the store's API, and read its log"
+    )]
+    Answered {
+        place: String,
+        status: u16,
+        code: String,
+    },
+
+    #[error(
+        "the fence agent {agent} is not installed: install the package fence-agents on both servers; `ls /usr/sbin/fence_*` lists the agents"
+    )]
+    NoAgent { agent: String },
+    #[error("cannot run {agent}: {cause}; install the package fence-agents again")]
+    AgentNotRun { agent: String, cause: io::Error },
+    #[error("{agent} could not {action} {server} ({ending}): {output}; check the switch and {}", .file.display())]
+    AgentFailed {
+        agent: String,
+        action: &'static str,
+        server: String,
+        ending: ExitStatus,
+        output: String,
+        file: PathBuf,
+    },
+    #[error("the switch says that {server} is off: if {server} runs, {} names another machine and must be corrected", .file.display())]
+    SwitchedOff { server: String, file: PathBuf },
+
+    #[error(
+        "{address} is {what}: give the address of a router on the network of the virtual address"
+    )]
+    NoRouter { address: IpAddr, what: &'static str },
+    #[error(
+        "the router {address} does not answer a ping ({cause}): check the cable of this server, and that the router answers pings"
+    )]
+    NoEcho { address: IpAddr, cause: io::Error },
+}
+
+impl Error {
+    pub(crate) fn invalid(problem: impl Into<String>, remedy: &'static str) -> Error {
+        Error::Invalid {
+            problem: problem.into(),
+            remedy,
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! A router that answers ICMP echo requests (RFC 792, RFC 4443).
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use etherparse::{
+    IcmpEchoHeader, Icmpv4Header, Icmpv4Type, Icmpv6Header, Icmpv6Type, Ipv4HeaderSlice, icmpv4,
+    icmpv6,
+};
+use socket2::{Domain, Protocol, Socket, Type};
+use tokio::net::UdpSocket;
+use tokio::time::{Instant, timeout_at};
+
+use crate::{Client, Error, Router};
+
+/// One may get lost. A late answer to an earlier one counts too.
+const REQUESTS: u16 = 4;
+const NEXT_REQUEST_AFTER: Duration = Duration::from_millis(70);
+
+impl Client {
+    /// Answers or fails within 300 ms. Refuses an address that would answer without a network.
+    pub async fn ping(&self, router: &Router) -> Result<(), Error> {
+        let address = router.address.to_canonical();
+        let failed = |cause| Error::NoEcho { address, cause };
+        // Looked at each time, because a virtual address comes and goes.
+        if let Some(what) = unfitness(address, &own_addresses().map_err(failed)?) {
+            return Err(Error::NoRouter { address, what });
+        }
+        echo(address).await.map_err(failed)
+    }
+}
+
+fn unfitness(address: IpAddr, own: &[IpAddr]) -> Option<&'static str> {
+    match address {
+        _ if address.is_loopback() => Some("a loopback address"),
+        _ if address.is_unspecified() => Some("the address of no host"),
+        _ if address.is_multicast() => Some("a multicast address"),
+        _ if own.contains(&address) => Some("an address of this server"),
+        IpAddr::V4(v4) if v4.is_broadcast() => Some("a broadcast address"),
+        IpAddr::V6(v6) if v6.is_unicast_link_local() => {
+            Some("a link-local address, which names no network")
+        }
+        IpAddr::V4(_) | IpAddr::V6(_) => None,
+    }
+}
+
+fn own_addresses() -> io::Result<Vec<IpAddr>> {
+    let addresses = nix::ifaddrs::getifaddrs()?.filter_map(|interface| {
+        let address = interface.address?;
+        let v4 = address.as_sockaddr_in().map(|v4| IpAddr::from(v4.ip()));
+        v4.or_else(|| address.as_sockaddr_in6().map(|v6| v6.ip().into()))
+    });
+    Ok(addresses.collect())
+}
+
+async fn echo(address: IpAddr) -> io::Result<()> {
+    let (domain, protocol) = match address {
+        IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4),
+        IpAddr::V6(_) => (Domain::IPV6, Protocol::ICMPV6),
+    };
+    let socket = Socket::new(domain, Type::RAW, Some(protocol))?;
+    socket.set_nonblocking(true)?;
+    // The kernel then hands over packets from this host only.
+    socket.connect(&SocketAddr::new(address, 0).into())?;
+    // `send` and `recv` are the same calls as for UDP, and tokio has no type for ICMP.
+    let socket = UdpSocket::from_std(socket.into())?;
+    // Tells our answers from those to other programs and to earlier calls.
+    let token: [u8; 16] = rand::random();
+    let (id, mut until) = (rand::random(), Instant::now());
+    for seq in 0..REQUESTS {
+        until += NEXT_REQUEST_AFTER;
+        let asked = async {
+            socket
+                .send(&request(address, IcmpEchoHeader { id, seq }, &token))
+                .await?;
+            let mut packet = [0; 128];
+            loop {
+                let length = socket.recv(&mut packet).await?;
+                if is_answer(address, &packet[..length], &token) {
+                    return Ok(());
+                }
+            }
+        };
+        if let Ok(answered) = timeout_at(until, asked).await {
+            return answered;
+        }
+    }
+    Err(io::ErrorKind::TimedOut.into())
+}
+
+fn request(address: IpAddr, echo: IcmpEchoHeader, token: &[u8]) -> Vec<u8> {
+    match address {
+        IpAddr::V4(_) => [
+            &Icmpv4Header::with_checksum(Icmpv4Type::EchoRequest(echo), token).to_bytes()[..],
+            token,
+        ]
+        .concat(),
+        // The kernel computes this checksum.
+        IpAddr::V6(_) => [
+            &Icmpv6Header::new(Icmpv6Type::EchoRequest(echo)).to_bytes()[..],
+            token,
+        ]
+        .concat(),
+    }
+}
+
+/// An error report of the router quotes the token too, so the type counts. Only IPv4 comes with the header of the packet.
+fn is_answer(address: IpAddr, packet: &[u8], token: &[u8]) -> bool {
+    let is_reply = match address {
+        IpAddr::V4(_) => Ipv4HeaderSlice::from_slice(packet)
+            .is_ok_and(|header| packet.get(header.slice().len()) == Some(&icmpv4::TYPE_ECHO_REPLY)),
+        IpAddr::V6(_) => packet.first() == Some(&icmpv6::TYPE_ECHO_REPLY),
+    };
+    is_reply && packet.ends_with(token)
+}

@@ -1,0 +1,92 @@
+//! Requests to S3, with AWS Signature Version 4.
+//!
+//! `rusty-s3` would sign them, but adds `url` with its tables of Unicode, `jiff` and another SHA-2 to the daemon. It also signs only
+//! URLs, which stores log and which do not cover the content.
+
+use ring::{digest, hmac};
+use time::OffsetDateTime;
+
+use super::web::Draft;
+use crate::Error;
+use crate::secret::SecretFile;
+
+/// The URL of the bucket. Amazon wants its name in the host, where a name with dots does not fit the certificate. The path is what
+/// works everywhere else without entries in the DNS.
+pub(super) fn url(endpoint: &str, bucket: &str) -> String {
+    match endpoint.split_once("://") {
+        Some((scheme, host)) if host.ends_with(".amazonaws.com") && !bucket.contains('.') => {
+            format!("{scheme}://{bucket}.{host}")
+        }
+        _ => format!("{endpoint}/{bucket}"),
+    }
+}
+
+/// The path needs no escapes, and there is no query.
+pub(super) fn sign(
+    draft: &mut Draft,
+    region: &str,
+    secret: &SecretFile,
+    now: OffsetDateTime,
+) -> Result<(), Error> {
+    let (Some(id), Some(key)) = (
+        secret.value("access_key_id")?,
+        secret.value("secret_access_key")?,
+    ) else {
+        return Err(secret.error(
+            "holds no key: write the lines access_key_id=... and secret_access_key=... into it",
+        ));
+    };
+    let day = format!(
+        "{:04}{:02}{:02}",
+        now.year(),
+        u8::from(now.month()),
+        now.day()
+    );
+    let moment = format!(
+        "{day}T{:02}{:02}{:02}Z",
+        now.hour(),
+        now.minute(),
+        now.second()
+    );
+    let content = sha256(&draft.body);
+    let headers = &mut draft.headers;
+    headers.insert("x-amz-content-sha256", content.clone());
+    headers.insert("x-amz-date", moment.clone());
+    if let Some(token) = secret.value("session_token")? {
+        headers.insert("x-amz-security-token", token.to_owned());
+    }
+
+    let names = headers.keys().copied().collect::<Vec<_>>().join(";");
+    let lines: String = headers
+        .iter()
+        .map(|(name, value)| format!("{name}:{value}\n"))
+        .collect();
+    let canonical = format!(
+        "{}\n{}\n\n{lines}\n{names}\n{content}",
+        draft.method, draft.target
+    );
+    let scope = format!("{day}/{region}/s3/aws4_request");
+    let text = format!(
+        "AWS4-HMAC-SHA256\n{moment}\n{scope}\n{}",
+        sha256(canonical.as_bytes())
+    );
+    let signature = [&day, region, "s3", "aws4_request", &text]
+        .into_iter()
+        .fold(format!("AWS4{key}").into_bytes(), |key, part: &str| {
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes())
+                .as_ref()
+                .to_vec()
+        });
+    let signature = hex::encode(signature);
+    headers.insert(
+        "authorization",
+        format!(
+            "AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={names}, Signature={signature}"
+        ),
+    );
+    Ok(())
+}
+
+fn sha256(bytes: &[u8]) -> String {
+    hex::encode(digest::digest(&digest::SHA256, bytes))
+}

@@ -1,0 +1,81 @@
+//! What a reply of S3 or Azure means. Both explain a refusal with `<Code>` in XML.
+
+use std::path::Path;
+
+use bytes::Bytes;
+
+use crate::settings::is_plain;
+use crate::store::{Answer, Request};
+use crate::{Error, Place};
+
+pub(in crate::store) struct Reply {
+    pub(super) status: u16,
+    pub(super) body: Bytes,
+}
+
+impl Reply {
+    pub(in crate::store) fn answer(
+        &self,
+        request: &Request,
+        place: &Place,
+        secret_file: &Path,
+    ) -> Result<Answer, Error> {
+        let code = self.element("Code");
+        match (request, self.status, code) {
+            (Request::Create(_), 200 | 201, None) => Ok(Answer::Created),
+            // S3's own 409 says only that another request was under way, which may have failed too.
+            (Request::Create(_), 412, _) | (Request::Create(_), 409, Some("BlobAlreadyExists")) => {
+                Ok(Answer::Existed)
+            }
+            (Request::Read, 200, _) => Ok(Answer::Content(self.body.to_vec())),
+            // Any web server says 404. Only a store says what is missing.
+            (Request::Read | Request::Remove, 404, Some("NoSuchKey" | "BlobNotFound"))
+            | (Request::Remove, 200 | 202 | 204, _) => Ok(Answer::Absent),
+            _ => Err(self.refusal(place.to_string(), secret_file)),
+        }
+    }
+
+    fn refusal(&self, place: String, secret_file: &Path) -> Error {
+        let (status, file) = (self.status, secret_file.to_owned());
+        let code = self.element("Code").unwrap_or("no code").to_owned();
+        match (status, code.as_str(), self.element("Region")) {
+            (_, "NoSuchBucket" | "ContainerNotFound", _) => Error::NoBucket { place },
+            (_, "RequestTimeTooSkewed", _) => Error::WrongClock { place },
+            (_, "AuthorizationHeaderMalformed", Some(region)) => Error::WrongRegion {
+                place,
+                region: region.to_owned(),
+            },
+            (
+                _,
+                "InvalidAccessKeyId"
+                | "SignatureDoesNotMatch"
+                | "ExpiredToken"
+                | "InvalidToken"
+                | "InvalidTokenId"
+                | "AuthenticationFailed"
+                | "AuthorizationFailure",
+                _,
+            ) => Error::WrongKey { place, file, code },
+            (507, _, _) => Error::Full { place },
+            (_, code, _) if code.ends_with("QuotaExceeded") => Error::Full { place },
+            (401 | 403, _, _) => Error::Denied { place, file, code },
+            (300..=399, _, _) => Error::Redirected { place },
+            (501, "NotImplemented", _) => Error::Unconditional { place },
+            _ => Error::Answered {
+                place,
+                status,
+                code,
+            },
+        }
+    }
+
+    /// The text of an element, if it is one word.
+    fn element(&self, name: &str) -> Option<&str> {
+        let (_, rest) = str::from_utf8(&self.body)
+            .ok()?
+            .split_once(&format!("<{name}>"))?;
+        rest.split_once('<')
+            .map(|(text, _)| text)
+            .filter(|text| is_plain(text))
+    }
+}
