@@ -8,6 +8,8 @@ class Cluster
   NETWORKS = %w[192.168.56 192.168.57].freeze
   # Each address moves up by this much, because the host takes the first one of each network.
   HOST_OFFSET = 10
+  # Where both servers of a pair mount their store, a folder of the host.
+  STORE = "/mnt/store".freeze
 
   def initialize(name)
     @topology = Topology.load(name)
@@ -15,6 +17,10 @@ class Cluster
 
   def members
     @topology.members
+  end
+
+  def store?
+    @topology.store?
   end
 
   def addresses(owner)
@@ -51,6 +57,7 @@ class Cluster
       token = step(first["name"], "token", kind(member))
       step(member["name"], "join", addresses(first).first, token, *addresses(member))
     end
+    step(first["name"], "store", STORE) if store?
     modules.each { |mod| start(mod) }
   end
 

@@ -53,6 +53,10 @@ class Topology
     @fields["members"]
   end
 
+  def store?
+    @fields.fetch("store", false)
+  end
+
   def modules
     @fields.fetch("modules", [])
   end
@@ -71,7 +75,7 @@ class Topology
   end
 
   def check_shape
-    check_fields("the topology", @fields, { name: TEXT, members: OBJECTS }, { description: TEXT, modules: OBJECTS })
+    check_fields("the topology", @fields, { name: TEXT, members: OBJECTS }, { description: TEXT, store: FLAG, modules: OBJECTS })
     members.each.with_index(1) do |member, place|
       check_fields("member #{place}", member, { name: TEXT, host: NUMBER }, { witness: FLAG })
     end
@@ -105,6 +109,9 @@ class Topology
       refuse "the first member is no server, but it makes the cluster: list a server first"
     end
     refuse "it has #{members.size} members, and a cluster has at most #{MEMBERS_MAX}: remove some" if members.size > MEMBERS_MAX
+    if store? && (members.size != 2 || members.last["witness"])
+      refuse "a store is for two servers without a witness: remove the store"
+    end
     names = members.map { |member| member["name"] }
     names.each do |name|
       check_name(name, MEMBER_NAME_MAX)

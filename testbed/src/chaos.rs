@@ -10,6 +10,8 @@ mod report;
 mod step;
 
 use crate::cluster::package::Acknowledgement;
+use crate::cluster::profile::Profile;
+use crate::matrix::topology;
 use crate::oracle::recorder::Report;
 use crate::oracle::starvation::STOOD_STILL;
 use crate::oracle::{Application, Load, roles};
@@ -56,6 +58,9 @@ pub struct Options {
     /// When writes of the module are answered
     #[arg(long, value_enum, default_value = "disk")]
     pub ack: Acknowledgement,
+    /// A bucket in place of the witness
+    #[arg(long)]
+    pub store: bool,
     /// Stop after so many faults
     #[arg(long, value_name = "COUNT")]
     pub faults: Option<u32>,
@@ -85,7 +90,7 @@ fn seconds(text: &str) -> Result<Duration, String> {
 /// The report cannot be written; a failed run is exit status 1 and not an error.
 pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     let mut out = std::io::stdout();
-    if let Some(why) = crate::cluster::missing() {
+    if let Some(why) = crate::cluster::missing_for(topology(options.store).tiebreaker) {
         return crate::skipped("chaos", &why, options.json);
     }
     let campaign = perform(options);
@@ -112,7 +117,12 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
 pub fn perform(options: &Options) -> Campaign {
     let seed = options.seed.unwrap_or_else(rand::random);
     let mut campaign = Campaign::new(options, seed);
-    match Arena::formed(Application::Ledger, seed) {
+    match Arena::formed_with(
+        topology(options.store),
+        Application::Ledger,
+        seed,
+        Profile::default(),
+    ) {
         Err(error) => campaign.failure = Some(format!("{error:#}")),
         Ok(mut arena) => {
             arena.set_acknowledgement(options.ack);
@@ -145,6 +155,11 @@ fn all_steps(options: &Options, arena: &mut Arena, campaign: &mut Campaign) -> a
             break;
         }
         let fault = Fault::choose(&mut arena.random);
+        let fault = if options.store {
+            fault.with_store()
+        } else {
+            fault
+        };
         let step_began = wait::boot_ns();
         arena.stood_still();
         one_step(arena, fault, campaign)
@@ -167,6 +182,7 @@ fn one_step(arena: &mut Arena, fault: Fault, campaign: &mut Campaign) -> anyhow:
             arena.cluster().leader().map_err(|e| format!("{e:#}"))
         })?,
         primary,
+        third: arena.cluster().third(),
     };
     let before = arena.all_events()?.len();
     let cut = step::inject(arena, fault, &cast)?;

@@ -5,8 +5,9 @@ pub mod observe;
 pub mod package;
 pub mod profile;
 pub mod skcli;
+mod tiebreaker;
 
-use crate::lab::{Lab, Node, NodeKind};
+use crate::lab::{Lab, Node, NodeKind, Tiebreaker};
 use crate::oracle::Application;
 use crate::wait;
 use anyhow::Context as _;
@@ -42,12 +43,18 @@ pub fn missing() -> Option<String> {
     })
 }
 
+/// As `missing`, for a cluster with this tie-breaker.
+pub fn missing_for(tiebreaker: Option<Tiebreaker>) -> Option<String> {
+    missing().or_else(|| tiebreaker?.missing())
+}
+
 /// A formed cluster.
 pub struct Cluster {
     lab: Lab,
     observer: Observer,
     used_tokens: Vec<String>,
     acknowledgement: Acknowledgement,
+    tiebreaker: Option<Tiebreaker>,
 }
 
 impl Cluster {
@@ -87,6 +94,7 @@ impl Cluster {
             observer: Observer::new()?,
             used_tokens: Vec::new(),
             acknowledgement: Acknowledgement::default(),
+            tiebreaker: None,
         };
         for node in &nodes {
             cluster.wait_answers(&node.name)?;
@@ -99,6 +107,9 @@ impl Cluster {
         }
         let wanted: Vec<&str> = nodes.iter().map(|n| n.name.as_str()).collect();
         cluster.wait_members(first, &wanted)?;
+        if let Some(kind) = cluster.lab.topology().tiebreaker {
+            cluster.set_tiebreaker(Some(kind))?;
+        }
         Ok(cluster)
     }
 

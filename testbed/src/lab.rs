@@ -9,6 +9,7 @@
 //! * Every holder ends when the process that made the lab ends, even by SIGKILL: they read a pipe that only it holds. Only
 //!   directories and empty cgroups can be left then, and `testbed lab clean` removes them.
 
+pub mod appliance;
 pub mod cgroup;
 pub mod clean;
 mod clocks;
@@ -28,7 +29,7 @@ pub use files::Site;
 pub(crate) use network::port;
 pub use network::{Direction, LANS};
 pub use server::{Daemon, Server};
-pub use topology::{Node, NodeKind, Topology};
+pub use topology::{Node, NodeKind, Tiebreaker, Topology};
 
 use crate::wait::{self, Finished};
 use anyhow::{Context as _, ensure};
@@ -48,6 +49,9 @@ const TASK_THREADS: &str = "tokio";
 pub const CLIENT: &str = "client";
 /// Name of the switch's namespace.
 pub const SWITCH: &str = "switch";
+
+/// Name of the machine that has the tie-breakers of a pair.
+pub const APPLIANCE: &str = "appliance";
 
 /// When a fault began, in nanoseconds of boot time.
 #[derive(Debug, Clone, Copy)]
@@ -72,6 +76,7 @@ impl From<u64> for Cut {
 pub struct Lab {
     topology: Topology,
     servers: Vec<Server>,
+    appliance: Option<appliance::Appliance>,
     network: LabNetwork,
     client: Holder,
     switch: Holder,
@@ -102,6 +107,7 @@ impl Lab {
             client,
             network,
             servers: Vec::new(),
+            appliance: None,
         };
         for node in lab.topology.nodes.clone() {
             let mut server = Server::new(&lab.site, node)?;
@@ -118,6 +124,11 @@ impl Lab {
             (SWITCH.to_owned(), self.switch.pid()),
             (CLIENT.to_owned(), self.client.pid()),
         ];
+        pids.extend(
+            self.appliance
+                .iter()
+                .map(|a| (APPLIANCE.to_owned(), a.pid())),
+        );
         pids.extend(
             self.servers
                 .iter()
@@ -204,10 +215,14 @@ impl Lab {
     /// The server had no power, or the kernel refused.
     pub fn power_cut(&mut self, name: &str) -> anyhow::Result<Cut> {
         let cut = self.unplug(&[name])?;
+        self.go_dark(name)?;
+        Ok(cut)
+    }
+
+    fn go_dark(&mut self, name: &str) -> anyhow::Result<()> {
         self.server_mut(name)?.power_off()?;
         self.network.forget(name)?;
-        self.describe()?;
-        Ok(cut)
+        self.describe()
     }
 
     /// The power of several servers fails in the same instant.
@@ -220,10 +235,8 @@ impl Lab {
             self.server_mut(name)?.kill_init()?;
         }
         for name in names {
-            self.server_mut(name)?.power_off()?;
-            self.network.forget(name)?;
+            self.go_dark(name)?;
         }
-        self.describe()?;
         Ok(cut)
     }
 
@@ -241,6 +254,7 @@ impl Lab {
     pub fn power_on(&mut self, name: &str) -> anyhow::Result<()> {
         let network = self.network.clone();
         self.server_mut(name)?.power_on(&network)?;
+        self.mount_share(name)?;
         self.describe()
     }
 
@@ -461,7 +475,7 @@ impl Lab {
     }
 
     fn names(&self) -> Vec<&str> {
-        let mut names = vec![CLIENT];
+        let mut names = vec![CLIENT, APPLIANCE];
         names.extend(self.servers.iter().map(Server::name));
         names
     }
@@ -487,6 +501,7 @@ impl Lab {
         let pid = match place {
             CLIENT => self.client.pid(),
             SWITCH => self.switch.pid(),
+            APPLIANCE => self.appliance.as_ref().context("no appliance")?.pid(),
             name => self
                 .server(name)?
                 .init_pid()

@@ -12,6 +12,7 @@ mod workers;
 
 pub(crate) use play::{move_leader, play_in};
 
+use crate::lab::{Tiebreaker, Topology};
 use crate::scenario::figures::Figures;
 use clap::Args;
 use expectation::State;
@@ -51,6 +52,9 @@ pub struct Options {
     /// A few cells, others every day
     #[arg(long)]
     pub today: bool,
+    /// A bucket in place of the witness: w is the store, and never leads
+    #[arg(long)]
+    pub store: bool,
     /// Labs side by side
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=8))]
     pub labs: u8,
@@ -79,6 +83,14 @@ impl FromStr for Slice {
             Some((number, of)) if (1..=of).contains(&number) => Ok(Slice { number, of }),
             Some(_) | None => Err("expected K/N with K from 1 to N, as 3/10".to_owned()),
         }
+    }
+}
+
+/// Two servers with a witness, or with a store whose links can be cut.
+pub(crate) fn topology(has_store: bool) -> Topology {
+    match has_store {
+        true => Topology::pair(Some(Tiebreaker::Bucket)),
+        false => Topology::mirror(),
     }
 }
 
@@ -122,7 +134,8 @@ struct Played {
 pub fn cells(options: &Options) -> Vec<Cell> {
     let mut cells = Vec::new();
     for state in State::ALL {
-        for leader in VoterPlace::ALL {
+        let can_lead = |place: &VoterPlace| !options.store || *place != VoterPlace::Witness;
+        for leader in VoterPlace::ALL.into_iter().filter(can_lead) {
             cells.extend(Cuts::all().map(|cuts| Cell {
                 state,
                 leader,
@@ -161,7 +174,7 @@ fn slice_of_the_day(cells: usize) -> Slice {
 /// # Errors
 /// Nothing to play; a failed cell is exit status 1 and not an error.
 pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
-    if let Some(why) = crate::cluster::missing() {
+    if let Some(why) = crate::cluster::missing_for(topology(options.store).tiebreaker) {
         return crate::skipped("matrix", &why, options.json);
     }
     let failed = perform(options)?;
@@ -224,6 +237,7 @@ mod tests {
             cuts: None,
             slice: None,
             today: false,
+            store: false,
             labs: 1,
             seed: 1,
             json: false,

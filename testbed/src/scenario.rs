@@ -31,6 +31,7 @@ mod links;
 mod machine;
 mod membership;
 mod of_mirrors;
+mod pairs;
 mod relayed;
 mod remedies;
 mod scripts;
@@ -47,7 +48,7 @@ mod watch_words;
 mod words;
 
 use crate::cluster::profile::Profile;
-use crate::lab::Topology;
+use crate::lab::{Tiebreaker, Topology};
 pub use arena::Arena;
 pub(crate) use arena::{hold, ms_since};
 use figures::{Bound, Figures, Percentile};
@@ -76,6 +77,10 @@ pub enum Start {
     ThreeServers,
     /// The same, of the members of this built-in topology.
     MembersOf(&'static str),
+    /// A mirrored module under load on two servers without a witness.
+    Pair(Option<Tiebreaker>),
+    /// A formed cluster of two servers, in which the scenario installs its own modules.
+    FormedPair(Option<Tiebreaker>),
 }
 
 impl Start {
@@ -84,10 +89,13 @@ impl Start {
             Start::Mirrored
             | Start::MirroredUnderLightLoad
             | Start::MirroredAmongSeven
+            | Start::Pair(_)
             | Start::MirroredWithShortHeart => true,
-            Start::ThreeServers | Start::MembersOf(_) | Start::Formed | Start::FormedWith(_) => {
-                false
-            }
+            Start::FormedPair(_)
+            | Start::ThreeServers
+            | Start::MembersOf(_)
+            | Start::Formed
+            | Start::FormedWith(_) => false,
         }
     }
 
@@ -100,6 +108,8 @@ impl Start {
             | Start::FormedWith(_)
             | Start::MembersOf(_)
             | Start::ThreeServers
+            | Start::Pair(_)
+            | Start::FormedPair(_)
             | Start::MirroredAmongSeven => None,
             Start::MirroredWithShortHeart => Some(SHORT_HEART),
         }
@@ -113,6 +123,7 @@ impl Start {
             | Start::FormedWith(_)
             | Start::MirroredWithShortHeart => Topology::mirror(),
             Start::MirroredAmongSeven => Topology::seven(),
+            Start::Pair(tiebreaker) | Start::FormedPair(tiebreaker) => Topology::pair(tiebreaker),
             Start::ThreeServers => Topology::farm(),
             Start::MembersOf(name) => Topology::named(name).expect("a built-in topology"),
         }
@@ -139,6 +150,7 @@ impl Scenario {
     pub fn missing(&self) -> Option<String> {
         let why = match self.start {
             Start::FormedWith(starter) => starter.missing(),
+            Start::Pair(kind) | Start::FormedPair(kind) => kind.and_then(Tiebreaker::missing),
             Start::Mirrored
             | Start::MirroredUnderLightLoad
             | Start::MirroredAmongSeven
@@ -222,6 +234,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
     of_mirrors::ALL
         .iter()
         .chain(farm::SCENARIOS)
+        .chain(pairs::SCENARIOS)
         .chain(status::SCENARIOS)
         .chain(topologies::SCENARIOS)
         .chain(upgrade::SCENARIOS)

@@ -45,6 +45,9 @@ pub struct Topology {
     pub description: String,
     /// The first one makes the cluster, and the others join in their order.
     pub members: Vec<Member>,
+    /// Its two servers break ties with a directory that both mount.
+    #[serde(default)]
+    pub store: bool,
     /// In the order of their start.
     #[serde(default)]
     pub modules: Vec<Module>,
@@ -143,6 +146,7 @@ impl Topology {
             name: "seven".to_owned(),
             description: "More members than vote: six servers and a witness".to_owned(),
             members: (1..=7).map(member).collect(),
+            store: false,
             modules: Vec::new(),
         }
     }
@@ -161,6 +165,7 @@ impl Topology {
         lab::Topology {
             name: self.name.clone(),
             nodes: self.members.iter().map(node).collect(),
+            tiebreaker: self.store.then_some(lab::Tiebreaker::Share),
         }
     }
 }

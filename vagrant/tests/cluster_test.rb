@@ -54,6 +54,7 @@ class TopologyTest < VagrantTest
     missing_port: [', "port": 8111', "", "lacks the field port"],
     module_twice: ["mail", "shop", "module shop is listed twice"],
     path_as_name: ["mail", "../mail", "is no name"],
+    store_of_many: ['"members"', '"store": true, "members"', "two servers without a witness"],
     unknown_kind: ['"mirror"', '"light"', "mirror or farm"],
     unknown_field: ["home", "house", "unknown field house"],
     broken_json: ["{", "", "not JSON"]

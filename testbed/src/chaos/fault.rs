@@ -15,6 +15,8 @@ pub(super) enum FaultTarget {
     Secondary,
     /// The witness.
     Witness,
+    /// The store, in place of the witness.
+    Store,
     /// The leader of Raft.
     Leader,
 }
@@ -25,6 +27,7 @@ impl FaultTarget {
             FaultTarget::Primary => "primary",
             FaultTarget::Secondary => "secondary",
             FaultTarget::Witness => "witness",
+            FaultTarget::Store => "store",
             FaultTarget::Leader => "leader",
         }
     }
@@ -122,6 +125,16 @@ impl Fault {
             FaultKind::Swap => Fault::Swap,
             FaultKind::Restart(target) => Fault::Restart(target),
             FaultKind::Blackout => Fault::Blackout,
+        }
+    }
+
+    /// The same fault for a pair with a store, which is cut off where a witness loses power.
+    pub(super) fn with_store(self) -> Fault {
+        match self {
+            Fault::PowerCut(FaultTarget::Witness) => {
+                Fault::Isolate(FaultTarget::Store, Duration::from_millis(*CUT_MS.end()))
+            }
+            other => other,
         }
     }
 

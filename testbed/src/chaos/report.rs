@@ -24,6 +24,7 @@ struct OfKind {
 pub struct Campaign {
     minutes: u32,
     ack: Acknowledgement,
+    has_store: bool,
     every: Duration,
     seed: u64,
     steps: u32,
@@ -44,6 +45,7 @@ impl Campaign {
         Campaign {
             minutes: options.minutes,
             ack: options.ack,
+            has_store: options.store,
             every: options.every,
             seed,
             steps: 0,
@@ -135,11 +137,12 @@ impl Campaign {
 
     pub(super) fn command(&self) -> String {
         format!(
-            "testbed chaos --minutes {} --every {}s --ack {} --seed {}",
+            "testbed chaos --minutes {} --every {}s --ack {} --seed {}{}",
             self.minutes,
             self.every.as_secs(),
             self.ack.name(),
-            self.seed
+            self.seed,
+            if self.has_store { " --store" } else { "" }
         )
     }
 

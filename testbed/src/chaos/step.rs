@@ -28,6 +28,7 @@ pub(super) struct Cast {
     pub(super) primary: String,
     pub(super) secondary: String,
     pub(super) leader: String,
+    pub(super) third: &'static str,
 }
 
 impl Cast {
@@ -35,7 +36,7 @@ impl Cast {
         match target {
             FaultTarget::Primary => &self.primary,
             FaultTarget::Secondary => &self.secondary,
-            FaultTarget::Witness => "w",
+            FaultTarget::Witness | FaultTarget::Store => self.third,
             FaultTarget::Leader => &self.leader,
         }
     }
@@ -44,7 +45,7 @@ impl Cast {
         match place {
             VoterPlace::Primary => &self.primary,
             VoterPlace::Secondary => &self.secondary,
-            VoterPlace::Witness => "w",
+            VoterPlace::Witness => self.third,
         }
     }
 }
@@ -241,6 +242,7 @@ mod tests {
             primary: "s2".to_owned(),
             secondary: "s1".to_owned(),
             leader: leader.to_owned(),
+            third: "w",
         }
     }
 

@@ -108,7 +108,8 @@ impl Holder {
     /// # Errors
     /// The kernel refused.
     pub fn kill(&mut self) -> anyhow::Result<()> {
-        if std::mem::replace(&mut self.is_killed, true) {
+        // A power switch may have been first.
+        if std::mem::replace(&mut self.is_killed, true) || self.outer.try_wait()?.is_some() {
             return Ok(());
         }
         kill(self.init, Signal::KILL).with_context(|| format!("cut the power of {}", self.name))

@@ -4,6 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// Last byte of the client's address.
 pub const CLIENT_HOST: u8 = 200;
+/// Last byte of the address of the appliance.
+pub const APPLIANCE_HOST: u8 = 201;
 /// Last byte of the virtual address.
 pub const VIRTUAL_HOST: u8 = 100;
 /// Second byte of every lab address; labs are private, so all use the same.
@@ -38,6 +40,35 @@ impl Node {
     }
 }
 
+/// What breaks the ties of a pair in a lab.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Tiebreaker {
+    /// A directory that both servers mount
+    Share,
+    /// A bucket of MinIO
+    Bucket,
+    /// A machine that answers pings
+    Router,
+    /// A simulated IPMI controller for each server
+    Switch,
+}
+
+impl Tiebreaker {
+    /// Why this machine cannot offer it.
+    pub fn missing(self) -> Option<String> {
+        let programs: &[&str] = match self {
+            Tiebreaker::Share => &["bindfs"],
+            Tiebreaker::Bucket => &["minio"],
+            Tiebreaker::Router => &[],
+            Tiebreaker::Switch => &["ipmi_sim", "ipmitool", "fence_ipmilan"],
+        };
+        let missing = programs
+            .iter()
+            .find(|name| super::files::tool(name).is_none());
+        missing.map(|name| format!("the program {name} is missing: tools/setup test"))
+    }
+}
+
 /// A shape of lab.
 #[derive(Debug, Clone)]
 pub struct Topology {
@@ -45,6 +76,8 @@ pub struct Topology {
     pub name: String,
     /// Servers first, in the order they join.
     pub nodes: Vec<Node>,
+    /// The tie-breaker that its cluster gets.
+    pub tiebreaker: Option<Tiebreaker>,
 }
 
 impl Topology {
@@ -56,6 +89,14 @@ impl Topology {
     /// Two servers and a witness.
     pub fn mirror() -> Topology {
         Topology::named("mirror").expect("`mirror` is built in")
+    }
+
+    /// Two servers.
+    pub fn pair(tiebreaker: Option<Tiebreaker>) -> Topology {
+        Topology {
+            tiebreaker,
+            ..Topology::named("pair").expect("`pair` is built in")
+        }
     }
 
     /// Three servers.

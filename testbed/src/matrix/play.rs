@@ -4,6 +4,7 @@ use super::Cell;
 use super::expectation::{Service, State, expected};
 use super::links::{Cuts, VoterPlace};
 use super::{MOVE_MS_MAX, STALL_MS_MAX};
+use crate::cluster::profile::Profile;
 use crate::cluster::{MODULE, package};
 use crate::lab::{Direction, LANS};
 use crate::oracle::{Application, Load, roles};
@@ -44,8 +45,13 @@ const SWITCHOVER_MS: u64 = 500;
 const SWAP_DEADLINE: Duration = Duration::from_secs(90);
 
 /// A lab for many cells: mirrored and under load.
-pub(super) fn arena(seed: u64) -> anyhow::Result<Arena> {
-    let mut arena = Arena::formed(Application::Ledger, seed)?;
+pub(super) fn arena(options: &super::Options) -> anyhow::Result<Arena> {
+    let mut arena = Arena::formed_with(
+        super::topology(options.store),
+        Application::Ledger,
+        options.seed,
+        Profile::default(),
+    )?;
     arena.load = LOAD;
     match arena.start_module() {
         Ok(()) => Ok(arena),
@@ -71,6 +77,7 @@ fn write_bulk(arena: &Arena, primary: &str) -> anyhow::Result<()> {
 struct Voters {
     primary: String,
     secondary: String,
+    third: &'static str,
 }
 
 impl Voters {
@@ -79,6 +86,7 @@ impl Voters {
         Ok(Voters {
             secondary: arena.cluster().other(&primary)?,
             primary,
+            third: arena.cluster().third(),
         })
     }
 
@@ -86,7 +94,7 @@ impl Voters {
         match place {
             VoterPlace::Primary => &self.primary,
             VoterPlace::Secondary => &self.secondary,
-            VoterPlace::Witness => "w",
+            VoterPlace::Witness => self.third,
         }
     }
 }
@@ -103,7 +111,12 @@ pub(super) fn play(
     let began = wait::boot_ns();
     let round = |arena: &mut Arena| {
         let voters = Voters::now(arena)?;
-        move_leader(arena, voters.name(cell.leader)).context("move the leader")?;
+        let leader = voters.name(cell.leader);
+        match arena.cluster().tiebreaker() {
+            Some(_) => arena.arrange_pair(leader, &voters.primary),
+            None => move_leader(arena, leader),
+        }
+        .context("move the leader")?;
         arena.ready()?;
         play_in(arena, cell.state, cell.cuts)
     };

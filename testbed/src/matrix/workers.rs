@@ -30,7 +30,7 @@ pub(super) fn play_all(cells: Vec<Cell>, options: &Options) -> anyhow::Result<Ve
     };
     std::thread::scope(|scope| {
         let labs: Vec<_> = (0..options.labs)
-            .map(|_| scope.spawn(|| work(&board, options.seed)))
+            .map(|_| scope.spawn(|| work(&board, options)))
             .collect();
         for lab in labs {
             lab.join()
@@ -41,7 +41,7 @@ pub(super) fn play_all(cells: Vec<Cell>, options: &Options) -> anyhow::Result<Ve
     Ok(board.played.into_inner())
 }
 
-fn work(board: &Board, seed: u64) -> anyhow::Result<()> {
+fn work(board: &Board, options: &Options) -> anyhow::Result<()> {
     let mut arena: Option<Arena> = None;
     loop {
         let Some(cell) = board.waiting.lock().pop_front() else {
@@ -49,7 +49,7 @@ fn work(board: &Board, seed: u64) -> anyhow::Result<()> {
         };
         let mut ready = match arena.take() {
             Some(arena) => arena,
-            None => play::arena(seed).context("make a lab for the matrix")?,
+            None => play::arena(options).context("make a lab for the matrix")?,
         };
         let began = Instant::now();
         let result = play::play(&mut ready, &board.excuses, cell);

@@ -63,6 +63,8 @@ pub struct Arena {
     logs_read: Mutex<BTreeMap<String, u64>>,
     /// Every event ever seen, by its number: the cluster keeps only the newest.
     events: Mutex<BTreeMap<u64, v1::EventReply>>,
+    /// The rounds before this one.
+    pub rounds_played: usize,
     /// Random source of the scenarios; its seed is printed.
     pub random: StdRng,
 }
@@ -106,6 +108,7 @@ impl Arena {
             holdings: None,
             logs_read: Mutex::default(),
             events: Mutex::default(),
+            rounds_played: 0,
             random: StdRng::seed_from_u64(seed),
         })
     }
@@ -167,6 +170,11 @@ impl Arena {
     /// The cluster.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
+    }
+
+    /// The cluster, to change its tie-breaker.
+    pub fn cluster_mut(&mut self) -> &mut Cluster {
+        &mut self.cluster
     }
 
     /// The lab below the cluster.
@@ -236,12 +244,14 @@ impl Arena {
         self.cluster.wait_mirrored(CONVERGE_DEADLINE)
     }
 
-    /// Waits until the module is mirrored and under load, as at the beginning of every round. Returns the primary.
+    /// Waits until the module is mirrored and under load and a tie-breaker is ready, as at the beginning of every round.
+    /// Returns the primary.
     ///
     /// # Errors
     /// Not in time.
     pub fn ready(&self) -> anyhow::Result<String> {
         self.recorder()?.wait_load(LOAD_BEFORE, LOAD_DEADLINE)?;
+        self.cluster.wait_tiebreaker()?;
         self.wait_settled(wait::boot_ns(), CONVERGE_DEADLINE)
     }
 

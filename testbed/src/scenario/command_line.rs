@@ -5,6 +5,7 @@ use super::figures::{Figures, Percentile, Rounds};
 use super::{Arena, Scenario, Start, all, duration, named};
 use crate::cluster::package::Acknowledgement;
 use crate::cluster::profile::Profile;
+use crate::lab::{Tiebreaker, Topology};
 use crate::oracle::Application;
 use anyhow::Context as _;
 use clap::Subcommand;
@@ -55,6 +56,9 @@ pub struct RunOptions {
     /// When writes of the module are answered
     #[arg(long, value_enum, default_value = "disk")]
     pub ack: Acknowledgement,
+    /// Play on two servers with this tie-breaker, in place of the scenario's witness or own tie-breaker
+    #[arg(long, value_enum)]
+    pub tiebreaker: Option<Tiebreaker>,
     /// Leave the lab's directories and logs behind
     #[arg(long)]
     pub keep: bool,
@@ -77,7 +81,17 @@ pub fn run(command: ScenarioCommand) -> anyhow::Result<ExitCode> {
             let scenario = named(&options.name).with_context(|| {
                 format!("no scenario {}: see testbed scenario list", options.name)
             })?;
-            if let Some(why) = scenario.missing() {
+            let nodes = scenario.start.topology().nodes;
+            anyhow::ensure!(
+                options.tiebreaker.is_none()
+                    || nodes
+                        .iter()
+                        .all(|node| ["s1", "s2", "w"].contains(&node.name.as_str())),
+                "{} needs more than two servers: leave out --tiebreaker",
+                scenario.name
+            );
+            let missing = || options.tiebreaker?.missing();
+            if let Some(why) = scenario.missing().or_else(missing) {
                 return crate::skipped(scenario.name, &why, options.json);
             }
             eprintln!(
@@ -107,6 +121,7 @@ impl RunOptions {
 pub struct ScenarioOutcome {
     name: &'static str,
     seed: u64,
+    tiebreaker: Option<Tiebreaker>,
     began: Instant,
     rounds: Rounds,
     lost: Option<u64>,
@@ -121,6 +136,7 @@ pub fn perform(scenario: &'static Scenario, options: &RunOptions) -> ScenarioOut
     let mut outcome = ScenarioOutcome {
         name: scenario.name,
         seed,
+        tiebreaker: options.tiebreaker,
         began: Instant::now(),
         rounds: Rounds::default(),
         lost: None,
@@ -152,7 +168,10 @@ fn perform_in_a_lab(
     rounds: RangeInclusive<u32>,
     outcome: &mut ScenarioOutcome,
 ) {
-    let topology = scenario.start.topology();
+    let topology = match options.tiebreaker {
+        Some(kind) => Topology::pair(Some(kind)),
+        None => scenario.start.topology(),
+    };
     match Arena::formed_with(topology, options.app, outcome.seed, options.profile) {
         Err(error) => outcome.failure = Some(format!("{error:#}")),
         Ok(mut arena) => {
@@ -186,6 +205,7 @@ fn play_rounds(
     let excuses = Mutex::new(Excuses::of(options.repeat));
     for round in rounds {
         let began = Instant::now();
+        arena.rounds_played = usize::try_from(round - 1)?;
         let play =
             |arena: &mut Arena| (scenario.round)(arena).with_context(|| format!("round {round}"));
         let audit = |arena: &mut Arena| {
@@ -243,10 +263,13 @@ impl ScenarioOutcome {
             writeln!(out, "{} failed: {failure}", self.name)?;
             writeln!(
                 out,
-                "replay: testbed scenario run {} --repeat {} --seed {}",
+                "replay: testbed scenario run {} --repeat {} --seed {}{}",
                 self.name,
                 self.rounds.count() + 1,
-                self.seed
+                self.seed,
+                self.tiebreaker
+                    .map_or_else(String::new, |kind| format!(" --tiebreaker {kind:?}")
+                        .to_lowercase())
             )?;
         }
         if is_json {

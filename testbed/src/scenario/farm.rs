@@ -8,12 +8,14 @@ mod sharing;
 mod timing;
 mod web;
 
+pub(super) use losses::either_of_two;
+
 use super::{Limit, Scenario, Start};
 use crate::cluster::profile::Profile;
 use module::Delivery::{Directed, Flooded};
 
 /// How soon after the loss of a server every new connection is answered.
-const ANSWERED: Limit = Limit {
+pub(super) const ANSWERED: Limit = Limit {
     figure: "answered_ms",
     max: |profile| match profile {
         Profile::Fast => 1200.0,

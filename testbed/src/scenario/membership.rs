@@ -34,12 +34,16 @@ const GOES_ON: u64 = 100;
 /// Time for them.
 const GOES_ON_DEADLINE: Duration = Duration::from_secs(60);
 
-fn ask(arena: &Arena, server: &str, arguments: &[&str]) -> anyhow::Result<serde_json::Value> {
+pub(super) fn ask(
+    arena: &Arena,
+    server: &str,
+    arguments: &[&str],
+) -> anyhow::Result<serde_json::Value> {
     arena.cluster().skcli(server)?.json(arguments)
 }
 
 /// Waits until a server's view of the members fits.
-fn wait_members(
+pub(super) fn wait_members(
     arena: &Arena,
     asked: &str,
     what: &str,
@@ -65,7 +69,7 @@ fn id_of(arena: &Arena, asked: &str, name: &str) -> anyhow::Result<u64> {
     Ok(found.with_context(|| format!("no member {name}"))?.id)
 }
 
-fn token(arena: &Arena, server: &str, witness: bool) -> anyhow::Result<String> {
+pub(super) fn token(arena: &Arena, server: &str, witness: bool) -> anyhow::Result<String> {
     let mut arguments = vec!["cluster", "token"];
     if witness {
         arguments.push("--witness");
@@ -75,8 +79,17 @@ fn token(arena: &Arena, server: &str, witness: bool) -> anyhow::Result<String> {
     Ok(text.to_owned())
 }
 
+/// Lets the daemon on `name` make a new cluster.
+pub(super) fn found(arena: &Arena, name: &str, cluster: &str) -> anyhow::Result<()> {
+    let node = arena.lab().server(name)?.node();
+    let own = crate::lab::LANS.map(|lan| node.address(lan).to_string());
+    let mut init = vec!["cluster", "init", cluster, "--server", name];
+    own.iter().for_each(|each| init.extend(["--address", each]));
+    ask(arena, name, &init).map(drop)
+}
+
 /// Lets the daemon on `name` join, by the address of `contact` on LAN 1.
-fn join(
+pub(super) fn join(
     arena: &Arena,
     contact: &str,
     name: &str,
@@ -97,13 +110,13 @@ fn join(
     arena.cluster().skcli(name)?.try_run(&arguments)
 }
 
-fn must(what: &str, finished: &Finished) -> anyhow::Result<()> {
+pub(super) fn must(what: &str, finished: &Finished) -> anyhow::Result<()> {
     ensure!(finished.is_success(), "{what}: {}", finished.summary());
     Ok(())
 }
 
 /// An empty disk in a running machine, and a daemon on it.
-fn wipe(arena: &mut Arena, name: &str) -> anyhow::Result<()> {
+pub(super) fn wipe(arena: &mut Arena, name: &str) -> anyhow::Result<()> {
     let root = arena.lab().root(name);
     for part in ["var", "run", "etc"] {
         match fs::remove_dir_all(root.join(part)) {
@@ -418,7 +431,7 @@ fn refused(arena: &Arena, name: &str, says: &str) -> anyhow::Result<()> {
 }
 
 /// Waits until a daemon that has left starts again, in the same process.
-fn wait_fresh(arena: &Arena, name: &str) -> anyhow::Result<()> {
+pub(super) fn wait_fresh(arena: &Arena, name: &str) -> anyhow::Result<()> {
     wait::until("the daemon to start anew", CHANGE_DEADLINE, || {
         let said = arena
             .cluster()
@@ -534,7 +547,7 @@ fn refused_and_replaced(arena: &mut Arena, says: &str) -> anyhow::Result<()> {
     wait_members(arena, "s1", "three voters", three_vote)
 }
 
-fn three_vote(state: &api::v1::ClusterStateReply) -> bool {
+pub(super) fn three_vote(state: &api::v1::ClusterStateReply) -> bool {
     state
         .members
         .iter()

@@ -1,10 +1,12 @@
 //! A rolling upgrade: two servers that are one release apart.
 
 use super::arena::{Arena, CONVERGE_DEADLINE};
-use super::failover::SERVED_DEADLINE;
+use super::failover::{SERVED_DEADLINE, primary_power_cut};
 use super::figures::Figures;
-use super::{Scenario, Start};
+use super::membership::{ask, found, join, must, token, wait_fresh};
+use super::{Scenario, Start, pairs};
 use crate::cluster::MODULE;
+use crate::lab::Tiebreaker;
 use crate::wait;
 use anyhow::{Context as _, ensure};
 use std::path::{Path, PathBuf};
@@ -22,10 +24,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[Scenario {
 
 /// Goal: each release leads and follows the other, and opens what the other has stored. Method: s2 goes back to the earlier release.
 fn earlier_release(arena: &mut Arena) -> anyhow::Result<Figures> {
-    let earlier = std::env::var_os(EARLIER_ENV).map(PathBuf::from);
-    let earlier = earlier.filter(|path| path.is_file()).with_context(|| {
-        format!("{EARLIER_ENV} names no file: build the earlier release, and set it to that sknode")
-    })?;
+    let earlier = earlier_sknode()?;
     let this = crate::lab::program("sknode")?;
     let program_of = |server: &str| if server == "s2" { &earlier } else { &this };
     restart(arena, "s2", &earlier)?;
@@ -43,6 +42,50 @@ fn earlier_release(arena: &mut Arena) -> anyhow::Result<Figures> {
     }
     restart(arena, "s2", &this)?;
     Ok(Figures::default())
+}
+
+/// Goal: a pair of the earlier release gets a store when both servers are updated, and then survives its first server.
+pub(super) fn earlier_pair(arena: &mut Arena) -> anyhow::Result<Figures> {
+    let earlier = earlier_sknode()?;
+    for server in ["s2", "s1"] {
+        ask(arena, server, &["cluster", "leave", "--alone", "--yes"])?;
+        wait_fresh(arena, server)?;
+        arena
+            .lab_mut()
+            .terminate_daemon(server, CONVERGE_DEADLINE)?;
+        arena.lab_mut().start_program(server, &earlier)?;
+        wait_fresh(arena, server)?;
+    }
+    found(arena, "s1", "earlier")?;
+    let token = token(arena, "s1", false)?;
+    must("s2 joins", &join(arena, "s1", "s2", &token, &[])?)?;
+    arena.start_module()?;
+    let set = arena.cluster_mut().prepare_tiebreaker(Tiebreaker::Share)?;
+    for (server, other) in [("s2", "s1"), ("s1", "s2")] {
+        arena.make_primary(other)?;
+        if other == "s2" {
+            pairs::refused(arena, other, &set, "release")?;
+        }
+        arena
+            .lab_mut()
+            .terminate_daemon(server, CONVERGE_DEADLINE)?;
+        arena.lab_mut().start_daemon(server)?;
+        arena.ready()?;
+    }
+    arena
+        .cluster_mut()
+        .set_tiebreaker(Some(Tiebreaker::Share))?;
+    arena.make_primary("s1")?;
+    let mut figures = primary_power_cut(arena)?;
+    figures.set(Figures::ROWS, arena.audit()?.acknowledged as f64);
+    Ok(figures)
+}
+
+fn earlier_sknode() -> anyhow::Result<PathBuf> {
+    let earlier = std::env::var_os(EARLIER_ENV).map(PathBuf::from);
+    earlier.filter(|path| path.is_file()).with_context(|| {
+        format!("{EARLIER_ENV} names no file: build the earlier release, and set it to that sknode")
+    })
 }
 
 fn restart(arena: &mut Arena, server: &str, program: &Path) -> anyhow::Result<()> {

@@ -32,6 +32,7 @@ fn each_mistake_is_named() {
         ("8111", "9453", "reserved"),
         ("mail", "shop", "shop is listed twice"),
         ("mail", "../mail", "is no name"),
+        (r#""members""#, r#""store": true, "members""#, "two servers"),
         ("home", "house", "unknown field"),
     ];
     for (right, wrong, words) in table {

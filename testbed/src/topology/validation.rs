@@ -40,6 +40,10 @@ impl Topology {
             self.members.len() <= MEMBERS_MAX,
             "a cluster has at most {MEMBERS_MAX} members"
         );
+        ensure!(
+            !self.store || matches!(&self.members[..], [_, second] if !second.witness),
+            "a store is for two servers without a witness: remove the store"
+        );
         for (index, member) in self.members.iter().enumerate() {
             let name = member.name.as_str();
             check_name(name, MEMBER_NAME_MAX)?;

@@ -22,7 +22,7 @@ fn regression_silent_clients_do_not_keep_the_daemon() {
         eprintln!("skipped: {why}");
         return;
     }
-    let mut lab = Lab::up(Topology::named("pair").unwrap()).unwrap();
+    let mut lab = Lab::up(Topology::pair(None)).unwrap();
     lab.start_daemon("s1").unwrap();
     let root = lab.root("s1");
     let silent = wait::until("the control socket", SOON, || {

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use testbed::cluster::Cluster;
-use testbed::lab::{LANS, Lab, Node, NodeKind, Topology, WallClock};
+use testbed::lab::{LANS, Lab, Node, NodeKind, Tiebreaker, Topology, WallClock};
 use testbed::wait;
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -14,7 +14,7 @@ const SPARE: &str = "c";
 
 /// A mirror without an application, led by s1, and one more machine; `None` where no cluster can run.
 fn mirror(mut topology: Topology) -> Option<Cluster> {
-    if let Some(why) = testbed::cluster::missing() {
+    if let Some(why) = testbed::cluster::missing_for(topology.tiebreaker) {
         eprintln!("skipped: {why}");
         return None;
     }
@@ -107,7 +107,7 @@ fn regression_two_machines_never_act_as_one_member() {
 /// Goal (R19): the clone of a pair's only voter is a majority by itself. It boots before its network, and still disturbs nobody.
 #[test]
 fn regression_the_clone_of_an_only_voter_disturbs_nobody() {
-    let Some(mut cluster) = mirror(Topology::named("pair").unwrap()) else {
+    let Some(mut cluster) = mirror(Topology::pair(None)) else {
         return;
     };
     let epoch = cluster.module_state("s2").unwrap().epoch;
@@ -123,6 +123,24 @@ fn regression_the_clone_of_an_only_voter_disturbs_nobody() {
     wait_said(&cluster, SPARE, "takes part in nothing");
     assert_eq!(cluster.wait_mirrored(DEADLINE).unwrap(), "s1");
     assert_eq!(cluster.module_state("s2").unwrap().epoch, epoch);
+}
+
+/// Goal (R19): the clone of neither server of a pair disturbs it, although the clone reaches the store. The store still decides afterwards.
+#[test]
+fn a_clone_disturbs_no_pair_with_a_store() {
+    let Some(mut cluster) = mirror(Topology::pair(Some(Tiebreaker::Share))) else {
+        return;
+    };
+    let epoch = cluster.module_state("s2").unwrap().epoch;
+    for original in ["s1", "s2"] {
+        boot_clone(&mut cluster, original, true);
+        wait_said(&cluster, SPARE, "takes part in nothing");
+    }
+    assert_eq!(cluster.module_state("s2").unwrap().epoch, epoch);
+    cluster.wait_tiebreaker().unwrap();
+    cluster.lab_mut().power_cut("s1").unwrap();
+    let alone = [api::v1::ModuleState::Alone];
+    cluster.wait_state("s2", &alone, DEADLINE).unwrap();
 }
 
 /// Goal: a server whose clock was far ahead at its start comes back by itself. A cluster whose members all boot with new addresses says so,

@@ -22,6 +22,7 @@ fn options(name: &str) -> RunOptions {
         app: Application::Ledger,
         profile: Profile::Default,
         ack: Acknowledgement::Disk,
+        tiebreaker: None,
         keep: false,
     }
 }

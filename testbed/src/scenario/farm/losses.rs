@@ -12,15 +12,18 @@ use std::time::Duration;
 /// A running farm, and the server that will be lost.
 struct Loss {
     capture: AnswerCapture,
+    servers: &'static [&'static str],
     victim: &'static str,
     figures: Figures,
 }
 
 impl Loss {
     fn prepare(arena: &mut Arena, delivery: Delivery) -> anyhow::Result<Loss> {
+        let servers = &SERVERS[..arena.lab().servers().len()];
         Ok(Loss {
-            capture: web::start(arena, &web::package(arena, delivery)?, &SERVERS)?,
-            victim: SERVERS[arena.random.random_range(0..SERVERS.len())],
+            servers,
+            capture: web::start(arena, &web::package(arena, delivery)?, servers)?,
+            victim: servers[arena.random.random_range(0..servers.len())],
             figures: Figures::default(),
         })
     }
@@ -31,10 +34,12 @@ impl Loss {
         arena: &mut Arena,
         fault: impl FnOnce(&mut Arena, &str) -> anyhow::Result<u64>,
     ) -> anyhow::Result<()> {
-        let (open, visits) = (residents(arena, &SERVERS)?, Visits::start(arena)?);
+        let (open, visits) = (residents(arena, self.servers)?, Visits::start(arena)?);
         let struck_ns = fault(arena, self.victim)?;
-        let others: Vec<&str> = SERVERS
-            .into_iter()
+        let others: Vec<&str> = self
+            .servers
+            .iter()
+            .copied()
             .filter(|server| *server != self.victim)
             .collect();
         wait_shared_by(arena, &others)?;
@@ -47,8 +52,8 @@ impl Loss {
 
     /// Checks that the server takes its share again by itself.
     fn end(self, arena: &Arena) -> anyhow::Result<Figures> {
-        wait_shared_by(arena, &SERVERS)?;
-        residents(arena, &SERVERS)?;
+        wait_shared_by(arena, self.servers)?;
+        residents(arena, self.servers)?;
         self.capture.verify()?;
         Ok(self.figures)
     }
@@ -67,6 +72,25 @@ pub(super) fn power_cut(arena: &mut Arena, delivery: Delivery) -> anyhow::Result
         "module explain web",
         &format!("goes on without {}", loss.victim),
     )?;
+    loss.end(arena)
+}
+
+/// Goal: a farm of two servers with a tie-breaker goes on with either one.
+pub(in crate::scenario) fn either_of_two(arena: &mut Arena) -> anyhow::Result<Figures> {
+    let mut loss = Loss::prepare(arena, Delivery::Flooded)?;
+    let mut slowest_ms = 0.0_f64;
+    for victim in loss.servers {
+        loss.victim = victim;
+        arena.cluster().wait_tiebreaker()?;
+        loss.strike(arena, |arena, victim| {
+            Ok(arena.lab_mut().power_cut(victim)?.done_ns)
+        })?;
+        slowest_ms = slowest_ms.max(loss.figures.get("answered_ms").unwrap_or(f64::MAX));
+        arena.lab_mut().power_on(victim)?;
+        arena.lab_mut().start_daemon(victim)?;
+        wait_shared_by(arena, loss.servers)?;
+    }
+    loss.figures.set("answered_ms", slowest_ms);
     loss.end(arena)
 }
 

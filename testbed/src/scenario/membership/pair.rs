@@ -1,10 +1,10 @@
 //! A mirror of two servers without a witness, under load.
 
 use super::{
-    CHANGE_DEADLINE, GOES_ON, GOES_ON_DEADLINE, ask, join, must, three_vote, token, wait,
+    CHANGE_DEADLINE, GOES_ON, GOES_ON_DEADLINE, ask, found, join, must, three_vote, token, wait,
     wait_fresh, wait_members, wipe,
 };
-use crate::cluster::{MODULE, package};
+use crate::cluster::package;
 use crate::scenario::arena::{Arena, hold};
 use crate::scenario::failover::SERVED_DEADLINE;
 use crate::scenario::figures::Figures;
@@ -29,7 +29,7 @@ pub(in crate::scenario) fn pair_under_load(arena: &mut Arena) -> anyhow::Result<
         state.members.len() == 2 && state.members.iter().filter(|m| m.is_voter).count() == 1
     })?;
 
-    lead(arena, VOTER)?;
+    arena.make_primary(VOTER)?;
     let cut = arena.lab_mut().power_cut(OTHER)?.done_ns;
     arena.wait_served(cut, SERVED_DEADLINE)?;
     arena.recorder()?.wait_load(GOES_ON, GOES_ON_DEADLINE)?;
@@ -38,7 +38,7 @@ pub(in crate::scenario) fn pair_under_load(arena: &mut Arena) -> anyhow::Result<
     arena.bring_back(OTHER, &mut figures)?;
 
     for primary in [VOTER, OTHER] {
-        lead(arena, primary)?;
+        arena.make_primary(primary)?;
         voter_is_lost(arena, &mut figures)?;
     }
     let token = token(arena, VOTER, true)?;
@@ -46,18 +46,6 @@ pub(in crate::scenario) fn pair_under_load(arena: &mut Arena) -> anyhow::Result<
     must("a witness joins", &join(arena, VOTER, "w", &token, &[])?)?;
     wait_members(arena, VOTER, "three voters", three_vote)?;
     Ok(figures)
-}
-
-/// Makes `server` the primary, unless it is already.
-fn lead(arena: &Arena, server: &str) -> anyhow::Result<()> {
-    if arena.ready()? == server {
-        return Ok(());
-    }
-    let began = wait::boot_ns();
-    ask(arena, server, &["module", "swap", "-m", MODULE])?;
-    let leads = arena.wait_settled(began, SERVED_DEADLINE)?;
-    ensure!(leads == server, "{leads} leads after a swap to {server}");
-    Ok(())
 }
 
 /// Without the only voter the other server does not serve and names the voter, and the record stays as it is.
@@ -111,11 +99,7 @@ pub(in crate::scenario) fn pair_starts_anew(arena: &mut Arena) -> anyhow::Result
 
     ask(arena, OTHER, &["cluster", "leave", "--alone", "--yes"])?;
     wait_fresh(arena, OTHER)?;
-    let node = arena.lab().server(OTHER)?.node().clone();
-    let own = crate::lab::LANS.map(|lan| node.address(lan).to_string());
-    let mut init = vec!["cluster", "init", "anew", "--server", OTHER];
-    own.iter().for_each(|each| init.extend(["--address", each]));
-    ask(arena, OTHER, &init)?;
+    found(arena, OTHER, "anew")?;
     arena.lab_mut().power_on(VOTER)?;
     wipe(arena, VOTER)?;
     let token = token(arena, OTHER, false)?;
