@@ -475,6 +475,8 @@ export const sentences = {
     "{member} a un disque plus petit que {other}, que les données de {module} finiront par remplir : {names:en}",
   file_systems_differ:
     "{module} repose sur des systèmes de fichiers différents sur {first} et {second} ; l’un peut refuser ce que l’autre accepte : {names:en}",
+  versions_differ:
+    "Des programmes de {module} n’ont pas la même version sur {first} et {second} ; l’un peut ne pas lire les fichiers de l’autre : {names:en}",
   clock_differs: "L’horloge de {member} s’écarte de {seconds} s de celle de {other}",
   console_certificate: "Le certificat des consoles expire bientôt ; jours avant son refus par les navigateurs : {days}",
   unchecked: "{member} n’a pas vérifié qu’il est prêt pour {module} : {detail:en}",

@@ -42,6 +42,8 @@ tests:
         values: _x17 1 stale
       - series: 'sidekick_trouble{kind="file_systems_differ",server="s2",cluster="lab",module="shop"}'
         values: _x18 1 stale
+      - series: 'sidekick_trouble{kind="versions_differ",server="s2",cluster="lab",module="shop"}'
+        values: _x18 1 stale
       - series: 'sidekick_trouble{kind="clock_differs",server="s2",cluster="lab",member="s1"}'
         values: _x19 1 stale
       - series: 'sidekick_trouble{kind="console_certificate",server="s2",cluster="lab"}'
@@ -139,6 +141,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab, module: shop }
             exp_annotations: { summary: "shop lies on unlike file systems", next: "skcli cluster check" }
+      - alertname: SidekickVersionsDiffer
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, module: shop }
+            exp_annotations: { summary: "the database of shop has another version on the other server", next: "skcli cluster check" }
       - alertname: SidekickClockDiffers
         eval_time: 19m
         exp_alerts:

@@ -110,6 +110,12 @@ groups:
         annotations:
           summary: "{{ $labels.module }} lies on unlike file systems"
           next: "skcli cluster check"
+      - alert: SidekickVersionsDiffer
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="versions_differ"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "the database of {{ $labels.module }} has another version on the other server"
+          next: "skcli cluster check"
       - alert: SidekickClockDiffers
         expr: max by (cluster, module, member) (sidekick_trouble{kind="clock_differs"}) == 1
         labels: { severity: warning }

@@ -248,6 +248,7 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
     if let [first, second] = *surveys {
         findings.extend(owners_differ(module, first, second));
         findings.extend(file_systems_differ(module, first, second));
+        findings.extend(versions_differ(module, first, second));
         findings.extend(disk_smaller(module, first, second));
         findings.extend(disk_smaller(module, second, first));
     }
@@ -293,6 +294,16 @@ fn file_systems_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) 
         "skcli module place -m {module} --server NAME    # after giving that server the file system of the other"
     );
     Some(finding(module, what, &next))
+}
+
+fn versions_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Option<Finding> {
+    let names = listed(first.1.versions.iter().filter_map(|(program, one)| {
+        let other = second.1.versions.get(program)?;
+        (one != other).then(|| format!("{program} ({one}, {other})"))
+    }))?;
+    let what = of_pair("versions_differ", module, first, second, &names);
+    let next = "skcli cluster check    # after installing the same versions on both servers";
+    Some(finding(module, what, next))
 }
 
 /// A disk that is a little smaller or nearly empty is no finding, nor is one that has room for as much data again and half the free room of the other.

@@ -59,6 +59,10 @@ pub(super) const PATTERNS: &[(&str, &str)] = &[
         "{module} lies on unlike file systems on {first} and {second}, so one may refuse what the other stores: {names}",
     ),
     (
+        "versions_differ",
+        "programs of {module} have other versions on {first} than on {second}, so one may not read the files of the other: {names}",
+    ),
+    (
         "clock_differs",
         "the clock of {member} differs from that of {other} by {seconds} s",
     ),

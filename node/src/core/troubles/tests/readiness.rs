@@ -203,6 +203,22 @@ fn a_check_waits_for_no_delay_and_trusts_no_server_without_a_survey() {
 }
 
 #[test]
+fn a_database_has_one_version_on_both_servers() {
+    let mut scene = Scene::well();
+    let mut install = |server, version: &str| {
+        let versions = &mut survey(&mut scene, server).versions;
+        versions.insert("postgres".to_owned(), version.to_owned());
+        scene.look(0)
+    };
+    let well = install(S1, "15");
+    assert!(well.starts_with(WELL), "{well}");
+    let unlike = install(S2, "17");
+    let end = "postgres (15, 17) | at_risk | versions_differ:db!";
+    assert!(unlike.ends_with(end), "{unlike}");
+    assert_eq!(install(S2, "15"), well);
+}
+
+#[test]
 fn an_accepted_finding_stays_visible_and_counts_again_when_it_grows() {
     let mut scene = Scene::well();
     survey(&mut scene, S2).missing = vec!["smbd".to_owned()];

@@ -1,6 +1,7 @@
 //! Looks whether this machine has what one module needs, and what its copies lie on.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -24,7 +25,9 @@ use crate::shell::scripts::ScriptEnvironment;
 
 /// The disks, the directory of users and systemd may take this long together, besides the walk.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-const TOO_SLOW: &str = "a disk, getent or systemctl does not answer";
+const TOO_SLOW: &str = "a disk, getent, systemctl or the program of a database does not answer";
+/// These may not read the files of a version with other first two numbers. Nothing else is run to learn its version.
+const DATABASES: [&str; 2] = ["mariadbd", "redis-server"];
 /// By `f_type`. ext2 and ext3 have the number of ext4.
 const FILE_SYSTEMS: &[(u32, &str)] = &[
     (0xef53, "ext4"),
@@ -93,15 +96,19 @@ impl Machine {
         let asked = needs.clone();
         let whole = async {
             let files = blocking(move || read_files(&asked, &roots, &mut walks, walk_max));
-            let (mut survey, numbers) = files.await?;
+            let (mut survey, numbers, databases) = files.await?;
             match named(&numbers).await {
                 Ok(owners) => survey.owners = owners,
                 Err(error) => survey.failure = Some(format!("getent cannot run: {error}")),
             }
             for unit in needs.units.iter().take(NAMES_MAX) {
-                if !is_unit_loaded(unit).await {
-                    survey.missing.push(format!("unit {unit}"));
-                }
+                let arguments = ["show", "--property=LoadState", "--", unit].map(str::to_owned);
+                note_unit(&mut survey, unit, run("systemctl", &arguments).await);
+            }
+            for (name, path) in databases {
+                let answer = run(path, &["--version".to_owned()]).await;
+                let version = answer.ok().and_then(|answer| series(&answer.stdout));
+                survey.versions.extend(version.map(|found| (name, found)));
             }
             Some(survey)
         };
@@ -110,25 +117,43 @@ impl Machine {
     }
 }
 
-/// The part of the survey that may block, and the numbers of the owners.
+/// Name and path of each of the [`DATABASES`] that a module needs.
+type Databases = Vec<(String, PathBuf)>;
+/// The numbers of users, and with `true` those of groups.
+type Numbers = BTreeSet<(u32, bool)>;
+
+/// The part of the survey that may block, and what other programs are asked about afterwards.
 fn read_files(
     needs: &Needs,
     roots: &Roots,
     walks: &mut Vec<Walk>,
     walk_max: Duration,
-) -> Option<(ModuleSurvey, BTreeSet<(u32, bool)>)> {
+) -> Option<(ModuleSurvey, Numbers, Databases)> {
     let roots = roots.open(&needs.directories)?;
     walks.resize_with(roots.len(), Walk::default);
     let share = walk_max / u32::try_from(roots.len().max(1)).ok()?;
-    let programs = needs.programs.iter().take(NAMES_MAX);
     let mut survey = ModuleSurvey {
-        missing: programs
-            .filter(|each| !is_installed(each))
-            .cloned()
-            .collect(),
         exported: exports::of(&needs.directories),
         ..ModuleSurvey::default()
     };
+    let mut databases = Vec::new();
+    for program in needs.programs.iter().take(NAMES_MAX) {
+        let places = Vec::from_iter(program.split('|').flat_map(places_of));
+        let name = program.rsplit('/').next().unwrap_or(program).to_owned();
+        match (places.first(), program.split_once("/*/")) {
+            (None, _) => survey.missing.push(program.clone()),
+            (Some(_), Some((top, _))) => {
+                let below = places.iter().filter_map(|it| it.strip_prefix(top).ok());
+                let versions = below.filter_map(|it| it.iter().next()?.to_str());
+                let versions = Vec::from_iter(BTreeSet::from_iter(versions));
+                survey.versions.insert(name, versions.join("+"));
+            }
+            (Some(path), None) if DATABASES.contains(&name.as_str()) => {
+                databases.push((name, path.clone()));
+            }
+            (Some(_), None) => {}
+        }
+    }
     let mut numbers = BTreeSet::new();
     for ((directory, root), walk) in needs.directories.iter().zip(roots).zip(walks) {
         let kind = rustix::fs::fstatfs(&root).ok()?.f_type as u32;
@@ -144,12 +169,12 @@ fn read_files(
             content_bytes: content.bytes,
         });
     }
-    Some((survey, numbers))
+    Some((survey, numbers, databases))
 }
 
-/// Looks where a script would. One `*` stands for any directory, such as that of a version.
-fn is_installed(program: &str) -> bool {
-    let places: Vec<PathBuf> = match program.split_once("/*/") {
+/// Looks where a script would. One `*` stands for the directory of any version.
+fn places_of(program: &str) -> Vec<PathBuf> {
+    let mut places: Vec<PathBuf> = match program.split_once("/*/") {
         Some((top, rest)) => {
             let entries = fs::read_dir(top).into_iter().flatten().flatten();
             entries.map(|entry| entry.path().join(rest)).collect()
@@ -159,24 +184,51 @@ fn is_installed(program: &str) -> bool {
             .map(|directory| directory.join(program))
             .collect(),
     };
-    let mut found = places.iter().filter_map(|place| fs::metadata(place).ok());
-    found.any(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+    let is_program = |file: fs::Metadata| file.is_file() && file.permissions().mode() & 0o111 != 0;
+    places.retain(|place| fs::metadata(place).is_ok_and(is_program));
+    places
 }
 
-async fn run(program: &str, arguments: &[String]) -> io::Result<Output> {
+/// The first two numbers of the first version in the answer to `--version`.
+fn series(answer: &[u8]) -> Option<String> {
+    let answer = String::from_utf8_lossy(answer);
+    // MariaDB begins with its own path.
+    let (_, answer) = answer.split_once(' ')?;
+    let mut words = answer.split(|sign: char| !sign.is_ascii_digit() && sign != '.');
+    words.find_map(|word| {
+        let mut numbers = word.split('.').filter(|number| !number.is_empty());
+        Some(format!("{}.{}", numbers.next()?, numbers.next()?))
+    })
+}
+
+async fn run(program: impl AsRef<OsStr>, arguments: &[String]) -> io::Result<Output> {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null());
     command.kill_on_drop(true).output().await
 }
 
-async fn is_unit_loaded(unit: &str) -> bool {
-    let arguments = ["show", "--property=LoadState", "--", unit].map(str::to_owned);
-    let answer = run("systemctl", &arguments).await;
-    answer.is_ok_and(|answer| answer.stdout.trim_ascii() == b"LoadState=loaded")
+/// A unit is missing only when systemd says so.
+fn note_unit(survey: &mut ModuleSurvey, unit: &str, answer: io::Result<Output>) {
+    let why = match answer {
+        Ok(answer) if answer.status.success() => {
+            if answer.stdout.trim_ascii() != b"LoadState=loaded" {
+                survey.missing.push(format!("unit {unit}"));
+            }
+            return;
+        }
+        Ok(answer) => {
+            let said = String::from_utf8_lossy(&answer.stderr);
+            let first = said.lines().next().map(str::to_owned);
+            first.unwrap_or_else(|| answer.status.to_string())
+        }
+        Err(error) => error.to_string(),
+    };
+    let failure = format!("systemctl cannot tell whether the unit {unit} exists: {why}");
+    survey.failure.get_or_insert(failure);
 }
 
 /// `getent` also knows the users of a directory server, and can be ended when that one hangs.
-async fn named(numbers: &BTreeSet<(u32, bool)>) -> io::Result<Vec<Owner>> {
+async fn named(numbers: &Numbers) -> io::Result<Vec<Owner>> {
     let mut owners = Vec::new();
     for (database, is_group) in [("passwd", false), ("group", true)] {
         let asked = numbers.iter().filter(|each| each.1 == is_group);
@@ -217,20 +269,17 @@ mod tests {
         let (server, text) = (format!("{place}/*/server"), format!("{place}/*/text"));
         let needs = Needs {
             directories: vec![place],
-            programs: ["sh", "/bin/sh", "no-such-program", &server, &text]
+            programs: ["sh", "no|/bin/sh", "no|such-program", &server, &text]
                 .map(str::to_owned)
                 .into(),
-            units: vec!["no-such-unit".to_owned()],
+            units: Vec::new(),
         };
         let machine = Machine::default();
         let survey = machine
             .survey(&needs, Roots::ByPath, ANSWER_MAX)
             .await
             .unwrap();
-        assert_eq!(
-            survey.missing,
-            ["no-such-program", &text, "unit no-such-unit"]
-        );
+        assert_eq!(survey.missing, ["no|such-program", &text]);
         assert!(survey.failure.is_none() && survey.copies[0].size_bytes > 0);
 
         let _stuck = machine.walks.lock().await;
@@ -239,6 +288,52 @@ mod tests {
             .await
             .unwrap();
         assert_eq!(survey.failure.as_deref(), Some(TOO_SLOW));
+    }
+
+    #[tokio::test]
+    async fn versions_come_from_directories_and_from_databases() {
+        let top = tempfile::tempdir().unwrap();
+        for version in ["17", "15"] {
+            fs::create_dir_all(top.path().join(version).join("bin")).unwrap();
+            let program = top.path().join(version).join("bin/postgres");
+            std::os::unix::fs::symlink("/bin/sh", program).unwrap();
+        }
+        // Any program that tells a version will do.
+        for name in ["mariadbd", "other"] {
+            std::os::unix::fs::symlink("/bin/bash", top.path().join(name)).unwrap();
+        }
+        let programs = ["*/bin/postgres", "mariadbd", "other"];
+        let needs = Needs {
+            programs: Vec::from(programs.map(|name| format!("{}/{name}", top.path().display()))),
+            ..Needs::default()
+        };
+        let machine = Machine::default();
+        let survey = machine.survey(&needs, Roots::ByPath, ANSWER_MAX).await;
+        let versions = survey.unwrap().versions;
+        assert_eq!(versions["postgres"], "15+17");
+        assert!(versions.contains_key("mariadbd") && versions.len() == 2);
+        for (answer, expected) in [
+            ("/opt/1.2/mariadbd  Ver 10.11.6-MariaDB-0+deb12u1", "10.11"),
+            ("Redis server v=7.0.15 sha=00000000:0 bits=64", "7.0"),
+        ] {
+            assert_eq!(series(answer.as_bytes()).as_deref(), Some(expected));
+        }
+    }
+
+    #[tokio::test]
+    async fn regression_an_error_of_systemctl_is_no_missing_unit() {
+        let mut survey = ModuleSurvey::default();
+        for (unit, script) in [
+            ("here", "echo LoadState=loaded"),
+            ("gone", "echo LoadState=not-found"),
+            ("unknown", "echo Failed to connect to bus >&2; exit 1"),
+        ] {
+            let answer = run("sh", &["-c", script].map(str::to_owned)).await;
+            note_unit(&mut survey, unit, answer);
+        }
+        assert_eq!(survey.missing, ["unit gone"]);
+        let failure = survey.failure.unwrap();
+        assert!(failure.ends_with("unknown exists: Failed to connect to bus"));
     }
 
     #[tokio::test]

@@ -54,7 +54,10 @@ impl Named {
         let declared = script
             .lines()
             .filter_map(|line| line.strip_prefix("# needs:"));
-        self.add_programs(declared.flat_map(str::split_whitespace));
+        // Only here `|` means that either program will do.
+        let declared = declared.flat_map(str::split_whitespace);
+        let declared = declared.filter(|word| word.split('|').all(is_literal));
+        self.programs.extend(declared.map(str::to_owned));
         let Some(first) = script
             .lines()
             .next()
@@ -115,7 +118,7 @@ mod tests {
         let configuration = r#"<safe><service mode="mirror"><rfs><replicated dir="/opt/db"/></rfs><user/>
             <errd><proc name="watched" service="yes" class="prim"/></errd></service></safe>"#;
         let start = "#!/bin/sh -e
-# needs: /usr/lib/db/*/server
+# needs: /usr/lib/db/*/server docker|podman
 need redis-server redis
 exec /opt/shop/run \\
 /opt/argument &
@@ -147,6 +150,7 @@ X
                 "/opt/shop/run",
                 "/usr/lib/db/*/server",
                 "bash",
+                "docker|podman",
                 "redis-server"
             ]
         );
