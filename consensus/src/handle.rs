@@ -1,5 +1,7 @@
 //! The handle through which the node uses consensus.
 
+mod pair;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
@@ -19,11 +21,13 @@ use tokio::task::{JoinError, JoinHandle, spawn, spawn_blocking};
 use tokio::time::{Instant, sleep};
 use tonic::service::Routes;
 
+pub use pair::{SeizeError, ThirdVoteStatus};
+
 use crate::admission::Admission;
 use crate::heard::Heard;
-use crate::liveness::{Sighting, Timing};
+use crate::liveness::{Sighting, Timing, VoteKeeper};
 use crate::liveness_shell::{
-    Beats, HeartbeatService, Lease, Liveness, LivenessThread, Pulse, declare,
+    Arbiter, Beats, HeartbeatService, Keeping, Lease, Liveness, LivenessThread, Pulse, declare,
 };
 use crate::position::LogPosition;
 use crate::proto::heartbeats_server::HeartbeatsServer;
@@ -32,6 +36,7 @@ use crate::proto::raft_server::RaftServer;
 use crate::raft::config::{SILENCE_HEARTBEATS, raft_config};
 use crate::raft::dial::{AddressBook, Dialer, Links};
 use crate::raft::flusher::Flusher;
+use crate::raft::fork::open_note;
 use crate::raft::guard::Guard;
 use crate::raft::leadership::{hand_over, replace_lost_leader};
 use crate::raft::log::{RaftLog, SnapshotStore};
@@ -41,6 +46,7 @@ use crate::raft::network::{MESSAGE_BYTES_MAX, Network};
 use crate::raft::proposals::{ProposalService, ProposeError, Proposer, ReadError};
 use crate::raft::recent::Recent;
 use crate::raft::service::RaftService;
+use crate::raft::third_voter::ThirdVoter;
 use crate::raft::types::Raft;
 use crate::state::{Accepted, ClusterState, Incarnation, Proposal, ServerId};
 
@@ -63,6 +69,8 @@ pub struct Options {
     pub dir: PathBuf,
     /// Opens connections to other members.
     pub dialer: Arc<dyn Dialer>,
+    /// Reaches the tie-breaker of a pair.
+    pub arbiter: Arc<dyn Arbiter>,
     /// The number of this start, larger than any before.
     pub incarnation: Incarnation,
     /// Addresses of members known from joining, used until the cluster state has arrived.
@@ -168,7 +176,7 @@ struct ConsensusInner {
     lease: Lease,
     heard: Arc<Heard>,
     admission: Arc<Admission>,
-    durable: Arc<Mutex<LogPosition>>,
+    log: RaftLog,
     elections_asked: Arc<AtomicU64>,
     running: Mutex<Option<RunningTasks>>,
 }
@@ -199,6 +207,7 @@ impl Consensus {
             origin,
             dir,
             dialer,
+            arbiter,
             incarnation,
             known,
             lease_ms,
@@ -220,27 +229,43 @@ impl Consensus {
         ));
         let flusher = Flusher::start().map_err(StartError::Thread)?;
         let log = RaftLog::new(&store, flusher.clone()).map_err(StartError::Log)?;
-        let durable = log.durable();
-        let found = *durable.lock();
-        if found < remembered {
+        let snapshots = SnapshotStore::new(&store, flusher);
+        let note = open_note(&log, &snapshots, me, incarnation).await;
+        let note = note.map_err(StartError::Log)?;
+        let (marks, is_rejoining) = (log.marks(), note.rejoin.is_some());
+        let found = marks.end();
+        if found < remembered && !is_rejoining {
             return Err(StartError::Restored { found, remembered });
         }
         let recent = Recent::default();
-        let (machine, applied) = Machine::new(SnapshotStore::new(&store, flusher), recent.clone());
+        let (machine, applied) = Machine::new(snapshots, recent.clone());
         let book = AddressBook {
             applied: applied.clone(),
             known,
         };
         let links = Links::new(dialer.clone(), book, heard.clone(), timing);
-        let config =
-            Arc::new(raft_config(timing).map_err(|error| StartError::Raft(Box::new(error)))?);
+        let config = raft_config(timing, is_rejoining);
+        let config = Arc::new(config.map_err(|error| StartError::Raft(Box::new(error)))?);
+        let (liveness, lease) = Liveness::new(
+            timing,
+            me,
+            incarnation,
+            applied.clone(),
+            heard.clone(),
+            marks.clone(),
+            note,
+        );
         let admission = Arc::new(Admission::new(is_admitted));
         let network = Network {
             me,
             links: links.clone(),
             admission: admission.clone(),
+            third: ThirdVoter {
+                liveness: liveness.clone(),
+                log: marks,
+            },
         };
-        let raft = Raft::new(me.0, config, network, log, machine).await;
+        let raft = Raft::new(me.0, config, network, log.clone(), machine).await;
         let raft = raft.map_err(|error| StartError::Raft(Box::new(error)))?;
 
         let proposer = Proposer {
@@ -251,15 +276,22 @@ impl Consensus {
             heard: heard.clone(),
             recent,
         };
-        let (liveness, lease) =
-            Liveness::new(timing, me, incarnation, applied.clone(), heard.clone());
+        let keeping = Keeping {
+            liveness: liveness.clone(),
+            proposer: proposer.clone(),
+            log: log.clone(),
+            arbiter,
+            profile: timing,
+        };
+        if is_admitted {
+            liveness.with_keeper(VoteKeeper::allow);
+        }
         let beats = Beats {
             me,
             incarnation,
             profile: timing,
             dialer,
             applied: applied.clone(),
-            durable: durable.clone(),
             heard: heard.clone(),
             liveness: liveness.clone(),
             admission: admission.clone(),
@@ -274,11 +306,13 @@ impl Consensus {
             applied.clone(),
             timing,
             Arc::clone(&elections_asked),
+            liveness.clone(),
         );
         let tasks = vec![
             spawn(maintain(raft.clone(), applied.clone())),
             spawn(hand_over(me, raft.clone(), heard.clone(), silence)),
             spawn(replacing),
+            spawn(keeping.run()),
             spawn(declare(me, proposer.clone(), actions)),
         ];
         let guard = Guard {
@@ -296,7 +330,7 @@ impl Consensus {
             lease,
             heard,
             admission,
-            durable,
+            log,
             elections_asked,
             running,
         };
@@ -398,7 +432,7 @@ impl Consensus {
 
     /// The end of the log that this member has on disk.
     pub fn held(&self) -> LogPosition {
-        *self.inner.durable.lock()
+        self.inner.log.marks().end()
     }
 
     /// The end of the log that `server` has reported since this member started, in any of its runs; zero when it was not heard.
@@ -432,6 +466,7 @@ impl Consensus {
             raft: raft.clone(),
             guard: guard.clone(),
             admission: admission.clone(),
+            liveness: liveness.clone(),
         })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);

@@ -51,6 +51,11 @@ impl Heard {
         *latest = end.max(*latest);
     }
 
+    /// Notes that `server` has given up its log.
+    pub(crate) fn forget_durable(&self, server: ServerId) {
+        self.durable.lock().remove(&server);
+    }
+
     /// The end of the log that `server` has reported; zero when it has not been heard since this start.
     pub(crate) fn durable(&self, server: ServerId) -> LogPosition {
         self.durable

@@ -21,8 +21,10 @@ pub mod state;
 pub mod untrusted;
 
 pub use clock::now as boot_time;
-pub use handle::{BootstrapError, Consensus, Options, StartError, Status};
-pub use liveness_shell::{Lease, Pulse};
+pub use handle::{
+    BootstrapError, Consensus, Options, SeizeError, StartError, Status, ThirdVoteStatus,
+};
+pub use liveness_shell::{Arbiter, Lease, Pulse};
 pub use position::LogPosition;
 pub use raft::dial::{BoxStream, Dialer, Stream};
 pub use raft::guard::Peer;

@@ -5,9 +5,11 @@
 
 mod beats;
 mod declare;
+mod keeping;
 mod lease;
 mod listen;
 mod pulses;
+mod stances;
 
 use std::io;
 use std::sync::Arc;
@@ -15,11 +17,13 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
 pub(crate) use beats::Beats;
 pub(crate) use declare::declare;
+pub use keeping::Arbiter;
+pub(crate) use keeping::Keeping;
 pub use lease::Lease;
 pub(crate) use lease::{LeasePublisher, Terms};
 pub(crate) use listen::HeartbeatService;
@@ -28,20 +32,26 @@ pub use pulses::Pulse;
 use crate::clock;
 use crate::heard::Heard;
 use crate::liveness::{
-    BootTime, Heartbeat, HeartbeatVerdict, LeaseHolder, RunTime, Sighting, Timing, Watcher,
-    WatcherAction,
+    BootTime, Heartbeat, HeartbeatVerdict, LeaseHolder, RunTime, Sighting, Timing, VoteKeeper,
+    VoteNote, Watcher, WatcherAction,
 };
+use crate::raft::log::LogMarks;
 use crate::raft::machine::Applied;
 use crate::state::{ClusterState, Incarnation, ServerId};
 
 /// Opinions that wait to be proposed; the voter forms one that does not fit again 200 ms later.
 const ACTIONS_MAX: usize = 64;
 
-/// The two cores and the state that they read.
+/// The cores and the state that they read.
 pub(crate) struct Liveness {
     applied: watch::Receiver<Applied>,
     heard: Arc<Heard>,
+    log: Arc<LogMarks>,
     cores: Mutex<Cores>,
+    /// Wakes the task of the keeper while that is idle.
+    keeper_woken: Notify,
+    /// Changes whenever the keeper has decided something.
+    pub(crate) kept: watch::Sender<()>,
     pub(crate) pulses: pulses::Pulses,
     /// A voter that knows another machine under the number of this member.
     pub(crate) superseded: watch::Sender<Option<ServerId>>,
@@ -50,6 +60,7 @@ pub(crate) struct Liveness {
 struct Cores {
     watcher: Watcher,
     holder: LeaseHolder,
+    keeper: VoteKeeper,
     lease: LeasePublisher,
     /// The index up to which the watcher knows the applied state.
     told: Option<u64>,
@@ -62,11 +73,14 @@ impl Liveness {
         incarnation: Incarnation,
         applied: watch::Receiver<Applied>,
         heard: Arc<Heard>,
+        log: Arc<LogMarks>,
+        note: VoteNote,
     ) -> (Arc<Liveness>, Lease) {
         let (publisher, lease) = LeasePublisher::new(profile.lease_ns);
         let cores = Cores {
             watcher: Watcher::new(profile, me, incarnation, clock::now()),
             holder: LeaseHolder::new(profile, me, incarnation),
+            keeper: VoteKeeper::new(profile, me, incarnation, rand::random(), note, clock::now()),
             lease: publisher,
             told: None,
         };
@@ -74,7 +88,10 @@ impl Liveness {
             Arc::new(Liveness {
                 applied,
                 heard,
+                log,
                 cores: Mutex::new(cores),
+                keeper_woken: Notify::new(),
+                kept: watch::Sender::default(),
                 pulses: pulses::Pulses::default(),
                 superseded: watch::Sender::default(),
             }),
@@ -85,7 +102,7 @@ impl Liveness {
     /// A voter's answer to a heartbeat. The watcher first takes over the applied state, because a grant must not be older than the record.
     pub(crate) fn on_heartbeat(&self, heartbeat: &Heartbeat) -> (HeartbeatVerdict, RunTime) {
         let mut cores = self.cores.lock();
-        cores.catch_up(&self.applied);
+        cores.catch_up(self);
         let now = clock::now();
         self.heard.note(heartbeat.from, heartbeat.lan, now);
         let verdict = cores.watcher.on_heartbeat(heartbeat, now);
@@ -94,8 +111,19 @@ impl Liveness {
 
     pub(crate) fn sighting(&self, server: ServerId) -> Sighting {
         let mut cores = self.cores.lock();
-        cores.catch_up(&self.applied);
+        cores.catch_up(self);
         cores.watcher.sighting(server, clock::now())
+    }
+
+    /// Lets `act` use the keeper, which knows the applied state and the log by then.
+    pub(crate) fn with_keeper<T>(&self, act: impl FnOnce(&mut VoteKeeper) -> T) -> T {
+        let mut cores = self.cores.lock();
+        cores.catch_up(self);
+        let result = act(&mut cores.keeper);
+        if !cores.keeper.is_idle() {
+            self.keeper_woken.notify_one();
+        }
+        result
     }
 
     pub(crate) fn on_superseded(&self, voter: ServerId) {
@@ -110,8 +138,8 @@ impl Liveness {
         sent: BootTime,
         lease_ns: Option<u64>,
     ) {
-        let state = self.applied.borrow().state.clone();
         let mut cores = self.cores.lock();
+        let state = cores.catch_up(self);
         let now = clock::now();
         self.heard.note(voter, lan, now);
         cores.holder.on_answer(voter, sent, lease_ns, now);
@@ -128,9 +156,8 @@ impl Liveness {
 
     /// Returns the proposals to make, and the pause until the next check.
     fn look(&self) -> (Vec<WatcherAction>, Duration) {
-        let state = self.applied.borrow().state.clone();
         let mut cores = self.cores.lock();
-        cores.catch_up(&self.applied);
+        let state = cores.catch_up(self);
         let now = clock::now();
         // Publish here as well: a sole voter grants itself, and a new record or configuration can begin or end a lease without any answer.
         cores.publish_lease(&state, now);
@@ -140,15 +167,20 @@ impl Liveness {
 }
 
 impl Cores {
-    fn catch_up(&mut self, applied: &watch::Receiver<Applied>) {
-        let applied = applied.borrow();
+    fn catch_up(&mut self, liveness: &Liveness) -> Arc<ClusterState> {
+        self.keeper.on_change_logged(liveness.log.change_index());
+        let applied = liveness.applied.borrow();
         if self.told != Some(applied.position.index) {
             self.told = Some(applied.position.index);
             self.watcher.on_applied(&applied.state, clock::now());
+            self.keeper
+                .on_applied(&applied.state, applied.position.index);
         }
+        applied.state.clone()
     }
 
-    fn publish_lease(&self, state: &ClusterState, now: BootTime) {
+    fn publish_lease(&mut self, state: &ClusterState, now: BootTime) {
+        self.holder.count_third_vote(self.keeper.lends_lease(now));
         self.lease.publish(Terms {
             until: self.holder.valid_until(state, now).unwrap_or_default(),
             heard_at: self.holder.heard_at(state, now).unwrap_or_default(),

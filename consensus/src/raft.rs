@@ -7,6 +7,7 @@ pub(crate) mod codec;
 pub(crate) mod config;
 pub(crate) mod dial;
 pub(crate) mod flusher;
+pub(crate) mod fork;
 pub(crate) mod guard;
 pub(crate) mod leadership;
 pub(crate) mod log;
@@ -16,6 +17,7 @@ pub(crate) mod network;
 pub(crate) mod proposals;
 pub(crate) mod recent;
 pub(crate) mod service;
+pub(crate) mod third_voter;
 pub(crate) mod types;
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! it: a total, deterministic function of the log (R1). It reads no clock, does no I/O and cannot panic. A refused command changes nothing.
 //!
 //! It calls no member, and it never relies on one server's word about another: "down" is the opinion of a majority of the voters (R7).
-//! `docs/rules.md` has the rules R1 to R18.
+//! `docs/rules.md` has the rules R1 to R21.
 
 mod apply;
 pub mod command;
@@ -18,6 +18,7 @@ mod members;
 mod mirror;
 mod outline;
 mod rejection;
+mod third_vote;
 mod uncounted;
 mod validate;
 
@@ -48,6 +49,9 @@ pub use mirror::{
 };
 pub use outline::Outline;
 pub use rejection::{DirectoryProblem, Rejection, RunningConflict};
+pub use third_vote::{
+    THIRD_VOTER, TIEBREAKER_BYTES_MAX, ThirdVote, Tiebreaker, TiebreakerKind, VoteHolder,
+};
 pub use validate::Violation;
 
 /// Everything the members agree on.
@@ -90,14 +94,26 @@ pub struct ClusterState {
     /// The documents. A snapshot has them behind the farms, for the same reason.
     #[serde(skip)]
     pub documents: Documents,
+    /// The third vote of a pair. A snapshot has it behind the documents.
+    #[serde(skip)]
+    pub third_vote: ThirdVote,
 }
 
 impl ClusterState {
     /// The voters: one, three or five members, servers first, in the order in which they joined. The others are learners. An even number of
-    /// voters would survive no more losses than the odd number below it. So a pair without a witness has one voter, its first server. A
-    /// group never has two, because the loss of either would stop it.
+    /// voters would survive no more losses than the odd number below it. A group never has two, because the loss of either would stop it.
+    /// So a pair has [`THIRD_VOTER`] too if it has a tie-breaker, and otherwise one voter: its first server, or the one that took over by hand.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<ServerId> {
+        if self.members.len() == 2 {
+            if self.tiebreaker().is_some() {
+                return self.members.keys().copied().chain([THIRD_VOTER]).collect();
+            }
+            let seized_by = self.third_vote.seized_by;
+            if let Some(server) = seized_by.filter(|by| self.members.contains_key(by)) {
+                return BTreeSet::from([server]);
+            }
+        }
         let of_kind = |kind| {
             self.members
                 .values()
@@ -147,6 +163,9 @@ impl ClusterState {
     /// The name of a member, for operators; its number when it has none.
     #[must_use]
     pub fn name_of(&self, server: ServerId) -> String {
+        if server == THIRD_VOTER {
+            return "the third vote".to_owned();
+        }
         self.members.get(&server).map_or_else(
             || format!("server {server}"),
             |member| member.name.to_string(),

@@ -113,7 +113,13 @@ pub fn wrap(kind: MessageKind, from: u64, to: u64, body: Vec<u8>) -> Vec<u8> {
         | MessageKind::Snapshot
         | MessageKind::TransferLeader => {
             let body = body.into();
-            proto::Envelope { from, to, body }.encode_to_vec()
+            proto::Envelope {
+                from,
+                to,
+                body,
+                stance: None,
+            }
+            .encode_to_vec()
         }
         MessageKind::Propose => proto::ProposeRequest {
             from,
@@ -182,6 +188,7 @@ fn encoded<T: Serialize>(message: &T) -> Vec<u8> {
 
 fn heartbeat() -> proto::Heartbeat {
     proto::Heartbeat {
+        stance: None,
         from: 3,
         to: 1,
         lan: 1,
@@ -196,6 +203,7 @@ fn heartbeat() -> proto::Heartbeat {
 
 fn answer() -> proto::HeartbeatAnswer {
     proto::HeartbeatAnswer {
+        stance: None,
         sent_at: 123_456_789_012,
         lease_ns: 1_500_000_000,
         ..proto::HeartbeatAnswer::default()

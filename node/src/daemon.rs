@@ -6,6 +6,7 @@ mod own_record;
 mod participation;
 pub(crate) mod renumbering;
 mod retry;
+mod streams;
 
 use consensus::state::command::InitCluster;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,8 +23,6 @@ use anyhow::Context as _;
 use arc_swap::ArcSwapOption;
 use consensus::state::{Command, Incarnation, MemberKind, ModuleName, ServerId};
 use consensus::{Consensus, Options, StoreHistory};
-use fs_mirror::stream::link::LinkError;
-use fs_mirror::{Link, RefusalReason, StreamName};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::service::Routes;
@@ -32,6 +31,7 @@ use self::leftovers::{end_processes, remove_filters, take_lock};
 use self::participation::{Arrival, check_run};
 use crate::agent::open_addition::replace_durably;
 use crate::agent::{self, AgentHandle, AskServer, Request};
+use crate::arbitration::Arbitration;
 use crate::leaving;
 use crate::listener::{ControlSocket, Listener, ListenerError, MemberDialer, MirrorConnection};
 use crate::member::Member;
@@ -46,8 +46,6 @@ use crate::shell::watchdog::{Before, Watchdog};
 
 /// Exit status of a daemon whose log cannot be written (`EX_IOERR`).
 const LOG_FAILED: i32 = 74;
-/// How long a primary that opened a stream may take to send its greeting.
-const GREETING_MAX: Duration = Duration::from_secs(2);
 /// How long the processes of an earlier daemon's applications may take to die.
 const LEFTOVERS_DEADLINE: Duration = Duration::from_secs(10);
 /// How long applications may take to die before a daemon ends that cannot write its log. Those that wait for its mount die after it.
@@ -98,6 +96,8 @@ pub struct Daemon {
     renumbered: Mutex<Vec<SocketAddr>>,
     /// This server is leaving its cluster. When everything has ended, it sets the state of that cluster aside.
     is_leaving_cluster: AtomicBool,
+    /// The log of this server yields to that of the other. When everything has ended, the daemon starts anew (R21).
+    must_restart: AtomicBool,
     /// An operator asked this server to leave, so it is no surprise when the others say that it is removed.
     asked_to_leave: AtomicBool,
     /// Set when this server, removed from its cluster, takes part in nothing any more.
@@ -117,8 +117,8 @@ pub struct Daemon {
 pub enum End {
     /// Somebody asked it to stop.
     Stopped,
-    /// It has left its cluster, and should start again as a server without one.
-    LeftCluster,
+    /// It has left its cluster, or has to give up its log, and should start again.
+    Restart,
 }
 
 /// Why the daemon did not start.
@@ -187,6 +187,7 @@ impl Daemon {
             unfit: ArcSwapOption::empty(),
             renumbered: Mutex::default(),
             is_leaving_cluster: AtomicBool::new(false),
+            must_restart: AtomicBool::new(false),
             asked_to_leave: AtomicBool::new(false),
             out: watch::Sender::new(false),
             is_one_of_many: AtomicBool::new(false),
@@ -225,6 +226,9 @@ impl Daemon {
         let left = async {
             is_set(self.stopping.subscribe()).await;
             self.leave().await;
+            if let Some(member) = self.member().filter(|_| self.unfit().is_none()) {
+                member.consensus.farewell().await;
+            }
         };
         tokio::select! {
             served = &mut serving => served?,
@@ -239,9 +243,14 @@ impl Daemon {
         }
         if self.is_leaving_cluster.load(Ordering::SeqCst) {
             self.forget_cluster().await?;
-            return Ok(End::LeftCluster);
+            return Ok(End::Restart);
         }
-        Ok(End::Stopped)
+        let must_restart = self.must_restart.load(Ordering::SeqCst);
+        Ok(if must_restart {
+            End::Restart
+        } else {
+            End::Stopped
+        })
     }
 
     /// Modules run without the console when its socket cannot be made.
@@ -315,6 +324,7 @@ impl Daemon {
 
     /// Asks `run` to return.
     pub fn stop(&self) {
+        self.must_restart.store(false, Ordering::SeqCst);
         self.stopping.send_replace(true);
     }
 
@@ -359,6 +369,7 @@ impl Daemon {
         check_run(memories, incarnation)?;
         let enrolled = self.paths.identity().join("enrolled");
         let is_new = !enrolled.exists();
+        let tiebreakers = tiebreaker::Client::default();
         let consensus = Consensus::start(Options {
             me: ServerId(identity.server_id),
             cluster: identity.cluster_id,
@@ -370,6 +381,7 @@ impl Daemon {
             },
             dir: self.paths.raft(),
             dialer: dialer.clone(),
+            arbiter: Arc::new(Arbitration(tiebreakers.clone())),
             incarnation,
             known: identity
                 .known
@@ -382,7 +394,7 @@ impl Daemon {
             is_admitted: is_new,
         })
         .await?;
-        let member = Arc::new(Member::new(
+        let mut member = Member::new(
             self.paths.clone(),
             identity,
             consensus,
@@ -390,7 +402,9 @@ impl Daemon {
             dialer,
             incarnation,
             self.watchdog.clone(),
-        ));
+        );
+        member.tiebreakers = tiebreakers;
+        let member = Arc::new(member);
         let (listens_at, how_started) =
             match self.begin(&member, &security, &enrolled, author).await {
                 Ok(begun) => begun,
@@ -409,6 +423,7 @@ impl Daemon {
         };
         tokio::spawn(Arc::clone(self).take_part(Arc::clone(&member), arrival));
         tokio::spawn(Arc::clone(self).end_when_superseded(Arc::clone(&member)));
+        tokio::spawn(Arc::clone(self).restart_when_yielded(Arc::clone(&member)));
         tokio::spawn(end_when_failed(Arc::clone(self), member.consensus.clone()));
         tokio::spawn(Arc::clone(self).end_when_removed(Arc::clone(&member)));
         tokio::spawn(keep_renewed(Arc::clone(&member), Arc::clone(&security)));
@@ -481,6 +496,7 @@ impl Daemon {
     async fn found(&self, member: &Arc<Member>, author: &str) -> anyhow::Result<()> {
         if let Some(founding) = member.identity.founding(member.incarnation)
             && member.state().cluster.is_none()
+            && !member.consensus.is_rejoining()
         {
             let command = Command::InitCluster(InitCluster {
                 info: founding.info,
@@ -528,42 +544,11 @@ impl Daemon {
         Ok((bound, failures))
     }
 
-    /// Takes the stream that a primary opened; its greeting names the module.
-    fn on_mirror(self: &Arc<Self>, connection: MirrorConnection) {
-        let daemon = Arc::clone(self);
-        tokio::task::spawn_blocking(move || {
-            let from = connection.peer;
-            if let Err(error) = daemon.greet(connection) {
-                tracing::warn!(%error, "the mirror stream from server {from} failed");
-            }
-        });
-    }
-
-    fn greet(&self, connection: MirrorConnection) -> Result<(), LinkError> {
-        let from = connection.peer;
-        let mut link = Link::server(connection.socket, connection.tls)?;
-        let hello = link.read_hello(GREETING_MAX)?;
-        let module = StreamName::of(&hello.module)
-            .module
-            .parse::<ModuleName>()
-            .ok();
-        match module.and_then(|module| self.agent(&module)) {
-            None => link.refuse(RefusalReason::UnknownModule),
-            Some(_) if hello.from != from.0 || !self.is_member(from) => {
-                link.refuse(RefusalReason::NotSecondary)
-            }
-            Some(agent) => {
-                if !agent.ask(Request::Session { link, hello }) {
-                    tracing::info!("the agent was too busy to take a stream");
-                }
-                Ok(())
-            }
-        }
-    }
-
     /// Runs one agent for each installation of a module on this server. An agent stays listed until its task has ended, because a
     /// module that is installed again must not be prepared while its former installation is being removed.
     async fn run_agents(self: Arc<Self>, member: Arc<Member>) {
+        // Until then the applied state may be any of the past.
+        member.consensus.rejoined().await;
         let mut applied = member.consensus.watch();
         let (ended, mut an_end) = mpsc::channel::<()>(1);
         let ask = (self.services.ask_server)();
@@ -589,11 +574,6 @@ impl Daemon {
                 _ = an_end.recv() => {}
             }
         }
-    }
-
-    fn is_member(&self, server: ServerId) -> bool {
-        self.member()
-            .is_some_and(|member| member.state().members.contains_key(&server))
     }
 
     /// Numbers this start. The number is durable before this daemon uses it.

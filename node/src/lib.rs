@@ -4,6 +4,7 @@
 //! serves the port, `services` answers requests, `daemon` connects them.
 
 pub mod agent;
+mod arbitration;
 pub mod core;
 pub mod daemon;
 pub mod daemon_log;

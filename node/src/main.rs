@@ -99,7 +99,7 @@ fn main() -> anyhow::Result<()> {
     runtime.shutdown_timeout(SHUTDOWN_DEADLINE);
     match end? {
         End::Stopped => Ok(()),
-        End::LeftCluster => start_anew(),
+        End::Restart => start_anew(),
     }
 }
 
@@ -120,8 +120,8 @@ async fn run_all(daemons: Vec<Arc<Daemon>>) -> anyhow::Result<End> {
     while let Some(ended) = running.join_next().await {
         match ended? {
             (_, Ok(End::Stopped)) => {}
-            (_, Ok(End::LeftCluster)) => {
-                outcome = Ok(End::LeftCluster);
+            (_, Ok(End::Restart)) => {
+                outcome = Ok(End::Restart);
                 daemons.iter().for_each(|daemon| daemon.stop());
             }
             (root, Err(error)) => {
@@ -141,7 +141,7 @@ fn start_anew() -> anyhow::Result<()> {
     let error = std::process::Command::new(std::env::current_exe()?)
         .args(std::env::args_os().skip(1))
         .exec();
-    Err(error).context("start anew after leaving the cluster")
+    Err(error).context("start anew")
 }
 
 fn start_log(format: LogFormat) {

@@ -40,6 +40,8 @@ pub struct Member {
     pub security: Arc<Security>,
     /// Connections to the others.
     pub dialer: Arc<MemberDialer>,
+    /// Reaches tie-breakers.
+    pub tiebreakers: tiebreaker::Client,
     /// Number of this start of the daemon.
     pub incarnation: Incarnation,
     /// The last rung of fencing.
@@ -100,6 +102,7 @@ impl Member {
             dialer,
             incarnation,
             watchdog,
+            tiebreakers: tiebreaker::Client::default(),
             starts: Starts::default(),
             seats: Seats::default(),
             reported: OnDemand::default(),

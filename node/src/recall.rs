@@ -43,6 +43,19 @@ pub(crate) struct Recalled {
     pub(crate) answered: BTreeMap<ServerId, Sighting>,
     /// The addresses at which they look for this member, in the order of the LANs; empty when none says.
     pub(crate) found_at: Vec<SocketAddr>,
+    /// How the log of each member that answered stands to others (R21).
+    pub(crate) stances: BTreeMap<ServerId, Vec<u8>>,
+    /// When they were asked.
+    pub(crate) asked_at: BootTime,
+}
+
+/// The answer of one member.
+#[derive(Default)]
+struct Answer {
+    memories: Memories,
+    sighting: Sighting,
+    found_at: Vec<SocketAddr>,
+    stance: Vec<u8>,
 }
 
 /// True when enough voters have answered that `me` may take part: with its own vote they are a majority.
@@ -89,12 +102,16 @@ pub(crate) async fn recall_moved(
             tokio::time::timeout(ANSWER_MAX, answer).await.ok()??,
         ))
     });
-    let mut recalled = Recalled::default();
-    for (server, (memories, sighting, found_at)) in join_all(asked).await.into_iter().flatten() {
-        recalled.memories = recalled.memories.and(memories);
-        recalled.answered.insert(server, sighting);
+    let mut recalled = Recalled {
+        asked_at: consensus::boot_time(),
+        ..Recalled::default()
+    };
+    for (server, answer) in join_all(asked).await.into_iter().flatten() {
+        recalled.memories = recalled.memories.and(answer.memories);
+        recalled.answered.insert(server, answer.sighting);
+        recalled.stances.insert(server, answer.stance);
         if recalled.found_at.is_empty() {
-            recalled.found_at = found_at;
+            recalled.found_at = answer.found_at;
         }
     }
     recalled
@@ -105,7 +122,7 @@ async fn ask(
     server: ServerId,
     addresses: &[SocketAddr],
     request: RecallRequest,
-) -> Option<(Memories, Sighting, Vec<SocketAddr>)> {
+) -> Option<Answer> {
     let channel = dialer.channel(server, addresses).await.ok()?;
     match PeerClient::new(channel).recall(request).await {
         Ok(reply) => {
@@ -126,14 +143,22 @@ async fn ask(
                 may_live: reply.may_live,
             };
             let found_at = reply.addresses.iter().filter_map(|at| at.parse().ok());
-            Some((memories, sighting, found_at.collect()))
+            Some(Answer {
+                memories,
+                sighting,
+                found_at: found_at.collect(),
+                stance: reply.stance.into(),
+            })
         }
         Err(status) if status.code() == Code::NotFound => {
             let memories = Memories {
                 is_removed: true,
                 ..Memories::default()
             };
-            Some((memories, Sighting::default(), Vec::new()))
+            Some(Answer {
+                memories,
+                ..Answer::default()
+            })
         }
         Err(status) => {
             tracing::debug!(%server, %status, "it does not say what it remembers");

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::state::{ClusterState, Incarnation, ServerId};
+use crate::state::{ClusterState, Incarnation, ServerId, THIRD_VOTER};
 
 use super::time::{BootTime, Timing};
 
@@ -19,6 +19,7 @@ pub struct LeaseHolder {
     me: ServerId,
     incarnation: Incarnation,
     granted: BTreeMap<ServerId, Granted>,
+    has_third_vote: bool,
 }
 
 /// The grants of one voter.
@@ -39,7 +40,13 @@ impl LeaseHolder {
             me,
             incarnation,
             granted: BTreeMap::new(),
+            has_third_vote: false,
         }
+    }
+
+    /// Notes whether the third voter of a pair grants what this server grants itself ([`super::VoteKeeper::lends_lease`]).
+    pub fn count_third_vote(&mut self, is_lent: bool) {
+        self.has_third_vote = is_lent;
     }
 
     /// Notes that `voter` answered the heartbeat sent at `sent` and granted `lease_ns`, or nothing. An answer without a grant, or with a
@@ -94,7 +101,7 @@ impl LeaseHolder {
             return None;
         }
         let allowed = |voter: &ServerId| {
-            if *voter == self.me {
+            if *voter == self.me || *voter == THIRD_VOTER && self.has_third_vote {
                 Some(own)
             } else {
                 self.granted.get(voter).map(&time_of)

@@ -4,7 +4,7 @@ use crate::state::command::{Declare, SettleVoters, Withdraw};
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::state::{ClusterState, Command, Incarnation, MemberName, Round, ServerId};
+use crate::state::{ClusterState, Command, Incarnation, MemberName, Round, ServerId, THIRD_VOTER};
 
 use super::clones::{RunTime, Sighting};
 use super::heartbeat::{Heartbeat, HeartbeatVerdict, NoGrant};
@@ -112,6 +112,8 @@ pub struct Watcher {
     /// The cluster has applied the start of this run.
     is_known: bool,
     is_voter: bool,
+    holds_third_vote: bool,
+    tiebreaker_set_at: u64,
     my_name: Option<MemberName>,
     started: BootTime,
     last_look: BootTime,
@@ -187,6 +189,8 @@ impl Watcher {
             incarnation,
             is_known: false,
             is_voter: false,
+            holds_third_vote: false,
+            tiebreaker_set_at: 0,
             my_name: None,
             started: now,
             last_look: now,
@@ -204,6 +208,12 @@ impl Watcher {
             // Nobody had to send heartbeats to this member so far, so count every member as heard, as after a start.
             self.count_as_heard(now);
         }
+        let set_at = state.third_vote.set_at;
+        if std::mem::replace(&mut self.tiebreaker_set_at, set_at) != set_at {
+            // With a switch the other server had a lease without grants, until it got this entry.
+            self.count_as_heard(now);
+        }
+        self.holds_third_vote = state.vote_holder() == Some(self.me);
         self.settling.on_applied(&state.former_voters);
         self.my_name = state.members.get(&self.me).map(|m| m.name.clone());
         self.watched
@@ -281,7 +291,9 @@ impl Watcher {
         let mut actions: Vec<WatcherAction> = opinions.collect();
         if self.is_voter {
             let has_applied = |voter: ServerId, index: u64| {
-                voter == self.me || self.watched.get(&voter).is_some_and(|w| w.applied >= index)
+                voter == self.me
+                    || voter == THIRD_VOTER && self.holds_third_vote
+                    || self.watched.get(&voter).is_some_and(|w| w.applied >= index)
             };
             actions.extend(self.settling.look(self.profile, has_applied, now));
         }

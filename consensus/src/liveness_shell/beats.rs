@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -17,7 +16,7 @@ use super::Liveness;
 use crate::admission::Admission;
 use crate::clock;
 use crate::heard::Heard;
-use crate::liveness::{BootTime, RunTime, Timing};
+use crate::liveness::{BootTime, Relation, RunTime, Timing};
 use crate::position::LogPosition;
 use crate::proto::heartbeats_client::HeartbeatsClient;
 use crate::proto::{Heartbeat, HeartbeatAnswer};
@@ -49,8 +48,6 @@ pub(crate) struct Beats {
     pub(crate) profile: Timing,
     pub(crate) dialer: Arc<dyn Dialer>,
     pub(crate) applied: watch::Receiver<Applied>,
-    /// The end of the log on the disk.
-    pub(crate) durable: Arc<Mutex<LogPosition>>,
     pub(crate) heard: Arc<Heard>,
     pub(crate) liveness: Arc<Liveness>,
     pub(crate) admission: Arc<Admission>,
@@ -99,7 +96,7 @@ impl Beats {
             sent: clock::now(),
             applied: applied.index,
             hears,
-            durable: applied.earlier(*self.durable.lock()),
+            durable: applied.earlier(self.liveness.log.end()),
             timing: self.profile.of_server(&state, self.me),
         }
     }
@@ -234,11 +231,9 @@ impl HeartbeatLink {
         loop {
             tokio::select! {
                 answer = answers.message() => match answer {
-                    Ok(Some(HeartbeatAnswer { sent_at, lease_ns, known_incarnation, known_sent_at })) => {
-                        self.check_known(RunTime { run: Incarnation(known_incarnation), at: BootTime(known_sent_at) });
+                    Ok(Some(answer)) => {
                         silent_from = Instant::now() + self.silence_max();
-                        let lease_ns = (lease_ns > 0).then_some(lease_ns);
-                        self.liveness.on_answer(self.target.voter, self.target.lan, BootTime(sent_at), lease_ns);
+                        self.on_answer(answer);
                     }
                     Err(status) if status.code() == Code::NotFound => {
                         self.liveness.on_removed(self.target.voter);
@@ -258,6 +253,24 @@ impl HeartbeatLink {
         }
     }
 
+    fn on_answer(&self, answer: HeartbeatAnswer) {
+        let Target { voter, lan, .. } = self.target;
+        let sent = BootTime(answer.sent_at);
+        let lease_ns = (answer.lease_ns > 0).then_some(answer.lease_ns);
+        if self
+            .liveness
+            .on_answered(voter, answer.stance, sent, lease_ns.is_some())
+            != Relation::Together
+        {
+            return;
+        }
+        self.check_known(RunTime {
+            run: Incarnation(answer.known_incarnation),
+            at: BootTime(answer.known_sent_at),
+        });
+        self.liveness.on_answer(voter, lan, sent, lease_ns);
+    }
+
     fn check_known(&self, known: RunTime) {
         let own = RunTime {
             run: self.incarnation,
@@ -273,8 +286,10 @@ impl HeartbeatLink {
     }
 
     fn heartbeat(&self) -> Heartbeat {
+        let stance = Some(self.liveness.stance());
         let beat = self.beat.borrow();
         Heartbeat {
+            stance,
             from: self.me.0,
             to: self.target.voter.0,
             lan: u32::try_from(self.target.lan).unwrap_or(u32::MAX),

@@ -10,7 +10,7 @@ use tracing::{debug, info};
 use crate::clock;
 use crate::liveness::WatcherAction;
 use crate::raft::proposals::{ProposeError, Proposer};
-use crate::state::{Proposal, ServerId};
+use crate::state::{Command, Proposal, ServerId};
 
 /// After this time the proposal is given up, and the watcher forms the opinion anew.
 const DEADLINE: Duration = Duration::from_secs(1);
@@ -31,13 +31,14 @@ pub(crate) async fn declare(
         };
         under_way
             .entry(server)
-            .or_insert_with(|| spawn(propose(me, proposer.clone(), action)));
+            .or_insert_with(|| spawn(propose(proposer.clone(), action.into_command(me))));
     }
     under_way.values().for_each(JoinHandle::abort);
 }
 
-async fn propose(me: ServerId, proposer: Proposer, action: WatcherAction) {
-    let (command, evidence) = action.into_command(me);
+/// Proposes once, in the name of this member.
+pub(super) async fn propose(proposer: Proposer, (command, evidence): (Command, String)) {
+    let me = proposer.me;
     info!(evidence, "propose liveness");
     let author = match proposer.applied.borrow().state.members.get(&me) {
         Some(member) => format!("{} {}", member.kind, member.name),

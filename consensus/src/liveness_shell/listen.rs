@@ -35,6 +35,15 @@ impl HeartbeatService {
         if lan >= LANS_MAX {
             return Err(Status::invalid_argument(format!("there is no LAN {lan}")));
         }
+        let is_together = self.liveness.on_call(from, message.stance)?;
+        let stance = Some(self.liveness.stance());
+        if !is_together {
+            return Ok(HeartbeatAnswer {
+                sent_at: message.sent_at,
+                stance,
+                ..HeartbeatAnswer::default()
+            });
+        }
         let hears: BTreeSet<ServerId> = message.hears.iter().map(|id| ServerId(*id)).collect();
         self.heard.note_report(from, hears);
         let durable = LogPosition {
@@ -56,6 +65,7 @@ impl HeartbeatService {
             lease_ns: lease_ns.unwrap_or(0),
             known_incarnation: known.run.0,
             known_sent_at: known.at.0,
+            stance,
         })
     }
 }

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use store::{Batch, Tree, VALUE_BYTES_MAX};
 use thiserror::Error;
 
-use crate::state::ClusterState;
+use crate::state::{ClusterState, ThirdVote};
 
 /// Version of the encoding. History: 1 = first; 2 = a module may ask for shorter leases.
 const VERSION: u8 = 2;
@@ -15,6 +15,8 @@ const VERSION: u8 = 2;
 const VERSION_WITH_FARMS: u8 = 3;
 /// Version of a cluster state that has its documents behind the farms.
 const VERSION_WITH_DOCUMENTS: u8 = 4;
+/// Version of a cluster state that has its third vote behind the documents.
+const VERSION_WITH_THIRD_VOTE: u8 = 5;
 
 /// Why bytes could not be decoded.
 #[derive(Debug, Error)]
@@ -55,6 +57,12 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError
 
 /// Encodes a state in the oldest version that can hold it, so that members of earlier releases can read the snapshot.
 pub(crate) fn encode_state(state: &ClusterState) -> Result<Vec<u8>, postcard::Error> {
+    if state.third_vote != ThirdVote::default() {
+        return postcard::to_extend(
+            &(state, &state.farms, &state.documents, &state.third_vote),
+            vec![VERSION_WITH_THIRD_VOTE],
+        );
+    }
     if !state.documents.is_empty() {
         return postcard::to_extend(
             &(state, &state.farms, &state.documents),
@@ -68,6 +76,15 @@ pub(crate) fn encode_state(state: &ClusterState) -> Result<Vec<u8>, postcard::Er
 }
 
 pub(crate) fn decode_state(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
+    if let Some((&VERSION_WITH_THIRD_VOTE, body)) = bytes.split_first() {
+        let (rest, farms, documents, third_vote) = postcard::from_bytes(body)?;
+        return Ok(ClusterState {
+            farms,
+            documents,
+            third_vote,
+            ..rest
+        });
+    }
     if let Some((&VERSION_WITH_DOCUMENTS, body)) = bytes.split_first() {
         let (rest, farms, documents) = postcard::from_bytes(body)?;
         return Ok(ClusterState {
@@ -136,6 +153,41 @@ mod tests {
         let state = cluster().state;
         let bytes = encode_state(&state).unwrap();
         assert_eq!(decode::<ClusterState>(&bytes).unwrap(), state);
+    }
+
+    #[test]
+    fn the_stored_state_with_a_third_vote_opens() {
+        let mut script = Script::new();
+        script.set_up("cluster s1 s2");
+        let lines = [
+            "tiebreaker store",
+            "take s1",
+            "return s1",
+            "seize s2 off",
+            "take s2",
+            "rejoin s1",
+        ];
+        lines.into_iter().for_each(|line| script.must(line));
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/state-5.bin");
+        let stored = std::fs::read(path).unwrap();
+        assert_eq!(decode_state(&stored).unwrap(), script.state);
+        assert_eq!(encode_state(&script.state).unwrap(), stored);
+    }
+
+    #[test]
+    fn the_stored_note_of_the_third_vote_opens() {
+        let stored = [
+            2, 1, 9, 2, 1, 3, 7, 1, 1, 2, 10, 1, 1, 2, 4, 8, 1, 2, b'd', b'b',
+        ];
+        let note: crate::liveness::VoteNote = decode(&stored).unwrap();
+        assert_eq!((note.lineage.seizures, note.lineage.by), (1, 2));
+        assert_eq!(
+            note.claim.map(|claim| (claim.weight, claim.is_returning)),
+            Some((3, true))
+        );
+        assert_eq!(note.yields_to.map(|lineage| lineage.seizures), Some(2));
+        assert_eq!(note.rejoin.as_ref().map(|rejoin| rejoin.epoch.0), Some(8));
+        assert_eq!(encode(&note).unwrap(), stored);
     }
 
     #[test]

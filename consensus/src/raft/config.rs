@@ -13,11 +13,11 @@ const HEARTBEAT_MS: std::ops::RangeInclusive<u64> = 40..=300;
 const SNAPSHOT_ENTRIES: u64 = 500;
 const KEPT_ENTRIES: u64 = 200;
 
-/// The configuration of openraft for these times.
+/// The configuration of openraft for these times. A server that is rejoining calls no election.
 ///
 /// # Errors
 /// Never for times within their limits; openraft checks.
-pub(crate) fn raft_config(timing: Timing) -> Result<Config, ConfigError> {
+pub(crate) fn raft_config(timing: Timing, is_rejoining: bool) -> Result<Config, ConfigError> {
     let heartbeat_interval =
         (timing.lease_ns / 1_000_000 / 15).clamp(*HEARTBEAT_MS.start(), *HEARTBEAT_MS.end());
     let config = Config {
@@ -29,6 +29,11 @@ pub(crate) fn raft_config(timing: Timing) -> Result<Config, ConfigError> {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
         max_in_snapshot_log_to_keep: KEPT_ENTRIES,
         install_snapshot_timeout: 10_000,
+        // A server gives up its log after a fork (R21). Any other member that has lost entries does not answer (R12).
+        allow_log_reversion: Some(true),
+        // A leader that restarts may have lost entries that it had sent, and must not write others in their place.
+        enable_leader_restore: Some(false),
+        enable_elect: !is_rejoining,
         ..Config::default()
     };
     config.validate()

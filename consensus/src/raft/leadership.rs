@@ -17,6 +17,7 @@ use super::membership::{RaftMembership, configured};
 use super::types::Raft;
 use crate::heard::Heard;
 use crate::liveness::Timing;
+use crate::liveness_shell::Liveness;
 use crate::state::ServerId;
 
 /// Pause between two checks.
@@ -173,6 +174,7 @@ pub(crate) async fn replace_lost_leader(
     applied: watch::Receiver<Applied>,
     profile: Timing,
     asked: Arc<AtomicU64>,
+    liveness: Arc<Liveness>,
 ) {
     let times = raft.config().clone();
     let between_elections = Duration::from_millis(times.election_timeout_min);
@@ -190,6 +192,9 @@ pub(crate) async fn replace_lost_leader(
         let Some(leader) = others_lead.map(ServerId) else {
             continue;
         };
+        if liveness.with_keeper(|keeper| keeper.note().rejoin.is_some()) {
+            continue;
+        }
         let lease = profile.of_server(&applied.borrow().state, leader);
         let patience = held.max(Duration::from_nanos(lease.declare_after_ns()));
         let voters = configured(&metrics).voters;

@@ -1,28 +1,32 @@
 //! Raft's log and vote in the store.
 //!
 //! Records of tree `raft-log`: key = index, chunk number (big endian); an entry is one or more chunks. Tree `raft`: the vote, the last
-//! purged log id and the last committed one. This member answers for records only after they are durable (rule R12).
+//! purged log id, the last committed one and the note of the third vote. This member answers for records only after they are durable (rule R12).
 
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
-use openraft::{LogState, OptionalSend, RaftLogReader};
-use parking_lot::Mutex;
+use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use store::{Batch, Store, Tree};
+use tokio::sync::watch;
 
 use super::codec::{decode, delete_chunks, encode, get_chunks, put_chunks};
 use super::flusher::Flusher;
 use super::types::{Entry, LogId, TypeConfig, Vote, position_of};
+use crate::liveness::VoteNote;
 use crate::position::LogPosition;
+use crate::state::Command;
 
 const VOTE: &[u8] = b"vote";
 const PURGED: &[u8] = b"purged";
 const COMMITTED: &[u8] = b"committed";
+const NOTE: &[u8] = b"third-vote";
 const INDEX_BYTES: usize = size_of::<u64>();
 /// One message to a member that lags ends after the entry that reaches this size, because many documents would not arrive in time.
 const BATCH_BYTES: usize = 128 * 1024;
@@ -34,7 +38,51 @@ pub(crate) struct RaftLog {
     entries: Tree,
     marks: Tree,
     flusher: Flusher,
-    durable: Arc<Mutex<LogPosition>>,
+    shared: Arc<LogMarks>,
+}
+
+/// What is on the disk.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Durable {
+    /// The end of the entries. Entries that are also applied stay there for ever.
+    pub(crate) end: LogPosition,
+    pub(crate) vote: Option<Vote>,
+}
+
+/// What the other parts of this member know of its log.
+#[derive(Default)]
+pub(crate) struct LogMarks {
+    pub(crate) durable: watch::Sender<Durable>,
+    change_index: AtomicU64,
+}
+
+impl LogMarks {
+    pub(crate) fn end(&self) -> LogPosition {
+        self.durable.borrow().end
+    }
+
+    pub(crate) fn has_entries(&self) -> bool {
+        self.end() != LogPosition::default()
+    }
+
+    /// No later entry changes the tie-breaker.
+    pub(crate) fn change_index(&self) -> u64 {
+        self.change_index.load(Ordering::SeqCst)
+    }
+
+    fn note_entry(&self, entry: &Entry) {
+        if let EntryPayload::Normal(record) = &entry.payload
+            && matches!(record.0.command, Command::SetTiebreaker(_))
+        {
+            self.change_index
+                .fetch_max(entry.log_id.index, Ordering::SeqCst);
+        }
+    }
+
+    fn move_end(&self, to: impl FnOnce(LogPosition) -> LogPosition) {
+        self.durable
+            .send_modify(|durable| durable.end = to(durable.end));
+    }
 }
 
 impl RaftLog {
@@ -46,18 +94,59 @@ impl RaftLog {
             entries: store.tree("raft-log"),
             marks: store.tree("raft"),
             flusher,
-            durable: Arc::default(),
+            shared: Arc::default(),
         };
-        *log.durable.lock() = position_of(log.last_log_id()?);
+        log.shared.durable.send_replace(Durable {
+            end: position_of(log.last_log_id()?),
+            vote: log.mark(VOTE)?,
+        });
+        let committed = log.mark::<Option<LogId>>(COMMITTED)?.flatten();
+        for entry in log.entries_after(committed)? {
+            log.shared.note_entry(&entry);
+        }
         Ok(log)
     }
 
-    /// The end of the entries on the disk. Entries that are also applied stay there for ever.
-    pub(crate) fn durable(&self) -> Arc<Mutex<LogPosition>> {
-        self.durable.clone()
+    pub(crate) fn marks(&self) -> Arc<LogMarks> {
+        self.shared.clone()
     }
 
-    fn last_log_id(&self) -> io::Result<Option<LogId>> {
+    pub(crate) fn note(&self) -> io::Result<VoteNote> {
+        Ok(self.mark(NOTE)?.unwrap_or_default())
+    }
+
+    /// Returns when the note is durable, and with it the mark of what is committed.
+    pub(crate) async fn save_note(&self, note: &VoteNote) -> io::Result<()> {
+        let mut batch = Batch::new();
+        self.put_mark(&mut batch, NOTE, note)?;
+        self.commit(batch).await
+    }
+
+    /// Removes the entries, the vote and the snapshot, and saves the note, all or nothing. Raft must not run.
+    pub(crate) async fn give_up(
+        &self,
+        snapshots: &SnapshotStore,
+        note: &VoteNote,
+    ) -> io::Result<()> {
+        let mut batch = Batch::new();
+        self.delete_entries(&mut batch, ..)?;
+        for key in [VOTE, PURGED, COMMITTED] {
+            batch.delete(&self.marks, key);
+        }
+        delete_chunks(&mut batch, &snapshots.tree, SnapshotStore::CURRENT)?;
+        self.put_mark(&mut batch, NOTE, note)?;
+        self.commit(batch).await?;
+        self.shared.durable.send_replace(Durable::default());
+        self.shared.change_index.store(0, Ordering::SeqCst);
+        Ok(())
+    }
+
+    pub(crate) fn entries_after(&self, last: Option<LogId>) -> io::Result<Vec<Entry>> {
+        let start = last.map_or(0, |last| last.index.saturating_add(1));
+        self.entries_from(start, None, usize::MAX)
+    }
+
+    pub(crate) fn last_log_id(&self) -> io::Result<Option<LogId>> {
         let last = self.last_entry()?.map(|entry| entry.log_id);
         match last {
             Some(log_id) => Ok(Some(log_id)),
@@ -139,12 +228,6 @@ impl RaftLog {
     }
 }
 
-/// Moves the durable end forwards; the flushes may complete in another order than they were made in.
-fn advance(durable: &Mutex<LogPosition>, to: LogPosition) {
-    let mut durable = durable.lock();
-    *durable = to.max(*durable);
-}
-
 fn index_of(key: &[u8]) -> io::Result<u64> {
     let bytes = key.first_chunk::<INDEX_BYTES>();
     let bytes =
@@ -204,7 +287,11 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let mut batch = Batch::new();
         self.put_mark(&mut batch, VOTE, vote)?;
-        self.commit(batch).await
+        self.commit(batch).await?;
+        self.shared
+            .durable
+            .send_modify(|durable| durable.vote = Some(*vote));
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
@@ -228,6 +315,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         let mut last = LogPosition::default();
         for entry in entries {
             last = position_of(Some(entry.log_id));
+            self.shared.note_entry(&entry);
             let bytes = encode(&entry).map_err(io::Error::other)?;
             put_chunks(
                 &mut batch,
@@ -237,10 +325,11 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             );
         }
         let pending = self.store.apply(batch).map_err(io::Error::other)?;
-        let durable = self.durable.clone();
+        let shared = self.shared.clone();
         self.flusher.submit(pending, move |outcome| {
             if outcome.is_ok() {
-                advance(&durable, last);
+                // The flushes may complete in another order than they were made in.
+                shared.move_end(|end| end.max(last));
             }
             callback.io_completed(outcome);
         });
@@ -255,8 +344,11 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         self.delete_entries(&mut batch, first.as_slice()..)?;
         self.commit(batch).await?;
         // By now the earlier flushes have reported the end that they made durable.
-        let mut durable = self.durable.lock();
-        *durable = durable.earlier(position_of(last_log_id));
+        let last = position_of(last_log_id);
+        self.shared.move_end(|end| end.earlier(last));
+        self.shared
+            .change_index
+            .fetch_min(last.index, Ordering::SeqCst);
         Ok(())
     }
 
@@ -268,10 +360,13 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         self.commit(batch).await?;
         // After a snapshot of another member the log begins after the snapshot, whatever was in it before.
         let purged = position_of(Some(log_id));
-        let mut durable = self.durable.lock();
-        if durable.index <= purged.index {
-            *durable = purged;
-        }
+        self.shared.move_end(|end| {
+            if end.index <= purged.index {
+                purged
+            } else {
+                end
+            }
+        });
         Ok(())
     }
 }

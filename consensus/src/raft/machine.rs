@@ -43,9 +43,9 @@ pub(crate) struct Machine {
 
 /// The content of the snapshot record.
 #[derive(Serialize, Deserialize)]
-struct Stored {
-    meta: SnapshotMeta,
-    data: SnapshotData,
+pub(super) struct Stored {
+    pub(super) meta: SnapshotMeta,
+    pub(super) data: SnapshotData,
 }
 
 impl Machine {

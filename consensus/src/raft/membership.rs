@@ -11,7 +11,7 @@ use tracing::{debug, info};
 
 use super::machine::Applied;
 use super::types::{Raft, TypeConfig};
-use crate::state::{ClusterState, ServerId};
+use crate::state::{ClusterState, ServerId, THIRD_VOTER};
 
 /// Pause until the next comparison when there is no news, because a learner may have caught up.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
@@ -29,11 +29,11 @@ enum MembershipChange {
 }
 
 /// Raft's configuration, as its leader sees it.
-pub(super) struct RaftMembership {
+pub(crate) struct RaftMembership {
     pub(super) members: BTreeSet<u64>,
-    pub(super) voters: BTreeSet<u64>,
+    pub(crate) voters: BTreeSet<u64>,
     /// A change is under way: no other may start.
-    pub(super) is_joint: bool,
+    pub(crate) is_joint: bool,
     /// The sets of which each needs a majority: two while the voters are being changed.
     pub(super) sets: Vec<BTreeSet<u64>>,
     /// Members that hold nearly the whole log.
@@ -50,9 +50,15 @@ struct WantedMembership {
 
 impl WantedMembership {
     fn of(state: &ClusterState) -> WantedMembership {
+        let voters: BTreeSet<u64> = state.voters().into_iter().map(|ServerId(id)| id).collect();
         WantedMembership {
-            members: state.members.keys().map(|id| id.0).collect(),
-            voters: state.voters().into_iter().map(|ServerId(id)| id).collect(),
+            members: state
+                .members
+                .keys()
+                .map(|id| id.0)
+                .chain(voters.clone())
+                .collect(),
+            voters,
         }
     }
 }
@@ -68,7 +74,7 @@ fn next_change(wanted: &WantedMembership, configured: &RaftMembership) -> Option
     }
     let are_ready = voters
         .difference(&configured.voters)
-        .all(|id| configured.caught_up.contains(id));
+        .all(|id| *id == THIRD_VOTER.0 || configured.caught_up.contains(id));
     if *voters != configured.voters && are_ready {
         return Some(MembershipChange::SetVoters(voters.clone()));
     }
@@ -81,7 +87,7 @@ fn next_change(wanted: &WantedMembership, configured: &RaftMembership) -> Option
     (!gone.is_empty()).then_some(MembershipChange::Forget(gone))
 }
 
-pub(super) fn configured(metrics: &RaftMetrics<TypeConfig>) -> RaftMembership {
+pub(crate) fn configured(metrics: &RaftMetrics<TypeConfig>) -> RaftMembership {
     let stored = &metrics.membership_config;
     let members: BTreeSet<u64> = stored.nodes().map(|(id, _)| *id).collect();
     let last = metrics.last_log_index.unwrap_or(0);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use openraft::errors::{
     NetworkError, RPCError, RemoteError, ReplicationClosed, StreamingError, Unreachable,
 };
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -22,17 +22,21 @@ use tonic::{Code, Request, Response, Status};
 
 use super::codec::{decode, encode};
 use super::dial::{Links, Purpose};
-use super::types::{Snapshot, SnapshotData, SnapshotMeta, TypeConfig, Vote};
+use super::third_voter::ThirdVoter;
+use super::types::{LogId, Snapshot, SnapshotData, SnapshotMeta, TypeConfig, Vote, position_of};
 use crate::admission::Admission;
+use crate::position::LogPosition;
 use crate::proto::raft_client::RaftClient;
 use crate::proto::{Envelope, Reply};
-use crate::state::ServerId;
+use crate::state::{ServerId, THIRD_VOTER};
 
 /// The largest message; a snapshot of a cluster with all its events is far below that.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long the leader waits for a follower that writes entries to its disk. openraft's own limit is one heartbeat interval, which a slow
 /// disk exceeds without being dead. Heartbeats, on another connection, find out whether the follower lives.
 const APPEND_TIMEOUT: Duration = Duration::from_millis(500);
+
+const THIRD_VOTER_BACKOFF: Duration = Duration::from_millis(10);
 
 type RpcError = RPCError<TypeConfig>;
 
@@ -41,6 +45,7 @@ pub(crate) struct Network {
     pub(crate) me: ServerId,
     pub(crate) links: Arc<Links>,
     pub(crate) admission: Arc<Admission>,
+    pub(crate) third: ThirdVoter,
 }
 
 impl Network {
@@ -51,6 +56,7 @@ impl Network {
             purpose,
             links: self.links.clone(),
             admission: self.admission.clone(),
+            third: self.third.clone(),
         }
     }
 }
@@ -74,6 +80,7 @@ pub(crate) struct PeerClient {
     purpose: Purpose,
     links: Arc<Links>,
     admission: Arc<Admission>,
+    third: ThirdVoter,
 }
 
 /// The content of a snapshot message.
@@ -85,6 +92,18 @@ pub(crate) struct SnapshotMessage {
 }
 
 impl PeerClient {
+    /// The answer of the third voter, instead of a call.
+    async fn ask_third(&self, vote: Vote, end: Option<LogId>) -> Result<(), RpcError> {
+        if self.purpose == Purpose::Replication {
+            self.third.await_take().await;
+        }
+        self.admission
+            .check()
+            .map_err(|error| unreachable(&error))?;
+        let agreed = self.third.agree(vote, position_of(end)).await;
+        agreed.map_err(|error| unreachable(&error))
+    }
+
     /// Makes one call. A failure drops the connection, so that the next call can take another LAN.
     async fn call<Q, A, F, R>(
         &self,
@@ -107,6 +126,7 @@ impl PeerClient {
             from: self.me.0,
             to: self.peer.0,
             body,
+            stance: Some(self.third.liveness.stance()),
         };
         let exchange = async {
             let channel = self
@@ -181,6 +201,11 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+        if self.peer == THIRD_VOTER {
+            let end = rpc.entries.last().map(|entry| entry.log_id);
+            self.ask_third(rpc.vote, end.or(rpc.prev_log_id)).await?;
+            return Ok(AppendEntriesResponse::Success);
+        }
         let limit = match self.purpose {
             Purpose::Replication => APPEND_TIMEOUT.max(option.soft_ttl()),
             Purpose::Leadership | Purpose::Proposals => option.hard_ttl(),
@@ -196,6 +221,11 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        if self.peer == THIRD_VOTER {
+            let agreed = self.third.agree(rpc.vote, LogPosition::default()).await;
+            agreed.map_err(|error| unreachable(&error))?;
+            return Ok(VoteResponse::new(rpc.vote, rpc.last_log_id, true));
+        }
         let call = async |mut client: RaftClient<Channel>, request| client.vote(request).await;
         self.call(Purpose::Leadership, option.hard_ttl(), &rpc, call)
             .await
@@ -206,6 +236,12 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        if self.peer == THIRD_VOTER {
+            self.third
+                .check_held()
+                .map_err(|error| unreachable(&error))?;
+            return Ok(VoteResponse::new(rpc.vote, rpc.last_log_id, true));
+        }
         let call = async |mut client: RaftClient<Channel>, request| client.pre_vote(request).await;
         self.call(Purpose::Leadership, option.hard_ttl(), &rpc, call)
             .await
@@ -218,6 +254,12 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        if self.peer == THIRD_VOTER {
+            let agreed = self.ask_third(vote, snapshot.meta.last_log_id).await;
+            return agreed
+                .map(|()| SnapshotResponse::new(vote))
+                .map_err(streaming_error);
+        }
         let message = SnapshotMessage {
             vote,
             meta: snapshot.meta,
@@ -229,6 +271,12 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             closed = cancel => Err(StreamingError::Closed(closed)),
             outcome = sending => outcome.map_err(streaming_error),
         }
+    }
+
+    /// The calls to the third voter do the waiting themselves.
+    fn backoff(&self) -> Option<Backoff> {
+        let pauses = std::iter::repeat(THIRD_VOTER_BACKOFF);
+        (self.peer == THIRD_VOTER).then(|| Backoff::new(pauses))
     }
 
     async fn transfer_leader(

@@ -13,6 +13,7 @@ use super::guard::Guard;
 use super::network::SnapshotMessage;
 use super::types::{Raft, Snapshot, TypeConfig};
 use crate::admission::Admission;
+use crate::liveness_shell::Liveness;
 use crate::proto::raft_server;
 use crate::proto::{Envelope, Reply};
 
@@ -21,12 +22,20 @@ pub(crate) struct RaftService {
     pub(crate) raft: Raft,
     pub(crate) guard: Guard,
     pub(crate) admission: Arc<Admission>,
+    pub(crate) liveness: Arc<Liveness>,
 }
 
 impl RaftService {
     fn open<T: DeserializeOwned>(&self, request: Request<Envelope>) -> Result<T, Status> {
-        let Envelope { from, to, .. } = *request.get_ref();
-        self.guard.check(request.extensions(), from, to)?;
+        let Envelope {
+            from, to, stance, ..
+        } = *request.get_ref();
+        let from = self.guard.check(request.extensions(), from, to)?;
+        if !self.liveness.on_call(from, stance)? {
+            return Err(Status::unavailable(
+                "the logs of the two servers may have forked",
+            ));
+        }
         self.admission
             .check()
             .map_err(|error| Status::unavailable(error.to_string()))?;

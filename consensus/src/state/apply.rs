@@ -12,6 +12,7 @@ mod modules;
 mod presence;
 mod roles;
 mod succession;
+mod third_vote;
 mod voters;
 
 use std::collections::BTreeSet;
@@ -104,6 +105,11 @@ impl ClusterState {
             Command::SetDrained(set) => self.set_drained(entry, set),
             Command::WriteDocument(write) => self.write_document(entry, write),
             Command::NoteOnModule(note) => Ok(self.note_on_module(entry, note)),
+            Command::SetTiebreaker(set) => self.set_tiebreaker(entry, set),
+            Command::TakeVote(take) => self.take_vote(entry, take),
+            Command::ReturnVote(back) => self.return_vote(entry, back),
+            Command::SeizeVote(seize) => self.seize_vote(entry, seize),
+            Command::Rejoin(rejoin) => self.rejoin(entry, rejoin),
         }
     }
 

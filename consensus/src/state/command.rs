@@ -1,6 +1,6 @@
 //! Members propose commands: facts and wishes. [`super::ClusterState::apply`] decides about each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,6 +11,7 @@ use super::farm::{BucketBits, FarmSettings, Presence};
 use super::ids::{Epoch, Incarnation, MemberName, ModuleName, PackageHash, ServerId};
 use super::members::{ClusterInfo, NewMember, Round};
 use super::mirror::{AckMode, Wanted};
+use super::third_vote::Tiebreaker;
 
 /// Longest reason of a person, in characters.
 pub const REASON_MAX: usize = 500;
@@ -118,6 +119,16 @@ pub enum Command {
     WriteDocument(WriteDocument),
     /// See [`NoteOnModule`].
     NoteOnModule(NoteOnModule),
+    /// See [`SetTiebreaker`].
+    SetTiebreaker(SetTiebreaker),
+    /// See [`TakeVote`].
+    TakeVote(TakeVote),
+    /// See [`ReturnVote`].
+    ReturnVote(ReturnVote),
+    /// See [`SeizeVote`].
+    SeizeVote(SeizeVote),
+    /// See [`Rejoin`].
+    Rejoin(Rejoin),
 }
 
 /// The first entry of a cluster.
@@ -514,4 +525,57 @@ pub struct NoteOnModule {
     pub module: ModuleName,
     /// What was done.
     pub note: Note,
+}
+
+/// A pair gets a tie-breaker, another one, or none.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetTiebreaker {
+    /// The tie-breaker from now on.
+    pub tiebreaker: Option<Tiebreaker>,
+}
+
+/// The tie-breaker has given the third vote to this server (R20).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TakeVote {
+    /// The server, who proposes.
+    pub server: ServerId,
+    /// Which of its takes this is.
+    pub take: Round,
+    /// As [`super::ThirdVote::set_at`], for the tie-breaker that was asked.
+    pub set_at: u64,
+}
+
+/// The server does not use the third vote any more. Whoever applies this has all that it committed alone.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReturnVote {
+    /// The server, who proposes.
+    pub server: ServerId,
+    /// The newest take that ends.
+    pub take: Round,
+    /// As in [`TakeVote`].
+    pub set_at: u64,
+    /// The newest record of the store that ends.
+    pub record: u64,
+}
+
+/// A person says that the other server is switched off, so that this one decides alone (R21).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeizeVote {
+    /// The server that is left.
+    pub server: ServerId,
+    /// Why, in the person's words.
+    pub reason: String,
+}
+
+/// A server has given up its own log for this one, and says what it may have done by that log (R21).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rejoin {
+    /// The server, who proposes.
+    pub server: ServerId,
+    /// The run that gave the log up.
+    pub run: Incarnation,
+    /// The highest epoch of that log. Its copies refuse older ones for ever.
+    pub epoch: Epoch,
+    /// The mirror modules in which that log never left it as the only whole copy, so that it has no writes of its own.
+    pub without_own_writes: BTreeSet<ModuleName>,
 }

@@ -493,6 +493,54 @@ pub enum Rejection {
         /// The document.
         name: String,
     },
+    /// Only two servers have a tie to break.
+    #[error(
+        "this is for a cluster of two servers, and this one has {servers}; see its members with `skcli cluster state`"
+    )]
+    NoPair {
+        /// The number of servers.
+        servers: usize,
+    },
+    /// The witness is the third voter.
+    #[error(
+        "the witness {name} breaks the ties of this cluster; remove it first with `skcli cluster remove {name}`"
+    )]
+    WitnessBreaksTies {
+        /// Its name.
+        name: MemberName,
+    },
+    /// The tie-breaker changes only while both servers decide together.
+    #[error(
+        "{server} counts as down, and both servers must agree on a tie-breaker; start its daemon, or replace it with `skcli cluster join --replaces {server}`"
+    )]
+    PairIncomplete {
+        /// The server that is down.
+        server: Who,
+    },
+    /// The third vote cannot end while it is held.
+    #[error(
+        "{holder} holds the third vote, and returns it a few seconds after the other server is back; see `skcli cluster tiebreaker state`"
+    )]
+    VoteHeld {
+        /// The holder.
+        holder: Who,
+    },
+    /// The server that stays would have to take the vote from one that is well.
+    #[error(
+        "a pair with a tie-breaker needs both of its servers; end it first with `skcli cluster tiebreaker unset`"
+    )]
+    PairHasTiebreaker,
+    /// A take or a return came too late.
+    #[error("this take of the third vote has ended")]
+    StaleTake,
+    /// The settings are too long.
+    #[error("the settings of this tie-breaker are too long; choose shorter names and paths")]
+    TiebreakerTooLong,
+    /// A takeover by hand needs a reason.
+    #[error(
+        "a takeover by hand needs a reason of at most {REASON_MAX} characters; give one with --reason"
+    )]
+    SeizeReason,
 }
 
 /// The reason why a directory cannot be replicated.

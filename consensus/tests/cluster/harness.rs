@@ -36,6 +36,8 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+use crate::pair::Records;
+
 pub(crate) const CLUSTER: [u8; 16] = [9; 16];
 pub(crate) const LANS: usize = 2;
 /// The longest wait for an event that must happen at all; tests measure events that must happen in time.
@@ -246,6 +248,7 @@ impl Node {
 
 pub(crate) struct Cluster {
     pub(crate) wires: Arc<Wires>,
+    pub(crate) records: Arc<Records>,
     nodes: BTreeMap<u64, Node>,
     directory: TempDir,
     lease_ms: u64,
@@ -273,6 +276,7 @@ impl Cluster {
         let directory = tempfile::tempdir().unwrap();
         let mut cluster = Cluster {
             wires: Arc::default(),
+            records: Arc::default(),
             nodes: BTreeMap::new(),
             directory,
             lease_ms,
@@ -407,6 +411,7 @@ impl Cluster {
             origin,
             dir: node.directory.clone(),
             dialer,
+            arbiter: self.records.clone(),
             incarnation: Incarnation(node.incarnation),
             known,
             lease_ms,
@@ -465,7 +470,10 @@ impl Cluster {
         });
         let consensus = node.on().clone();
         // Do not wait here, because the first member that starts has no leader yet. Tests wait for the effects that they need.
-        spawn(async move { consensus.propose(proposal(started), PATIENCE).await });
+        spawn(async move {
+            consensus.rejoined().await;
+            consensus.propose(proposal(started), PATIENCE).await
+        });
     }
 
     /// The end of the member's log as the others remember it, as the node asks them.
@@ -499,6 +507,7 @@ impl Cluster {
                 me: id,
                 wires: self.wires.clone(),
             }),
+            arbiter: self.records.clone(),
             incarnation: Incarnation(node.incarnation + 1),
             known: BTreeMap::new(),
             lease_ms: self.lease_ms,

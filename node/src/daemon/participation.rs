@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use consensus::OpenError;
-use consensus::state::{ClusterState, Incarnation, MemberKind, ServerId};
+use consensus::state::{ClusterState, Incarnation, MemberKind, ServerId, THIRD_VOTER};
 
 use super::clones::{CloneGuard, note_run, superseded, way_out_of_clone};
 use super::{Daemon, StartError};
@@ -114,17 +114,26 @@ impl Daemon {
         let mut answered = BTreeSet::new();
         let mut agents_wait = member.identity.kind == MemberKind::Server;
         let mut told = None;
+        let consensus = &member.consensus;
         while !*member.out().borrow() {
             answered.extend(recalled.answered.keys());
             let waits_for = match guard.judge(&member, &recalled).await {
                 Err(why) => return self.end_restored(&member, why).await,
                 Ok(Some(doubt)) => doubt,
+                Ok(None) if !follows_one_log(&member, &recalled) => {
+                    "it is settled whose log stays, because one server has gone on alone"
+                }
                 Ok(None) => {
+                    consensus.allow_third_vote();
                     if std::mem::take(&mut agents_wait) {
                         tokio::spawn(Arc::clone(&self).run_agents(Arc::clone(&member)));
                     }
-                    if is_enough(&voters_known(&member), member.id(), &answered) {
-                        // The only voter of a pair is a majority by itself, and so is its clone.
+                    let third = consensus.third_vote().is_held_here.then_some(THIRD_VOTER);
+                    let votes = answered.iter().copied().chain(third).collect();
+                    if is_enough(&voters_known(&member), member.id(), &votes)
+                        || leads_alone(&member)
+                    {
+                        // The only voter of a pair is a majority by itself, and so is the holder of the third vote, and a clone of either.
                         let is_unchecked =
                             !is_new && answered.is_empty() && !others_known(&member).is_empty();
                         member.dialer.hold_back(is_unchecked);
@@ -156,6 +165,7 @@ impl Daemon {
         member.consensus.admit();
         let (daemon, member) = (Arc::clone(self), Arc::clone(member));
         tokio::spawn(async move {
+            member.consensus.rejoined().await;
             if let Err(rejection) = member.announce_start(how_started).await {
                 daemon.end_restored(&member, rejection.to_string()).await;
             }
@@ -168,6 +178,17 @@ impl Daemon {
         if self.unfit().is_none() {
             self.end_restored(&member, why).await;
         }
+    }
+
+    /// Fences everything and starts anew once the log of this server has to yield to that of the other (R21).
+    pub(super) async fn restart_when_yielded(self: Arc<Self>, member: Arc<Member>) {
+        member.consensus.yielded().await;
+        member.set_out();
+        tracing::warn!(
+            "the other server has gone on alone: this one ends its modules, gives up what it decided meanwhile, and comes back as secondary"
+        );
+        let was_stopping = self.stopping.send_replace(true);
+        self.must_restart.store(!was_stopping, Ordering::SeqCst);
     }
 
     /// Leaves Raft at once, because this member may have acknowledged entries that it has forgotten, or shares its vote with another machine.
@@ -237,6 +258,18 @@ impl Parting {
     }
 }
 
+/// Shows the answers to consensus. False when this server must yield, or when an answer came too late to decide that.
+fn follows_one_log(member: &Member, recalled: &Recalled) -> bool {
+    let mut stances = recalled.stances.iter();
+    stances.all(|(other, stance)| member.consensus.meet(*other, stance, recalled.asked_at))
+}
+
+/// True when Raft's newest configuration has no other voter, although the applied state has: after a takeover by hand.
+fn leads_alone(member: &Member) -> bool {
+    let is_alone = member.consensus.status().configurations == [BTreeSet::from([member.id()])];
+    is_alone && member.consensus.has_seized()
+}
+
 /// Fails when the other members have already seen this run or a later one.
 pub(super) fn check_run(memories: Memories, next: Incarnation) -> Result<(), StartError> {
     if memories.is_removed {
@@ -255,7 +288,7 @@ pub(super) fn check_run(memories: Memories, next: Incarnation) -> Result<(), Sta
 fn check_memories(member: &Member, memories: Memories) -> anyhow::Result<()> {
     check_run(memories, member.incarnation)?;
     let (found, remembered) = (member.consensus.held(), memories.log);
-    if found < remembered {
+    if found < remembered && !member.consensus.is_rejoining() {
         return Err(consensus::StartError::Restored { found, remembered }.into());
     }
     Ok(())

@@ -337,6 +337,11 @@ fn risk_of(command: &Command, name: impl Fn(ServerId) -> String) -> Option<Strin
         | Command::SetDrained(_)
         | Command::WriteDocument(_)
         | Command::NoteOnModule(_)
+        | Command::SetTiebreaker(_)
+        | Command::TakeVote(_)
+        | Command::ReturnVote(_)
+        | Command::SeizeVote(_)
+        | Command::Rejoin(_)
         | Command::ApplicationStarted(_) => None,
     }
 }

@@ -309,6 +309,7 @@ impl Peer for PeerService {
             self.member.dialer.also_try(peer, moved_to);
         }
         Ok(Response::new(RecallReply {
+            stance: self.member.consensus.stance().into(),
             may_live: sighting.may_live,
             heard_incarnation: sighting.newest.run.0,
             heard_sent_at: sighting.newest.at.0,

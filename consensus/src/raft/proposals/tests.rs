@@ -13,7 +13,9 @@ use crate::handle::{Consensus, Options};
 use crate::position::LogPosition;
 use crate::raft::dial::{BoxStream, Dialer};
 use crate::raft::guard::Peer;
-use crate::state::{ClusterInfo, Command, Incarnation, MemberKind, NewMember};
+use crate::state::{
+    ClusterInfo, Command, Incarnation, MemberKind, MemberName, NewMember, Tiebreaker,
+};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -84,6 +86,21 @@ fn token(number: u8) -> Command {
     })
 }
 
+#[async_trait::async_trait]
+impl crate::Arbiter for NoDialer {
+    async fn create(&self, _: &Tiebreaker, _: u64, _: Vec<u8>) -> Result<bool, String> {
+        unreachable!("no tie-breaker is set")
+    }
+
+    async fn read(&self, _: &Tiebreaker, _: u64) -> Result<Option<Vec<u8>>, String> {
+        unreachable!("no tie-breaker is set")
+    }
+
+    async fn permit(&self, _: &Tiebreaker, _: &MemberName) -> Result<(), String> {
+        unreachable!("no tie-breaker is set")
+    }
+}
+
 /// Server 1 leads and is the only voter, server 2 was removed, server 3 is a member.
 async fn lone_voter() -> (Consensus, TempDir) {
     let directory = tempfile::tempdir().unwrap();
@@ -93,6 +110,7 @@ async fn lone_voter() -> (Consensus, TempDir) {
         origin: StoreHistory::New,
         dir: directory.path().join("store"),
         dialer: Arc::new(NoDialer),
+        arbiter: Arc::new(NoDialer),
         incarnation: Incarnation(1),
         known: BTreeMap::new(),
         lease_ms: 1500,

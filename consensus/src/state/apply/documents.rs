@@ -56,7 +56,7 @@ impl ClusterState {
     }
 }
 
-fn noted(note: &Note) -> EventKind {
+pub(super) fn noted(note: &Note) -> EventKind {
     EventKind::Noted {
         kind: cut(&note.kind),
         fields: note

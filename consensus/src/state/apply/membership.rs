@@ -12,6 +12,7 @@ use super::super::members::{
     LANS_MAX, MEMBERS_MAX, Member, MemberKind, NewMember, TOKENS_MAX, Token,
 };
 use super::super::rejection::Rejection;
+use super::super::third_vote::THIRD_VOTER;
 use super::EntryContext;
 
 impl ClusterState {
@@ -107,8 +108,16 @@ impl ClusterState {
         }
         self.check_new_member(member, None)?;
         self.check_voters_may_change()?;
+        // A third member votes itself, and so does away with the tie-breaker.
+        let ends_pair = self.members.len() > 1 || member.kind == MemberKind::Witness;
+        if ends_pair && (self.members.len() > 1 || self.is_third_voter_replaced()) {
+            self.check_vote_free()?;
+        }
         let voters = self.voters();
         let server = self.admit(entry, token, member, None);
+        if ends_pair {
+            self.change_tiebreaker(entry, None);
+        }
         self.on_voters_changed(entry, voters);
         self.conclude(entry, None);
         Ok(Accepted::MemberAdded(server))
@@ -201,7 +210,7 @@ impl ClusterState {
         new: &NewMember,
         instead_of: Option<ServerId>,
     ) -> Result<(), Rejection> {
-        if self.members.len() >= MEMBERS_MAX || self.last_server.0 == u64::MAX {
+        if self.members.len() >= MEMBERS_MAX || self.last_server.next() == THIRD_VOTER {
             return Err(Rejection::MembersFull);
         }
         self.check_name(&new.name, instead_of)?;
@@ -358,6 +367,7 @@ impl ClusterState {
         }
         self.check_serves_no_farm(server)?;
         self.check_not_last_server(server)?;
+        self.check_pair_may_part(server)?;
         self.check_voters_may_change()?;
         for module in hosted {
             self.give_up_copy(entry, &module, server);
@@ -391,6 +401,8 @@ impl ClusterState {
         self.withdrawals.remove(&server);
         self.role_change_index.remove(&server);
         self.shortest_hearts.remove(&server);
+        self.third_vote.returned.remove(&server);
+        self.third_vote.rejoined.remove(&server);
         for by_voter in self.declarations.values_mut() {
             by_voter.remove(&server);
         }

@@ -8,6 +8,7 @@ use super::super::events::EventKind;
 use super::super::ids::{EventId, Incarnation, ModuleName, ServerId, Who};
 use super::super::members::{Declaration, Round};
 use super::super::rejection::Rejection;
+use super::super::third_vote::THIRD_VOTER;
 use super::{EntryContext, cut};
 
 impl ClusterState {
@@ -191,7 +192,12 @@ impl ClusterState {
             evidence: &seen,
             ..entry
         };
-        let voters = self.voters().len();
+        // The holder of the third vote decides as an only voter does.
+        let voters = if self.vote_holder().is_some() {
+            1
+        } else {
+            self.voters().len()
+        };
         let kind = EventKind::ServerDown {
             server: self.named(server),
             declared_by,
@@ -220,12 +226,18 @@ impl ClusterState {
     }
 
     /// True when a majority of the voters has declared the present run of `server`. While voters are being replaced, this needs a majority
-    /// of the former ones too, who may still grant leases.
+    /// of the former ones too, who may still grant leases. The third voter says what its holder says (R20).
     pub(in super::super) fn is_declared(&self, server: ServerId) -> bool {
-        let declared_by: BTreeSet<ServerId> = self
+        let mut declared_by: BTreeSet<ServerId> = self
             .valid_declarations(server)
             .map(|(voter, _)| voter)
             .collect();
+        if self
+            .vote_holder()
+            .is_some_and(|by| declared_by.contains(&by))
+        {
+            declared_by.insert(THIRD_VOTER);
+        }
         self.electorates()
             .all(|electorate| electorate.intersection(&declared_by).count() > electorate.len() / 2)
     }

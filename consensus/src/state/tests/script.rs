@@ -10,6 +10,7 @@
 //! Commands are those of [`Script::command`]; without an epoch, a run or a round they use the one in force.
 
 mod farms;
+mod pair;
 
 use crate::state::command::{
     AddMember, AddSecondary, ApplicationStarted, ChangeMember, ClaimFirst, CreateToken, Declare,
@@ -157,6 +158,7 @@ impl Script {
             "farm" | "refarm" | "offer" | "confirm" | "drain" | "undrain" => {
                 self.farm_command(words)
             }
+            "tiebreaker" | "take" | "return" | "seize" | "rejoin" => self.pair_command(words),
             other => panic!("unknown command {other:?}"),
         }
     }

@@ -1,0 +1,210 @@
+//! The part of the handle that is about the third vote (R20) and about logs that fork (R21).
+
+use std::io;
+use std::time::Duration;
+
+use prost::Message as _;
+use thiserror::Error;
+use tokio::time::{sleep, timeout};
+
+use super::Consensus;
+use crate::clock;
+use crate::liveness::{BootTime, Relation, VoteKeeper};
+use crate::proto;
+use crate::raft::fork::lead_alone;
+use crate::state::{MemberKind, MemberName, Proposal, Rejection, ServerId};
+
+/// How long a daemon that ends waits for the other server to take the vote.
+const FAREWELL_MAX: Duration = Duration::from_secs(2);
+/// How long a takeover by hand may wait for this server's own disk.
+const SEIZE_MAX: Duration = Duration::from_secs(20);
+const SEIZE_AGAIN: Duration = Duration::from_millis(50);
+
+/// The third vote, as this server sees it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ThirdVoteStatus {
+    /// This server holds it.
+    pub is_held_here: bool,
+    /// This server could take it if the other one died now.
+    pub is_ready: bool,
+    /// Why it cannot, as far as it knows.
+    pub obstacle: Option<String>,
+}
+
+/// Why this server did not take over by hand.
+#[derive(Debug, Error)]
+pub enum SeizeError {
+    /// The cluster state refuses it.
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+    /// Another member lives.
+    #[error("{0} is heard, so it is not switched off; see `skcli status`")]
+    Heard(MemberName),
+    /// This server decides already.
+    #[error("this server has a majority and needs no takeover by hand; see `skcli status`")]
+    NotNeeded,
+    /// This daemon has only just started.
+    #[error(
+        "this daemon has not listened for the other server long enough; try again in a few seconds"
+    )]
+    TooEarly,
+    /// This server has no whole log.
+    #[error(
+        "this server has given up its own log for that of the other server, and does not have all of it yet; start the other server"
+    )]
+    Rejoining,
+    /// The log cannot be written.
+    #[error(
+        "the takeover could not be written ({0}); see to the disk of the state directory, then try again"
+    )]
+    Log(#[from] io::Error),
+}
+
+impl Consensus {
+    /// The third vote, for display.
+    pub fn third_vote(&self) -> ThirdVoteStatus {
+        self.keeper(|keeper| ThirdVoteStatus {
+            is_held_here: keeper.uses_vote(),
+            is_ready: keeper.is_ready(),
+            obstacle: keeper.obstacle(),
+        })
+    }
+
+    /// Lets this run take the third vote, because nothing speaks of a clone (R19). It need not be admitted.
+    pub fn allow_third_vote(&self) {
+        self.keeper(VoteKeeper::allow);
+    }
+
+    /// What this server tells a member that starts, for its [`Consensus::meet`].
+    pub fn stance(&self) -> Vec<u8> {
+        self.inner.liveness.stance().encode_to_vec()
+    }
+
+    /// Takes the stance with which `member` has answered a question that was asked at `asked`. False when the log of that member stays.
+    pub fn meet(&self, member: ServerId, stance: &[u8], asked: BootTime) -> bool {
+        let stance = proto::Stance::decode(stance).ok();
+        self.inner
+            .liveness
+            .on_answered(member, stance, asked, false)
+            != Relation::Yields
+    }
+
+    /// True when the log of this server descends from its own takeover by hand.
+    pub fn has_seized(&self) -> bool {
+        self.keeper(|keeper| keeper.note().lineage.by == self.inner.me.0)
+    }
+
+    /// True when the log of this server may have forked, and the other one stays.
+    fn must_yield(&self) -> bool {
+        self.keeper(|keeper| keeper.note().yields_to.is_some())
+    }
+
+    /// Returns when the log of this server has to yield, and the next start knows it. The daemon must end its modules and start anew.
+    pub async fn yielded(&self) {
+        self.until(|keeper| {
+            keeper
+                .saved_note()
+                .is_some_and(|note| note.yields_to.is_some())
+        })
+        .await;
+    }
+
+    /// True while this server has given up its log, and the other log does not say so yet. Its applied state may be of any age.
+    pub fn is_rejoining(&self) -> bool {
+        self.keeper(|keeper| keeper.note().rejoin.is_some())
+    }
+
+    /// Returns when this server is not rejoining, and will not be after a restart.
+    pub async fn rejoined(&self) {
+        if self.is_rejoining() {
+            self.until(|keeper| {
+                keeper
+                    .saved_note()
+                    .is_some_and(|note| note.rejoin.is_none())
+            })
+            .await;
+        }
+    }
+
+    /// Tells the other server of a pair that the modules of this run have ended, so that it takes the vote at once and switches nothing off.
+    pub async fn farewell(&self) {
+        self.keeper(VoteKeeper::leave);
+        let handed_over = self.until(|keeper| keeper.has_handed_over(clock::now()));
+        if timeout(FAREWELL_MAX, handed_over).await.is_err() {
+            tracing::info!("the other server has not taken the third vote yet");
+        }
+    }
+
+    /// The refusals of [`Consensus::seize`] that depend on neither reason nor author.
+    ///
+    /// # Errors
+    /// [`SeizeError`].
+    pub fn check_seize(&self) -> Result<(), SeizeError> {
+        let (inner, state) = (&*self.inner, self.state());
+        if self.is_rejoining() || self.must_yield() {
+            return Err(SeizeError::Rejoining);
+        }
+        let members = state.members.values();
+        match members
+            .clone()
+            .filter(|m| m.kind == MemberKind::Server)
+            .count()
+        {
+            2 => {}
+            servers => return Err(Rejection::NoPair { servers }.into()),
+        }
+        for other in members.filter(|member| member.id != inner.me) {
+            let age = inner.heard.age_any(other.id);
+            if age.is_some_and(|age| age <= inner.lease.length()) {
+                return Err(SeizeError::Heard(other.name.clone()));
+            }
+        }
+        if inner.lease.valid_until() > clock::now() && !self.keeper(|keeper| keeper.is_shielded()) {
+            return Err(SeizeError::NotNeeded);
+        }
+        if !self.keeper(|keeper| keeper.has_listened(clock::now())) {
+            return Err(SeizeError::TooEarly);
+        }
+        Ok(())
+    }
+
+    /// Lets this server decide alone, on the word of an operator that the other one is off. `proposal` has a
+    /// [`SeizeVote`](crate::state::command::SeizeVote). Returns when that is applied here.
+    ///
+    /// # Errors
+    /// [`SeizeError`]. After `Log`, the takeover may still happen.
+    pub async fn seize(&self, proposal: Proposal) -> Result<(), SeizeError> {
+        let inner = &*self.inner;
+        self.check_seize()?;
+        let begun_at = inner.applied.borrow().position.index;
+        (*self.state()).clone().apply(begun_at + 1, &proposal)?;
+        self.keeper(|keeper| keeper.seize(proposal.at_unix_ms));
+        let seizing = async {
+            // From here on the other log can only be given up.
+            self.until(|keeper| keeper.saved_note().is_some()).await;
+            while !lead_alone(&inner.raft, &inner.log, inner.me, proposal.clone()).await? {
+                sleep(SEIZE_AGAIN).await;
+            }
+            let mut applied = self.watch();
+            let recent = &inner.proposer.recent;
+            let seized = applied.wait_for(|applied| {
+                let entry = recent.entry_since(begun_at, &proposal);
+                entry.is_some_and(|index| applied.position.index >= index)
+            });
+            seized.await.map(drop).map_err(io::Error::other)
+        };
+        Ok(timeout(SEIZE_MAX, seizing)
+            .await
+            .map_err(io::Error::other)??)
+    }
+
+    fn keeper<T>(&self, act: impl FnOnce(&mut VoteKeeper) -> T) -> T {
+        self.inner.liveness.with_keeper(act)
+    }
+
+    async fn until(&self, holds: impl Fn(&mut VoteKeeper) -> bool) {
+        let mut kept = self.inner.liveness.kept.subscribe();
+        // The sender lives as long as this handle.
+        while !self.keeper(&holds) && kept.changed().await.is_ok() {}
+    }
+}

@@ -1,0 +1,78 @@
+//! Puts the stance of this server into its calls, and checks that of the others (R21).
+
+use tonic::Status;
+
+use super::Liveness;
+use crate::clock;
+use crate::liveness::{BootTime, Lineage, Relation, Stance};
+use crate::proto;
+use crate::state::{Incarnation, ServerId};
+
+impl Liveness {
+    pub(crate) fn stance(&self) -> proto::Stance {
+        let stance = self.with_keeper(|keeper| keeper.stance());
+        proto::Stance {
+            run: stance.run.0,
+            seizures: stance.lineage.seizures,
+            seized_at_unix_ms: stance.lineage.at_unix_ms,
+            seized_by: stance.lineage.by,
+            claim: stance.claim,
+            wants_vote: stance.wants_vote,
+            is_leaving: stance.is_leaving,
+            applied: stance.applied,
+        }
+    }
+
+    /// True when Raft and leases may answer this call.
+    ///
+    /// # Errors
+    /// `NOT_FOUND` for an earlier release after a takeover by hand. It cannot give up its log, but it ends its modules when it is told that
+    /// it was removed.
+    pub(crate) fn on_call(
+        &self,
+        from: ServerId,
+        theirs: Option<proto::Stance>,
+    ) -> Result<bool, Status> {
+        let (stance, has_log) = (read(theirs), self.log.has_entries());
+        let relation =
+            self.with_keeper(|keeper| keeper.on_call(from, &stance, has_log, clock::now()));
+        match (relation, theirs) {
+            (Relation::Together, _) => Ok(true),
+            (_, Some(_)) => Ok(false),
+            (_, None) => Err(Status::not_found(
+                "the other server has taken over by hand, and this release cannot follow it",
+            )),
+        }
+    }
+
+    /// Takes the answer to a call that was sent at `sent`.
+    pub(crate) fn on_answered(
+        &self,
+        from: ServerId,
+        theirs: Option<proto::Stance>,
+        sent: BootTime,
+        is_grant: bool,
+    ) -> Relation {
+        let (stance, has_log) = (read(theirs), self.log.has_entries());
+        self.with_keeper(|keeper| {
+            keeper.on_call(from, &stance, has_log, clock::now());
+            keeper.on_answer(from, &stance, sent, is_grant, clock::now())
+        })
+    }
+}
+
+fn read(stance: Option<proto::Stance>) -> Stance {
+    let stance = stance.unwrap_or_default();
+    Stance {
+        run: Incarnation(stance.run),
+        lineage: Lineage {
+            seizures: stance.seizures,
+            at_unix_ms: stance.seized_at_unix_ms,
+            by: stance.seized_by,
+        },
+        claim: stance.claim,
+        wants_vote: stance.wants_vote,
+        is_leaving: stance.is_leaving,
+        applied: stance.applied,
+    }
+}

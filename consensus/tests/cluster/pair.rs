@@ -1,0 +1,181 @@
+//! Two servers on real Raft: the third vote (R20), and logs that fork (R21).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use consensus::state::command::{SeizeVote, SetTiebreaker};
+use consensus::state::{Command, MemberName, ModuleName, ServerId, Tiebreaker, TiebreakerKind};
+use consensus::{Arbiter, SeizeError};
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+use crate::harness::{Cluster, PATIENCE, eventually, proposal};
+
+/// A store in memory, and a router that always answers.
+#[derive(Default)]
+pub(crate) struct Records(Mutex<BTreeMap<u64, Vec<u8>>>);
+
+#[async_trait::async_trait]
+impl Arbiter for Records {
+    async fn create(&self, _: &Tiebreaker, number: u64, record: Vec<u8>) -> Result<bool, String> {
+        let mut records = self.0.lock();
+        let is_new = !records.contains_key(&number);
+        records.entry(number).or_insert(record);
+        Ok(is_new)
+    }
+
+    async fn read(&self, _: &Tiebreaker, number: u64) -> Result<Option<Vec<u8>>, String> {
+        Ok(self.0.lock().get(&number).cloned())
+    }
+
+    async fn permit(&self, _: &Tiebreaker, _: &MemberName) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+/// A pair in which server 1 is the primary of the module.
+async fn pair(kind: Option<TiebreakerKind>) -> (Cluster, ModuleName) {
+    let cluster = Cluster::start(2, false).await;
+    let module = cluster.install("db", 1).await;
+    let tiebreaker = kind.map(|kind| Tiebreaker {
+        kind,
+        name: kind.to_string(),
+        settings: String::new(),
+    });
+    let set = Command::SetTiebreaker(SetTiebreaker { tiebreaker });
+    cluster.propose(1, set).await;
+    cluster.node(2).on().read_index(PATIENCE).await.unwrap();
+    if kind.is_some() {
+        both_are_ready(&cluster).await;
+    }
+    (cluster, module)
+}
+
+async fn both_are_ready(cluster: &Cluster) {
+    eventually("either server can take the vote", || {
+        cluster.nodes().all(|node| {
+            let state = node.state();
+            let is_settled = state.vote_holder().is_none() && state.former_voters.is_empty();
+            is_settled && node.on().third_vote().is_ready
+        })
+    })
+    .await;
+}
+
+/// Returns when `server` is the primary by its own record, with a lease and without the other copy.
+async fn leads_alone(cluster: &Cluster, module: &ModuleName, server: u64) -> Duration {
+    let node = cluster.node(server);
+    eventually("it leads alone", || {
+        let record = &node.state().modules[module];
+        let has_lease = node.on().lease().valid_until() > consensus::boot_time();
+        record.primary == Some(ServerId(server)) && record.in_sync.len() == 1 && has_lease
+    })
+    .await
+}
+
+async fn seize(cluster: &Cluster, server: u64) -> Result<(), SeizeError> {
+    let seize = Command::SeizeVote(SeizeVote {
+        server: ServerId(server),
+        reason: "it is off".to_owned(),
+    });
+    cluster.node(server).on().seize(proposal(seize)).await
+}
+
+/// Restarts `loser` when it has yielded, as its daemon does. Returns whether its copy counts as diverged.
+async fn rejoins(cluster: &mut Cluster, module: &ModuleName, loser: u64) -> bool {
+    let yielded = cluster.node(loser).on().yielded();
+    timeout(PATIENCE, yielded).await.unwrap();
+    let own_epoch = cluster.node(loser).state().modules[module].epoch;
+    cluster.power_off(loser).await;
+    cluster.power_back(loser).await;
+    eventually("both have one state, in which both are up", || {
+        let state = cluster.node(loser).state();
+        state == cluster.node(3 - loser).state() && state.members.values().all(|m| !m.is_down)
+    })
+    .await;
+    let record = &cluster.node(loser).state().modules[module];
+    assert_eq!(record.primary, Some(ServerId(3 - loser)));
+    assert!(
+        record.epoch > own_epoch,
+        "its copy would refuse the primary"
+    );
+    record.diverged.contains_key(&ServerId(loser))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_a_store_either_server_survives_the_other() {
+    let (mut cluster, module) = pair(Some(TiebreakerKind::Store)).await;
+    cluster.power_off(1).await;
+    let took = leads_alone(&cluster, &module, 2).await;
+    assert!(took < Duration::from_millis(2200), "{took:?}");
+    cluster.power_back(1).await;
+    both_are_ready(&cluster).await;
+    cluster.power_off(2).await;
+    eventually("server 2 counts as down", || {
+        cluster.node(1).state().members[&ServerId(2)].is_down
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_blackout_the_first_server_waits_for_the_holder_or_for_an_operator() {
+    let (mut cluster, module) = pair(Some(TiebreakerKind::Store)).await;
+    cluster.power_off(2).await;
+    leads_alone(&cluster, &module, 1).await;
+    cluster.power_off(1).await;
+    cluster.power_back(1).await;
+    eventually("the holder goes on after its start", || {
+        cluster.node(1).on().lease().valid_until() > consensus::boot_time()
+    })
+    .await;
+    cluster.power_off(1).await;
+    cluster.power_back(2).await;
+    eventually("the store refuses server 2", || {
+        let obstacle = cluster.node(2).on().third_vote().obstacle;
+        obstacle.is_some_and(|why| why == "server1 holds the third vote")
+    })
+    .await;
+    eventually("it has listened", || {
+        cluster.node(2).on().check_seize().is_ok()
+    })
+    .await;
+    seize(&cluster, 2).await.unwrap();
+    leads_alone(&cluster, &module, 2).await;
+    cluster.power_back(1).await;
+    assert!(rejoins(&mut cluster, &module, 1).await);
+    both_are_ready(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_tiebreaker_the_second_server_takes_over_by_hand() {
+    let (mut cluster, module) = pair(None).await;
+    eventually("server 1 is heard", || {
+        cluster.node(2).on().hears(ServerId(1), 0)
+    })
+    .await;
+    assert!(matches!(
+        seize(&cluster, 2).await,
+        Err(SeizeError::Heard(_))
+    ));
+    cluster.power_off(1).await;
+    eventually("it has listened", || {
+        cluster.node(2).on().check_seize().is_ok()
+    })
+    .await;
+    seize(&cluster, 2).await.unwrap();
+    leads_alone(&cluster, &module, 2).await;
+    cluster.power_back(1).await;
+    let is_diverged = rejoins(&mut cluster, &module, 1).await;
+    assert!(!is_diverged, "server 1 has not gone on alone");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_split_with_a_router_the_former_primary_stays() {
+    let (mut cluster, module) = pair(Some(TiebreakerKind::Router)).await;
+    cluster.wires.cut(1, 2, &[0, 1]);
+    leads_alone(&cluster, &module, 1).await;
+    leads_alone(&cluster, &module, 2).await;
+    cluster.wires.heal();
+    assert!(rejoins(&mut cluster, &module, 2).await);
+    both_are_ready(&cluster).await;
+}

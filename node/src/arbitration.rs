@@ -1,0 +1,56 @@
+//! Asks the tie-breaker of a pair what consensus wants to know.
+
+use consensus::Arbiter;
+use consensus::state::{MemberName, Tiebreaker};
+use tiebreaker::{Client, Settings, Store};
+
+/// Joins `consensus` and `tiebreaker`, which do not know each other.
+pub(crate) struct Arbitration(pub(crate) Client);
+
+#[async_trait::async_trait]
+impl Arbiter for Arbitration {
+    async fn create(
+        &self,
+        store: &Tiebreaker,
+        number: u64,
+        record: Vec<u8>,
+    ) -> Result<bool, String> {
+        let (store, name) = (store_of(store)?, record_name(number));
+        let created = self.0.create(&store, &name, record).await;
+        created.map_err(|error| error.to_string())
+    }
+
+    async fn read(&self, store: &Tiebreaker, number: u64) -> Result<Option<Vec<u8>>, String> {
+        let record = self.0.read(&store_of(store)?, &record_name(number)).await;
+        record.map_err(|error| error.to_string())
+    }
+
+    async fn permit(&self, tiebreaker: &Tiebreaker, other: &MemberName) -> Result<(), String> {
+        let permit = match settings_of(tiebreaker)? {
+            Settings::Switch(switch) => {
+                tracing::warn!(%other, "the other server is silent: switching it off");
+                self.0.switch_off(&switch, other.as_ref()).await
+            }
+            Settings::Router(router) => self.0.ping(&router).await,
+            Settings::Store(_) => return Err(format!("{} permits nothing", tiebreaker.name)),
+        };
+        permit.map_err(|error| error.to_string())
+    }
+}
+
+fn record_name(number: u64) -> String {
+    format!("take-{number:08}")
+}
+
+fn settings_of(tiebreaker: &Tiebreaker) -> Result<Settings, String> {
+    Settings::from_json(&tiebreaker.settings).map_err(|error| error.to_string())
+}
+
+fn store_of(tiebreaker: &Tiebreaker) -> Result<Store, String> {
+    match settings_of(tiebreaker)? {
+        Settings::Store(store) => Ok(store),
+        Settings::Switch(_) | Settings::Router(_) => {
+            Err(format!("{} is no store", tiebreaker.name))
+        }
+    }
+}
