@@ -9,6 +9,8 @@ mod secret;
 mod settings;
 mod store;
 mod switch;
+#[cfg(test)]
+mod testing;
 mod threads;
 
 use std::sync::Arc;

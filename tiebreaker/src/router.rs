@@ -114,3 +114,83 @@ fn is_answer(address: IpAddr, packet: &[u8], token: &[u8]) -> bool {
     };
     is_reply && packet.ends_with(token)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Site, refusal, run, until};
+    use std::process::Command;
+
+    async fn ping(address: &str) -> Result<(), Error> {
+        Client::default()
+            .ping(&Router {
+                address: address.parse().unwrap(),
+            })
+            .await
+    }
+
+    #[tokio::test]
+    async fn a_router_counts_only_while_it_answers() {
+        let Some(mut site) = Site::new(&["nft"]) else {
+            return;
+        };
+        let router = site.start(Command::new("unshare").args(["--net", "sleep", "infinity"]));
+        until("the network of the router", || {
+            std::fs::read(format!("/proc/{router}/comm")).unwrap() == b"sleep\n"
+        });
+        let inside = |script: &str| run(&format!("nsenter -t {router} -n sh -ec '{script}'"));
+        let addresses = |host: u8| {
+            format!(
+                "ip addr add 10.0.1.{host}/24 dev lan; ip addr add fd00::{host}/64 dev lan nodad; ip link set lan up"
+            )
+        };
+        run(&format!(
+            "ip link add lan type veth peer name lan netns {router}; {}",
+            addresses(2)
+        ));
+        inside(&addresses(1));
+        run("ping -c1 -w10 10.0.1.1; ping -c1 -w10 fd00::1");
+        let filter = |rule: &str| {
+            inside(&format!(
+                r#"nft "flush ruleset; add table inet t; add chain inet t c {{ type filter hook input priority 0; }}; add rule inet t c {rule}""#
+            ));
+        };
+        for (address, echo) in [("10.0.1.1", "icmp"), ("fd00::1", "icmpv6")] {
+            filter(&format!(
+                "{echo} type echo-request {echo} sequence 0-1 drop"
+            ));
+            ping(address).await.unwrap();
+            filter(&format!("{echo} type echo-request reject"));
+            refusal(ping(address).await, "does not answer");
+            filter(&format!("{echo} type echo-request drop"));
+            let asked = Instant::now();
+            refusal(ping(address).await, "does not answer");
+            assert!(asked.elapsed() < Duration::from_secs(1));
+        }
+        run("ip link set lan down");
+        refusal(ping("10.0.1.1").await, "does not answer");
+    }
+
+    #[tokio::test]
+    async fn an_address_that_answers_without_a_network_is_refused() {
+        let Some(_site) = Site::new(&[]) else { return };
+        run(
+            "ip addr add 10.0.1.2/24 dev lo; ip addr add 10.0.1.3/24 dev lo; ip addr add fd00::2/64 dev lo",
+        );
+        for (addresses, what) in [
+            ("127.0.0.9 ::1 ::ffff:127.0.0.1", "loopback"),
+            ("0.0.0.0 ::", "no host"),
+            ("224.0.0.1 ff02::1", "multicast"),
+            ("255.255.255.255", "broadcast"),
+            ("fe80::1", "link-local"),
+            (
+                "10.0.1.2 10.0.1.3 ::ffff:10.0.1.2 fd00::2",
+                "an address of this server",
+            ),
+        ] {
+            for address in addresses.split(' ') {
+                refusal(ping(address).await, what);
+            }
+        }
+    }
+}

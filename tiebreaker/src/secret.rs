@@ -113,3 +113,52 @@ fn private_text(path: &Path) -> Result<String, String> {
         .map_err(unreadable)?;
     String::from_utf8(bytes).map_err(|_| "is not UTF-8: save it in that encoding".to_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Site, refusal, run};
+
+    #[test]
+    fn a_key_is_read_as_people_save_it() {
+        for text in [
+            "access_key_id=a/b=",
+            "\u{feff}access_key_id=a/b=\r\n",
+            "[default]\n# old\naws_access_key_id = a/b=\nregion = x\n",
+            "export AWS_ACCESS_KEY_ID=\"a/b=\"\n",
+            "  ACCESS_KEY_ID='a/b='  \n\n",
+        ] {
+            let file = SecretFile {
+                path: "/key".into(),
+                text: text.into(),
+            };
+            assert_eq!(file.value("access_key_id").unwrap(), Some("a/b="), "{text}");
+        }
+        let text = "[a]\naccess_key_id=1\n[b]\naccess_key_id=2".into();
+        refusal(
+            SecretFile {
+                path: "/key".into(),
+                text,
+            }
+            .value("access_key_id"),
+            "more than one",
+        );
+    }
+
+    #[test]
+    fn a_file_that_others_can_read_or_change_is_refused() {
+        let Some(site) = Site::new(&[]) else { return };
+        let file = site.private("key", "access_key_id=1");
+        assert!(SecretFile::read(&file).is_ok());
+        for (change, advice) in [
+            ("chmod 640 $F", "chmod 600"),
+            ("chmod 602 $F", "chmod 600"),
+            ("chmod 600 $F; chown 1 $F", "chown root"),
+            ("rm $F", "does not exist"),
+            ("mkfifo -m 600 $F", "no small text file"),
+        ] {
+            run(&format!("F={}; {change}", file.display()));
+            refusal(SecretFile::read(&file), advice);
+        }
+    }
+}

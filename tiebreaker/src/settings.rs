@@ -275,3 +275,91 @@ pub(crate) fn absolute(path: &Path) -> Result<PathBuf, Error> {
     }
     Ok(path.components().collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_settings_are_read_and_written_as_ever() {
+        let mut names = Vec::new();
+        for json in include_str!("../testdata/settings.jsonl").lines() {
+            let settings = Settings::from_json(json).unwrap();
+            assert_eq!(settings.to_json(), json);
+            names.push(settings.to_string());
+        }
+        assert_eq!(
+            names,
+            [
+                "/mnt/nas/sidekick",
+                "s3://shops/shop-17 at https://nas.example:9000",
+                "https://shops.blob.core.windows.net/votes/shop-17",
+                "fence_ipmilan",
+                "10.0.1.1"
+            ]
+        );
+        assert!(Settings::from_json(r#"{"router":{"address":"10.0.1.1","later":1}}"#).is_ok());
+        let error = Settings::from_json(r#"{"later":{}}"#).unwrap_err();
+        assert!(error.to_string().contains("update this server"));
+    }
+
+    #[test]
+    fn a_bucket_finds_its_region() {
+        for (endpoint, given, expected) in [
+            ("https://s3.eu-west-3.amazonaws.com/", None, "eu-west-3"),
+            ("https://s3.amazonaws.com", None, "us-east-1"),
+            ("http://[fd00::1]:9000", Some("attic"), "attic"),
+        ] {
+            let place = Place::parse(
+                "s3://shops/a/b/",
+                Some(endpoint),
+                given,
+                Some(Path::new("/key")),
+            );
+            let expected = Place::Bucket {
+                endpoint: endpoint.trim_end_matches('/').into(),
+                region: expected.into(),
+                bucket: "shops".into(),
+                prefix: "a/b".into(),
+                secret_file: "/key".into(),
+            };
+            assert_eq!(place.unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn a_bad_location_is_refused_with_advice_and_without_its_secret() {
+        let (nas, key) = (Some("https://nas"), Some("/key"));
+        for (location, endpoint, secret_file, advice) in [
+            ("", None, None, "absolute path"),
+            ("nas:/export", None, None, "absolute path"),
+            ("//nas/share", None, None, "is mounted"),
+            ("/mnt/../etc", None, None, "no '..'"),
+            ("/mnt/nas", nas, None, "only a bucket"),
+            ("/mnt/nas", None, key, "no secret file"),
+            ("s3://", nas, key, "no usable name"),
+            ("s3://shops/../other", nas, key, "no usable name"),
+            ("s3://id:hush@shops", nas, key, "no usable name"),
+            ("s3://shops", None, key, "--endpoint"),
+            ("s3://shops", nas, None, "--secret-file"),
+            ("s3://shops", nas, Some("key"), "absolute path"),
+            ("s3://shops", Some("nas:9000"), key, "https://HOST"),
+            ("s3://shops", Some("https://nas:99999"), key, "https://HOST"),
+            (
+                "s3://shops",
+                Some("https://id:hush@nas"),
+                key,
+                "--secret-file",
+            ),
+            ("https://nas/votes?sig=hush", None, None, "--secret-file"),
+            ("https://nas/", None, key, "no container"),
+        ] {
+            let place = Place::parse(location, endpoint, None, secret_file.map(Path::new));
+            let error = place.unwrap_err().to_string();
+            assert!(
+                error.contains(advice) && !error.contains("hush"),
+                "{location}: {error}"
+            );
+        }
+    }
+}

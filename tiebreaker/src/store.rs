@@ -9,12 +9,15 @@
 mod blob;
 mod bucket;
 mod share;
+#[cfg(test)]
+mod tests;
 mod web;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
 
 use crate::settings::is_plain;
 use crate::threads::{Lane, within};
@@ -231,7 +234,9 @@ impl Client {
                         .await
                 }
                 Place::Bucket { secret_file, .. } | Place::Blob { secret_file, .. } => {
-                    let prepare = move || web::Call::prepare(&place, &key, &asked, trust);
+                    let prepare = move || {
+                        web::Call::prepare(&place, &key, &asked, trust, OffsetDateTime::now_utc())
+                    };
                     let reply = self.threads.run(owner, lane, prepare).await?.send().await?;
                     reply.answer(&request, &store.place, secret_file)
                 }

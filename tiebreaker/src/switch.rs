@@ -2,6 +2,8 @@
 //! other process sees them.
 
 mod options;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -90,3 +90,19 @@ pub(super) fn sign(
 fn sha256(bytes: &[u8]) -> String {
     hex::encode(digest::digest(&digest::SHA256, bytes))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::url;
+
+    #[test]
+    fn only_amazon_gets_the_bucket_in_the_host() {
+        let amazon = "https://s3.eu-west-3.amazonaws.com";
+        assert_eq!(
+            url(amazon, "shops"),
+            "https://shops.s3.eu-west-3.amazonaws.com"
+        );
+        assert_eq!(url(amazon, "a.b"), "https://s3.eu-west-3.amazonaws.com/a.b");
+        assert_eq!(url("https://nas:9000", "shops"), "https://nas:9000/shops");
+    }
+}

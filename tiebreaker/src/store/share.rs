@@ -9,15 +9,18 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{
-    AtFlags, Dir, Mode, OFlags, fstat, fstatfs, fsync, linkat, mkdirat, open, openat, unlinkat,
+    AtFlags, Dir, Mode, OFlags, fstat, fstatfs, fsync, linkat, major, minor, mkdirat, open, openat,
+    unlinkat,
 };
 use rustix::io::Errno;
 
 use super::{Answer, CONTENT_BYTES_MAX, FOLDER_MARK, Key, Request};
 use crate::Error;
 
-/// `f_type` of NFS, CIFS, SMB2, Ceph and FUSE (statfs(2)).
-const NETWORK_TYPES: [u32; 5] = [0x6969, 0xff53_4d42, 0xfe53_4d42, 0x00c3_6400, 0x6573_5546];
+/// `f_type` of NFS, CIFS, SMB2 and Ceph (statfs(2)).
+const NETWORK_TYPES: [u32; 4] = [0x6969, 0xff53_4d42, 0xfe53_4d42, 0x00c3_6400];
+const FUSE_TYPE: u32 = 0x6573_5546;
+const MOUNTS: &str = "/proc/thread-self/mountinfo";
 const READING: OFlags = OFlags::RDONLY.union(OFlags::CLOEXEC);
 
 pub(super) fn ask(directory: &Path, key: &Key, request: &Request) -> Result<Answer, Error> {
@@ -62,8 +65,7 @@ impl Directory {
             Err(Errno::NOENT) => return Err(Error::NoDirectory { directory }),
             Err(cause) => return Err(failure("open", path, cause)),
         };
-        let facts = fstatfs(&handle).map_err(|cause| failure("examine", path, cause))?;
-        if !NETWORK_TYPES.contains(&(facts.f_type as u32)) {
+        if !is_share(&handle).map_err(|cause| failure("examine", path, cause))? {
             return Err(Error::NoShare { directory });
         }
         Ok(Directory {
@@ -201,6 +203,28 @@ impl Directory {
     }
 }
 
+fn is_share(handle: &OwnedFd) -> io::Result<bool> {
+    let kind = fstatfs(handle)?.f_type as u32;
+    if kind != FUSE_TYPE {
+        return Ok(NETWORK_TYPES.contains(&kind));
+    }
+    let mounts = std::fs::read(MOUNTS)?;
+    Ok(!is_local_fuse(
+        &String::from_utf8_lossy(&mounts),
+        fstat(handle)?.st_dev,
+    ))
+}
+
+/// A disk, such as one with NTFS, or a mirror of Sidekick, which is served by the very servers that ask.
+fn is_local_fuse(mounts: &str, device: u64) -> bool {
+    let device = format!("{}:{}", major(device), minor(device));
+    mounts
+        .lines()
+        .filter(|line| line.split(' ').nth(2) == Some(&device))
+        .filter_map(|line| line.split_once(" - "))
+        .any(|(_, rest)| rest.starts_with("fuseblk") || rest.split(' ').nth(1) == Some("sidekick"))
+}
+
 fn failure(action: &'static str, path: &Path, cause: impl Into<io::Error>) -> Error {
     let cause = cause.into();
     match cause.kind() {
@@ -212,5 +236,48 @@ fn failure(action: &'static str, path: &Path, cause: impl Into<io::Error>) -> Er
             path: path.to_owned(),
             cause,
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neither_a_mirror_nor_a_disk_is_a_share() {
+        let mounts = "113 86 0:46 / /data rw shared:7 - fuse sidekick rw\n\
+                      114 86 8:17 / /usb rw - fuseblk /dev/sdb1 rw\n\
+                      115 86 0:47 / /mnt/sidekick rw - fuse.sshfs nas:/sidekick rw\n";
+        let is_local = |major, minor| is_local_fuse(mounts, rustix::fs::makedev(major, minor));
+        assert_eq!(
+            [is_local(0, 46), is_local(8, 17), is_local(0, 47)],
+            [true, true, false]
+        );
+    }
+
+    /// What an NFS client reports after it has sent a link twice, with the files as the server then has them.
+    #[test]
+    fn a_link_that_was_sent_twice_is_told_from_that_of_another() {
+        let files = tempfile::tempdir().unwrap();
+        let directory = Directory {
+            handle: File::open(files.path()).unwrap().into(),
+            path: files.path().into(),
+        };
+        directory.write("ours", b"").unwrap();
+        directory.write("late", b"").unwrap();
+        assert_eq!(directory.link("ours", "1").unwrap(), Answer::Created);
+        assert_eq!(
+            directory.outcome("ours", Err(Errno::EXIST)).unwrap(),
+            Answer::Created
+        );
+        assert_eq!(directory.link("late", "1").unwrap(), Answer::Existed);
+        assert!(matches!(
+            directory.outcome("late", Err(Errno::IO)),
+            Err(Error::Share { .. })
+        ));
+        assert!(matches!(
+            directory.outcome("late", Err(Errno::PERM)),
+            Err(Error::NoLinks { .. })
+        ));
     }
 }

@@ -81,6 +81,7 @@ impl Call {
         key: &Key,
         request: &Request,
         trust: Arc<Trust>,
+        now: OffsetDateTime,
     ) -> Result<Call, Error> {
         let (base, secret_file, region) = match place {
             Place::Bucket {
@@ -102,7 +103,7 @@ impl Call {
         let secret = SecretFile::read(secret_file)?;
         let mut draft = Draft::new(request, &host, url.path());
         match region {
-            Some(region) => bucket::sign(&mut draft, region, &secret, OffsetDateTime::now_utc())?,
+            Some(region) => bucket::sign(&mut draft, region, &secret, now)?,
             None => blob::sign(&mut draft, &secret)?,
         }
         let request = draft.finish().map_err(|_| {

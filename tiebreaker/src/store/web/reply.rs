@@ -79,3 +79,36 @@ impl Reply {
             .filter(|text| is_plain(text))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answer(request: &Request, status: u16, code: &str) -> Result<Answer, Error> {
+        let body =
+            format!("<Error><Code>{code}</Code><Message>sig=secret</Message></Error>").into();
+        let place = Place::Blob {
+            url: "https://nas/c".into(),
+            secret_file: "/key".into(),
+        };
+        Reply { status, body }.answer(request, &place, Path::new("/key"))
+    }
+
+    #[test]
+    fn no_doubtful_reply_counts_as_created_or_absent() {
+        let create = Request::Create(Bytes::new());
+        for (request, status, code) in [
+            (&create, 409, "ConditionalRequestConflict"),
+            (&create, 500, "InternalError"),
+            (&create, 200, "InternalError"),
+            (&create, 202, ""),
+            (&create, 307, "TemporaryRedirect"),
+            (&Request::Read, 404, ""),
+            (&Request::Read, 403, "AccessDenied"),
+            (&Request::Read, 400, "not one word: secret"),
+        ] {
+            let error = answer(request, status, code).unwrap_err().to_string();
+            assert!(!error.contains("secret"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! MinIO, directly and behind a bad line.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use time::OffsetDateTime;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::{serves_as_a_store, store};
+use crate::store::web::Call;
+use crate::store::{Key, Request};
+use crate::testing::{Site, refusal, succeeds, until};
+use crate::{Client, Place};
+
+const KEY: &str = "access_key_id=sidekick\nsecret_access_key=hush/hush+1\n";
+const PLAIN: &str = "http://127.0.0.1:9000";
+
+fn site() -> Option<Site> {
+    Site::new(&["minio", "curl"])
+}
+
+fn start(site: &mut Site, endpoint: &str) -> Place {
+    site.run("mkdir data; mount -t tmpfs -o size=64m data data; mkdir data/shops");
+    site.start(
+        Command::new("minio")
+            .args([
+                "server",
+                "--quiet",
+                "--address",
+                "127.0.0.1:9000",
+                "--certs-dir",
+                "certs",
+                "data",
+            ])
+            .envs([
+                ("MINIO_ROOT_USER", "sidekick"),
+                ("MINIO_ROOT_PASSWORD", "hush/hush+1"),
+                ("MINIO_SITE_REGION", "us-east-1"),
+                ("MINIO_BROWSER", "off"),
+                ("MINIO_UPDATE", "off"),
+            ]),
+    );
+    until("MinIO", || {
+        succeeds(&format!(
+            "curl -fk --noproxy '*' {endpoint}/minio/health/cluster"
+        ))
+    });
+    place(
+        "s3://shops/north/shop-17",
+        endpoint,
+        &site.private("key", KEY),
+    )
+}
+
+fn place(location: &str, endpoint: &str, key: &Path) -> Place {
+    Place::parse(location, Some(endpoint), None, Some(key)).unwrap()
+}
+
+#[tokio::test]
+async fn a_bucket_picks_one_winner() {
+    let Some(mut site) = site() else { return };
+    let shop = start(&mut site, PLAIN);
+    serves_as_a_store(&shop, &shop).await;
+    // Other clusters share the bucket.
+    for location in ["s3://shops/north/shop-1", "s3://shops"] {
+        let other = store(&place(location, PLAIN, &site.path("key")), "first");
+        Client::default().claim(&other, "c2", "mill").await.unwrap();
+        assert_eq!(Client::default().read(&other, "1").await.unwrap(), None);
+    }
+}
+
+#[tokio::test]
+async fn each_trouble_of_a_bucket_has_its_own_sentence() {
+    let Some(mut site) = site() else { return };
+    let (client, shop, key) = (
+        Client::default(),
+        store(&start(&mut site, PLAIN), "first"),
+        site.path("key"),
+    );
+    client.claim(&shop, "c1", "shop").await.unwrap();
+    for (location, endpoint, region, words) in [
+        ("s3://absent", PLAIN, None, "does not exist: create it"),
+        (
+            "s3://shops",
+            PLAIN,
+            Some("attic"),
+            "is in the region us-east-1",
+        ),
+        (
+            "s3://shops",
+            "http://127.0.0.1:9001",
+            None,
+            "cannot reach 127.0.0.1:9001",
+        ),
+        ("s3://shops", "https://127.0.0.1:9000", None, "no TLS"),
+    ] {
+        let wrong = store(
+            &Place::parse(location, Some(endpoint), region, Some(&key)).unwrap(),
+            "first",
+        );
+        refusal(client.claim(&wrong, "c1", "shop").await, words);
+        refusal(client.read(&wrong, "1").await, words);
+    }
+    for (text, words) in [
+        (KEY.replace("+1", "+2"), "does not accept the key"),
+        (KEY.replace("sidekick", "hush"), "does not accept the key"),
+        (
+            KEY.replace("sidekick", "hu\u{1}sh"),
+            "characters that no key has",
+        ),
+        ("hush".to_owned(), "holds no key"),
+    ] {
+        site.private("key", &text);
+        refusal(client.create(&shop, "1", vec![1]).await, words);
+    }
+    site.private("key", KEY);
+
+    for hours in [-1, 1] {
+        let now = OffsetDateTime::now_utc() + time::Duration::hours(hours);
+        let call = Call::prepare(
+            &shop.place,
+            &Key::cluster_mark(),
+            &Request::Read,
+            client.trust.clone(),
+            now,
+        );
+        let reply = call.unwrap().send().await.unwrap();
+        refusal(reply.answer(&Request::Read, &shop.place, &key), "its clock");
+    }
+    site.run("! cat /dev/zero >data/ballast");
+    refusal(client.create(&shop, "1", vec![1]).await, "is full");
+}
+
+#[tokio::test]
+async fn an_authority_counts_from_when_the_system_trusts_it() {
+    let Some(mut site) = site() else { return };
+    let mut chosen = ["SSL_CERT_FILE", "SSL_CERT_DIR"]
+        .into_iter()
+        .filter_map(std::env::var_os);
+    if chosen.any(|path| !Path::new(&path).starts_with("/etc/ssl/certs")) {
+        return println!("skipped: the environment chooses other authorities than the system's");
+    }
+    let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    site.run("mkdir certs; mount -t tmpfs roots /etc/ssl/certs");
+    site.private("certs/public.crt", &own.cert.pem());
+    site.private("certs/private.key", &own.signing_key.serialize_pem());
+    let (client, shop) = (
+        Client::default(),
+        store(&start(&mut site, "https://localhost:9000"), "first"),
+    );
+    refusal(client.inspect(&shop, "c1").await, "trusts its authority");
+    site.run("cp certs/public.crt /etc/ssl/certs/ca-certificates.crt");
+    client.claim(&shop, "c1", "shop").await.unwrap();
+    assert!(client.create(&shop, "1", vec![1]).await.unwrap());
+    let misnamed = place("s3://shops", "https://127.0.0.1:9000", &site.path("key"));
+    refusal(
+        client.inspect(&store(&misnamed, "first"), "c1").await,
+        "not valid for name",
+    );
+}
+
+/// Passes each request on at once, and its answer after `delay`, or never. Returns its endpoint.
+async fn bad_line(delay: Option<Duration>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let (mut asked, mut back) = client.into_split();
+                let (mut answers, mut on) =
+                    TcpStream::connect("127.0.0.1:9000").await?.into_split();
+                tokio::spawn(async move { tokio::io::copy(&mut asked, &mut on).await });
+                let first = answers.read_u8().await?;
+                if let Some(delay) = delay {
+                    tokio::time::sleep(delay).await;
+                    back.write_u8(first).await?;
+                    tokio::io::copy(&mut answers, &mut back).await?;
+                }
+                std::io::Result::Ok(())
+            });
+        }
+    });
+    endpoint
+}
+
+#[tokio::test]
+async fn a_late_answer_counts_and_a_lost_one_is_an_error() {
+    let Some(mut site) = site() else { return };
+    let (client, shop) = (Client::default(), store(&start(&mut site, PLAIN), "first"));
+    client.claim(&shop, "c1", "shop").await.unwrap();
+    let over = |line: String| {
+        store(
+            &place("s3://shops/north/shop-17", &line, &site.path("key")),
+            "first",
+        )
+    };
+
+    let slow = over(bad_line(Some(Duration::from_secs(5))).await);
+    assert!(client.create(&slow, "1", vec![1]).await.unwrap());
+
+    let lossy = over(bad_line(None).await);
+    refusal(client.create(&lossy, "2", vec![2]).await, "cannot reach");
+    assert!(!client.create(&shop, "2", vec![2]).await.unwrap());
+}
