@@ -404,6 +404,11 @@ impl Primary {
         self.is_confirmed.load(Ordering::Acquire)
     }
 
+    /// True when the secondary has had a session with this primary.
+    pub fn was_attached(&self) -> bool {
+        self.replicator.was_attached()
+    }
+
     /// Returns when everything that was ever applied to this copy is on its disk. A success after a failure means nothing.
     ///
     /// # Errors

@@ -41,6 +41,7 @@ mod templates;
 mod topologies;
 mod trees;
 mod tuning;
+mod unconfirmed;
 mod unfit_disks;
 mod upgrade;
 mod upkeep;

@@ -162,6 +162,11 @@ impl PrimaryGroup {
         self.primaries.iter().all(|primary| primary.is_confirmed())
     }
 
+    /// True when the secondary has had a session for any directory.
+    pub fn was_attached(&self) -> bool {
+        self.primaries.iter().any(Primary::was_attached)
+    }
+
     /// The figures of each directory.
     pub fn stats(&self) -> Vec<ReplicationStats> {
         self.primaries.iter().map(Primary::stats).collect()

@@ -262,6 +262,11 @@ impl<C: Completion> Replicator<C> {
         }
     }
 
+    /// True when a session runs, or has run.
+    pub fn was_attached(&self) -> bool {
+        self.shared.state.lock().last_session != 0
+    }
+
     /// True when nothing is acknowledged without the peer, because the record names it or an addition may.
     pub fn waits_for_peer(&self) -> bool {
         self.shared.state.lock().core.waits_for_peer()

@@ -24,6 +24,7 @@ use super::tuning::MirrorTuning;
 use super::upkeep::Upkeep;
 use super::warden::Warden;
 use crate::core::address_times::AddressTimes;
+use crate::core::hand_over::Ending;
 use crate::core::peer_stream::PeerStream;
 use crate::core::plan::Stage;
 use crate::core::reintegration::{Reintegration, ShownProgress};
@@ -317,11 +318,11 @@ impl Leading {
         Ok(blocking(move || primary.drain(deadline)).await??)
     }
 
-    /// Unmounts in order. The second value is true when the secondary confirmed that it has every acknowledged write on its disk.
+    /// Unmounts in order. The second value says how the tenure has ended.
     ///
     /// # Errors
     /// A process still holds the mount, so the mount was aborted.
-    pub(super) async fn unmount(self) -> (anyhow::Result<()>, bool) {
+    pub(super) async fn unmount(self) -> (anyhow::Result<()>, Ending) {
         self.end(Unmount::Clean).await
     }
 
@@ -339,7 +340,7 @@ impl Leading {
         self.end(Unmount::Abort).await.0
     }
 
-    async fn end(self, how: Unmount) -> (anyhow::Result<()>, bool) {
+    async fn end(self, how: Unmount) -> (anyhow::Result<()>, Ending) {
         let Leading { primary, tasks, .. } = self;
         let Tasks([warden, moving, partnership]) = &tasks;
         partnership.abort();
@@ -350,9 +351,17 @@ impl Leading {
         }
         let ended = blocking(move || {
             let stopped = primary.stop(how).map_err(anyhow::Error::new);
-            (stopped, primary.is_confirmed())
+            let ending = Ending {
+                was_attached: primary.was_attached(),
+                is_confirmed: primary.is_confirmed(),
+                // If the mount did not come off in order, its holder may have written data that was never sent.
+                is_clean: stopped.is_ok(),
+            };
+            (stopped, ending)
         });
-        ended.await.unwrap_or_else(|error| (Err(error), false))
+        ended
+            .await
+            .unwrap_or_else(|error| (Err(error), Ending::default()))
     }
 }
 

@@ -78,7 +78,6 @@ use tokio::time::Instant;
 use crate::core::address_times::wait_before_adding;
 use crate::core::default_primary::{Homecoming, WayHome};
 use crate::core::goal::Goal;
-use crate::core::hand_over::Ending;
 use crate::core::module_agent::{ModuleAgent, STEP_RETRY};
 use crate::core::plan::{Running, Stage, Step};
 use crate::core::right::{DaemonFacts, Right};
@@ -408,8 +407,11 @@ impl Agent {
         }
         let epoch = record.map(|record| record.epoch);
         if let Some((at, done)) = self.swap.take_if(|(at, _)| Some(*at) != epoch) {
-            let moved = record.filter(|record| record.primary != Some(self.member.id()));
-            let result = moved.map_or(Err(SwapRefused::Overtaken), |record| Ok(record.epoch));
+            let result = match record {
+                Some(record) if record.primary != Some(self.member.id()) => Ok(record.epoch),
+                Some(record) if record.in_sync.len() < 2 => Err(SwapRefused::Unconfirmed),
+                Some(_) | None => Err(SwapRefused::Overtaken),
+            };
             tracing::info!(module = %self.module, "the switchover asked for at epoch {at} has ended");
             answer(done, result);
         }
@@ -571,14 +573,9 @@ impl Agent {
         }
         if let Local::Leading(leading) = std::mem::replace(&mut self.local, Local::Nothing) {
             let epoch = self.record().map(|record| record.epoch);
-            let (unmounted, is_confirmed) = leading.unmount().await;
-            let ending = Ending {
-                is_confirmed,
-                // If the mount did not come off in order, its holder may have written data that was never sent.
-                is_clean: unmounted.is_ok(),
-            };
+            let (unmounted, ending) = leading.unmount().await;
             self.brain.end_tenure(epoch, ending);
-            if is_confirmed {
+            if ending.is_confirmed {
                 self.cover.set_compared();
             }
             // While the mirror was mounted, no process could reach the bare directory. A search would only delay the next primary's

@@ -8,7 +8,7 @@ use fs_mirror::DrainError;
 
 use super::{Agent, PROPOSAL_DEADLINE, STEP_RETRY, blocking};
 use crate::core::default_primary::{GIVEN_AWAY, MOVED_BY_FAILURE};
-use crate::core::hand_over::{Ending, HandOver, hand_over};
+use crate::core::hand_over::{HandOver, hand_over};
 use crate::core::module_agent::MayLead;
 
 impl Agent {
@@ -52,7 +52,8 @@ impl Agent {
 
     /// The proposal that ends `epoch`, in the name of the person who has asked for that, if one has.
     fn explained(&self, command: Command, epoch: Epoch) -> Proposal {
-        let ended = if self.brain.ending(epoch) == Ending::default() {
+        let ending = self.brain.ending(epoch);
+        let ended = if !ending.is_confirmed && !ending.is_clean {
             "nothing of the module runs here any more".to_owned()
         } else {
             self.hand_over.ended()

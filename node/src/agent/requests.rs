@@ -99,6 +99,11 @@ pub enum SwapRefused {
     /// The role moved, or the application came back here, before the switchover was committed.
     #[error("the role changed before the switchover was committed")]
     Overtaken,
+    /// The secondary was dropped during the switchover.
+    #[error(
+        "the secondary did not confirm that it has everything, so it was dropped, and the application starts again on the same server"
+    )]
+    Unconfirmed,
     /// Somebody else was faster.
     #[error("a switchover is under way already")]
     UnderWay {

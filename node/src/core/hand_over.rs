@@ -5,6 +5,8 @@ use consensus::state::{MirrorRecord, ServerId};
 /// How the last tenure at the epoch of the record ended. All false when that tenure was fenced or never began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Ending {
+    /// The secondary has had a session in this tenure. Otherwise its copy is as the former tenure left it.
+    pub was_attached: bool,
     /// After the last change, the secondary confirmed that it has applied everything and that it is on both disks.
     pub is_confirmed: bool,
     /// The mount came off in order, so this copy has no writes that the other one lacks.
@@ -21,8 +23,8 @@ pub enum HandOver {
     },
     /// Both copies are whole: any server that may lead can.
     StepDown,
-    /// One of the copies may be complete in memory only, and a step-down would claim that none is. After this copy was synced to its disk,
-    /// it is the only one that counts.
+    /// The other copy may be damaged, or one of the copies may be complete in memory only, and a step-down would claim that both are whole.
+    /// After this copy was synced to its disk, it is the only one that counts.
     Drop {
         /// The secondary.
         secondary: ServerId,
@@ -36,7 +38,8 @@ pub fn hand_over(
     to: Option<ServerId>,
     ending: Ending,
 ) -> HandOver {
-    if let Some(secondary) = record.peer_of(me).filter(|_| lacks_word(record, ending)) {
+    let must_drop = is_in_doubt(record, ending) || lacks_word(record, ending);
+    if let Some(secondary) = record.peer_of(me).filter(|_| must_drop) {
         return HandOver::Drop { secondary };
     }
     match to.filter(|_| ending.is_confirmed && ending.is_clean) {
@@ -45,8 +48,14 @@ pub fn hand_over(
     }
 }
 
-/// True when one copy may be complete in memory only and no sync confirmed it. A stopping daemon then proposes nothing, so that the record
-/// keeps this doubt.
+/// True when the secondary counts, and its stream ended or stalled before it confirmed the end. It may have refused a change. A moment earlier
+/// the same loss would have dropped it (R4).
+pub fn is_in_doubt(record: &MirrorRecord, ending: Ending) -> bool {
+    record.in_sync.len() > 1 && ending.was_attached && !ending.is_confirmed
+}
+
+/// True when one copy may be complete in memory only and no sync confirmed it. A stopping daemon that has nothing against the secondary then
+/// proposes nothing, so that the record keeps this doubt.
 pub fn lacks_word(record: &MirrorRecord, ending: Ending) -> bool {
     !record.received_only.is_empty() && !ending.is_confirmed
 }
@@ -110,6 +119,7 @@ mod tests {
         ];
         for (record, is_confirmed, is_clean, asked, not_asked) in table {
             let ending = Ending {
+                was_attached: is_confirmed,
                 is_confirmed,
                 is_clean,
             };
@@ -123,6 +133,22 @@ mod tests {
                 not_asked,
                 "{record:?} {ending:?}"
             );
+        }
+    }
+
+    /// Goal: the stream ended after the drain. The secondary does not get the role, whether a switchover or a stop was asked for.
+    #[test]
+    fn regression_a_secondary_that_did_not_confirm_is_dropped() {
+        let (both, alone) = (record(7, Some(ME), &[ME, PEER]), record(8, Some(ME), &[ME]));
+        for is_clean in [true, false] {
+            let ending = Ending {
+                was_attached: true,
+                is_confirmed: false,
+                is_clean,
+            };
+            assert_eq!(hand_over(&both, ME, Some(PEER), ending), DROP);
+            assert_eq!(hand_over(&both, ME, None, ending), DROP);
+            assert_eq!(hand_over(&alone, ME, None, ending), HandOver::StepDown);
         }
     }
 

@@ -9,7 +9,7 @@ use consensus::state::{Epoch, MirrorRecord};
 
 use super::failed_copy::Failures;
 use super::goal::{Goal, Wishes, goal, may_take_over};
-use super::hand_over::{Ending, lacks_word};
+use super::hand_over::{Ending, is_in_doubt, lacks_word};
 use super::plan::{Running, Step, next_step};
 use super::right::{DaemonFacts, Right};
 use super::stop_last::StopLast;
@@ -281,9 +281,10 @@ impl ModuleAgent {
     /// other server could lead; after a restart it leads again. A primary without a majority cannot hand over. One that did not end in
     /// order must not call the copies whole (R16). One whose role nobody would take keeps it. In all cases the voters will notice that it is gone.
     pub fn has_left(&self, view: &View<'_>) -> bool {
-        let can_say = view
-            .record
-            .is_some_and(|record| !lacks_word(record, self.ending(record.epoch)));
+        let can_say = view.record.is_some_and(|record| {
+            let ending = self.ending(record.epoch);
+            is_in_doubt(record, ending) || !lacks_word(record, ending)
+        });
         let must_hand_over =
             view.right() == Right::WhileLeased && self.right_lost_at.is_none() && can_say;
         let has_ended = view.asked.is_leaving && view.running == Running::Nothing;

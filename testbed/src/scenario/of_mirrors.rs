@@ -186,6 +186,13 @@ pub(super) const ALL: &[Scenario] = &[
         round: copies::foreign_files,
     },
     Scenario {
+        name: "secondary_does_not_confirm",
+        about: "the secondary refuses a change during a switchover, a stop and the end of the daemon: it does not get the role",
+        start: Start::Formed,
+        bounds: &[],
+        round: unconfirmed::secondary_does_not_confirm,
+    },
+    Scenario {
         name: "outside_writers",
         about: "programs outside the module write during switchovers: nothing passes the mirror, and gathered writes arrive",
         start: Start::Formed,

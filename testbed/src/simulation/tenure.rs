@@ -103,6 +103,7 @@ pub(super) struct Tenure {
     /// No address before this time.
     addresses_from: BootTime,
     drains_at: Option<u64>,
+    was_attached: bool,
 }
 
 impl Tenure {
@@ -132,6 +133,7 @@ impl Tenure {
             renewed: None,
             addresses_from: desk.now.plus_ns(address_wait_ns(desk)),
             drains_at: None,
+            was_attached: false,
         };
         tenure.adjust(desk);
         Some(tenure)
@@ -387,6 +389,7 @@ impl Tenure {
             barrier: None,
         });
         self.stream.on_attached(id, is_identical);
+        self.was_attached = true;
         if !is_identical {
             self.schedule_part(desk);
         }
@@ -651,6 +654,7 @@ impl Tenure {
         }
         desk.copy.sync();
         Some(Ending {
+            was_attached: self.was_attached,
             is_confirmed,
             is_clean: true,
         })

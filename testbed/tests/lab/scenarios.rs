@@ -339,6 +339,11 @@ fn watchdog_silent() {
 }
 
 #[test]
+fn secondary_does_not_confirm() {
+    one_round("secondary_does_not_confirm");
+}
+
+#[test]
 fn reinstalled_at_once() {
     one_round("reinstalled_at_once");
 }

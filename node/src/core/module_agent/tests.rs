@@ -104,6 +104,24 @@ fn who_leaves_hands_over_first() {
     assert!(agent.has_left(&view));
 }
 
+/// Goal: a daemon that stops does not leave the role to a secondary that has not confirmed, also with acknowledgement on receipt.
+#[test]
+fn who_leaves_drops_a_secondary_in_doubt_first() {
+    let mut both = record(7, Some(ME), &[ME, PEER]);
+    both.received_only.insert(PEER);
+    let mut view = view(&both, Running::Nothing);
+    view.asked.is_leaving = true;
+    for was_attached in [false, true] {
+        let mut agent = agent();
+        let ending = Ending {
+            was_attached,
+            ..Ending::default()
+        };
+        agent.end_tenure(Some(both.epoch), ending);
+        assert_eq!(agent.has_left(&view), !was_attached);
+    }
+}
+
 /// Goal: a copy that cannot be trusted is left before anything else is done; it leads on when no other copy counts.
 #[test]
 fn a_bad_copy_is_left_when_another_one_counts() {
