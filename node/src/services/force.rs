@@ -10,7 +10,7 @@ use consensus::state::{
 };
 
 use super::change::{NO_RISK, VerbChange};
-use super::former_copies::why_older;
+use super::former_copies::{Objection, objection};
 use super::lookup::{CHANGE_DEADLINE, require_member, require_mirror, servers_named};
 use super::refusal::{Refusal, not_read};
 use super::waiting::{Until, WaitGoal, settled};
@@ -59,7 +59,10 @@ pub(super) async fn force(
         .because(reason)
         .awaited();
     let module = record.name.clone();
-    let older = why_older(daemon, &member, &record, server).await;
+    let older = match objection(daemon, &member, &record, server).await {
+        Some(Objection::Older(why)) => Some(why),
+        Some(Objection::Unknown(_)) | None => None,
+    };
     let command = match older {
         None => Command::Force(Force {
             module,

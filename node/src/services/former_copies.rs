@@ -21,28 +21,48 @@ const WHAT: &str = "it is not known what the directories were";
 const OPENED_WITHIN: Duration = Duration::from_secs(5);
 const OPENED_LOOK: Duration = Duration::from_millis(10);
 
-/// Says why the copy of `server` must not be the first to lead, if the other one was newer when their module was uninstalled.
-pub(super) async fn why_older(
+/// What speaks against a copy as the first to lead.
+pub(super) enum Objection {
+    /// The other one was newer when their module was uninstalled.
+    Older(String),
+    /// It may have been, and the server that would know does not say.
+    Unknown(String),
+}
+
+/// Compares the notes of `server` with those of the other one.
+pub(super) async fn objection(
     daemon: &Daemon,
     member: &Arc<Member>,
     record: &MirrorRecord,
     server: ServerId,
-) -> Option<String> {
+) -> Option<Objection> {
     let other = record.peer_of(server);
     let other = other.filter(|_| record.in_sync.is_empty())?;
     let (ours, theirs) = tokio::join!(
         notes_of(daemon, member, record, server),
         notes_of(daemon, member, record, other)
     );
-    let note = |notes: &[String], number: usize| FormerCopy::parse(notes.get(number)?);
-    let mut directories = record.directories.iter().enumerate();
-    let (_, directory) = directories
-        .find(|(number, _)| FormerCopy::is_older(note(&ours, *number), note(&theirs, *number)))?;
-    Some(format!(
-        "{directory} of {} was out of date when its module was uninstalled, and may lack acknowledged writes that {} has",
-        member.name_of(server),
-        member.name_of(other)
-    ))
+    let note = |notes: &Option<Vec<String>>, number: usize| {
+        FormerCopy::parse(notes.as_ref()?.get(number)?)
+    };
+    let (name, other) = (member.name_of(server), member.name_of(other));
+    let directories = || record.directories.iter().enumerate();
+    let older = directories()
+        .find(|(number, _)| FormerCopy::is_older(note(&ours, *number), note(&theirs, *number)));
+    if let Some((_, directory)) = older {
+        return Some(Objection::Older(format!(
+            "{directory} of {name} was out of date when its module was uninstalled, and may lack acknowledged writes that {other} has"
+        )));
+    }
+    // A server that was down during an uninstallation has no note of it.
+    let last_uninstalled = member.state().epoch_floor.0;
+    let known = |number| note(&ours, number).map_or(0, |note| note.epoch.0);
+    let (_, directory) =
+        directories().find(|(number, _)| theirs.is_none() && known(*number) < last_uninstalled)?;
+    Some(Objection::Unknown(format!(
+        "{other} does not say whether it has a newer copy of {directory} from a module that was uninstalled; if it has, {name} lacks acknowledged writes, and {other} sets the files that differ aside when it joins (skcli module diverged {})",
+        record.name
+    )))
 }
 
 /// The warning of `uninstall` when the copies differ.
@@ -60,13 +80,13 @@ pub(super) fn warning(member: &Member, record: &MirrorRecord) -> Option<String> 
     ))
 }
 
-/// One for each directory. A server that is down, or runs an earlier release, has none.
+/// One for each directory. `None`: the server is down, does not answer, or runs an earlier release.
 async fn notes_of(
     daemon: &Daemon,
     member: &Arc<Member>,
     record: &MirrorRecord,
     server: ServerId,
-) -> Vec<String> {
+) -> Option<Vec<String>> {
     let request = ControlRequest {
         verb: Verb::FormerCopies.into(),
         module: record.name.to_string(),
@@ -76,16 +96,16 @@ async fn notes_of(
     };
     if server == member.id() {
         let reply = here(daemon, &request).await;
-        return reply.map(|reply| reply.lines).unwrap_or_default();
+        return reply.ok().map(|reply| reply.lines);
     }
     let state = member.state();
     if state.members.get(&server).is_none_or(|there| there.is_down) {
-        return Vec::new();
+        return None;
     }
     let asked = reach::ask(member, server, Call::Control(request), WHAT);
     match timeout(OPENED_WITHIN, asked).await {
-        Ok(Ok(Outcome::Changed(reply))) => reply.lines,
-        Ok(Ok(_) | Err(_)) | Err(_) => Vec::new(),
+        Ok(Ok(Outcome::Changed(reply))) => Some(reply.lines),
+        Ok(Ok(_) | Err(_)) | Err(_) => None,
     }
 }
 

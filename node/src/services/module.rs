@@ -149,7 +149,8 @@ impl ModuleService {
                 state::of_server(&self.daemon, &member, &state, &record.outline(), server).await;
             check_in_place(&there, what)?;
         }
-        if let Some(why) = former_copies::why_older(&self.daemon, &member, &record, server).await {
+        let objection = former_copies::objection(&self.daemon, &member, &record, server).await;
+        if let Some(former_copies::Objection::Older(why)) = objection {
             let module = &record.name;
             return Err(Refusal::not_now(what, why).next(format!(
                 "type this for the other server; to give its writes up instead (this shows what is lost): skcli module prim -m {module} --server {name} --force"
@@ -173,7 +174,11 @@ impl ModuleService {
             }
         })?;
         change.count_losses(&self.daemon, &record.name).await;
-        let lines = change.lines_or(vec![format!("module {}: {name} is primary", record.name)]);
+        let mut lines = change.lines_or(vec![format!("module {}: {name} is primary", record.name)]);
+        if let Some(former_copies::Objection::Unknown(why)) = objection {
+            lines.retain(|line| line != super::change::NO_RISK);
+            lines.push(format!("risk: {why}"));
+        }
         let goal = WaitGoal {
             module: &record.name,
             servers: &servers,

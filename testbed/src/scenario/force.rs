@@ -138,6 +138,7 @@ pub(super) fn reinstalled_at_once(arena: &mut Arena) -> anyhow::Result<Figures> 
     ensure!(arena.primary()? == "s1");
     ensure!(read(arena, "s2", "kept")? == "both have it");
     older_copy_needs_force(arena)?;
+    unknown_age_is_told(arena)?;
     Ok(Figures::default())
 }
 
@@ -182,6 +183,25 @@ fn older_copy_needs_force(arena: &Arena) -> anyhow::Result<()> {
     ensure!(kept.contains("overwritten"), "{kept}");
     done("stop --all --wait 30")?;
     done("uninstall").map(drop)
+}
+
+/// `s1` has no note of the last uninstallation, and `s2` is off. A server that was down may or may not learn it from the log, so the note is removed.
+fn unknown_age_is_told(arena: &mut Arena) -> anyhow::Result<()> {
+    let (s1, s2) = (arena.cluster().skcli("s1")?, arena.cluster().skcli("s2")?);
+    let root = below(arena, "s1", "");
+    wait::answer("the note", || {
+        Ok(rustix::fs::removexattr(&root, "trusted.sidekick.former")?)
+    })?;
+    let package = package::write_bare(arena.lab())?.display().to_string();
+    s2.run(&["module", "install", &package, "-m", MODULE])?;
+    arena.lab_mut().power_cut("s2")?;
+    let prim = ["module", "prim", "-m", MODULE, "--dry-run"];
+    let plan = wait::answer("the plan", || s1.run(&prim))?;
+    let is_told = plan.contains("risk: s2 does not say") && !plan.contains("none seen");
+    ensure!(is_told, "{plan}");
+    arena.mend()?;
+    arena.wait_members()?;
+    s1.run(&["module", "uninstall", "-m", MODULE]).map(drop)
 }
 
 /// A force is refused while both copies are whole.
