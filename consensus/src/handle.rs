@@ -79,6 +79,8 @@ pub struct Options {
     pub lease_ms: u64,
     /// How far the log of this member reached, as other members remember it ([`Consensus::remembered`]); zero when none does.
     pub remembered: LogPosition,
+    /// Another member has just answered. Only then a log that has to yield is given up, because the other one may be gone (R21).
+    pub is_answered: bool,
     /// True when this member may take part at once. Otherwise it does not vote, append, grant leases or send heartbeats before
     /// [`Consensus::admit`].
     pub is_admitted: bool,
@@ -212,6 +214,7 @@ impl Consensus {
             known,
             lease_ms,
             remembered,
+            is_answered,
             is_admitted,
         } = options;
         let store = open_store(
@@ -230,7 +233,7 @@ impl Consensus {
         let flusher = Flusher::start().map_err(StartError::Thread)?;
         let log = RaftLog::new(&store, flusher.clone()).map_err(StartError::Log)?;
         let snapshots = SnapshotStore::new(&store, flusher);
-        let note = open_note(&log, &snapshots, me, incarnation).await;
+        let note = open_note(&log, &snapshots, me, incarnation, is_answered).await;
         let note = note.map_err(StartError::Log)?;
         let (marks, is_rejoining) = (log.marks(), note.rejoin.is_some());
         let found = marks.end();
@@ -275,6 +278,7 @@ impl Consensus {
             applied: applied.clone(),
             heard: heard.clone(),
             recent,
+            liveness: liveness.clone(),
         };
         let keeping = Keeping {
             liveness: liveness.clone(),
@@ -614,7 +618,11 @@ impl Consensus {
     /// must not count, and its applied state grows old. Never returns after a shutdown.
     pub async fn failed(&self) -> String {
         let mut metrics = self.inner.raft.metrics();
+        let mut of_keeper = self.inner.liveness.failure.subscribe();
         loop {
+            if let Some(why) = of_keeper.borrow_and_update().clone() {
+                return why;
+            }
             let running = metrics.borrow_watched().running_state.clone();
             match running {
                 Ok(()) => {}
@@ -623,8 +631,10 @@ impl Consensus {
                     return error.to_string();
                 }
             }
-            if metrics.changed().await.is_err() {
-                std::future::pending::<()>().await;
+            tokio::select! {
+                Ok(()) = metrics.changed() => {}
+                Ok(()) = of_keeper.changed() => {}
+                else => std::future::pending().await,
             }
         }
     }

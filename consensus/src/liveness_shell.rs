@@ -52,6 +52,8 @@ pub(crate) struct Liveness {
     keeper_woken: Notify,
     /// Changes whenever the keeper has decided something.
     pub(crate) kept: watch::Sender<()>,
+    /// Why the task of the keeper has ended.
+    pub(crate) failure: watch::Sender<Option<String>>,
     pub(crate) pulses: pulses::Pulses,
     /// A voter that knows another machine under the number of this member.
     pub(crate) superseded: watch::Sender<Option<ServerId>>,
@@ -92,6 +94,7 @@ impl Liveness {
                 cores: Mutex::new(cores),
                 keeper_woken: Notify::new(),
                 kept: watch::Sender::default(),
+                failure: watch::Sender::default(),
                 pulses: pulses::Pulses::default(),
                 superseded: watch::Sender::default(),
             }),

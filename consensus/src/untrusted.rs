@@ -130,6 +130,7 @@ pub fn wrap(kind: MessageKind, from: u64, to: u64, body: Vec<u8>) -> Vec<u8> {
             asked_since: None,
             origin: 0,
             repeated: false,
+            stance: None,
         }
         .encode_to_vec(),
         MessageKind::ReadIndex | MessageKind::Heartbeat | MessageKind::HeartbeatAnswer => body,

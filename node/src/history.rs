@@ -66,6 +66,32 @@ impl History {
         last.map_or(0, |last| last.event.id)
     }
 
+    /// The number after which the events of `cluster` are still to be written. `time_of` gives the time of an event that the cluster state has.
+    /// A server that has given up its log (R21) has written events that the state does not have, under numbers that it has.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn written(
+        &self,
+        directory: &Path,
+        cluster: &str,
+        time_of: impl Fn(u64) -> Option<u64>,
+    ) -> io::Result<u64> {
+        let mut written = self.last_event(cluster);
+        let last = self.changes.last().filter(|_| written > 0);
+        if last.is_none_or(|last| time_of(written) == Some(last.event.at_unix_ms)) {
+            return Ok(written);
+        }
+        CHANGES.read_back(directory, u64::MAX, &mut |line| {
+            let is_shared = time_of(line.event.id) == Some(line.event.at_unix_ms);
+            if is_shared && line.cluster == cluster {
+                written = line.event.id;
+            }
+            !is_shared && line.cluster == cluster
+        })?;
+        Ok(written)
+    }
+
     /// Adds a line, which is not durable on return. `cluster` is empty while this server has none.
     ///
     /// # Errors

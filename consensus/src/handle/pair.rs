@@ -1,24 +1,21 @@
 //! The part of the handle that is about the third vote (R20) and about logs that fork (R21).
 
-use std::io;
 use std::time::Duration;
 
 use prost::Message as _;
 use thiserror::Error;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::Consensus;
 use crate::clock;
 use crate::liveness::{BootTime, Relation, VoteKeeper};
 use crate::proto;
-use crate::raft::fork::lead_alone;
 use crate::state::{MemberKind, MemberName, Proposal, Rejection, ServerId};
 
 /// How long a daemon that ends waits for the other server to take the vote.
 const FAREWELL_MAX: Duration = Duration::from_secs(2);
 /// How long a takeover by hand may wait for this server's own disk.
 const SEIZE_MAX: Duration = Duration::from_secs(20);
-const SEIZE_AGAIN: Duration = Duration::from_millis(50);
 
 /// The third vote, as this server sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,11 +50,11 @@ pub enum SeizeError {
         "this server has given up its own log for that of the other server, and does not have all of it yet; start the other server"
     )]
     Rejoining,
-    /// The log cannot be written.
+    /// The disk is slow.
     #[error(
-        "the takeover could not be written ({0}); see to the disk of the state directory, then try again"
+        "the takeover is not on the disk of the state directory yet, and goes on when that disk answers; see `skcli status`"
     )]
-    Log(#[from] io::Error),
+    Slow,
 }
 
 impl Consensus {
@@ -94,19 +91,19 @@ impl Consensus {
         self.keeper(|keeper| keeper.note().lineage.by == self.inner.me.0)
     }
 
-    /// True when the log of this server may have forked, and the other one stays.
-    fn must_yield(&self) -> bool {
+    /// True when this server knows that the other log stays, and has not given up its own yet. It must run no module.
+    pub fn must_yield(&self) -> bool {
         self.keeper(|keeper| keeper.note().yields_to.is_some())
     }
 
-    /// Returns when the log of this server has to yield, and the next start knows it. The daemon must end its modules and start anew.
+    /// Returns when the other server has answered with a log that stays. The daemon must end its modules at once.
     pub async fn yielded(&self) {
-        self.until(|keeper| {
-            keeper
-                .saved_note()
-                .is_some_and(|note| note.yields_to.is_some())
-        })
-        .await;
+        self.until(|keeper| keeper.has_yielded()).await;
+    }
+
+    /// Returns when the next start knows what this run knows of the other log.
+    pub async fn noted(&self) {
+        self.until(|keeper| keeper.saved_note().is_some()).await;
     }
 
     /// True while this server has given up its log, and the other log does not say so yet. Its applied state may be of any age.
@@ -128,7 +125,7 @@ impl Consensus {
 
     /// Tells the other server of a pair that the modules of this run have ended, so that it takes the vote at once and switches nothing off.
     pub async fn farewell(&self) {
-        self.keeper(VoteKeeper::leave);
+        self.keeper(|keeper| keeper.leave(clock::now()));
         let handed_over = self.until(|keeper| keeper.has_handed_over(clock::now()));
         if timeout(FAREWELL_MAX, handed_over).await.is_err() {
             tracing::info!("the other server has not taken the third vote yet");
@@ -141,7 +138,7 @@ impl Consensus {
     /// [`SeizeError`].
     pub fn check_seize(&self) -> Result<(), SeizeError> {
         let (inner, state) = (&*self.inner, self.state());
-        if self.is_rejoining() || self.must_yield() {
+        if self.is_rejoining() || self.keeper(|keeper| keeper.has_yielded()) {
             return Err(SeizeError::Rejoining);
         }
         let members = state.members.values();
@@ -172,30 +169,17 @@ impl Consensus {
     /// [`SeizeVote`](crate::state::command::SeizeVote). Returns when that is applied here.
     ///
     /// # Errors
-    /// [`SeizeError`]. After `Log`, the takeover may still happen.
+    /// [`SeizeError`].
     pub async fn seize(&self, proposal: Proposal) -> Result<(), SeizeError> {
         let inner = &*self.inner;
         self.check_seize()?;
         let begun_at = inner.applied.borrow().position.index;
         (*self.state()).clone().apply(begun_at + 1, &proposal)?;
-        self.keeper(|keeper| keeper.seize(proposal.at_unix_ms));
-        let seizing = async {
-            // From here on the other log can only be given up.
-            self.until(|keeper| keeper.saved_note().is_some()).await;
-            while !lead_alone(&inner.raft, &inner.log, inner.me, proposal.clone()).await? {
-                sleep(SEIZE_AGAIN).await;
-            }
-            let mut applied = self.watch();
-            let recent = &inner.proposer.recent;
-            let seized = applied.wait_for(|applied| {
-                let entry = recent.entry_since(begun_at, &proposal);
-                entry.is_some_and(|index| applied.position.index >= index)
-            });
-            seized.await.map(drop).map_err(io::Error::other)
-        };
-        Ok(timeout(SEIZE_MAX, seizing)
+        self.keeper(|keeper| keeper.seize(proposal));
+        let seized = self.until(|keeper| keeper.note().seizure.is_none());
+        timeout(SEIZE_MAX, seized)
             .await
-            .map_err(io::Error::other)??)
+            .map_err(|_| SeizeError::Slow)
     }
 
     fn keeper<T>(&self, act: impl FnOnce(&mut VoteKeeper) -> T) -> T {

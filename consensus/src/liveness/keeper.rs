@@ -20,7 +20,7 @@ use super::watcher::REPROPOSE_NS;
 use crate::position::LogPosition;
 use crate::state::command::{ReturnVote, TakeVote};
 use crate::state::{
-    ClusterState, Command, Incarnation, Round, ServerId, TiebreakerKind, VoteHolder,
+    ClusterState, Command, Incarnation, Proposal, Round, ServerId, TiebreakerKind, VoteHolder,
 };
 
 /// What the shell has to do.
@@ -32,6 +32,8 @@ pub enum KeeperAction {
     Ask(u64, Ask),
     /// Propose this, with its evidence. It is repeated until it is applied.
     Propose(Command, String),
+    /// Append a configuration in which this server votes alone, and this proposal. A run is told so once for each takeover by hand.
+    Seize(Proposal),
 }
 
 /// What Raft and its log say.
@@ -87,7 +89,11 @@ pub struct VoteKeeper {
     takes: u64,
     evidence: String,
     may_act: bool,
-    is_leaving: bool,
+    /// When the modules of this run had ended.
+    left_at: Option<BootTime>,
+    is_seizing: bool,
+    /// This run has had an answer that makes it yield.
+    has_yielded: bool,
     started: BootTime,
     last_look: BootTime,
     proposed: Option<BootTime>,
@@ -133,7 +139,9 @@ impl VoteKeeper {
             takes: 0,
             evidence: "it held the vote when its daemon ended".to_owned(),
             may_act: false,
-            is_leaving: false,
+            left_at: None,
+            is_seizing: false,
+            has_yielded: false,
             started: now,
             last_look: now,
             proposed: None,
@@ -154,20 +162,20 @@ impl VoteKeeper {
     }
 
     /// Notes that the modules of this run have ended, so that the other server takes the vote at once, and switches nothing off.
-    pub fn leave(&mut self) {
-        self.is_leaving = true;
+    pub fn leave(&mut self, now: BootTime) {
+        self.left_at.get_or_insert(now);
     }
 
     /// Begins a new lineage, on the word of an operator that the other server is off.
-    pub fn seize(&mut self, at_unix_ms: u64) {
+    pub fn seize(&mut self, proposal: Proposal) {
+        let known = self.note.yields_to.take().unwrap_or(self.note.lineage);
         self.note.lineage = Lineage {
-            seizures: self.note.lineage.seizures.saturating_add(1),
-            at_unix_ms,
+            seizures: known.seizures.saturating_add(1),
+            at_unix_ms: proposal.at_unix_ms,
             by: self.me.0,
         };
         self.end_take();
-        self.note.claim = self.view.kind.map(|_| self.claim());
-        "an operator says that the other server is off".clone_into(&mut self.evidence);
+        (self.note.seizure, self.is_seizing) = (Some(proposal), false);
     }
 
     /// Takes over the state that is applied up to `index`.
@@ -180,7 +188,17 @@ impl VoteKeeper {
             (self.passed, self.vacant) = (0, None);
             self.contact.is_armed = false;
         }
+        if self.view.other.as_ref().map(|(id, _)| id) != before.other.as_ref().map(|(id, _)| id) {
+            let since = self.last_look;
+            self.contact = Contact::default();
+            self.contact.since = since;
+        }
         self.note.claim.take_if(|claim| claim.set_at < set_at);
+        let is_applied = |own: &mut Proposal| state.is_seized(self.me, own.at_unix_ms);
+        if self.note.seizure.take_if(is_applied).is_some() {
+            self.note.claim = self.view.kind.map(|_| self.claim());
+            "an operator says that the other server is off".clone_into(&mut self.evidence);
+        }
         if (set_at, self.view.records_returned) != (before.set_at, before.records_returned) {
             // After a blackout this server can take the vote only if it still knows this.
             self.saved = None;
@@ -210,7 +228,7 @@ impl VoteKeeper {
             lineage: self.note.lineage,
             claim: claim.map(|claim| claim.weight),
             wants_vote: is_seeking || matches!(self.phase, Phase::Holding { .. }),
-            is_leaving: self.is_leaving,
+            is_leaving: self.left_at.is_some(),
             applied: self.view.applied,
         }
     }
@@ -249,6 +267,7 @@ impl VoteKeeper {
         if now.ns_since(sent) > self.profile.declare_after_ns() {
             return relation;
         }
+        self.contact.answered = self.contact.answered.max(sent);
         match relation {
             Relation::Together if is_grant && self.view.is_other(from) => {
                 self.obstacle
@@ -257,7 +276,8 @@ impl VoteKeeper {
                 self.contact.on_grant(theirs, applied, gap_ns, now);
             }
             Relation::Yields => {
-                self.note.yields_to.get_or_insert(theirs.lineage);
+                self.note.yields_to = self.note.yields_to.max(Some(theirs.lineage));
+                self.has_yielded = true;
                 (self.phase, self.question) = (Phase::Free, None);
                 self.contact.is_armed = false;
             }
@@ -289,7 +309,7 @@ impl VoteKeeper {
     pub fn is_shielded(&self) -> bool {
         self.view.kind == Some(TiebreakerKind::Switch)
             && self.contact.is_armed
-            && !(self.is_changing() || self.is_leaving)
+            && !(self.is_changing() || self.left_at.is_some())
             && !matches!(self.phase, Phase::Holding { take, .. } if self.is_on_record(take))
     }
 
@@ -331,8 +351,16 @@ impl VoteKeeper {
     /// True when the other server has what it needs to go on after this run, or cannot get it.
     #[must_use]
     pub fn has_handed_over(&self, now: BootTime) -> bool {
-        let is_gone = self.contact.has_left || self.contact.ungranted_ns(now) > self.gap_ns();
-        self.view.kind.is_none() || is_gone || self.contact.wants_vote
+        let (contact, gap_ns) = (&self.contact, self.gap_ns());
+        let is_told = self.left_at.is_some_and(|at| contact.answered > at);
+        let is_done = contact.wants_vote || contact.has_left || contact.ungranted_ns(now) > gap_ns;
+        self.view.kind.is_none() || contact.unheard_ns(now) > gap_ns || is_told && is_done
+    }
+
+    /// True when this run has learned that the other log stays. It must end its modules, and start anew once the note is saved.
+    #[must_use]
+    pub fn has_yielded(&self) -> bool {
+        self.has_yielded
     }
 
     /// The note on the disk, unless a newer one waits.
@@ -350,7 +378,10 @@ impl VoteKeeper {
     /// True when only a call, an answer or an applied entry can give this keeper something to do.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.view.kind.is_none() && self.saved_note().is_some_and(|note| note.rejoin.is_none())
+        let is_settled = |note: &VoteNote| note.rejoin.is_none() && note.seizure.is_none();
+        self.view.kind.is_none()
+            && self.left_at.is_none()
+            && self.saved_note().is_some_and(is_settled)
     }
 
     /// Decides what to do now. Call this several times in a lease, and after each answer of the tie-breaker.
@@ -363,7 +394,17 @@ impl VoteKeeper {
         let rejoined = self.view.rejoined;
         self.note.rejoin.take_if(|own| rejoined >= Some(own.run));
         let mut actions = Vec::new();
-        if self.may_act && self.note.yields_to.is_none() {
+        if let Some(seizure) = self
+            .note
+            .seizure
+            .clone()
+            .filter(|_| self.note.yields_to.is_none())
+        {
+            // Once the lineage is durable, the other log can only be given up.
+            if self.saved_note().is_some() && !std::mem::replace(&mut self.is_seizing, true) {
+                actions.push(KeeperAction::Seize(seizure));
+            }
+        } else if self.may_act && self.note.yields_to.is_none() {
             if self.note.rejoin.is_none() && self.view.kind.is_some() {
                 self.advance(now);
                 actions.extend(self.next_question(now));
@@ -378,7 +419,7 @@ impl VoteKeeper {
 
     /// Moves on to the phase that the note, the applied state and the other server call for.
     fn advance(&mut self, now: BootTime) {
-        let settled_ns = match self.is_leaving {
+        let settled_ns = match self.left_at.is_some() {
             true => 0,
             false => self.profile.declare_after_ns(),
         };
@@ -446,7 +487,7 @@ impl VoteKeeper {
     fn may_take(&self) -> bool {
         (self.view.has_third_voter || self.log.has_third_voter)
             && self.note.rejoin.is_none()
-            && !(self.is_leaving || self.is_changing() || self.is_held_by_other())
+            && !(self.left_at.is_some() || self.is_changing() || self.is_held_by_other())
     }
 
     fn hold(&mut self, has_record: bool) {

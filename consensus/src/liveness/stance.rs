@@ -5,7 +5,7 @@ use std::cmp::{Ordering, Reverse};
 use serde::{Deserialize, Serialize};
 
 use crate::state::command::Rejoin;
-use crate::state::{Incarnation, ServerId};
+use crate::state::{Incarnation, Proposal, ServerId};
 
 /// The takeover by hand from which a log descends. The greater one stays.
 #[derive(
@@ -38,10 +38,12 @@ pub struct VoteNote {
     pub lineage: Lineage,
     /// Durable before the vote is used, and kept until the return is applied.
     pub claim: Option<Claim>,
-    /// The other log stays, so the next start gives this one up.
+    /// The other log stays, so the next start at which the other server answers gives this one up.
     pub yields_to: Option<Lineage>,
     /// It has given its log up, and the other log does not say so yet.
     pub rejoin: Option<Rejoin>,
+    /// The takeover by hand that began the lineage, until it is applied.
+    pub seizure: Option<Proposal>,
 }
 
 /// The part of every call between members that is about the third vote.

@@ -1,5 +1,6 @@
 //! Carries out what the keeper of the third vote decides: asks the tie-breaker, saves the note, proposes and calls elections (R20).
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,12 +8,13 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, pending};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, sleep};
-use tracing::{debug, error, info};
+use tracing::{debug, info};
 
 use super::Liveness;
 use super::declare::propose;
 use crate::clock;
 use crate::liveness::{Answer, Ask, KeeperAction, LogFacts, Timing};
+use crate::raft::fork::lead_alone;
 use crate::raft::log::RaftLog;
 use crate::raft::membership::configured;
 use crate::raft::proposals::Proposer;
@@ -20,6 +22,7 @@ use crate::state::{ClusterState, MemberName, THIRD_VOTER, Tiebreaker};
 
 /// Time between two elections that a holder calls. It is longer than a slow disk needs for a vote.
 const ELECT_AGAIN: Duration = Duration::from_secs(1);
+const SEIZE_AGAIN: Duration = Duration::from_millis(50);
 
 /// Reaches the tie-breaker. Each call ends by a deadline of its own, and its error is a sentence for operators.
 #[async_trait::async_trait]
@@ -49,8 +52,15 @@ pub(crate) struct Keeping {
 }
 
 impl Keeping {
-    /// Runs until it is dropped, or the note cannot be saved.
+    /// Runs until it is dropped, or the log cannot be written.
     pub(crate) async fn run(self) {
+        if let Err(error) = self.keep().await {
+            let why = format!("write for the third vote: {error}");
+            self.liveness.failure.send_replace(Some(why));
+        }
+    }
+
+    async fn keep(&self) -> io::Result<()> {
         let mut applied = self.proposer.applied.clone();
         let mut asking: BoxFuture<'static, (u64, Answer)> = pending().boxed();
         let mut proposing: Option<BoxFuture<'static, ()>> = None;
@@ -71,6 +81,7 @@ impl Keeping {
                 cores.publish_lease(&state, clock::now());
                 (actions, state)
             };
+            self.liveness.kept.send_replace(());
             let mut has_saved = false;
             for action in actions {
                 match action {
@@ -79,16 +90,19 @@ impl Keeping {
                         let proposal = propose(self.proposer.clone(), (command, evidence));
                         proposing.get_or_insert_with(|| proposal.boxed());
                     }
-                    KeeperAction::Save(note) => {
-                        if let Err(error) = self.log.save_note(&note).await {
-                            return error!(%error, "cannot save the note of the third vote");
+                    KeeperAction::Seize(proposal) => {
+                        let Proposer { raft, me, .. } = &self.proposer;
+                        while !lead_alone(raft, &self.log, *me, proposal.clone()).await? {
+                            sleep(SEIZE_AGAIN).await;
                         }
+                    }
+                    KeeperAction::Save(note) => {
+                        self.log.save_note(&note).await?;
                         self.liveness.with_keeper(|keeper| keeper.on_saved(note));
                         has_saved = true;
                     }
                 }
             }
-            self.liveness.kept.send_replace(());
             self.lead(&state, &mut elected).await;
             if has_saved {
                 continue;
@@ -102,7 +116,7 @@ impl Keeping {
                     self.liveness.with_keeper(|keeper| keeper.on_tiebreaker(number, answer, clock::now()));
                 }
                 Some(()) = futures_util::future::OptionFuture::from(proposing.as_mut()) => proposing = None,
-                changed = applied.changed() => if changed.is_err() { return },
+                changed = applied.changed() => if changed.is_err() { return Ok(()) },
                 () = self.liveness.keeper_woken.notified(), if is_idle => {}
                 () = sleep(Duration::from_nanos(timing.look_ns())), if !is_idle => {}
             }

@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn the_stored_note_of_the_third_vote_opens() {
         let stored = [
-            2, 1, 9, 2, 1, 3, 7, 1, 1, 2, 10, 1, 1, 2, 4, 8, 1, 2, b'd', b'b',
+            2, 1, 9, 2, 1, 3, 7, 1, 1, 2, 10, 1, 1, 2, 4, 8, 1, 2, b'd', b'b', 0,
         ];
         let note: crate::liveness::VoteNote = decode(&stored).unwrap();
         assert_eq!((note.lineage.seizures, note.lineage.by), (1, 2));

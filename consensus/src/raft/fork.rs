@@ -54,15 +54,16 @@ pub(crate) async fn lead_alone(
     Ok(matches!(answer, AppendEntriesResponse::Success))
 }
 
-/// Reads the note at a start. If this server has to yield, gives up its log first.
+/// Reads the note at a start. If this server has to yield and the other one has answered, gives up its log first.
 pub(crate) async fn open_note(
     log: &RaftLog,
     snapshots: &SnapshotStore,
     me: ServerId,
     run: Incarnation,
+    is_answered: bool,
 ) -> io::Result<VoteNote> {
     let before = log.note()?;
-    let Some(lineage) = before.yields_to else {
+    let Some(lineage) = before.yields_to.filter(|_| is_answered) else {
         return Ok(before);
     };
     let mut rejoin = replay(log, snapshots)?.rejoin_of(me, run);

@@ -293,6 +293,7 @@ mod tests {
             members: [1, 2, 3, 4].into(),
             voters: sets.iter().copied().flatten().copied().collect(),
             is_joint: sets.len() > 1,
+            is_committed: true,
             sets: sets
                 .iter()
                 .map(|set| set.iter().copied().collect())

@@ -65,14 +65,17 @@ impl LogMarks {
         self.end() != LogPosition::default()
     }
 
-    /// No later entry changes the tie-breaker.
+    /// No later entry changes or ends the tie-breaker.
     pub(crate) fn change_index(&self) -> u64 {
         self.change_index.load(Ordering::SeqCst)
     }
 
     fn note_entry(&self, entry: &Entry) {
         if let EntryPayload::Normal(record) = &entry.payload
-            && matches!(record.0.command, Command::SetTiebreaker(_))
+            && matches!(
+                record.0.command,
+                Command::SetTiebreaker(_) | Command::AddMember(_)
+            )
         {
             self.change_index
                 .fetch_max(entry.log_id.index, Ordering::SeqCst);

@@ -26,6 +26,8 @@ enum MembershipChange {
     AddLearner(u64),
     SetVoters(BTreeSet<u64>),
     Forget(BTreeSet<u64>),
+    /// openraft writes the second step of a change only for a caller that still waits.
+    LeaveJoint,
 }
 
 /// Raft's configuration, as its leader sees it.
@@ -34,6 +36,8 @@ pub(crate) struct RaftMembership {
     pub(crate) voters: BTreeSet<u64>,
     /// A change is under way: no other may start.
     pub(crate) is_joint: bool,
+    /// The newest configuration is committed.
+    pub(super) is_committed: bool,
     /// The sets of which each needs a majority: two while the voters are being changed.
     pub(super) sets: Vec<BTreeSet<u64>>,
     /// Members that hold nearly the whole log.
@@ -66,6 +70,9 @@ impl WantedMembership {
 /// The next step from `configured` to `wanted`; the order keeps every configuration in between safe.
 fn next_change(wanted: &WantedMembership, configured: &RaftMembership) -> Option<MembershipChange> {
     let WantedMembership { members, voters } = wanted;
+    if configured.is_joint && configured.is_committed {
+        return Some(MembershipChange::LeaveJoint);
+    }
     if configured.is_joint || voters.is_empty() {
         return None;
     }
@@ -98,11 +105,12 @@ pub(crate) fn configured(metrics: &RaftMetrics<TypeConfig>) -> RaftMembership {
             .map(|(id, _)| *id)
             .collect()
     };
+    let is_committed = metrics.committed_membership_config.log_id() == stored.log_id();
     RaftMembership {
         members,
         voters: stored.voter_ids().collect(),
-        is_joint: stored.get_joint_config().len() > 1
-            || metrics.committed_membership_config.log_id() != stored.log_id(),
+        is_joint: stored.get_joint_config().len() > 1 || !is_committed,
+        is_committed,
         sets: stored.get_joint_config().clone(),
         caught_up: holding(PROMOTION_LAG_MAX),
         complete: holding(0),
@@ -145,6 +153,10 @@ async fn perform(raft: &Raft, change: MembershipChange) -> Result<(), ChangeErro
         MembershipChange::AddLearner(id) => raft.add_learner(id, EmptyNode::new(), false).await?,
         // Replaced voters stay learners until the state forgets them.
         MembershipChange::SetVoters(voters) => raft.change_membership(voters, true).await?,
+        MembershipChange::LeaveJoint => {
+            raft.change_membership(ChangeMembers::AddVoterIds(BTreeSet::new()), true)
+                .await?
+        }
         MembershipChange::Forget(ids) => {
             raft.change_membership(ChangeMembers::RemoveNodes(ids), true)
                 .await?
@@ -166,6 +178,7 @@ mod tests {
             members: ids(members),
             voters: ids(voters),
             is_joint: false,
+            is_committed: true,
             sets: vec![ids(voters)],
             caught_up: ids(caught_up),
             complete: ids(caught_up),
@@ -217,9 +230,18 @@ mod tests {
     fn nothing_changes_during_a_change_or_before_there_is_a_cluster() {
         let joint = RaftMembership {
             is_joint: true,
+            is_committed: false,
             ..configured(&[1], &[1], &[1])
         };
         assert_eq!(change(&[1, 2], &[1], &joint), None);
+        let abandoned = RaftMembership {
+            is_committed: true,
+            ..joint
+        };
+        assert_eq!(
+            change(&[1, 2], &[1], &abandoned),
+            Some(MembershipChange::LeaveJoint)
+        );
         assert_eq!(change(&[], &[], &configured(&[1], &[1], &[1])), None);
     }
 }

@@ -16,7 +16,7 @@ use openraft::raft::{
 use openraft::{EmptyNode, OptionalSend};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
@@ -255,10 +255,20 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         if self.peer == THIRD_VOTER {
-            let agreed = self.ask_third(vote, snapshot.meta.last_log_id).await;
-            return agreed
-                .map(|()| SnapshotResponse::new(vote))
-                .map_err(streaming_error);
+            // Wait here for as long as it takes, because each new attempt would read the snapshot again.
+            let agreed = async {
+                while self
+                    .ask_third(vote, snapshot.meta.last_log_id)
+                    .await
+                    .is_err()
+                {
+                    sleep(THIRD_VOTER_BACKOFF).await;
+                }
+            };
+            return tokio::select! {
+                closed = cancel => Err(StreamingError::Closed(closed)),
+                () = agreed => Ok(SnapshotResponse::new(vote)),
+            };
         }
         let message = SnapshotMessage {
             vote,

@@ -21,6 +21,7 @@ use super::machine::Applied;
 use super::recent::{Recent, RememberedProposal};
 use super::types::{Outcome, Raft, Record};
 use crate::heard::Heard;
+use crate::liveness_shell::Liveness;
 use crate::proto::proposals_client::ProposalsClient;
 use crate::proto::proposals_server;
 use crate::proto::{ProposeReply, ProposeRequest, ReadIndexReply, ReadIndexRequest};
@@ -146,6 +147,7 @@ pub(crate) struct Proposer {
     pub(crate) applied: watch::Receiver<Applied>,
     pub(crate) heard: Arc<Heard>,
     pub(crate) recent: Recent,
+    pub(crate) liveness: Arc<Liveness>,
 }
 
 /// The reason to stop waiting for an answer.
@@ -377,6 +379,7 @@ impl Proposer {
             asked_since: asked.since,
             origin: asked.origin.map_or(0, |origin| origin.0),
             repeated: asked.is_repeated,
+            stance: Some(self.liveness.stance()),
         };
         let mut client = ProposalsClient::new(channel);
         let answer = tokio::select! {
@@ -555,6 +558,13 @@ impl proposals_server::Proposals for ProposalService {
             Err(status) => return Err(status),
         }
         let request = request.into_inner();
+        if !self
+            .proposer
+            .liveness
+            .on_call(ServerId(request.from), request.stance)?
+        {
+            return answer(&Attempt::NotLeader);
+        }
         let proposal: Proposal = decode(&request.proposal)
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
         let deadline = Self::deadline(request.deadline_ms);

@@ -71,6 +71,8 @@ pub struct ThirdVote {
     pub records_returned: u64,
     /// The server that last took over by hand. It is the only voter of a pair without a tie-breaker.
     pub seized_by: Option<ServerId>,
+    /// The wall clock of that takeover, which tells it from others.
+    pub seized_at_unix_ms: u64,
     /// For each server that gave up its log, the run that did so last.
     pub rejoined: BTreeMap<ServerId, Incarnation>,
 }
@@ -103,6 +105,13 @@ impl ClusterState {
             epoch: epochs.fold(self.epoch_floor, Ord::max),
             without_own_writes: shared.map(|record| record.name.clone()).collect(),
         }
+    }
+
+    /// True when the last takeover by hand is that of `server` at this time.
+    #[must_use]
+    pub fn is_seized(&self, server: ServerId, at_unix_ms: u64) -> bool {
+        let vote = &self.third_vote;
+        (vote.seized_by, vote.seized_at_unix_ms) == (Some(server), at_unix_ms)
     }
 
     /// True while replaced voters have their say, and the third voter is one of them.

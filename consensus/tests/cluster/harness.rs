@@ -416,6 +416,7 @@ impl Cluster {
             known,
             lease_ms,
             remembered,
+            is_answered: true,
             is_admitted: !self.asks_first,
         };
         let consensus = start_when_closed(options).await?;
@@ -470,10 +471,11 @@ impl Cluster {
         });
         let consensus = node.on().clone();
         // Do not wait here, because the first member that starts has no leader yet. Tests wait for the effects that they need.
-        spawn(async move {
+        let announcing = spawn(async move {
             consensus.rejoined().await;
-            consensus.propose(proposal(started), PATIENCE).await
+            drop(consensus.propose(proposal(started), PATIENCE).await);
         });
+        self.nodes.get_mut(&id).unwrap().listeners.push(announcing);
     }
 
     /// The end of the member's log as the others remember it, as the node asks them.
@@ -512,6 +514,7 @@ impl Cluster {
             known: BTreeMap::new(),
             lease_ms: self.lease_ms,
             remembered: self.remembered(id),
+            is_answered: true,
             is_admitted: true,
         };
         start_when_closed(options).await

@@ -85,9 +85,12 @@ async fn seize(cluster: &Cluster, server: u64) -> Result<(), SeizeError> {
 async fn rejoins(cluster: &mut Cluster, module: &ModuleName, loser: u64) -> bool {
     let yielded = cluster.node(loser).on().yielded();
     timeout(PATIENCE, yielded).await.unwrap();
+    cluster.node(loser).on().noted().await;
     let own_epoch = cluster.node(loser).state().modules[module].epoch;
     cluster.power_off(loser).await;
     cluster.power_back(loser).await;
+    let rejoined = cluster.node(loser).on().rejoined();
+    timeout(PATIENCE, rejoined).await.unwrap();
     eventually("both have one state, in which both are up", || {
         let state = cluster.node(loser).state();
         state == cluster.node(3 - loser).state() && state.members.values().all(|m| !m.is_down)

@@ -124,7 +124,6 @@ impl Daemon {
                     "it is settled whose log stays, because one server has gone on alone"
                 }
                 Ok(None) => {
-                    consensus.allow_third_vote();
                     if std::mem::take(&mut agents_wait) {
                         tokio::spawn(Arc::clone(&self).run_agents(Arc::clone(&member)));
                     }
@@ -187,6 +186,7 @@ impl Daemon {
         tracing::warn!(
             "the other server has gone on alone: this one ends its modules, gives up what it decided meanwhile, and comes back as secondary"
         );
+        member.consensus.noted().await;
         let was_stopping = self.stopping.send_replace(true);
         self.must_restart.store(!was_stopping, Ordering::SeqCst);
     }
@@ -258,10 +258,15 @@ impl Parting {
     }
 }
 
-/// Shows the answers to consensus. False when this server must yield, or when an answer came too late to decide that.
+/// Shows the answers to consensus, and then lets it take the third vote. False when this server must yield, or when an answer came too late to decide that.
 fn follows_one_log(member: &Member, recalled: &Recalled) -> bool {
     let mut stances = recalled.stances.iter();
-    stances.all(|(other, stance)| member.consensus.meet(*other, stance, recalled.asked_at))
+    let consensus = &member.consensus;
+    let is_one = stances.all(|(other, stance)| consensus.meet(*other, stance, recalled.asked_at));
+    if is_one {
+        consensus.allow_third_vote();
+    }
+    is_one && !consensus.must_yield()
 }
 
 /// True when Raft's newest configuration has no other voter, although the applied state has: after a takeover by hand.

@@ -181,3 +181,16 @@ fn the_stored_history_is_read_and_continued() {
     );
     assert_eq!(reply.events, sample());
 }
+
+#[test]
+fn after_a_fork_the_history_goes_on_from_the_last_shared_event() {
+    let (directory, history) = three_changes();
+    let written = |times: &[u64]| {
+        let time_of = |id: u64| times.get(id as usize - 1).copied();
+        history.written(directory.path(), "a", time_of).unwrap()
+    };
+    assert_eq!(written(&[0, 0, 0, 7]), 3);
+    assert_eq!(written(&[0, 7, 7, 7]), 1);
+    assert_eq!(written(&[0, 7]), 1);
+    assert_eq!(written(&[]), 3, "the state has forgotten all of them");
+}

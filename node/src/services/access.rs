@@ -38,6 +38,8 @@ struct Console {
     first_certificate: Mutex<KeptCertificate>,
     /// The documents as an earlier daemon last saw them.
     remembered: Documents,
+    /// This daemon began by giving up its log.
+    has_given_up_log: bool,
     /// Changes on one server take turns, so that they do not refuse each other.
     turn: tokio::sync::Mutex<()>,
 }
@@ -51,6 +53,9 @@ pub(super) fn with_console(daemon: &Arc<Daemon>, routes: Routes) -> LocalRoutes 
         links: Mutex::default(),
         first_certificate: Mutex::default(),
         remembered: setup::remembered(&daemon.paths),
+        has_given_up_log: daemon
+            .member()
+            .is_some_and(|member| member.consensus.is_rejoining()),
         turn: tokio::sync::Mutex::default(),
     });
     daemon.spawn_for_server(Arc::clone(&console).keep_remembered());

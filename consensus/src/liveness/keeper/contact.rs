@@ -9,6 +9,8 @@ pub(super) struct Contact {
     /// Silence counts from here at the earliest: the start of this daemon, or the end of a freeze.
     pub(super) since: BootTime,
     heard_at: BootTime,
+    /// When the newest heartbeat that it has answered was sent.
+    pub(super) answered: BootTime,
     pub(super) granted_at: Option<BootTime>,
     /// Its grants have come without a gap since then.
     granted_since: Option<BootTime>,

@@ -44,3 +44,49 @@ impl TakeRecord {
         (is_ahead && (self.run, self.nonce) != (own.run, own.nonce)).then_some(Barrier::Superseded)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STORED: &str = r#"{"server":1,"run":4,"nonce":77,"lineage":{"seizures":1,"at_unix_ms":9,"by":2},"log":[3,20]}"#;
+
+    #[test]
+    fn a_run_passes_only_its_own_past_and_older_lineages() {
+        let own: TakeRecord = serde_json::from_str(STORED).unwrap();
+        assert_eq!(serde_json::to_string(&own).unwrap(), STORED);
+        let (server, run, lineage) = (ServerId(2), Incarnation(3), Lineage::default());
+        let end = LogPosition { term: 3, index: 25 };
+        for (record, expected) in [
+            (own, None),
+            (
+                TakeRecord {
+                    run,
+                    nonce: 1,
+                    ..own
+                },
+                None,
+            ),
+            (
+                TakeRecord {
+                    server,
+                    lineage,
+                    ..own
+                },
+                None,
+            ),
+            (TakeRecord { server, ..own }, Some(Barrier::HeldBy(server))),
+            (TakeRecord { nonce: 1, ..own }, Some(Barrier::Superseded)),
+            (
+                TakeRecord {
+                    run,
+                    log: (3, 26),
+                    ..own
+                },
+                Some(Barrier::Superseded),
+            ),
+        ] {
+            assert_eq!(record.barrier(&own, end), expected, "{record:?}");
+        }
+    }
+}

@@ -115,6 +115,7 @@ async fn lone_voter() -> (Consensus, TempDir) {
         known: BTreeMap::new(),
         lease_ms: 1500,
         remembered: LogPosition::default(),
+        is_answered: true,
         is_admitted: true,
     };
     let consensus = Consensus::start(options).await.unwrap();
@@ -155,6 +156,7 @@ fn passed_on(command: Command, origin: u64, since: u64) -> Request<ProposeReques
         asked_since: Some(since),
         origin,
         repeated: false,
+        stance: None,
     });
     request.extensions_mut().insert(Peer(ServerId(3)));
     request

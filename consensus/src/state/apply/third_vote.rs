@@ -138,6 +138,9 @@ impl ClusterState {
         if reason.is_empty() || reason.chars().count() > REASON_MAX {
             return Err(Rejection::SeizeReason);
         }
+        if self.is_seized(server, entry.at_unix_ms) {
+            return Ok(Accepted::Unchanged);
+        }
         let note = Note::new(
             "vote_seized",
             &[("server", &name), ("reason", reason)],
@@ -149,6 +152,7 @@ impl ClusterState {
         }
         self.former_voters.clear();
         self.third_vote.seized_by = Some(server);
+        self.third_vote.seized_at_unix_ms = entry.at_unix_ms;
         let holder = &mut self.third_vote.holder;
         holder.take_if(|holder| holder.server != server);
         self.conclude(entry, Some(seized));

@@ -65,6 +65,10 @@ impl Console {
         name: &str,
     ) -> Option<&'a Document> {
         let known = [self.remembered.get(name), state.documents.get(name)];
+        // The file is of a log that this server has given up, so its versions do not compare (R21).
+        if let Some(member) = self.daemon.member().filter(|_| self.has_given_up_log) {
+            return known[usize::from(!member.consensus.is_rejoining())];
+        }
         known
             .into_iter()
             .flatten()

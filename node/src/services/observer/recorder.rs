@@ -195,10 +195,18 @@ impl Recorder {
         let state = self
             .daemon
             .member()
+            .filter(|member| !member.consensus.is_rejoining())
             .map(|member| member.state())
             .unwrap_or_default();
         let cluster = self.cluster();
-        let written = history.last_event(&cluster);
+        let time_of = |id| {
+            let at = state.events.binary_search_by_key(&id, |event| event.id.0);
+            at.ok().map(|at| state.events[at].at_unix_ms)
+        };
+        let written = match state.third_vote.rejoined.is_empty() {
+            true => history.last_event(&cluster),
+            false => history.written(&self.daemon.paths.history(), &cluster, time_of)?,
+        };
         for event in state.events.iter().filter(|event| event.id.0 > written) {
             self.append_logins(history, &cluster, event.at_unix_ms)?;
             history.append(&cluster, facts::event(event))?;
