@@ -2,7 +2,7 @@
 
 /// Messages of `sidekick.admin.v1` that the REST API answers with.
 const ADMIN_ANSWERS: &str = "ConfigurationVersion DivergedFile DivergedServer DivergedSet ExplainReply ExplainStep \
-    LogLine ReintegrationReply ResourceChange ResourceReply";
+    LogLine ReintegrationReply ResourceChange ResourceReply TiebreakerServer TiebreakerView";
 /// The same of `sidekick.console.v1`.
 const CONSOLE_ANSWERS: &str = "Beat Bucket Gone Headline Hearing HistoryReply MemberView MirrorFigures ModuleServer ModuleView Overview \
     QuietTime";

@@ -96,6 +96,7 @@ pub const RIGHTS: &[Right] = &[
     always("Observer/History", READER),
     always("Module/Explain", READER),
     always("Module/State", READER),
+    always("Cluster/TiebreakerState", READER),
     always("Observer/Log", ITS_READER),
     always("Module/Configuration", ITS_READER),
     always("Module/Diverged", ITS_READER),
@@ -118,6 +119,10 @@ pub const RIGHTS: &[Right] = &[
     change("Cluster/CreateToken", ADMINISTRATOR),
     change("Cluster/Set", ADMINISTRATOR),
     change("Cluster/Remove", ADMINISTRATOR),
+    change("Cluster/SetTiebreaker", ADMINISTRATOR),
+    change("Cluster/UnsetTiebreaker", ADMINISTRATOR),
+    change("Cluster/TestTiebreaker", ADMINISTRATOR),
+    change("Cluster/Seize", ADMINISTRATOR),
     change("Access/Edit", ADMINISTRATOR),
 ];
 

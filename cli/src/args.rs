@@ -7,6 +7,7 @@ pub(crate) mod errd;
 pub(crate) mod farm;
 pub(crate) mod import;
 pub(crate) mod module;
+pub(crate) mod tiebreaker;
 pub(crate) mod values;
 
 use clap::{Parser, Subcommand};

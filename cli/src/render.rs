@@ -13,6 +13,7 @@ mod progress;
 pub(crate) mod status;
 mod table;
 pub(crate) mod template;
+pub(crate) mod tiebreaker;
 mod time;
 pub(crate) mod verification;
 pub(crate) mod watching;

@@ -12,4 +12,5 @@ pub(crate) mod module;
 mod new;
 mod state;
 pub(crate) mod status;
+mod tiebreaker;
 mod watching;

@@ -192,6 +192,7 @@ fn apply(overview: &mut Overview, change: Change) {
             overview.age_ms = beat.age_ms;
             overview.has_majority = beat.has_majority;
             overview.headline = beat.headline;
+            overview.tiebreaker = beat.tiebreaker;
         }
     }
 }

@@ -58,9 +58,22 @@ pub struct Member {
     pub survey: watch::Sender<Arc<ServerSurvey>>,
     /// Counts the requests for a new survey.
     pub surveys_asked: watch::Sender<u64>,
+    /// What it has found of the tie-breaker.
+    pub tiebreaker_check: parking_lot::Mutex<TiebreakerCheck>,
     fresh: watch::Sender<bool>,
     out: watch::Sender<bool>,
     sessions: AtomicU64,
+}
+
+/// The last check of the tie-breaker from this server.
+#[derive(Clone, Default)]
+pub struct TiebreakerCheck {
+    /// Those that were checked.
+    pub settings: String,
+    /// Why they cannot be used.
+    pub failure: Option<String>,
+    /// Since when this server could not take the third vote.
+    pub unready_since_unix_ms: Option<u64>,
 }
 
 /// Why the mirror stream to a server could not be opened.
@@ -108,6 +121,7 @@ impl Member {
             reported: OnDemand::default(),
             survey: watch::Sender::default(),
             surveys_asked: watch::Sender::default(),
+            tiebreaker_check: parking_lot::Mutex::default(),
             fresh: watch::Sender::new(false),
             out: watch::Sender::new(false),
             sessions: AtomicU64::new(incarnation.0 << 32),

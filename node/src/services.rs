@@ -48,6 +48,7 @@ mod stopping;
 #[cfg(test)]
 pub(crate) mod story;
 mod switching;
+mod tiebreaker;
 mod verifying;
 mod waiting;
 mod watched;

@@ -1,6 +1,7 @@
 //! `skcli cluster ...`
 
 use super::import::Import;
+use super::tiebreaker::{Takeover, TiebreakerVerb};
 use super::values::{member_name, module_name, seconds};
 use clap::{Args, Subcommand, ValueEnum};
 
@@ -22,6 +23,11 @@ pub(crate) enum ClusterVerb {
     Renew(Renew),
     /// Give a member another name or other addresses; it listens at the former ones until it starts again
     Set(Set),
+    /// What decides which server of a pair goes on when they miss each other
+    #[command(subcommand)]
+    Tiebreaker(TiebreakerVerb),
+    /// The other server is switched off: go on with this one alone; refused while the other is heard
+    Takeover(Takeover),
     /// Members, who leads, who hears whom
     State,
     /// What each server carries, what it would carry after the loss of another one, and what would not suffice

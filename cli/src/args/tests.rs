@@ -90,7 +90,7 @@ fn unknown_word(line: &str, at: usize) -> Option<String> {
     let command = command.split("    ").next().unwrap_or_default();
     let mut words = command.split_whitespace();
     let mut verb = Args::command();
-    for is_group in [true, false] {
+    for is_group in [true, false, false] {
         let word = words.next().unwrap_or_default();
         if let Some(found) = verb.find_subcommand(word) {
             verb = found.clone();

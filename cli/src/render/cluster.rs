@@ -1,6 +1,7 @@
 //! Replies about the cluster, for people.
 
 use super::table::table;
+use super::tiebreaker::{CHOICES, brief};
 use super::time::{age, duration, moment, old};
 use api::v1::{
     ClusterStateReply, CreateTokenReply, EventReply, InitReply, InitRequest, JoinReply,
@@ -51,6 +52,9 @@ pub(crate) fn join(request: &JoinRequest, reply: &JoinReply) -> String {
     for notice in &reply.notices {
         text.push_str(&format!("! {notice}\n"));
     }
+    if reply.lacks_tiebreaker {
+        text.push_str(CHOICES);
+    }
     text + "next: skcli cluster state\n"
 }
 
@@ -75,13 +79,14 @@ pub(crate) fn state(reply: &ClusterStateReply) -> String {
             .to_owned()
     };
     format!(
-        "cluster {}, as {} sees it ({})\nleader   {} (term {}, entry {})\nmajority {quorum}\n\n{}",
+        "cluster {}, as {} sees it ({})\nleader   {} (term {}, entry {})\nmajority {quorum}\n{}\n{}",
         reply.cluster,
         name_of(reply, reply.answered_by),
         old(reply.applied_age_ms),
         name_of(reply, reply.leader),
         reply.term,
         reply.applied_index,
+        brief(reply.tiebreaker.as_ref()).unwrap_or_default(),
         members(reply)
     ) + &notices(reply)
 }

@@ -65,10 +65,14 @@ pub(crate) fn join(request: &JoinRequest, reply: &JoinReply) -> Value {
         "server": request.server,
         "server_id": reply.server_id,
         "notices": reply.notices,
+        "lacks_tiebreaker": reply.lacks_tiebreaker,
     })
 }
 
 pub(crate) fn cluster(reply: &ClusterStateReply) -> Value {
+    let tiebreaker = reply.tiebreaker.as_ref();
+    let tiebreaker =
+        tiebreaker.map(|it| json!({ "kind": it.kind, "name": it.name, "holder": it.holder }));
     json!({
         "cluster": reply.cluster,
         "answered_by": reply.answered_by,
@@ -80,6 +84,7 @@ pub(crate) fn cluster(reply: &ClusterStateReply) -> Value {
         "lease_remaining_ms": reply.lease_remaining_ms,
         "members": reply.members.iter().map(member).collect::<Vec<_>>(),
         "notices": reply.notices,
+        "tiebreaker": tiebreaker,
     })
 }
 

@@ -37,6 +37,7 @@ pub(crate) fn text(overview: &Overview) -> String {
             overview.modules.iter().map(module).collect(),
         ));
     }
+    parts.extend(super::tiebreaker::brief(overview.tiebreaker.as_ref()));
     parts.join("\n")
 }
 

@@ -36,6 +36,7 @@ fn cluster_reply() -> ClusterStateReply {
             member(2, "s2", false, 90),
             member(3, "w", true, u64::MAX),
         ],
+        tiebreaker: None,
         notices: Vec::new(),
     }
 }

@@ -38,6 +38,8 @@ pub(crate) async fn run(
         ClusterVerb::Remove(args) => remove(args, daemon, output).await,
         ClusterVerb::Renew(args) => renew(args, daemon, output).await,
         ClusterVerb::Set(args) => set(args, daemon, output).await,
+        ClusterVerb::Tiebreaker(verb) => super::tiebreaker::run(verb, daemon, output).await,
+        ClusterVerb::Takeover(args) => super::tiebreaker::takeover(args, daemon, output).await,
         ClusterVerb::State => state(daemon, output).await,
         ClusterVerb::Plan => plan(daemon, output).await,
         ClusterVerb::Check => super::status::check(daemon, output).await,
@@ -211,12 +213,12 @@ async fn events(args: &Events, daemon: &DaemonClient, output: &Output) -> Result
 }
 
 /// Prints the answer to a dry run.
-fn planned(plan: &[String], output: &Output) -> Result<u8, Failure> {
+pub(super) fn planned(plan: &[String], output: &Output) -> Result<u8, Failure> {
     output.answer(|| json::planned(plan), || text::planned(plan))
 }
 
 /// Prints the answer to a change.
-fn changed(reply: &ChangeReply, output: &Output) -> Result<u8, Failure> {
+pub(super) fn changed(reply: &ChangeReply, output: &Output) -> Result<u8, Failure> {
     output.answer(
         || json::changed(&reply.lines),
         || text::changed(&reply.lines),

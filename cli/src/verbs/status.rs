@@ -75,6 +75,7 @@ fn apply(overview: &mut Overview, change: Change) {
         Change::Beat(beat) => {
             (overview.at_unix_ms, overview.age_ms) = (beat.at_unix_ms, beat.age_ms);
             (overview.has_majority, overview.headline) = (beat.has_majority, beat.headline);
+            overview.tiebreaker = beat.tiebreaker;
         }
     }
 }

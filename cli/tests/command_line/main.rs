@@ -9,6 +9,7 @@ mod import;
 mod module;
 mod packages;
 mod safekit;
+mod tiebreaker;
 mod watching;
 
 use serde_json::Value;

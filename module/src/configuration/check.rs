@@ -249,8 +249,11 @@ fn read_split_brain(element: &Element, reading: &mut Reading) -> Result<Checker,
     if hosts.is_empty() || hosts.len() > WITNESSES_MAX {
         return Err(value.wrong(WITNESSES));
     }
+    let mut addresses = value.text.split_whitespace();
+    let router = addresses.find(|host| host.parse::<std::net::IpAddr>().is_ok());
+    let router = router.unwrap_or("ADDRESS");
     let text = format!(
-        "<splitbrain> does not decide who leads: the majority of the cluster does, so splitbrain.uptodate is never down; {resource} says whether a host answers, and rules may use it"
+        "<splitbrain> does not decide who leads: the majority of the cluster does, so splitbrain.uptodate is never down; {resource} says whether a host answers, and rules may use it. To let a ping decide between two servers, as in SafeKit: skcli cluster tiebreaker set --router {router} --accept-split-brain"
     );
     reading.notice(element.at, text);
     Ok(checker(resource, when, Probe::SplitBrain { hosts }))

@@ -50,6 +50,7 @@ pub mod right;
 pub mod script_order;
 pub mod stop_last;
 pub mod sync_window;
+pub mod tiebreaker;
 pub mod troubles;
 pub mod voter_change;
 pub mod wait_rules;

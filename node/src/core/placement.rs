@@ -41,6 +41,18 @@ pub struct PlanModule {
     pub needs_majority: bool,
 }
 
+/// The third vote of a pair.
+#[derive(Clone, Debug, Default)]
+pub enum ThirdVote {
+    /// There is no tie-breaker.
+    #[default]
+    Missing,
+    /// The server that is left takes it.
+    Free,
+    /// It is lost with this server.
+    HeldBy(String),
+}
+
 /// The cluster at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
@@ -48,6 +60,8 @@ pub struct Placement {
     pub members: BTreeMap<String, PlanMember>,
     /// All modules.
     pub modules: Vec<PlanModule>,
+    /// It makes a majority with one server.
+    pub third_vote: ThirdVote,
 }
 
 impl Placement {
@@ -104,6 +118,11 @@ impl Placement {
     }
 
     fn has_majority(&self, lost: Option<&str>) -> bool {
+        match &self.third_vote {
+            ThirdVote::Missing => {}
+            ThirdVote::Free => return self.living(lost).next().is_some(),
+            ThirdVote::HeldBy(holder) => return self.living(lost).any(|(name, _)| name == holder),
+        }
         let voters = self
             .members
             .values()

@@ -1,6 +1,6 @@
 //! Turns the cluster state and the reports of the members into troubles, signs and the headline (`docs/troubles.md`).
 //!
-//! `modules`, `members` and `readiness` find what is wrong at this moment. [`Troubles`] adds for how long it has been so.
+//! `modules`, `members`, `tiebreaker` and `readiness` find what is wrong at this moment. [`Troubles`] adds for how long it has been so.
 
 mod headline;
 mod members;
@@ -10,6 +10,7 @@ mod sentences;
 mod sight;
 #[cfg(test)]
 mod tests;
+mod tiebreaker;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -182,6 +183,7 @@ impl Troubles {
         for record in sight.state.outlines() {
             modules::judge(sight, &record, &mut found);
         }
+        tiebreaker::judge(sight, &mut found);
         if sight.has_majority {
             readiness::judge(sight, self.is_check, &mut found);
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use consensus::state::ServerId;
+use consensus::state::{ServerId, THIRD_VOTER};
 
 /// An open change, as one member knows it.
 pub struct OpenChange<'a> {
@@ -89,7 +89,11 @@ fn lacking(change: &OpenChange<'_>, set: &BTreeSet<ServerId>) -> Option<Lacking>
         .checked_sub(heard)
         .filter(|more| *more > 0)?;
     let (mut silent, mut left) = (Vec::new(), Vec::new());
-    for voter in set.difference(&change.heard) {
+    // The third vote is no daemon that somebody could start.
+    for voter in set
+        .difference(&change.heard)
+        .filter(|it| **it != THIRD_VOTER)
+    {
         match (change.name)(*voter) {
             Some(name) => silent.push(name),
             None => left.push(format!("server {voter}")),
@@ -106,7 +110,7 @@ impl Lacking {
         match silent.len() {
             // No member answers one that was removed for good, whatever state it still has.
             count if count < *more => format!(
-                "{} left and does not come back, so this set decides nothing any more and only a new cluster helps (the replicated files stay): type `skcli cluster leave --alone` on every member, then `skcli cluster init` where the newest copy is",
+                "{} left and does not come back, so this set decides nothing any more. On the last server of a pair type `skcli cluster takeover --reason TEXT`. Otherwise only a new cluster helps (the replicated files stay): type `skcli cluster leave --alone` on every member, then `skcli cluster init` where the newest copy is",
                 left.join(", ")
             ),
             1 => format!("start sknode on {names}"),
@@ -191,6 +195,8 @@ mod tests {
         // Each set needs its own.
         let each = advice(&[&[1, 2, 3], &[1, 4, 5]], &[1]);
         assert_eq!(each, "start sknode on s2, and start sknode on 1 of s4, s5");
+        let pair = advice(&[&[1], &[1, 2, THIRD_VOTER.0]], &[1]);
+        assert_eq!(pair, "start sknode on s2");
         // Advice that both sets need appears once.
         let same = advice(&[&[1, 2, 3], &[1, 2]], &[1]);
         assert_eq!(same, "start sknode on s2");

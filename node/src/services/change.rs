@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use consensus::state::{
     AckMode, ClusterState, Command, MemberKind, MirrorRecord, ModuleName, Proposal, Rejection,
-    ServerId, StepDownReason, Wanted,
+    ServerId, StepDownReason, THIRD_VOTER, Wanted,
 };
 use consensus::{Applied, ProposeError};
 
@@ -349,8 +349,10 @@ fn risk_of(command: &Command, name: impl Fn(ServerId) -> String) -> Option<Strin
 /// The risks of the change from `before` to `after`, as sentences.
 fn risks(before: &ClusterState, after: &ClusterState) -> Vec<String> {
     let mut risks = Vec::new();
-    let (voters, fewer) = (before.voters(), after.voters());
-    if !fewer.is_superset(&voters) {
+    let (mut voters, fewer) = (before.voters(), after.voters());
+    // A third member takes the place of the third vote, and with that vote one server decides.
+    voters.remove(&THIRD_VOTER);
+    if !fewer.is_superset(&voters) && !fewer.contains(&THIRD_VOTER) {
         let majority = fewer.len() / 2 + 1;
         risks.push(format!(
             "{} voters are left; the cluster can decide only while {majority} of them are connected",
@@ -361,7 +363,7 @@ fn risks(before: &ClusterState, after: &ClusterState) -> Vec<String> {
         stopped_by_voter(after).filter(|now| Some(now) != stopped_by_voter(before).as_ref());
     risks.extend(single.map(|(voter, modules)| {
         format!(
-            "{voter} is the only voter, so its loss stops {modules} on the other server too, until a witness joins"
+            "{voter} is the only voter, so its loss stops {modules} on the other server too, until the pair has a tie-breaker or a witness"
         )
     }));
     risks.extend(farm_risks(before, after));

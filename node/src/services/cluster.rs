@@ -11,10 +11,14 @@ use api::v1::{
     ChangeReply, ClusterPlanReply, ClusterPlanRequest, ClusterStateReply, ClusterStateRequest,
     CreateTokenReply, CreateTokenRequest, EventReply, EventsRequest, InitReply, InitRequest,
     JoinReply, JoinRequest, LanReply, LeaveRequest, MemberReply, RemoveRequest,
-    RenewCertificateRequest, SetMemberRequest,
+    RenewCertificateRequest, SeizeRequest, SetMemberRequest, SetTiebreakerRequest,
+    TestTiebreakerReply, TestTiebreakerRequest, TiebreakerStateRequest, TiebreakerView,
+    UnsetTiebreakerRequest,
 };
 use consensus::Applied;
-use consensus::state::{ClusterState, Command, Event, EventId, MemberKind, ModuleName, ServerId};
+use consensus::state::{
+    ClusterState, Command, Event, EventId, MemberKind, ModuleName, ServerId, THIRD_VOTER,
+};
 use futures_util::Stream;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
@@ -23,7 +27,9 @@ use super::arguments::{millis, parse};
 use super::change::VerbChange;
 use super::lookup::require_member;
 use super::refusal::{Refusal, chain};
+use super::tiebreaker::{self, seizing, setting};
 use super::{joining, members, planning};
+use crate::core::tiebreaker::{TAKE_OVER, on_record, partner};
 use crate::core::voter_change::{OpenChange, advice, not_voting_yet};
 use crate::daemon::Daemon;
 use crate::daemon::renumbering::lost_addresses;
@@ -160,6 +166,47 @@ impl Cluster for ClusterService {
         ))
     }
 
+    async fn set_tiebreaker(
+        &self,
+        request: Request<SetTiebreakerRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        Ok(Response::new(
+            setting::set(&self.daemon, request.into_inner()).await?,
+        ))
+    }
+
+    async fn unset_tiebreaker(
+        &self,
+        request: Request<UnsetTiebreakerRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        Ok(Response::new(
+            setting::unset(&self.daemon, request.into_inner()).await?,
+        ))
+    }
+
+    async fn tiebreaker_state(
+        &self,
+        _: Request<TiebreakerStateRequest>,
+    ) -> Result<Response<TiebreakerView>, Status> {
+        Ok(Response::new(tiebreaker::state(&self.daemon).await?))
+    }
+
+    async fn test_tiebreaker(
+        &self,
+        request: Request<TestTiebreakerRequest>,
+    ) -> Result<Response<TestTiebreakerReply>, Status> {
+        let dry_run = request.get_ref().dry_run;
+        Ok(Response::new(
+            tiebreaker::test(&self.daemon, dry_run).await?,
+        ))
+    }
+
+    async fn seize(&self, request: Request<SeizeRequest>) -> Result<Response<ChangeReply>, Status> {
+        Ok(Response::new(
+            seizing::seize(&self.daemon, request.into_inner()).await?,
+        ))
+    }
+
     type EventsStream = Pin<Box<dyn Stream<Item = Result<EventReply, Status>> + Send>>;
 
     async fn events(
@@ -218,6 +265,7 @@ fn cluster_state(member: &Member) -> ClusterStateReply {
         lease_remaining_ms: lease_left.map_or(0, millis),
         members: members.collect(),
         notices: notices(member, &status, lease_left.is_some()),
+        tiebreaker: Some(on_record(&status.state)),
     }
 }
 
@@ -239,19 +287,30 @@ fn notices(member: &Member, status: &consensus::Status, has_quorum: bool) -> Vec
     let voters = state.voters();
     let voting = &status.voters;
     notices.extend(not_voting_yet(&voters, voting, &|id| state.name_of(id)));
-    if !has_quorum {
-        notices.extend(lost_voter(state, member.id()));
+    // With a switch a server keeps its lease although it misses the other one.
+    if !has_quorum || member.consensus.check_seize().is_ok() {
+        let obstacle = member.consensus.third_vote().obstacle;
+        notices.extend(lost_partner(state, member.id(), obstacle));
     }
     notices
 }
 
-/// The advice of `me` when it does not hear the only voter of its pair.
-fn lost_voter(state: &ClusterState, me: ServerId) -> Option<String> {
+/// The advice of `me` when it has no majority in its pair. `obstacle` says why it has not taken the third vote.
+fn lost_partner(state: &ClusterState, me: ServerId, obstacle: Option<String>) -> Option<String> {
+    let other = &partner(state, me)?.name;
+    let way_out =
+        format!("bring it back; if it is switched off or lost for good, type `{TAKE_OVER}` here");
     let voters = state.voters();
-    let voter = voters.first().filter(|_| voters.len() == 1)?;
-    (*voter != me).then(|| format!(
-        "{} is the only voter of this pair and is not heard: nothing can be decided without it; bring it back; if it is lost for good, type `skcli cluster leave --alone` here (the replicated files stay), then `skcli cluster init`, let another server join, install the module and type `skcli module prim` here; a witness (`skcli cluster token --witness`) spares you this",
-        state.name_of(*voter)
+    if voters.contains(&THIRD_VOTER) {
+        let why = obstacle.map(|why| format!(": {why}")).unwrap_or_default();
+        return (state.vote_holder() != Some(me)).then(|| {
+            format!(
+                "{other} is not heard, and this server has not taken the third vote{why}; {way_out}"
+            )
+        });
+    }
+    (!voters.contains(&me)).then(|| format!(
+        "{other} is the only voter of this pair and is not heard: nothing can be decided without it; {way_out}; a tie-breaker or a witness spares you this (`skcli cluster tiebreaker state`)"
     ))
 }
 
@@ -267,10 +326,18 @@ fn open_change(member: &Member, status: &consensus::Status) -> Option<String> {
         .iter()
         .filter(|(_, age)| age.is_some_and(|age| age <= member.lease_length_max()))
         .map(|((server, _), _)| *server);
+    let third = member
+        .consensus
+        .third_vote()
+        .is_held_here
+        .then_some(THIRD_VOTER);
     advice(&OpenChange {
         electorates: electorates.into_iter().collect(),
-        heard: heard.chain([member.id()]).collect(),
-        name: &|server| state.members.get(&server).map(|each| each.name.to_string()),
+        heard: heard.chain([member.id()]).chain(third).collect(),
+        name: &|server| {
+            (server == THIRD_VOTER || state.members.contains_key(&server))
+                .then(|| state.name_of(server))
+        },
     })
 }
 
@@ -337,8 +404,7 @@ fn reply(event: &Event) -> EventReply {
 #[cfg(test)]
 mod tests {
     use consensus::LogPosition;
-    use consensus::state::Wanted;
-    use consensus::state::command::RemoveMember;
+    use consensus::state::{TiebreakerKind, Wanted};
     use futures_util::StreamExt as _;
 
     use super::super::story::{S1, S2, Story};
@@ -361,13 +427,24 @@ mod tests {
     /// Straight after `cluster init` the only voter reported that it does not hear itself, and advised to give the cluster up.
     #[test]
     fn regression_the_only_voter_does_not_miss_itself() {
-        let mut story = Story::mirrored();
-        story.apply(Command::RemoveMember(RemoveMember {
-            server: ServerId(3),
-        }));
-        let told = lost_voter(&story.state, S2).expect("the other one needs it");
+        let story = Story::pair();
+        let told = lost_partner(&story.state, S2, None).expect("the other one needs it");
         assert!(told.starts_with("s1 is the only voter"), "{told}");
-        assert_eq!(lost_voter(&story.state, S1), None);
+        assert!(told.contains(TAKE_OVER), "{told}");
+        assert_eq!(lost_partner(&story.state, S1, None), None);
+    }
+
+    #[test]
+    fn either_server_with_a_tiebreaker_says_why_it_waits() {
+        let story = Story::with_tiebreaker(TiebreakerKind::Store);
+        for me in [S1, S2] {
+            let told =
+                lost_partner(&story.state, me, Some("no answer".to_owned())).expect("advice");
+            assert!(
+                told.contains("third vote: no answer; bring it back"),
+                "{told}"
+            );
+        }
     }
 
     /// A follower missed an event that was applied while it began to follow.

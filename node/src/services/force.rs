@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::v1::{ChangeReply, ForceRequest, ModuleRequest};
 use consensus::ReadError;
 use consensus::state::{
-    ClusterState, Command, Epoch, MirrorRecord, REASON_MAX, Rejection, ServerId,
+    ClusterState, Command, Epoch, MirrorRecord, REASON_MAX, Rejection, ServerId, THIRD_VOTER,
 };
 
 use super::change::{NO_RISK, VerbChange};
@@ -14,6 +14,7 @@ use super::former_copies::{Objection, objection};
 use super::lookup::{CHANGE_DEADLINE, require_member, require_mirror, servers_named};
 use super::refusal::{Refusal, not_read};
 use super::waiting::{Until, WaitGoal, settled};
+use crate::core::tiebreaker::{TAKE_OVER, partner};
 use crate::daemon::Daemon;
 use crate::member::Member;
 
@@ -152,6 +153,7 @@ fn no_majority(member: &Arc<Member>, record: &MirrorRecord) -> Refusal {
     let voters: Vec<String> = state
         .voters()
         .iter()
+        .filter(|voter| **voter != THIRD_VOTER)
         .map(|voter| {
             let heard = status
                 .heard
@@ -172,6 +174,11 @@ fn no_majority(member: &Arc<Member>, record: &MirrorRecord) -> Refusal {
         record.name,
         voters.join(", ")
     );
-    Refusal::unavailable(WHAT, why)
-        .next("start sknode on the missing voters, then: skcli cluster state")
+    Refusal::unavailable(WHAT, why).next(match partner(&state, me) {
+        Some(other) => format!(
+            "start sknode on {}; if it is switched off: {TAKE_OVER}",
+            other.name
+        ),
+        None => "start sknode on the missing voters, then: skcli cluster state".to_owned(),
+    })
 }

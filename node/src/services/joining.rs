@@ -97,7 +97,7 @@ fn init_plan(
             "would be: this server listens at {}",
             request.addresses.join(", ")
         ),
-        "risk: until a second server and a witness have joined, nothing survives the loss of this one"
+        "risk: until a second server has joined and the pair has a tie-breaker or a witness, nothing survives the loss of this one"
             .to_owned(),
     ];
     lines.extend(doubts.iter().map(|doubt| format!("risk: {doubt}")));
@@ -130,6 +130,7 @@ pub(super) async fn join(
     let addresses = parse_addresses(WHAT, &request.addresses)?;
     let doubts = look_at(WHAT, &addresses)?;
     let author = author_or(&request.author, &server);
+    let is_addition = request.replaces.is_empty();
     let enrol = EnrolRequest {
         token: token.to_string(),
         server: server.to_string(),
@@ -170,7 +171,15 @@ pub(super) async fn join(
         cluster,
         plan: Vec::new(),
         notices: unheard.into_iter().collect(),
+        lacks_tiebreaker: is_addition
+            && is_second_server(&reply)
+            && member.state().tiebreaker().is_none(),
     })
+}
+
+fn is_second_server(reply: &EnrolReply) -> bool {
+    let members = reply.members.iter();
+    !reply.witness && members.filter(|each| each.id != reply.server_id).count() == 1
 }
 
 /// Chooses the name and the address that the caller has left open.

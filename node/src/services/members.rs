@@ -10,7 +10,7 @@ use api::v1::{
     SetMemberRequest,
 };
 use consensus::state::{
-    ClusterState, Command, MemberName, MirrorRecord, Proposal, ServerId, Wanted,
+    ClusterState, Command, MemberName, MirrorRecord, Proposal, ServerId, TiebreakerKind, Wanted,
 };
 
 use super::arguments::{address_of_member, parse};
@@ -129,6 +129,18 @@ pub(super) async fn set(
         "" => now.name.clone(),
         name => parse::<MemberName>(WHAT, "server name", name)?,
     };
+    if name != now.name
+        && state
+            .tiebreaker()
+            .is_some_and(|it| it.kind == TiebreakerKind::Switch)
+    {
+        let why = format!(
+            "the tie-breaker knows the switch of {} by that name",
+            now.name
+        );
+        let next = "skcli cluster tiebreaker unset    # and set it again after the change";
+        return Err(Refusal::not_now(WHAT, why).next(next));
+    }
     let addresses = match addresses.is_empty() {
         true => now.addresses.clone(),
         false => addresses,

@@ -32,6 +32,7 @@ use tonic::{Request, Response, Status};
 use super::log;
 use super::lookup::{member_named, require_member};
 use super::refusal::{Refusal, chain};
+use super::tiebreaker::health;
 use crate::daemon::Daemon;
 use crate::daemon_log;
 use crate::member::Member;
@@ -51,6 +52,7 @@ impl ObserverService {
     pub(super) fn server(daemon: Arc<Daemon>) -> ObserverServer<Self> {
         let recorder = Recorder::start(Arc::clone(&daemon));
         tokio::spawn(readiness::keep_surveyed(Arc::clone(&daemon)));
+        tokio::spawn(health::keep_checked(Arc::clone(&daemon)));
         ObserverServer::new(Self {
             daemon,
             picture: OnDemand::default(),
@@ -79,7 +81,10 @@ impl ObserverService {
     }
 }
 
-async fn dial(member: &Member, server: ServerId) -> Result<Channel, crate::listener::DialError> {
+pub(super) async fn dial(
+    member: &Member,
+    server: ServerId,
+) -> Result<Channel, crate::listener::DialError> {
     let addresses = member
         .state()
         .members

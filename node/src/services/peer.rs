@@ -6,16 +6,17 @@ use std::sync::Arc;
 
 use api::peer::v1::peer_server::{Peer, PeerServer};
 use api::peer::v1::{
-    CheckModuleReply, CheckModuleRequest, ControlRequest, EnrolReply, EnrolRequest,
-    FetchPackageReply, FetchPackageRequest, KnownMember, RecallReply, RecallRequest, RelayReply,
-    RelayRequest, RenewReply, RenewRequest, ReportRequest, UsageReply, UsageRequest,
+    AskTiebreakerRequest, CheckModuleReply, CheckModuleRequest, ControlRequest, EnrolReply,
+    EnrolRequest, FetchPackageReply, FetchPackageRequest, KnownMember, RaceReply, RaceRequest,
+    RecallReply, RecallRequest, RelayReply, RelayRequest, RenewReply, RenewRequest, ReportRequest,
+    TiebreakerReport, UsageReply, UsageRequest,
 };
 use api::v1::{
     ChangeReply, DiscardDivergedRequest, DivergedRequest, DivergedServer, ServerModuleReply,
 };
 use consensus::state::{
-    Accepted, Command, LANS_MAX, MemberKind, MemberName, NewMember, PackageHash, Rejection,
-    ServerId,
+    Accepted, ClusterState, Command, LANS_MAX, MemberKind, MemberName, NewMember, PackageHash,
+    Rejection, ServerId,
 };
 use tonic::{Request, Response, Status};
 
@@ -27,7 +28,9 @@ use super::lookup::{
     require_outline,
 };
 use super::refusal::{Refusal, chain, not_proposed};
+use super::tiebreaker::{health, race};
 use super::{configuring, control, preflight, reach};
+use crate::core::tiebreaker::partner;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::packages;
@@ -68,6 +71,23 @@ impl PeerService {
             self.require_member(origin).await?;
         }
         Ok(peer)
+    }
+
+    /// The settings of a tie-breaker make this daemon read files and run programs, which a witness must not be able to ask for.
+    async fn require_partner(&self, caller: PeerCaller) -> Result<(), Refusal> {
+        let peer = self.require_peer(caller).await?;
+        let is_partner =
+            |state: &ClusterState| partner(state, self.member.id()).is_some_and(|it| it.id == peer);
+        // A witness may have left a moment ago.
+        if is_partner(&self.member.state())
+            || is_partner(&*newest_state(&self.member, NOT_ANSWERED).await?)
+        {
+            return Ok(());
+        }
+        Err(Refusal::forbidden(
+            NOT_ANSWERED,
+            "only the two servers of a pair have a tie-breaker",
+        ))
     }
 
     /// Asks the majority before it refuses an unknown server, because that server may have joined a moment ago (R13).
@@ -461,6 +481,23 @@ impl Peer for PeerService {
             knows_farms: true,
             knows_documents: true,
         }))
+    }
+
+    async fn ask_tiebreaker(
+        &self,
+        request: Request<AskTiebreakerRequest>,
+    ) -> Result<Response<TiebreakerReport>, Status> {
+        self.require_partner(PeerCaller::of(&request)).await?;
+        Ok(Response::new(
+            health::answer(&self.member, request.get_ref()).await?,
+        ))
+    }
+
+    async fn race(&self, request: Request<RaceRequest>) -> Result<Response<RaceReply>, Status> {
+        self.require_partner(PeerCaller::of(&request)).await?;
+        Ok(Response::new(
+            race::answer(&self.member, request.get_ref()).await?,
+        ))
     }
 
     async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayReply>, Status> {

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use super::arguments::millis;
 use super::reach;
 use crate::agent::Report;
-use crate::core::placement::{Placement, PlanMember, PlanModule};
+use crate::core::placement::{Placement, PlanMember, PlanModule, ThirdVote};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
@@ -66,6 +66,11 @@ pub(super) async fn plan(
             .outlines()
             .map(|record| on_record(state, &record))
             .collect(),
+        third_vote: match (state.vote_holder(), state.tiebreaker()) {
+            (Some(holder), _) => ThirdVote::HeldBy(state.name_of(holder)),
+            (None, Some(_)) => ThirdVote::Free,
+            (None, None) => ThirdVote::Missing,
+        },
     };
     ClusterPlanReply {
         applied_age_ms: member.majority_age().map_or(u64::MAX, millis),

@@ -2,11 +2,11 @@
 
 use consensus::state::command::{
     AddMember, AddSecondary, ChangeMember, ClaimFirst, CreateToken, InitCluster, InstallModule,
-    SetWanted,
+    RemoveMember, SetTiebreaker, SetWanted,
 };
 use consensus::state::{
     AckMode, ClusterInfo, ClusterState, Command, Incarnation, MemberKind, MirrorRecord, NewMember,
-    PackageHash, Proposal, ServerId, Wanted,
+    PackageHash, Proposal, ServerId, Tiebreaker, TiebreakerKind, Wanted,
 };
 
 use super::change::follow;
@@ -72,6 +72,27 @@ impl Story {
             server: S2,
         });
         story.apply(add);
+        story
+    }
+
+    /// The same after the witness has left.
+    pub(crate) fn pair() -> Story {
+        let mut story = Story::mirrored();
+        let server = ServerId(3);
+        story.apply(Command::RemoveMember(RemoveMember { server }));
+        story.state.former_voters.clear();
+        story
+    }
+
+    pub(crate) fn with_tiebreaker(kind: TiebreakerKind) -> Story {
+        let mut story = Story::pair();
+        let tiebreaker = Some(Tiebreaker {
+            kind,
+            name: "the arbiter".to_owned(),
+            settings: "{}".to_owned(),
+        });
+        story.apply(Command::SetTiebreaker(SetTiebreaker { tiebreaker }));
+        story.state.former_voters.clear();
         story
     }
 

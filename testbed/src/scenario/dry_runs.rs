@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Groups of verbs.
-const GROUPS: [&str; 2] = ["cluster", "module"];
+const GROUPS: [&str; 3] = ["cluster", "cluster tiebreaker", "module"];
 /// The module that was never started.
 const IDLE: &str = "idle";
 /// The cluster is at rest within this time after a change.
@@ -204,6 +204,21 @@ fn cases(arena: &Arena, fresh: &Fresh) -> anyhow::Result<Vec<Case>> {
             &["single_voter:s1", "--reason", "a lab"],
             ToTheRefusal,
         ),
+        case("cluster tiebreaker set", "s1", &["/mnt/nas"], ToTheRefusal),
+        case("cluster tiebreaker test", "s1", &[], ToTheRefusal),
+        case("cluster tiebreaker unset", "s2", &[], ToAPlan),
+        case(
+            "cluster tiebreaker seize",
+            "s2",
+            &["--reason", "a lab"],
+            ToTheRefusal,
+        ),
+        case(
+            "cluster takeover",
+            "s1",
+            &["--reason", "a lab"],
+            ToTheRefusal,
+        ),
         case("cluster renew", "s2", &[], ToAPlan),
         case("cluster set", "s1", &["s2", "--name", "s9"], ToAPlan),
         case("cluster set", "s1", &["s2", "--name", "w"], ToTheRefusal),
@@ -276,13 +291,17 @@ fn cases(arena: &Arena, fresh: &Fresh) -> anyhow::Result<Vec<Case>> {
 /// Checks that the cases cover exactly the verbs that have `--dry-run`.
 fn verify_none_forgotten(skcli: &Skcli, cases: &[Case]) -> anyhow::Result<()> {
     let mut changing = BTreeSet::new();
+    let help = |verb: &str| skcli.run(&Vec::from_iter(verb.split(' ').chain(["--help"])));
     for group in GROUPS {
-        for verb in verbs_in(&skcli.run(&[group, "--help"])?) {
-            if skcli.run(&[group, &verb, "--help"])?.contains("--dry-run") {
-                changing.insert(format!("{group} {verb}"));
+        for verb in verbs_in(&help(group)?) {
+            let verb = format!("{group} {verb}");
+            if help(&verb)?.contains("--dry-run") {
+                changing.insert(verb);
             }
         }
     }
+    // It takes the option like its neighbours, but only reads.
+    changing.remove("cluster tiebreaker state");
     let tried: BTreeSet<String> = cases.iter().map(|case| case.verb.to_owned()).collect();
     ensure!(
         tried == changing,

@@ -6,7 +6,9 @@ use api::v1::{
     ChangeReply, ClusterPlanReply, ClusterPlanRequest, ClusterStateReply, ClusterStateRequest,
     CreateTokenReply, CreateTokenRequest, EventReply, EventsRequest, Forecast, InitReply,
     InitRequest, JoinReply, JoinRequest, LeaveRequest, MemberReply, Need, RemoveRequest,
-    RenewCertificateRequest, ServerForecast, SetMemberRequest,
+    RenewCertificateRequest, SeizeRequest, ServerForecast, SetMemberRequest, SetTiebreakerRequest,
+    TestTiebreakerReply, TestTiebreakerRequest, TiebreakerServer, TiebreakerStateRequest,
+    TiebreakerView, UnsetTiebreakerRequest,
 };
 use tonic::{Request, Response, Status};
 
@@ -49,6 +51,7 @@ impl Cluster for Calls {
             server_id: 2,
             cluster: "demo".into(),
             plan: vec![format!("join {} dry {}", request.address, request.dry_run)],
+            lacks_tiebreaker: request.server == "second",
             ..JoinReply::default()
         }))
     }
@@ -137,6 +140,58 @@ impl Cluster for Calls {
         }))
     }
 
+    async fn set_tiebreaker(
+        &self,
+        request: Request<SetTiebreakerRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        let it = request.into_inner();
+        let options = std::collections::BTreeMap::from_iter(it.switch_options);
+        said(format!(
+            "{}|{}|{}|{}|{}|{options:?}|{}|{} dry {} by {}",
+            it.store,
+            it.endpoint,
+            it.region,
+            it.secret_file,
+            it.switch_agent,
+            it.router,
+            it.accept_split_brain,
+            it.dry_run,
+            it.author
+        ))
+    }
+
+    async fn unset_tiebreaker(
+        &self,
+        request: Request<UnsetTiebreakerRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        said(format!("unset dry {}", request.into_inner().dry_run))
+    }
+
+    async fn tiebreaker_state(
+        &self,
+        _: Request<TiebreakerStateRequest>,
+    ) -> Result<Response<TiebreakerView>, Status> {
+        Ok(Response::new(failing_router()))
+    }
+
+    async fn test_tiebreaker(
+        &self,
+        request: Request<TestTiebreakerRequest>,
+    ) -> Result<Response<TestTiebreakerReply>, Status> {
+        Ok(Response::new(TestTiebreakerReply {
+            found: (!request.into_inner().dry_run).then(failing_router),
+            plan: vec!["ping".into()],
+        }))
+    }
+
+    async fn seize(&self, request: Request<SeizeRequest>) -> Result<Response<ChangeReply>, Status> {
+        let it = request.into_inner();
+        said(format!(
+            "seize {:?} dry {} by {}",
+            it.reason, it.dry_run, it.author
+        ))
+    }
+
     async fn events(
         &self,
         request: Request<EventsRequest>,
@@ -148,5 +203,20 @@ impl Cluster for Calls {
             ..EventReply::default()
         };
         Ok(stream((0..request.newest).map(event).collect()))
+    }
+}
+
+fn failing_router() -> TiebreakerView {
+    TiebreakerView {
+        kind: "router".into(),
+        name: "10.0.0.254".into(),
+        holder: Some("s1".into()),
+        is_ready: false,
+        servers: vec![TiebreakerServer {
+            server: "s2".into(),
+            detail: "no answer".into(),
+            ..TiebreakerServer::default()
+        }],
+        risk: Some("both serve".into()),
     }
 }

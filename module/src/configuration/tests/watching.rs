@@ -221,6 +221,9 @@ fn every_checker_has_its_defaults() {
             usize::from(is_told),
             "{element}: {notices:?}"
         );
+        for notice in notices.iter().map(ToString::to_string) {
+            assert!(notice.contains("--router 10.0.0.1 --accept"), "{notice}");
+        }
         let checker = &watching.checkers[0];
         assert_eq!(checker.resource.to_string(), resource);
         assert_eq!((checker.when, &checker.probe), (when, &probe), "{element}");

@@ -50,6 +50,7 @@ fn cluster() -> Placement {
             .map(|name| (name, member.clone()))
             .collect(),
         modules: vec![mirror("shop", "s1 s3"), mirror("mail", "s2 s3")],
+        third_vote: ThirdVote::Missing,
     }
 }
 
@@ -168,4 +169,19 @@ fn copies_that_must_grow_add_up_on_their_file_system() {
             Some(suffices)
         );
     }
+}
+
+#[test]
+fn a_pair_survives_each_server_that_does_not_hold_the_third_vote() {
+    let outages = |third_vote| {
+        let mut cluster = cluster();
+        cluster.members.remove("s2");
+        cluster.modules.truncate(1);
+        cluster.third_vote = third_vote;
+        let losses = cluster.plan().losses.into_iter();
+        losses.map(|loss| loss.outages.len()).collect::<Vec<_>>()
+    };
+    assert_eq!(outages(ThirdVote::Free), [0, 0]);
+    assert_eq!(outages(ThirdVote::HeldBy("s3".to_owned())), [0, 1]);
+    assert_eq!(outages(ThirdVote::Missing), [1, 1]);
 }

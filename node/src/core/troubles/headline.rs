@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use api::console::v1::{Headline, Sentence, Trouble};
-use consensus::state::{Outline, Wanted};
+use consensus::state::{Outline, THIRD_VOTER, Wanted};
 
 use super::readiness::listed;
 use super::sentences::PATTERNS;
@@ -86,7 +86,8 @@ fn without_majority(sight: &Sight<'_>, worst: &Trouble, found: &Findings) -> (Si
     let idle = listed(idle.map(|record| record.name.to_string()))
         .map(|names| sentence("not_running", &[("member", &sight.name), ("names", &names)]));
     let voters = sight.state.all_voters().into_iter();
-    let silent = voters.filter(|voter| *voter != sight.me && sight.live(*voter).is_none());
+    let silent = voters
+        .filter(|voter| ![sight.me, THIRD_VOTER].contains(voter) && sight.live(*voter).is_none());
     let remedy = listed(silent.map(|voter| sight.state.name_of(voter)))
         .map(|names| sentence("regain_majority", &[("names", &names)]));
     let sign = if idle.is_some() {
@@ -94,7 +95,11 @@ fn without_majority(sight: &Sight<'_>, worst: &Trouble, found: &Findings) -> (Si
     } else {
         Sign::Unknown
     };
-    let sentences = [worst.what.clone(), idle, remedy, more(found, 1)];
+    let mut troubles = found.troubles.iter().map(|each| &each.trouble);
+    let why = troubles.find(|each| each.kind == "take_failed");
+    let why = why.and_then(|each| each.what.clone());
+    let more = more(found, 1 + usize::from(why.is_some()));
+    let sentences = [worst.what.clone(), why, idle, remedy, more];
     (sign, sentences.into_iter().flatten().collect())
 }
 

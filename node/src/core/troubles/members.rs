@@ -6,6 +6,7 @@ use api::console::v1::Trouble;
 use api::peer::v1::{MemberReport, Room};
 use consensus::state::{Member, ServerId};
 
+use super::tiebreaker::step_by_hand;
 use super::{Finding, Findings, Sight, Sign, sentence};
 
 const NO_MAJORITY_DELAY_MS: u64 = 10_000;
@@ -26,7 +27,8 @@ pub(super) fn judge(sight: &Sight<'_>, found: &mut Findings) {
         let since = sight
             .majority_age_ms
             .map(|age| sight.now_unix_ms.saturating_sub(age));
-        let finding = Finding::new(Sign::Down, &sight.name, what, CLUSTER_STATE);
+        let next = step_by_hand(sight).unwrap_or_else(|| CLUSTER_STATE.to_owned());
+        let finding = Finding::new(Sign::Down, &sight.name, what, &next);
         found
             .troubles
             .push(finding.after(NO_MAJORITY_DELAY_MS, since));

@@ -121,7 +121,7 @@ pub(super) fn listed(names: impl IntoIterator<Item = String>) -> Option<String> 
 fn single_voter(state: &ClusterState) -> Option<Finding> {
     let (voter, names) = stopped_by_voter(state)?;
     let what = sentence("single_voter", &[("member", &voter), ("names", &names)]);
-    let next = "skcli cluster token --witness    # and join a third machine with it";
+    let next = "skcli cluster tiebreaker state    # it lists the choices: a witness, a store, a switch or a router";
     Some(finding(&voter, what, next))
 }
 

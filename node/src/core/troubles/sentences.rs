@@ -17,6 +17,22 @@ pub(super) const PATTERNS: &[(&str, &str)] = &[
     ("one_copy", "{module} has only one copy, on {holder}"),
     ("server_down", "{member} is silent"),
     (
+        "take_failed",
+        "{member} could not take the third vote: {detail}",
+    ),
+    (
+        "tiebreaker_failed",
+        "{member} cannot use the tie-breaker, so it could not go on alone: {detail}",
+    ),
+    (
+        "vote_held",
+        "{member} still holds the third vote, so the other server could not go on without it",
+    ),
+    (
+        "vote_not_ready",
+        "{member} is not ready to take the third vote",
+    ),
+    (
         "lan_silent",
         "LAN {lan} is silent between {member} and {others}",
     ),

@@ -21,6 +21,7 @@ use crate::member::{Member, unix_ms};
 use crate::on_demand::{Publisher, Subscription};
 use crate::services::arguments::millis;
 use crate::services::state;
+use crate::services::tiebreaker::health;
 
 /// A watcher hears something this often, so that it can tell calm from loss.
 pub(super) const BEAT: Duration = Duration::from_secs(2);
@@ -178,11 +179,14 @@ impl Own<'_> {
             .validity()
             .until
             .duration_since(UNIX_EPOCH);
+        let tiebreaker = health::report(self.member);
+        self.reported.revision += u64::from(tiebreaker != self.reported.member.tiebreaker);
         self.reported.member = MemberReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             certificate_until_unix_ms: until.ok().map(millis),
             hears,
             disks,
+            tiebreaker,
         };
     }
 }

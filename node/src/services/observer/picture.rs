@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::console::v1::{Headline, Overview};
-use api::peer::v1::ServerSurvey;
+use api::peer::v1::{ServerSurvey, TiebreakerReport};
 use consensus::state::{ClusterState, ServerId};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -15,17 +15,27 @@ use super::own::{BEAT, GATHER, TICK, has_majority};
 use super::recorder::Recorder;
 use super::{readiness, views};
 use crate::core::past::Past;
+use crate::core::tiebreaker;
 use crate::core::troubles::{Sight, Sign, Troubles, sentence};
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
 use crate::on_demand::Publisher;
 use crate::services::arguments::millis;
 use crate::services::joining::host_name;
+use crate::services::tiebreaker::checked_everywhere;
 
 /// The first picture waits this long for the reports, and a member that has just started for a majority.
 const FIRST_WORD_MAX: Duration = Duration::from_millis(800);
 /// The same for a check, in which a late report is a finding.
 const CHECK_WORD_MAX: Duration = Duration::from_secs(5);
+/// After this time the last regular check of the tie-breaker stands in.
+const CHECK_TIEBREAKER_MAX: Duration = Duration::from_secs(30);
+
+/// What the servers have found for one check. It takes the place of what their reports say, which may be older.
+struct Checked {
+    surveys: BTreeMap<ServerId, Arc<ServerSurvey>>,
+    tiebreakers: BTreeMap<ServerId, TiebreakerReport>,
+}
 
 /// The cluster at one moment.
 #[derive(Clone, Default)]
@@ -62,10 +72,18 @@ pub(super) async fn checked(
     member: Arc<Member>,
     recorder: &Recorder,
 ) -> Overview {
-    let surveys = readiness::renewed_everywhere(&member).await;
+    let (surveys, tiebreakers) = tokio::join!(
+        readiness::renewed_everywhere(&member),
+        checked_everywhere(&member, CHECK_TIEBREAKER_MAX)
+    );
     let mut painter = Painter::new(daemon, member, recorder, Troubles::of_check());
     painter.wait_for_first_words(CHECK_WORD_MAX).await;
-    painter.draw(Some(&surveys)).overview
+    painter
+        .draw(Some(&Checked {
+            surveys,
+            tiebreakers,
+        }))
+        .overview
 }
 
 /// The picture of a server that has no cluster, or must not take part in it.
@@ -172,8 +190,7 @@ impl<'a> Painter<'a> {
         let _ = timeout(patience, self.following.first_reports(&state)).await;
     }
 
-    /// `surveys` take the place of those in the reports, which may be older.
-    fn draw(&mut self, surveys: Option<&BTreeMap<ServerId, Arc<ServerSurvey>>>) -> Picture {
+    fn draw(&mut self, checked: Option<&Checked>) -> Picture {
         let passed = std::mem::replace(&mut self.drawn_at, Instant::now()).elapsed();
         let member = &self.member;
         // Read these first: then the state is at least as new as they say.
@@ -181,9 +198,13 @@ impl<'a> Painter<'a> {
         let is_catching_up = !*member.fresh().borrow();
         let status = member.consensus.status();
         self.following.update(self.daemon, member, &status.state);
-        if let Some(surveys) = surveys {
+        if let Some(checked) = checked {
             for (server, reported) in &mut self.following.reports {
-                Arc::make_mut(reported).survey = surveys.get(server).cloned();
+                let reported = Arc::make_mut(reported);
+                reported.survey = checked.surveys.get(server).cloned();
+                if let Some(found) = checked.tiebreakers.get(server) {
+                    reported.member.tiebreaker = Some(found.clone());
+                }
             }
         }
         let sight = Sight {
@@ -218,6 +239,9 @@ impl<'a> Painter<'a> {
             headline: Some(verdict.headline),
             troubles: verdict.troubles,
             events: Vec::new(),
+            tiebreaker: Some(tiebreaker::view(sight.state, has_majority, |server| {
+                sight.live(server)?.member.tiebreaker.as_ref()
+            })),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         Picture {

@@ -51,6 +51,7 @@ fn batch(sent: Option<&Picture>, now: &Picture) -> Vec<Change> {
         age_ms: overview.age_ms,
         has_majority: overview.has_majority,
         headline: overview.headline.clone(),
+        tiebreaker: overview.tiebreaker.clone(),
     }));
     changes
 }

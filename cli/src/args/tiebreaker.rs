@@ -1,0 +1,73 @@
+//! `skcli cluster tiebreaker ...` and `skcli cluster takeover`
+
+use super::cluster::Sure;
+use clap::{ArgGroup, Args, Subcommand};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TiebreakerVerb {
+    /// Let a store, a power switch or a router decide which server goes on; replaces the one that does so now
+    Set(SetTiebreaker),
+    /// How ties are broken, who holds the third vote, and whether either server could go on alone
+    State(Tried),
+    /// Let both servers try the tie-breaker now; nothing is switched off; exit code 7 if one fails
+    Test(Tried),
+    /// Do without a tie-breaker: the first server is the only voter again
+    Unset(Tried),
+    /// The same as `skcli cluster takeover`
+    Seize(Takeover),
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("choice").required(true)))]
+pub(crate) struct SetTiebreaker {
+    /// A directory on a file share that both servers have mounted, s3://BUCKET/PREFIX, or the URL of a container of Azure
+    #[arg(group = "choice")]
+    pub(crate) store: Option<String>,
+    /// The URL of the S3 service
+    #[arg(long, value_name = "URL", conflicts_with_all = ["switch", "router"])]
+    pub(crate) endpoint: Option<String>,
+    /// The region of the bucket
+    #[arg(long, conflicts_with_all = ["switch", "router"])]
+    pub(crate) region: Option<String>,
+    /// A file of root on both servers: the lines access_key_id=... and secret_access_key=..., or the SAS token of a container
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["switch", "router"])]
+    pub(crate) secret_file: Option<String>,
+    /// The fence agent with which a server switches the other one off, such as fence_ipmilan
+    #[arg(long, value_name = "AGENT", group = "choice", requires = "options")]
+    pub(crate) switch: Option<String>,
+    /// For each server the file with the agent's options for its switch; the other server reads it
+    #[arg(long, value_name = "SERVER=FILE", value_delimiter = ',', value_parser = server_and_file, conflicts_with_all = ["store", "router"])]
+    pub(crate) options: Vec<(String, String)>,
+    /// The IP address of a router on a LAN of both servers: the one that still reaches it goes on
+    #[arg(long, value_name = "ADDRESS", group = "choice")]
+    pub(crate) router: Option<String>,
+    /// Both servers serve if they reach the router but not each other; the writes of one are set aside afterwards
+    #[arg(long, conflicts_with_all = ["store", "switch"])]
+    pub(crate) accept_split_brain: bool,
+    /// Say what would be done and what it risks, do nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Tried {
+    /// Say what would be done, do nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Takeover {
+    /// How you know that the other server is off; recorded with your name
+    #[arg(long, value_name = "TEXT", required_unless_present = "dry_run")]
+    pub(crate) reason: Option<String>,
+    #[command(flatten)]
+    pub(crate) sure: Sure,
+}
+
+fn server_and_file(text: &str) -> Result<(String, String), String> {
+    let (server, file) = text
+        .split_once('=')
+        .ok_or("expected SERVER=FILE, such as s1=/etc/sidekick/s1.switch")?;
+    Ok((server.to_owned(), file.to_owned()))
+}

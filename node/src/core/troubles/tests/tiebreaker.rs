@@ -1,0 +1,79 @@
+//! A pair with a tie-breaker.
+
+use api::peer::v1::TiebreakerReport;
+use consensus::state::TiebreakerKind;
+use consensus::state::command::TakeVote;
+
+use super::*;
+
+fn pair() -> Scene {
+    let mut scene = Scene::well();
+    scene.story = Story::with_tiebreaker(TiebreakerKind::Router);
+    scene.reports.remove(&W);
+    for server in [S1, S2] {
+        let report = side(&mut scene, server);
+        (report.is_checked, report.is_ready) = (true, true);
+    }
+    scene
+}
+
+fn side(scene: &mut Scene, server: ServerId) -> &mut TiebreakerReport {
+    scene.of(server).member.tiebreaker.get_or_insert_default()
+}
+
+#[test]
+fn a_tiebreaker_ends_the_finding_of_the_single_voter() {
+    assert_eq!(pair().look(0), "ready: all is well | ready |");
+}
+
+#[test]
+fn a_failing_tiebreaker_shows_at_once_and_alerts_when_it_lasts() {
+    let mut scene = pair();
+    side(&mut scene, S1).failure = Some("no answer".to_owned());
+    let said = "at_risk: s1 cannot use the tie-breaker, so it could not go on alone: no answer | ready | tiebreaker_failed:s1";
+    assert_eq!(scene.look(0), said);
+    assert_eq!(scene.look(60_000), format!("{said}!"));
+}
+
+#[test]
+fn a_server_that_is_not_ready_is_no_trouble_at_first() {
+    let mut scene = pair();
+    side(&mut scene, S2).is_ready = false;
+    let said = "s2 is not ready to take the third vote | ready |";
+    assert_eq!(scene.look(0), format!("under_way: {said}"));
+    assert_eq!(
+        scene.look(60_000),
+        format!("at_risk: {said} vote_not_ready:s2!")
+    );
+}
+
+#[test]
+fn without_a_majority_the_failed_take_is_told() {
+    let mut scene = pair();
+    (scene.has_majority, scene.of(S1).is_live) = (false, false);
+    side(&mut scene, S2).obstacle = Some("no answer".to_owned());
+    assert_eq!(
+        scene.look(0),
+        "down: s2 hears no majority. s2 could not take the third vote: no answer. not running on s2: db. to regain the majority, start these members or mend the network to them: s1 | unknown | no_majority:s2 take_failed:s2<no_majority:s2"
+    );
+}
+
+#[test]
+fn a_held_vote_is_a_trouble_only_when_it_lasts_beside_the_other_server() {
+    let mut scene = pair();
+    scene.story.apply(Command::TakeVote(TakeVote {
+        server: S2,
+        take: Round {
+            incarnation: Incarnation(1),
+            number: 1,
+        },
+        set_at: scene.story.index,
+    }));
+    side(&mut scene, S1).is_ready = false;
+    let said =
+        "s2 still holds the third vote, so the other server could not go on without it | ready |";
+    assert_eq!(scene.look(0), format!("under_way: {said}"));
+    assert_eq!(scene.look(60_000), format!("at_risk: {said} vote_held:s2!"));
+    scene.of(S1).is_live = false;
+    assert!(!scene.look(0).contains("vote_held"));
+}

@@ -1,0 +1,92 @@
+//! The troubles of a pair's tie-breaker and of its third vote.
+
+use api::console::v1::Sentence;
+use api::peer::v1::TiebreakerReport;
+use consensus::state::ServerId;
+
+use super::{Course, Finding, Findings, Sight, Sign, sentence};
+use crate::core::tiebreaker::{TAKE_OVER, partner};
+
+/// A store that restarts wakes nobody.
+const FAILED_DELAY_MS: u64 = 60_000;
+/// The vote is returned, and a server is ready, within a few leases.
+const UNDER_WAY_MS_MAX: u64 = 60_000;
+const STATE: &str = "skcli cluster tiebreaker state";
+const TEST: &str = "skcli cluster tiebreaker test    # after mending it";
+
+pub(super) fn judge(sight: &Sight<'_>, found: &mut Findings) {
+    let Some(other) = partner(sight.state, sight.me) else {
+        return;
+    };
+    // With a switch a server keeps its lease until it is switched off, also while it cannot take the vote.
+    if !sight.has_majority || !other.is_down && sight.live(other.id).is_none() {
+        found.troubles.extend(take_failed(sight));
+    }
+    if !sight.has_majority {
+        return;
+    }
+    // `server_down` says all there is to say about the vote while a server is missing.
+    let is_whole = sight.live(other.id).is_some();
+    let holder = sight.state.vote_holder();
+    if let Some(holder) = holder.filter(|_| is_whole) {
+        let name = sight.state.name_of(holder);
+        let presences = sight.state.members.keys();
+        let back_at = presences.filter_map(|id| Some(sight.past.presence_of(*id)?.at_unix_ms));
+        let what = sentence("vote_held", &[("member", &name)]);
+        under_way(&name, what, back_at.max(), found);
+    }
+    for member in sight.state.members.values() {
+        let (name, Some(report)) = (member.name.as_str(), report_of(sight, member.id)) else {
+            continue;
+        };
+        if let Some(failure) = &report.failure {
+            let what = sentence(
+                "tiebreaker_failed",
+                &[("member", name), ("detail", failure)],
+            );
+            let finding = Finding::new(Sign::AtRisk, name, what, TEST);
+            found.troubles.push(finding.after(FAILED_DELAY_MS, None));
+        } else if !report.is_ready && is_whole && holder.is_none() {
+            let what = sentence("vote_not_ready", &[("member", name)]);
+            under_way(name, what, report.unready_since_unix_ms, found);
+        }
+    }
+}
+
+/// The command for a server of a pair that misses the other one.
+pub(super) fn step_by_hand(sight: &Sight<'_>) -> Option<String> {
+    let other = partner(sight.state, sight.me).filter(|it| sight.live(it.id).is_none())?;
+    Some(format!(
+        "{TAKE_OVER}    # only if {} is switched off",
+        other.name
+    ))
+}
+
+fn report_of<'a>(sight: &'a Sight<'_>, server: ServerId) -> Option<&'a TiebreakerReport> {
+    sight.state.tiebreaker()?;
+    sight.live(server)?.member.tiebreaker.as_ref()
+}
+
+fn take_failed(sight: &Sight<'_>) -> Option<Finding> {
+    let obstacle = report_of(sight, sight.me)?.obstacle.as_ref()?;
+    let what = sentence(
+        "take_failed",
+        &[("member", &sight.name), ("detail", obstacle)],
+    );
+    let next = step_by_hand(sight).unwrap_or_else(|| STATE.to_owned());
+    let mut finding = Finding::new(Sign::AtRisk, &sight.name, what, &next);
+    if !sight.has_majority {
+        finding.trouble.cause = format!("no_majority:{}", sight.name);
+    }
+    Some(finding.after(FAILED_DELAY_MS, None))
+}
+
+/// Not all is well from the first moment on, but only what lasts is a trouble.
+fn under_way(member: &str, what: Sentence, since_unix_ms: Option<u64>, found: &mut Findings) {
+    found.remarks.push((Sign::UnderWay, what.clone()));
+    let mut finding = Finding::new(Sign::AtRisk, member, what, STATE);
+    finding.course = Course::Planned;
+    found
+        .troubles
+        .push(finding.after(UNDER_WAY_MS_MAX, since_unix_ms));
+}
