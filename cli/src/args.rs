@@ -25,7 +25,7 @@ Exit codes:
   4  refused: the cluster's rules or its present state do not allow it
   5  no answer: no majority, or not in time; what was asked may still happen (see: skcli cluster events)
   6  module verify: the copies differ
-  7  cluster check: a finding that nobody has accepted, or another trouble
+  7  cluster check: a finding that nobody has accepted, or another trouble; tiebreaker test: a server fails
   module state -q: STOP 0, WAIT 1, ALONE 2, UP 2, PRIM 3, SECOND 4; 255 when the state is not known
   module get -r: up 0, otherwise 1
 

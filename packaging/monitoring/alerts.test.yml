@@ -50,6 +50,14 @@ tests:
         values: _x20 1 stale
       - series: 'sidekick_trouble{kind="unchecked",server="s2",cluster="lab",module="shop",member="s1"}'
         values: _x21 1 stale
+      - series: 'sidekick_trouble{kind="take_failed",server="s2",cluster="lab",member="s1"}'
+        values: _x22 1 stale
+      - series: 'sidekick_trouble{kind="tiebreaker_failed",server="s2",cluster="lab",member="s1"}'
+        values: _x23 1 stale
+      - series: 'sidekick_trouble{kind="vote_held",server="s2",cluster="lab",member="s1"}'
+        values: _x24 1 stale
+      - series: 'sidekick_trouble{kind="vote_not_ready",server="s2",cluster="lab",member="s1"}'
+        values: _x25 1 stale
     alert_rule_test:
       - alertname: SidekickNoPrimary
         eval_time: 1m
@@ -81,6 +89,26 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab, member: s1 }
             exp_annotations: { summary: "s1 is silent", next: "skcli cluster state" }
+      - alertname: SidekickTakeFailed
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, member: s1 }
+            exp_annotations: { summary: "s1 could not take the third vote", next: "skcli status" }
+      - alertname: SidekickTiebreakerFailed
+        eval_time: 23m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, member: s1 }
+            exp_annotations: { summary: "s1 cannot use the tie-breaker", next: "skcli cluster tiebreaker test" }
+      - alertname: SidekickVoteHeld
+        eval_time: 24m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, member: s1 }
+            exp_annotations: { summary: "s1 has not returned the third vote", next: "skcli cluster tiebreaker state" }
+      - alertname: SidekickVoteNotReady
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: lab, member: s1 }
+            exp_annotations: { summary: "s1 is not ready to take the third vote", next: "skcli cluster tiebreaker state" }
       - alertname: SidekickLanSilent
         eval_time: 7m
         exp_alerts:

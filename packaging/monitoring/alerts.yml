@@ -38,6 +38,30 @@ groups:
         annotations:
           summary: "{{ $labels.member }} is silent"
           next: "skcli cluster state"
+      - alert: SidekickTakeFailed
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="take_failed"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} could not take the third vote"
+          next: "skcli status"
+      - alert: SidekickTiebreakerFailed
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="tiebreaker_failed"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} cannot use the tie-breaker"
+          next: "skcli cluster tiebreaker test"
+      - alert: SidekickVoteHeld
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="vote_held"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} has not returned the third vote"
+          next: "skcli cluster tiebreaker state"
+      - alert: SidekickVoteNotReady
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="vote_not_ready"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} is not ready to take the third vote"
+          next: "skcli cluster tiebreaker state"
       - alert: SidekickLanSilent
         expr: max by (cluster, module, member) (sidekick_trouble{kind="lan_silent"}) == 1
         labels: { severity: warning }

@@ -40,6 +40,10 @@ daemon_silent||le démon Sidekick de {member} ne répond pas
 disk_failed||le disque de {member} est en panne sous {module} : {detail}
 one_copy||{module} n'a plus qu'une copie, sur {holder}
 server_down||{member} ne répond plus
+take_failed||{member} n'a pas pu prendre la troisième voix : {detail}
+tiebreaker_failed||{member} ne peut pas utiliser l'arbitre, et ne pourrait donc pas continuer seul : {detail}
+vote_held||{member} détient encore la troisième voix : l'autre serveur ne pourrait pas continuer sans lui
+vote_not_ready||{member} n'est pas prêt à prendre la troisième voix
 lan_silent||le LAN {lan} est muet entre {member} et {others}
 disk_full||il reste {percent} % de place sur {member} dans {directory}
 certificate_late||le certificat de {member} n'a pas été renouvelé ; jours avant son refus : {days}

@@ -80,7 +80,7 @@ fn voter_is_lost(arena: &mut Arena, figures: &mut Figures) -> anyhow::Result<()>
     arena.bring_back(VOTER, figures)
 }
 
-/// Goal: the only voter of a pair is lost for good. The notice on the other one names the commands that make a new cluster
+/// Goal: the only voter of a pair is lost for good. The other one names the takeover, but can also make a new cluster
 /// around its copy. In the end both servers have every byte of that copy.
 pub(in crate::scenario) fn pair_starts_anew(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
@@ -93,7 +93,7 @@ pub(in crate::scenario) fn pair_starts_anew(arena: &mut Arena) -> anyhow::Result
     in_server(arena, VOTER, &format!("seq 1 100000 > {}", kept.display()))?;
     arena.lab_mut().power_cut(VOTER)?;
     wait_members(arena, OTHER, "the way out to be named", |state| {
-        let names_it = |notice: &String| notice.contains("cluster leave --alone");
+        let names_it = |notice: &String| notice.contains("skcli cluster takeover");
         !state.has_quorum && state.notices.iter().any(names_it)
     })?;
 

@@ -79,7 +79,7 @@ pub(super) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figures> {
         ),
         (format!("{set_bucket}.absent"), ".absent"),
         (
-            format!("{SET} --switch fence_absent --options s1={options},s2={options}"),
+            format!("{SET} --switch fence_absent --options s1=/absent,s2={options}"),
             "fence_absent",
         ),
         (format!("{SET} --router {router}"), "--accept-split-brain"),
