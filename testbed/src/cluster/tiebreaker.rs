@@ -27,6 +27,9 @@ impl Cluster {
     /// # Errors
     /// It does not start.
     pub fn prepare_tiebreaker(&mut self, kind: Tiebreaker) -> anyhow::Result<String> {
+        if let Some(why) = kind.missing() {
+            anyhow::bail!(why);
+        }
         let words = match kind {
             Tiebreaker::Share => self.lab.share()?.display().to_string(),
             Tiebreaker::Bucket => {

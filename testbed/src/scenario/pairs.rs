@@ -8,7 +8,7 @@ mod switches;
 
 use super::arena::{Arena, CONVERGE_DEADLINE};
 use super::failover::SERVED_DEADLINE;
-use super::{Limit, STALL, STALL_GAP, Scenario, Start, TAKEOVER, blackout, farm, upgrade};
+use super::{Limit, STALL, STALL_GAP, Scenario, Start, TAKEOVER, farm, upgrade};
 use crate::cluster::MODULE;
 use crate::lab::Tiebreaker::{Bucket, Router, Share, Switch};
 use crate::lab::{Direction, LANS};
@@ -49,13 +49,6 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         start: Start::Pair(Some(Share)),
         bounds: &[],
         round: losses::blackouts,
-    },
-    Scenario {
-        name: "store_blackout_together",
-        about: "as blackout, on a pair with a store",
-        start: Start::Pair(Some(Share)),
-        bounds: &[],
-        round: blackout::blackout,
     },
     Scenario {
         name: "store_misbehaves",

@@ -2,6 +2,7 @@
 
 use testbed::cluster::package::Acknowledgement;
 use testbed::cluster::profile::Profile;
+use testbed::lab::Tiebreaker;
 use testbed::oracle::Application;
 use testbed::scenario::command_line::{RunOptions, perform};
 use testbed::scenario::named;
@@ -516,4 +517,73 @@ fn trees_pgbench() {
         app: Application::Postgresql,
         ..options("trees_pgbench")
     });
+}
+
+/// Each server is lost as leader and primary, then one that does not lead, then a secondary.
+#[test]
+fn store_power_cut() {
+    let app = match Application::Postgresql.is_installed() {
+        true => Application::Postgresql,
+        false => Application::Ledger,
+    };
+    run(RunOptions {
+        app,
+        repeat: 4,
+        ..options("store_power_cut")
+    });
+}
+
+#[test]
+fn store_is_gone_and_loses_answers() {
+    run(RunOptions {
+        repeat: 2,
+        ..options("store_misbehaves")
+    });
+}
+
+#[test]
+fn switch_takeover() {
+    one_round_for("switch_takeover", 8);
+}
+
+#[test]
+fn tiebreaker_changes() {
+    one_round_with_bucket("tiebreaker_changes");
+}
+
+#[test]
+fn tiebreaker_bad_input() {
+    one_round_with_bucket("tiebreaker_bad_input");
+}
+
+fn one_round_with_bucket(name: &str) {
+    match Tiebreaker::Bucket.missing() {
+        Some(why) => eprintln!("skipped: {why}"),
+        None => one_round(name),
+    }
+}
+
+#[test]
+fn store_link_cut() {
+    one_round("store_link_cut");
+}
+
+#[test]
+fn store_holder_lost() {
+    one_round("store_holder_lost");
+}
+
+#[test]
+fn store_farm() {
+    one_round("store_farm");
+}
+
+#[test]
+fn router_split() {
+    one_round("router_split");
+}
+
+#[test]
+fn takeover_by_mistake() {
+    one_round("takeover_by_mistake");
 }

@@ -71,11 +71,7 @@ fn only_a_warning(arena: &Arena) -> anyhow::Result<f64> {
         let servers = state["servers"].as_array().context("no servers")?;
         ensure!(servers.iter().all(|s| s["is_healthy"] == false), "{state}");
         let status = typed(arena, "s1", "status")?.stdout;
-        let mut lines = status.lines();
-        ensure!(
-            lines.any(|line| line.contains("WARN") && line.contains("store")),
-            "{status}"
-        );
+        ensure!(status.contains("cannot use the tie-breaker"), "{status}");
         Ok(())
     };
     wait::until("a warning of the store", WARNING_DEADLINE, || {
