@@ -136,9 +136,12 @@ fn verify_merged(arena: &Arena, winner: &str) -> anyhow::Result<Figures> {
         .data_below(&loser)
         .join(".app.sidekick-diverged");
     let sets: Vec<_> = fs::read_dir(sets)?.flatten().collect();
-    for name in [&loser, CONTESTED] {
+    for name in [
+        format!("removed/{loser}"),
+        format!("overwritten/{CONTESTED}"),
+    ] {
         let is_kept = |set: &fs::DirEntry| {
-            fs::read_to_string(set.path().join(name)).is_ok_and(|text| text == loser)
+            fs::read_to_string(set.path().join(&name)).is_ok_and(|text| text == loser)
         };
         ensure!(sets.iter().any(is_kept), "{loser} lost {name}: {listed}");
     }

@@ -102,7 +102,7 @@ pub(super) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figures> {
     let token = token(arena, "s3", false)?;
     must("s2 joins", &join(arena, "s3", "s2", &token, &[])?)?;
     wait::answer("a refusal", || {
-        refused(arena, "s3", &set_share, "cluster lab")
+        refused(arena, "s3", &set_share, "another cluster, lab")
     })?;
     let state = arena.cluster().tiebreaker_state("s3")?;
     ensure!(state["kind"] == "none", "{state}");
