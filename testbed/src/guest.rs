@@ -27,12 +27,14 @@ use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The file in the directory of a lab that describes its guests.
 const DESCRIPTION: &str = "guests.json";
 /// Whatever a guest is asked for happens within this time, also under emulation.
 const DEADLINE: Duration = Duration::from_secs(180);
+/// A longer wait is told, so that a slow round says where it has stalled.
+const LONG_WAIT: Duration = Duration::from_secs(45);
 /// Time between two looks into a guest, because each one takes from its processor.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -205,11 +207,18 @@ fn succeed(command: &mut Command) -> anyhow::Result<String> {
 
 /// Looks until `look` succeeds.
 fn until<T>(what: &str, mut look: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    Ok(wait::until(what, DEADLINE, || {
+    let (begun, mut last) = (Instant::now(), "the first look took so long".to_owned());
+    let found = wait::until(what, DEADLINE, || {
         look().map_err(|error| {
-            tracing::debug!("{what}: {error:#}");
+            last = format!("{error:#}");
+            tracing::debug!("{what}: {last}");
             std::thread::sleep(LOOK_INTERVAL);
-            format!("{error:#}")
+            last.clone()
         })
-    })?)
+    })?;
+    if begun.elapsed() > LONG_WAIT {
+        let seconds = begun.elapsed().as_secs();
+        eprintln!("  waited {seconds} s for {what}; until then: {last}");
+    }
+    Ok(found)
 }

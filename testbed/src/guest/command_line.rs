@@ -15,6 +15,7 @@ use clap::{Args, Subcommand};
 use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 /// A lab and its first module are up in about this time under emulation.
 const START_S: u32 = 90;
@@ -72,6 +73,9 @@ struct RunOptions {
     /// When the secondary acknowledges a write
     #[arg(long, value_enum, default_value = "disk")]
     ack: Acknowledgement,
+    /// Keep the logs of a round that takes longer [default: twice what the list says]
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    slow: Option<u64>,
     /// Use this lab, which has the guests s1, s2 and w, and leave it up
     #[arg(long, conflicts_with_all = ["kernel", "profile"])]
     lab: Option<String>,
@@ -149,8 +153,8 @@ fn play(options: &RunOptions) -> anyhow::Result<ExitCode> {
     let _only_run = guests.reserve()?;
     for scenario in chosen {
         scenario
-            .play(&guests, options.ack)
-            .inspect_err(|_| evidence::show(&guests))?;
+            .play(&guests, options.ack, options.slow.map(Duration::from_secs))
+            .inspect_err(|_| evidence::keep(&guests, "the scenario has failed"))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -171,7 +175,7 @@ pub fn up(topology: Topology, options: GuestOptions, is_bare: bool) -> anyhow::R
             Profile::Wide
         };
         provision(&guests, options.profile.unwrap_or(usual))
-            .inspect_err(|_| evidence::show(&guests))?;
+            .inspect_err(|_| evidence::keep(&guests, "the guests are no cluster"))?;
     }
     Ok(lab)
 }

@@ -119,7 +119,12 @@ impl Scenario {
             .with_context(|| format!("no scenario {name}: see testbed guests list"))
     }
 
-    pub(super) fn play(&self, guests: &Guests, ack: Acknowledgement) -> anyhow::Result<()> {
+    pub(super) fn play(
+        &self,
+        guests: &Guests,
+        ack: Acknowledgement,
+        slow: Option<Duration>,
+    ) -> anyhow::Result<()> {
         let Scenario { name, rounds, .. } = *self;
         guests.on_all(|guest| guest.wait_booted())?;
         eprintln!(
@@ -135,7 +140,7 @@ impl Scenario {
         let ledger = Ledger::default();
         for round in 1..=rounds {
             let begun = Instant::now();
-            let late = 2 * Duration::from_secs(self.round_s.into());
+            let late = slow.unwrap_or(2 * Duration::from_secs(self.round_s.into()));
             let outcome = evidence::when_late(guests, late, || match self.story {
                 Story::Database(story) => power::round(story, &mirror, &ledger),
                 Story::Unit(story) => boot::round(story, &mirror),
