@@ -18,6 +18,7 @@ pub mod command_line;
 mod healing;
 mod model;
 mod observed;
+mod pair;
 mod search;
 mod settled;
 mod voter;
@@ -27,6 +28,7 @@ mod world;
 mod tests;
 
 pub use model::Bounds;
+pub use pair::{PAIR_CASES, PairBounds, explore_pair, pair_case_for};
 pub use search::{ExplorationCase, ExplorationOutcome, explore};
 pub use world::Begin;
 
@@ -140,14 +142,8 @@ pub fn case_for(bug: Bug, states_max: usize) -> Option<ExplorationCase> {
             },
         ),
         Bug::PeerUnsynced => (AckMode::Receipt, Begin::InSync, PLAN),
-        // The exploration has no lengths, and no disks that fail.
-        Bug::LeaseLongerThanWaited
-        | Bug::WholeCopyDropped
-        | Bug::NumberReused
-        | Bug::StartTrusted
-        | Bug::ClockInApply
-        | Bug::VoteWithoutQuorum
-        | Bug::CommitWithoutQuorum => return None,
+        // The exploration has no lengths, no disks that fail and no Raft. Pairs have [`pair_case_for`].
+        _ => return None,
     };
     Some(ExplorationCase {
         ack,

@@ -1,5 +1,5 @@
 //! The whole control plane in virtual time: two servers and a witness, in some runs two servers
-//! more that only vote, their clocks, disks and links, on one thread, from one seed.
+//! more that only vote, their clocks, disks and links, on one thread, from one seed. Or a [`Pair`]: two servers and a tie-breaker.
 //!
 //! The product's own code makes all decisions: `consensus::state` applies entries, `consensus::liveness` grants leases and
 //! declares members, `node::core` decides about roles, rights and the peer, and `fs_mirror`'s core decides which write may be
@@ -12,6 +12,8 @@
 //! end P5 and P7. The same seed gives the same run, byte for byte.
 
 mod agent;
+mod arbiter;
+mod arrival;
 pub mod batch;
 mod clock;
 pub mod command_line;
@@ -23,27 +25,35 @@ mod faults;
 mod gate;
 mod genesis;
 mod intake;
+mod keeping;
 mod member;
 mod message;
 mod network;
 mod oracle;
 mod outcome;
 mod outside;
+mod pair;
 mod place;
 mod proposals;
 mod raft;
 mod random;
+mod relay;
 mod rules;
+mod split;
 mod tenure;
 mod trace;
 mod twin;
+mod voters;
 mod world;
 
 #[cfg(test)]
 mod tests;
 
+pub(crate) use genesis::mirrored_pair;
 pub use oracle::Broken;
 pub use outcome::Outcome;
+pub use pair::Pair;
+pub(crate) use pair::set_tiebreaker;
 
 use crate::planted::Bug;
 
@@ -52,6 +62,8 @@ use crate::planted::Bug;
 pub struct Options {
     /// A planted bug.
     pub bug: Option<Bug>,
+    /// Two servers without a witness.
+    pub pair: Option<Pair>,
     /// Keep every line of the trace.
     pub keeps_trace: bool,
 }

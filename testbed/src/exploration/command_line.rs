@@ -8,9 +8,11 @@ use std::time::Instant;
 use serde_json::json;
 
 use super::{
-    Bounds, ExplorationCase, ExplorationOutcome, FAULT, against_model, case_for, cases, explore,
+    Bounds, ExplorationCase, ExplorationOutcome, FAULT, PAIR_CASES, PairBounds, against_model,
+    case_for, cases, explore, explore_pair, pair_case_for,
 };
 use crate::planted::Bug;
+use crate::simulation::Pair;
 
 /// Options of `testbed explore`.
 #[derive(Debug, clap::Args)]
@@ -21,6 +23,9 @@ pub struct ExploreOptions {
     /// Only the case of this number
     #[arg(long)]
     pub case: Option<usize>,
+    /// Two servers without a witness, which break ties in this way
+    #[arg(long, value_enum, conflicts_with_all = ["writes", "faults", "crashes", "planned", "epochs"])]
+    pub pair: Option<Pair>,
     /// Plant a bug that has to be found
     #[arg(long, value_enum)]
     pub plant: Option<Bug>,
@@ -28,7 +33,7 @@ pub struct ExploreOptions {
     #[command(flatten)]
     pub bounds: OtherBounds,
     /// Compare with an independent model of the rules instead: a Python file
-    #[arg(long, conflicts_with_all = ["case", "plant", "json"])]
+    #[arg(long, conflicts_with_all = ["case", "pair", "plant", "json"])]
     pub model: Option<PathBuf>,
     /// Last line is one JSON object
     #[arg(long)]
@@ -88,19 +93,27 @@ pub fn run(options: &ExploreOptions) -> anyhow::Result<ExitCode> {
     }
     let mut figures = Vec::new();
     let mut has_failed = false;
-    for (number, (name, mut case)) in chosen(options)?.into_iter().enumerate() {
+    for (number, (name, case)) in chosen(options)?.into_iter().enumerate() {
         if options.case.is_some_and(|chosen| chosen != number + 1) {
             continue;
         }
-        case.bounds = options.bounds.instead_of(case.bounds);
         let started = Instant::now();
-        let outcome = explore(case);
+        let (outcome, bounds) = match case {
+            Case::WithWitness(mut case) => {
+                case.bounds = options.bounds.instead_of(case.bounds);
+                (explore(case), shown(case.bounds))
+            }
+            Case::Pair(pair, bounds) => {
+                let outcome = explore_pair(pair, bounds, options.plant, options.states)?;
+                (outcome, bounds.to_string())
+            }
+        };
         let seconds = started.elapsed().as_secs_f64();
         write!(
             out,
             "{}. {name}: {}",
             number + 1,
-            told(case, &outcome, seconds)
+            told(&bounds, &outcome, seconds)
         )?;
         out.flush()?;
         let (states, is_complete, violated) = match outcome {
@@ -127,12 +140,22 @@ pub fn run(options: &ExploreOptions) -> anyhow::Result<ExitCode> {
     })
 }
 
-fn chosen(options: &ExploreOptions) -> anyhow::Result<Vec<(String, ExplorationCase)>> {
+enum Case {
+    WithWitness(ExplorationCase),
+    Pair(Pair, PairBounds),
+}
+
+fn chosen(options: &ExploreOptions) -> anyhow::Result<Vec<(String, Case)>> {
+    if let Some(pair) = options.pair {
+        let named = |(name, bounds): (&str, _)| (name.to_owned(), Case::Pair(pair, bounds));
+        return Ok(PAIR_CASES.map(named).into());
+    }
     let Some(bug) = options.plant else {
-        let named = |(name, case): (&str, ExplorationCase)| (name.to_owned(), case);
+        let named = |(name, case): (&str, _)| (name.to_owned(), Case::WithWitness(case));
         return Ok(cases(options.states).into_iter().map(named).collect());
     };
-    match case_for(bug, options.states) {
+    let of_pair = pair_case_for(bug).map(|(pair, bounds)| Case::Pair(pair, bounds));
+    match of_pair.or(case_for(bug, options.states).map(Case::WithWitness)) {
         Some(case) => Ok(vec![(bug.name(), case)]),
         None => anyhow::bail!(
             "the exploration does not reach {}; look for it with testbed simulate --plant {}",
@@ -142,7 +165,20 @@ fn chosen(options: &ExploreOptions) -> anyhow::Result<Vec<(String, ExplorationCa
     }
 }
 
-fn told(case: ExplorationCase, outcome: &ExplorationOutcome, seconds: f64) -> String {
+fn shown(bounds: Bounds) -> String {
+    let Bounds {
+        writes,
+        faults,
+        crashes,
+        planned,
+        epochs,
+    } = bounds;
+    format!(
+        "writes {writes}, faults {faults} of which crashes {crashes}, planned {planned}, role changes {epochs}"
+    )
+}
+
+fn told(bounds: &str, outcome: &ExplorationOutcome, seconds: f64) -> String {
     match outcome {
         ExplorationOutcome::Holds {
             states,
@@ -154,16 +190,8 @@ fn told(case: ExplorationCase, outcome: &ExplorationOutcome, seconds: f64) -> St
             } else {
                 "bound of states reached"
             };
-            let Bounds {
-                writes,
-                faults,
-                crashes,
-                planned,
-                epochs,
-            } = case.bounds;
             format!(
-                "holds in {states} states, depth {depth}, {extent}, {seconds:.1} s (writes {writes}, faults {faults} of \
-                 which crashes {crashes}, planned {planned}, role changes {epochs})\n"
+                "holds in {states} states, depth {depth}, {extent}, {seconds:.1} s ({bounds})\n"
             )
         }
         ExplorationOutcome::Violated {

@@ -1,7 +1,10 @@
 use clap::ValueEnum as _;
 
-use super::{ExplorationOutcome, case_for, cases, explore};
+use super::{
+    ExplorationOutcome, PAIR_CASES, case_for, cases, explore, explore_pair, pair_case_for,
+};
 use crate::planted::Bug;
+use crate::simulation::Pair;
 
 /// States of each case in a test run; more by `testbed explore --states`.
 const STATES_MAX: usize = 60_000;
@@ -69,5 +72,28 @@ fn every_planted_bug_within_reach_is_found() {
                 println!("{bug:?}: {what} after {}", trace.join(", "));
             }
         }
+    }
+}
+
+#[test]
+fn the_third_vote_holds() {
+    for pair in [Pair::Store, Pair::Switch, Pair::Router, Pair::Changing] {
+        for (name, bounds) in PAIR_CASES {
+            let outcome = explore_pair(pair, bounds, None, STATES_MAX / 3).unwrap();
+            let holds = matches!(outcome, ExplorationOutcome::Holds { .. });
+            assert!(holds, "{pair:?}, {name}: {outcome:#?}");
+        }
+    }
+}
+
+#[test]
+fn every_planted_bug_of_a_pair_within_reach_is_found() {
+    for bug in Bug::value_variants() {
+        let Some((pair, bounds)) = pair_case_for(*bug) else {
+            continue;
+        };
+        let outcome = explore_pair(pair, bounds, Some(*bug), 10 * STATES_MAX).unwrap();
+        let is_found = matches!(outcome, ExplorationOutcome::Violated { .. });
+        assert!(is_found, "{bug:?}: {outcome:?}");
     }
 }

@@ -11,6 +11,8 @@ use std::collections::BTreeSet;
 use clap::ValueEnum;
 use consensus::state::{ClusterState, Command, Declaration, Incarnation, Round, ServerId};
 
+use crate::simulation::Pair;
+
 /// A rule switched off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, ValueEnum)]
 pub enum Bug {
@@ -58,6 +60,38 @@ pub enum Bug {
     CommitWithoutQuorum,
     /// A daemon that starts takes part although another run of its member is heard.
     StartTrusted,
+    /// A store creates a record that exists.
+    StoreOverwrites,
+    /// A server takes the vote past a record of the other that is not returned.
+    UnreturnedVoteTaken,
+    /// A run uses a record that it has not created itself.
+    OldRecordTrusted,
+    /// A server never finds its record whose answer was lost.
+    UnusedRecordStays,
+    /// The third voter answers a server that has proposed the return.
+    VoteUsedWhileReturning,
+    /// The third voter agrees to entries that are not on the disk of its holder.
+    VoteAheadOfDisk,
+    /// `apply` counts the third vote for a declaration, whoever holds it.
+    DownWithoutVote,
+    /// `apply` accepts a take that was returned.
+    LateTakeCounts,
+    /// A run may use the switch before it has heard the other server.
+    ArmedAfterStart,
+    /// A server does not tell the other that it has asked the switch.
+    ArmedWhileSeeking,
+    /// A switch that fails counts as proof that the other server is off.
+    FailedAgentCounts,
+    /// A server with a router needs no grant, as one with a switch.
+    RouterShields,
+    /// A server relies on the former tie-breaker until it has applied the change.
+    ChangeUnnoticed,
+    /// A server drops its claim when it begins to return the vote.
+    ClaimDroppedEarly,
+    /// Two servers with claims let their logs meet.
+    ClaimsUncompared,
+    /// A server that gives its log up says that it acknowledged nothing alone.
+    OwnWritesForgotten,
 }
 
 impl Bug {
@@ -89,6 +123,43 @@ impl Bug {
             Self::ReceiptTrusted | Self::PeerUnsynced => "R16",
             Self::WholeCopyDropped => "R11",
             Self::StartTrusted => "R19",
+            Self::StoreOverwrites
+            | Self::UnreturnedVoteTaken
+            | Self::OldRecordTrusted
+            | Self::UnusedRecordStays
+            | Self::VoteUsedWhileReturning
+            | Self::VoteAheadOfDisk
+            | Self::DownWithoutVote
+            | Self::LateTakeCounts
+            | Self::ArmedAfterStart
+            | Self::ArmedWhileSeeking
+            | Self::FailedAgentCounts
+            | Self::RouterShields
+            | Self::ChangeUnnoticed => "R20",
+            Self::ClaimDroppedEarly | Self::ClaimsUncompared | Self::OwnWritesForgotten => "R21",
+        }
+    }
+
+    /// The pair in which it is looked for. `None`: it needs a witness.
+    pub fn pair(self) -> Option<Pair> {
+        match self {
+            Self::StoreOverwrites
+            | Self::UnreturnedVoteTaken
+            | Self::OldRecordTrusted
+            | Self::UnusedRecordStays
+            | Self::VoteUsedWhileReturning
+            | Self::VoteAheadOfDisk
+            | Self::DownWithoutVote
+            | Self::LateTakeCounts => Some(Pair::Store),
+            Self::RouterShields
+            | Self::ClaimDroppedEarly
+            | Self::ClaimsUncompared
+            | Self::OwnWritesForgotten => Some(Pair::Router),
+            Self::ArmedAfterStart | Self::ArmedWhileSeeking | Self::FailedAgentCounts => {
+                Some(Pair::Switch)
+            }
+            Self::ChangeUnnoticed => Some(Pair::Changing),
+            _ => None,
         }
     }
 
@@ -117,6 +188,22 @@ impl Bug {
             Self::VoteWithoutQuorum => "leads the log with its own vote alone",
             Self::CommitWithoutQuorum => "counts an entry on one disk as committed",
             Self::StartTrusted => "takes a start as proof that the former run has ended",
+            Self::StoreOverwrites => "the store creates a record that exists",
+            Self::UnreturnedVoteTaken => "takes a vote that the other server has not returned",
+            Self::OldRecordTrusted => "uses a record of an earlier run",
+            Self::UnusedRecordStays => "never returns a record whose answer was lost",
+            Self::VoteUsedWhileReturning => "uses the vote while it returns it",
+            Self::VoteAheadOfDisk => "the third voter agrees before the disk",
+            Self::DownWithoutVote => "counts a server as down without the third vote",
+            Self::LateTakeCounts => "accepts a take that was returned",
+            Self::ArmedAfterStart => "may use the switch right after a start",
+            Self::ArmedWhileSeeking => "hides that it has asked the switch",
+            Self::FailedAgentCounts => "believes a fence agent that failed",
+            Self::RouterShields => "needs no grant with a router",
+            Self::ChangeUnnoticed => "asks the former tie-breaker during a change",
+            Self::ClaimDroppedEarly => "drops its claim before the return is applied",
+            Self::ClaimsUncompared => "lets two logs with claims meet",
+            Self::OwnWritesForgotten => "forgets its own writes when it rejoins",
         }
     }
 
@@ -142,9 +229,10 @@ impl Bug {
                     *epoch = record.epoch;
                 }
             }
+            (Self::LateTakeCounts, Command::TakeVote(_)) => state.third_vote.returned.clear(),
             (Self::RoundsIgnored, Command::Declare(_)) => state.withdrawals.clear(),
             (
-                Self::DeclarationCountedTwice,
+                Self::DeclarationCountedTwice | Self::DownWithoutVote,
                 Command::Declare(Declare {
                     voter,
                     server,

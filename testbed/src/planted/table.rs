@@ -8,7 +8,7 @@ use comfy_table::{ContentArrangement, Table};
 use serde_json::json;
 
 use super::Bug;
-use crate::exploration::{self, case_for, explore};
+use crate::exploration::{self, case_for, explore, explore_pair, pair_case_for};
 use crate::simulation::command_line::replay;
 use crate::simulation::{self, batch};
 
@@ -47,22 +47,30 @@ impl Found {
     }
 }
 
+fn planted(bug: Bug) -> simulation::Options {
+    simulation::Options {
+        bug: Some(bug),
+        pair: bug.pair(),
+        keeps_trace: false,
+    }
+}
+
 /// Looks for one bug with everything there is.
 ///
 /// # Errors
 /// A run of the simulation could not begin.
 pub fn look_for(bug: Bug, seeds: u64) -> anyhow::Result<Found> {
-    let outcome = case_for(bug, STATES_MAX).map(explore);
+    let outcome = match pair_case_for(bug) {
+        Some((pair, bounds)) => Some(explore_pair(pair, bounds, Some(bug), STATES_MAX)?),
+        None => case_for(bug, STATES_MAX).map(explore),
+    };
     let by_exploration = match outcome {
         Some(exploration::ExplorationOutcome::Violated { what, states, .. }) => {
             Some((states, what))
         }
         Some(exploration::ExplorationOutcome::Holds { .. }) | None => None,
     };
-    let options = simulation::Options {
-        bug: Some(bug),
-        keeps_trace: false,
-    };
+    let options = planted(bug);
     let totals = batch::run(1..seeds.saturating_add(1), options, true)?;
     let first = totals.failures.into_iter().next();
     let by_simulation = first.and_then(|failure| {
@@ -70,7 +78,13 @@ pub fn look_for(bug: Bug, seeds: u64) -> anyhow::Result<Found> {
         Some((failure.seed, what))
     });
     if let Some((seed, what)) = &by_simulation {
-        let without = simulation::simulate(*seed, simulation::Options::default())?;
+        let without = simulation::simulate(
+            *seed,
+            simulation::Options {
+                bug: None,
+                ..options
+            },
+        )?;
         anyhow::ensure!(
             without.broken.is_none(),
             "seed {seed} fails without the bug too ({what}): that says nothing about {bug:?}"
@@ -112,7 +126,7 @@ pub fn run(options: &PlantedOptions) -> anyhow::Result<ExitCode> {
 
 fn replay_of(found: &Found) -> String {
     match (&found.by_simulation, &found.by_exploration) {
-        (Some((seed, _)), _) => replay(*seed, Some(found.bug)),
+        (Some((seed, _)), _) => replay(*seed, planted(found.bug)),
         (None, Some(_)) => format!("testbed explore --plant {}", found.bug.name()),
         (None, None) => "-".to_owned(),
     }

@@ -22,6 +22,10 @@ pub struct Totals {
     pub failovers: u64,
     /// Changes of primary or in-sync set.
     pub role_changes: u64,
+    /// Takes of the third vote.
+    pub takes: u64,
+    /// Logs that were given up after a split.
+    pub rejoins: u64,
     /// Faults, by kind.
     pub faults: BTreeMap<String, u64>,
     /// All digests in one, whatever thread ran which seed.
@@ -38,6 +42,8 @@ impl Totals {
         self.acknowledged += outcome.acknowledged;
         self.failovers += outcome.failovers;
         self.role_changes += outcome.role_changes;
+        self.takes += outcome.takes;
+        self.rejoins += outcome.rejoins;
         self.digest ^= outcome.digest.rotate_left((outcome.seed % 64) as u32);
         for kind in &outcome.faults {
             *self.faults.entry(kind.clone()).or_default() += 1;
@@ -54,6 +60,8 @@ impl Totals {
         self.acknowledged += other.acknowledged;
         self.failovers += other.failovers;
         self.role_changes += other.role_changes;
+        self.takes += other.takes;
+        self.rejoins += other.rejoins;
         self.digest ^= other.digest;
         for (kind, count) in other.faults {
             *self.faults.entry(kind).or_default() += count;

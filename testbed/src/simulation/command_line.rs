@@ -7,7 +7,7 @@ use std::time::Instant;
 use serde_json::json;
 
 use super::batch::{Totals, run as run_batch};
-use super::{Options, Outcome, simulate};
+use super::{Options, Outcome, Pair, simulate};
 use crate::planted::Bug;
 
 /// Options of `testbed simulate`.
@@ -19,6 +19,9 @@ pub struct SimulateOptions {
     /// The first of them
     #[arg(long, default_value_t = 1)]
     pub first_seed: u64,
+    /// Two servers without a witness, which break ties in this way
+    #[arg(long, value_enum)]
+    pub pair: Option<Pair>,
     /// Plant a bug that has to be found
     #[arg(long, value_enum)]
     pub plant: Option<Bug>,
@@ -38,6 +41,7 @@ pub fn run(options: &SimulateOptions) -> anyhow::Result<ExitCode> {
     let mut out = stdout().lock();
     let planted = Options {
         bug: options.plant,
+        pair: options.pair.or(options.plant.and_then(Bug::pair)),
         keeps_trace: false,
     };
     if options.trace {
@@ -57,12 +61,12 @@ pub fn run(options: &SimulateOptions) -> anyhow::Result<ExitCode> {
     let seeds = options.first_seed..options.first_seed.saturating_add(options.seeds);
     let totals = run_batch(seeds, planted, false)?;
     for failure in &totals.failures {
-        write!(out, "{}", told(failure, options.plant))?;
+        write!(out, "{}", told(failure, planted))?;
     }
     let seconds = started.elapsed().as_secs_f64();
     write!(out, "{}", summary(&totals, seconds))?;
     if options.json {
-        writeln!(out, "{}", json_line(&totals, options))?;
+        writeln!(out, "{}", json_line(&totals, options.first_seed, planted))?;
     }
     Ok(if totals.failures.is_empty() {
         ExitCode::SUCCESS
@@ -72,7 +76,7 @@ pub fn run(options: &SimulateOptions) -> anyhow::Result<ExitCode> {
 }
 
 /// A failure, with the command that shows it again.
-pub(crate) fn told(failure: &Outcome, planted: Option<Bug>) -> String {
+pub(crate) fn told(failure: &Outcome, options: Options) -> String {
     let Some(broken) = &failure.broken else {
         return String::new();
     };
@@ -80,14 +84,19 @@ pub(crate) fn told(failure: &Outcome, planted: Option<Bug>) -> String {
     for line in &failure.trace {
         text.push_str(&format!("    {line}\n"));
     }
-    text.push_str(&format!("    replay: {}\n", replay(failure.seed, planted)));
+    text.push_str(&format!("    replay: {}\n", replay(failure.seed, options)));
     text
 }
 
 /// The command that runs one seed again.
-pub(crate) fn replay(seed: u64, planted: Option<Bug>) -> String {
-    let plant = planted.map_or(String::new(), |bug| format!(" --plant {}", bug.name()));
-    format!("testbed simulate --seeds 1 --first-seed {seed}{plant} --trace")
+pub(crate) fn replay(seed: u64, options: Options) -> String {
+    let pair = options
+        .pair
+        .map_or(String::new(), |pair| format!(" --pair {}", pair.name()));
+    let plant = options
+        .bug
+        .map_or(String::new(), |bug| format!(" --plant {}", bug.name()));
+    format!("testbed simulate --seeds 1 --first-seed {seed}{pair}{plant} --trace")
 }
 
 fn summary(totals: &Totals, seconds: f64) -> String {
@@ -99,19 +108,21 @@ fn summary(totals: &Totals, seconds: f64) -> String {
         .collect();
     format!(
         "{} seeds, {} failed; {hours:.1} virtual hours in {seconds:.1} s, {} events; {} writes acknowledged, {} failovers, \
-         {} role changes\nfaults: {}\ndigest {:016x}\n",
+         {} role changes, {} takes of the third vote, {} logs given up\nfaults: {}\ndigest {:016x}\n",
         totals.seeds,
         totals.failures.len(),
         totals.events,
         totals.acknowledged,
         totals.failovers,
         totals.role_changes,
+        totals.takes,
+        totals.rejoins,
         faults.join(", "),
         totals.digest
     )
 }
 
-fn json_line(totals: &Totals, options: &SimulateOptions) -> serde_json::Value {
+fn json_line(totals: &Totals, first_seed: u64, options: Options) -> serde_json::Value {
     let failures: Vec<_> = totals
         .failures
         .iter()
@@ -119,19 +130,22 @@ fn json_line(totals: &Totals, options: &SimulateOptions) -> serde_json::Value {
             json!({
                 "seed": failure.seed,
                 "broken": failure.broken.as_ref().map(ToString::to_string),
-                "replay": replay(failure.seed, options.plant),
+                "replay": replay(failure.seed, options),
             })
         })
         .collect();
     json!({
         "name": "simulate",
         "passed": totals.failures.is_empty(),
-        "first_seed": options.first_seed,
+        "pair": options.pair.map(Pair::name),
+        "first_seed": first_seed,
         "seeds": totals.seeds,
         "virtual_hours": totals.virtual_ns as f64 / 3.6e12,
         "acknowledged": totals.acknowledged,
         "failovers": totals.failovers,
         "role_changes": totals.role_changes,
+        "takes": totals.takes,
+        "rejoins": totals.rejoins,
         "faults": totals.faults,
         "digest": format!("{:016x}", totals.digest),
         "failures": failures,

@@ -8,8 +8,10 @@ use consensus::state::ClusterState;
 
 use super::agent::Agent;
 use super::clock::{MS, SECOND};
-use super::message::Place;
+use super::keeping::Keeping;
+use super::message::{Message, Place};
 use super::network::{LANS_MAX, PLACES_MAX};
+use super::outside::Outside;
 use super::place::id;
 use super::proposals::Proposals;
 use super::raft::{Raft, RaftRole, Sync, Todo};
@@ -30,6 +32,8 @@ pub(super) struct Daemon {
     pub(super) applied: usize,
     pub(super) watcher: Watcher,
     pub(super) holder: LeaseHolder,
+    /// Only in a pair.
+    pub(super) keeping: Option<Keeping>,
     pub(super) lease_until: BootTime,
     pub(super) heard: [[Option<BootTime>; LANS_MAX]; PLACES_MAX],
     pub(super) reports: [u8; PLACES_MAX],
@@ -50,6 +54,23 @@ impl Daemon {
     /// The members of the cluster.
     pub(super) fn places(&self) -> std::ops::Range<Place> {
         0..self.raft.places
+    }
+
+    pub(super) fn send(
+        &mut self,
+        from: Place,
+        to: Place,
+        lan: usize,
+        message: Message,
+        out: &mut Outside,
+    ) {
+        let message = match self.keeping() {
+            Some(keeping) => keeping.wrap(message),
+            None => Some(message),
+        };
+        if let Some(message) = message {
+            out.send(from, to, lan, message);
+        }
     }
 
     pub(super) fn hears(&self, place: Place, now: BootTime) -> bool {

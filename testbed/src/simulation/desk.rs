@@ -25,6 +25,7 @@ pub(super) struct Desk<'a> {
     pub(super) name: &'a ModuleName,
     pub(super) state: &'a ClusterState,
     pub(super) is_fresh: bool,
+    pub(super) is_in_pair: bool,
     pub(super) lease_until: BootTime,
     /// The lengths of the cluster's profile.
     pub(super) profile: Timing,

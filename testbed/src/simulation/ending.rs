@@ -14,6 +14,7 @@ impl Member {
     /// Ends the daemon. With `power_is_cut` the unsynced data, the addresses and the clock are lost too.
     pub(super) fn crash(&mut self, power_is_cut: bool, out: &mut Outside) {
         self.daemon = None;
+        out.is_running[self.place] = false;
         self.run += 1;
         self.is_frozen = false;
         self.backlog.clear();
@@ -67,7 +68,7 @@ impl Member {
                 have_left &= agent.has_left(desk);
             });
         }
-        if have_left {
+        if have_left && self.say_farewell(now) {
             out.trace.note(
                 out.now,
                 format_args!("{} has stopped in order", NAMES[self.place]),

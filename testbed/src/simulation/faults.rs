@@ -1,5 +1,8 @@
 //! The faults of a run, drawn from its seed. Each run has only a few kinds, so that runs differ.
 
+use consensus::state::TiebreakerKind;
+
+use super::arbiter::Condition;
 use super::clock::{MS, SECOND};
 use super::message::{Channel, Place};
 use super::network::Link;
@@ -34,6 +37,11 @@ pub(super) enum Kind {
     WallClockJumps,
     Swap,
     Rest,
+    // Only pairs have the rest.
+    PullCable,
+    Tiebreaker,
+    Change,
+    Seize,
 }
 
 pub(super) const KINDS: [Kind; 25] = [
@@ -142,6 +150,19 @@ pub(super) enum Deed {
     Heart {
         module: usize,
         ms: Option<u32>,
+    },
+    /// The tie-breaker treats a server in this way from now on.
+    Tiebreaker {
+        place: Place,
+        condition: Condition,
+    },
+    /// An operator sets another tie-breaker, or none.
+    Change {
+        kind: Option<TiebreakerKind>,
+    },
+    /// An operator takes over by hand.
+    Seize {
+        place: Place,
     },
 }
 
@@ -262,16 +283,16 @@ pub(super) fn draw_clone(seed: u64, end: u64, places: usize, plan: &mut Plan) {
 
 /// One fault on its way into the plan.
 #[derive(Clone, Copy)]
-struct Draft {
-    at: u64,
-    until: u64,
-    places: usize,
-    modules: usize,
-    lans: usize,
+pub(super) struct Draft {
+    pub(super) at: u64,
+    pub(super) until: u64,
+    pub(super) places: usize,
+    pub(super) modules: usize,
+    pub(super) lans: usize,
 }
 
 impl Draft {
-    fn add(self, kind: Kind, random: &mut Random, plan: &mut Plan) {
+    pub(super) fn add(self, kind: Kind, random: &mut Random, plan: &mut Plan) {
         let place = random.between(0, self.places as u64 - 1) as Place;
         let server = random.between(0, 1) as Place;
         let module = random.between(0, self.modules as u64 - 1) as usize;
@@ -382,6 +403,10 @@ impl Draft {
                     .push((self.at, Deed::WallClock { place, offset_ms }));
             }
             Kind::Swap => plan.deeds.push((self.at, Deed::Swap { module })),
+            Kind::PullCable => self.pull_cable(server, random, plan),
+            Kind::Tiebreaker => self.trouble_tiebreaker(random, plan),
+            Kind::Change => self.change(random, plan),
+            Kind::Seize => self.seize(server, random, plan),
             Kind::Rest => self.between(
                 Deed::Rest {
                     module,
@@ -396,7 +421,7 @@ impl Draft {
         }
     }
 
-    fn between(self, begin: Deed, end: Deed, plan: &mut Plan) {
+    pub(super) fn between(self, begin: Deed, end: Deed, plan: &mut Plan) {
         plan.deeds.push((self.at, begin));
         plan.deeds.push((self.until, end));
     }

@@ -1,23 +1,27 @@
 //! The start of a run: two servers, the other voters, and modules that run alone for the first time.
 
 use consensus::state::command::{
-    AddMember, ClaimFirst, CreateToken, InitCluster, InstallModule, SetWanted,
+    AddMember, AddSecondary, ClaimFirst, CreateToken, InitCluster, InstallModule, SetWanted,
 };
 use std::sync::Arc;
 
+use consensus::liveness::Timing;
 use consensus::state::{
     AckMode, ClusterInfo, ClusterState, Command, Epoch, Incarnation, MemberKind, ModuleName,
-    NewMember, PackageHash, Proposal, Wanted,
+    NewMember, PackageHash, Proposal, TiebreakerKind, Wanted,
 };
 
 use super::outside::NAMES;
+use super::pair::{Pair, set_tiebreaker};
 use super::place::{id, is_witness};
+use super::proposals::proposal;
 use super::raft::{Durable, Entry};
 
 #[derive(Debug)]
 pub(super) struct Genesis {
     /// Members of the cluster, the servers first.
     pub(super) places: usize,
+    pub(super) pair: Option<Pair>,
     pub(super) lease_ms: u64,
     pub(super) modules: Vec<ModuleName>,
     /// The state after the first entries.
@@ -31,7 +35,13 @@ impl Genesis {
     ///
     /// # Errors
     /// The cluster's rules refused one of the first commands, or a name is none.
-    pub(super) fn new(places: usize, lease_ms: u64, acks: &[AckMode]) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        places: usize,
+        pair: Option<Pair>,
+        tiebreaker: Option<TiebreakerKind>,
+        lease_ms: u64,
+        acks: &[AckMode],
+    ) -> anyhow::Result<Self> {
         let modules = module_names(acks.len());
         let info = ClusterInfo {
             id: [0; 16],
@@ -55,6 +65,7 @@ impl Genesis {
                 member: member(place)?,
             }));
         }
+        commands.extend(tiebreaker.map(|kind| set_tiebreaker(Some(kind), 0)));
         for (module, ack) in acks.iter().enumerate() {
             let name = modules[module].clone();
             commands.push(Command::InstallModule(InstallModule {
@@ -91,23 +102,50 @@ impl Genesis {
             log.push(Entry {
                 term: 1,
                 proposal: Some(Arc::new(proposal)),
+                voters: None,
             });
         }
         let commit = log.len();
         let durable = Durable {
             term: 1,
-            voted: None,
             log,
             commit,
+            ..Durable::default()
         };
         Ok(Self {
             places,
+            pair,
             lease_ms,
             modules,
             state,
             durable,
         })
     }
+}
+
+/// The state of two servers with this tie-breaker, and one module that the first leads and the second has whole.
+pub(crate) fn mirrored_pair(kind: TiebreakerKind) -> anyhow::Result<ClusterState> {
+    let Genesis {
+        mut state,
+        modules,
+        durable,
+        ..
+    } = Genesis::new(
+        2,
+        None,
+        Some(kind),
+        Timing::LEASE_MS_DEFAULT,
+        &[AckMode::Disk],
+    )?;
+    let command = Command::AddSecondary(AddSecondary {
+        module: modules[0].clone(),
+        epoch: state.modules[&modules[0]].epoch,
+        primary: id(0),
+        server: id(1),
+    });
+    let added = proposal(command, id(0), "set up", 1000);
+    state.apply(durable.log.len() as u64 + 1, &added)?;
+    Ok(state)
 }
 
 fn member(place: usize) -> anyhow::Result<NewMember> {

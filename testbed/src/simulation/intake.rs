@@ -37,7 +37,11 @@ pub(super) fn on_hello(
     let is_newest = intake
         .as_ref()
         .is_none_or(|running| (running.epoch, running.session) < (epoch, session));
-    let is_accepted = is_following && is_credible && is_newest && epoch >= desk.copy.epoch;
+    // The agent always waits for a record that names the caller. Only a pair needs that here: its caller may follow another log.
+    let is_named = |record: &MirrorRecord| record.epoch >= epoch && record.primary == Some(primary);
+    let is_known = !desk.is_in_pair || desk.record().is_some_and(is_named);
+    let is_accepted =
+        is_following && is_credible && is_known && is_newest && epoch >= desk.copy.epoch;
     if is_accepted {
         desk.copy.epoch = epoch;
         *intake = Some(Intake {

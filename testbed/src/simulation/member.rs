@@ -2,7 +2,6 @@
 
 use consensus::state::command::{Declare, ServerStarted, Withdraw};
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use consensus::liveness::{
     BootTime, Heartbeat, HeartbeatVerdict, LeaseHolder, NoGrant, RunTime, Timing, Watcher,
@@ -17,11 +16,12 @@ use super::desk::Desk;
 use super::genesis::Genesis;
 use super::message::{Beat, Message, Place};
 use super::network::{LANS_MAX, PLACES_MAX};
-use super::oracle::{digest, planted_apply};
+use super::oracle::{Broken, planted_apply};
 use super::outside::{Event, Happening, NAMES, Outside};
 use super::place::{holds_copies, id};
 use super::proposals::{Proposals, Purpose, proposal};
 use super::raft::{self, Raft, RaftRole, Todo};
+use super::voters::THIRD;
 use crate::planted::Bug;
 
 const TICK: u64 = 50 * MS;
@@ -92,6 +92,7 @@ impl Member {
         self.run += 1;
         self.incarnation = self.incarnation.max(self.twin_run).next();
         self.is_frozen = false;
+        out.is_running[self.place] = true;
         // Addresses go before the start is announced: from then on another server may lead.
         self.address_until
             .iter_mut()
@@ -108,6 +109,10 @@ impl Member {
         if out.bug == Some(Bug::AdditionForgottenOverRestart) {
             self.copies.iter_mut().for_each(|copy| copy.addition = None);
         }
+        let keeping = genesis.pair.map(|_| self.open_note(profile, out));
+        // In a pair the modules wait until the daemon has asked the other server.
+        let agents = self.copies.iter().filter(|_| keeping.is_none());
+        let agents = agents.map(|_| Agent::new(now, profile)).collect();
         let (state, applied) = if self.durable.log.len() < genesis.durable.log.len() {
             (ClusterState::default(), 0)
         } else {
@@ -116,7 +121,7 @@ impl Member {
         self.daemon = Some(Daemon {
             raft: Raft::new(
                 self.place,
-                genesis.places,
+                genesis,
                 &self.durable,
                 now,
                 &mut out.random,
@@ -128,6 +133,7 @@ impl Member {
             applied,
             watcher: Watcher::new(watched, me, self.incarnation, now),
             holder: LeaseHolder::new(profile, me, self.incarnation),
+            keeping,
             lease_until: BootTime(0),
             heard: [[None; LANS_MAX]; PLACES_MAX],
             reports: [0; PLACES_MAX],
@@ -137,11 +143,7 @@ impl Member {
             proposals: Proposals::new(u64::from(self.run) << 32),
             asked: Vec::new(),
             next_session: self.incarnation.0 << 32,
-            agents: self
-                .copies
-                .iter()
-                .map(|_| Agent::new(now, profile))
-                .collect(),
+            agents,
             leaving_since: None,
         });
         out.trace.note(
@@ -156,7 +158,12 @@ impl Member {
     pub(super) fn on_happening(&mut self, what: Happening, genesis: &Genesis, out: &mut Outside) {
         match what {
             Happening::Tick => self.on_tick(genesis, out),
-            Happening::DiskDone => self.on_disk_done(out),
+            Happening::DiskDone => self.on_disk_done(genesis, out),
+            Happening::Decided { number, answer } => {
+                self.on_decided(number, answer, out);
+                self.keep(genesis, out);
+            }
+            Happening::Local { from, message } => self.on_message(from, message, genesis, out),
             Happening::StepDone { module } => {
                 self.at_desk(module, genesis, out, |agent, desk| agent.on_step_done(desk));
             }
@@ -207,6 +214,16 @@ impl Member {
             at: now,
         };
         match message {
+            Message::InPair {
+                stance,
+                to_run,
+                message,
+            } => {
+                if let Some(message) = self.meet(stance, to_run, *message, out) {
+                    return self.on_message(from, message, genesis, out);
+                }
+            }
+            Message::Recall { .. } | Message::Recalled { .. } => {}
             Message::Beat(beat) => self.on_beat(from, beat, now, out),
             Message::BeatAnswer { known, .. } if own.is_superseded_by(known) => {
                 self.crash(false, out);
@@ -282,6 +299,7 @@ impl Member {
             name,
             state: &daemon.state,
             is_fresh,
+            is_in_pair: genesis.pair.is_some(),
             lease_until: daemon.lease_until,
             profile: daemon.profile,
             leads_raft: daemon.raft.role == RaftRole::Leader,
@@ -316,6 +334,8 @@ impl Member {
             daemon.hand_over_if_better(self.place, now, &mut todo);
         }
         self.perform(todo, out);
+        self.arrive(out);
+        self.keep(genesis, out);
         self.send_beats(now, out);
         self.look_around(now, out);
         self.publish_lease(now, genesis, out);
@@ -353,18 +373,19 @@ impl Member {
                     lan,
                     hears,
                 };
-                out.send(self.place, to, lan, Message::Beat(beat));
+                daemon.send(self.place, to, lan, Message::Beat(beat), out);
             }
         }
     }
 
     /// Declarations, withdrawals, and the start of this run.
     fn look_around(&mut self, now: BootTime, out: &mut Outside) {
+        let may_announce = self.may_announce();
         let Some(daemon) = &mut self.daemon else {
             return;
         };
         let (me, unix_ms) = (id(self.place), self.clock.unix_ms(out.now));
-        if !daemon.state.knows_run(me, self.incarnation) {
+        if may_announce && !daemon.state.knows_run(me, self.incarnation) {
             let command = Command::ServerStarted(ServerStarted {
                 server: me,
                 incarnation: self.incarnation,
@@ -378,7 +399,7 @@ impl Member {
             let about = match &command {
                 Command::Declare(Declare { server, .. })
                 | Command::Withdraw(Withdraw { server, .. }) => *server,
-                _ => continue,
+                _ => me,
             };
             let opinion = proposal(command, me, &evidence, unix_ms);
             let deadline = now.plus_ns(OPINION_DEADLINE);
@@ -438,7 +459,7 @@ impl Member {
             lease_ns,
             known: daemon.watcher.committed_run(id(from)),
         };
-        out.send(self.place, from, beat.lan, answer);
+        daemon.send(self.place, from, beat.lan, answer, out);
     }
 
     #[expect(clippy::too_many_arguments, reason = "an answer as it arrived")]
@@ -463,11 +484,15 @@ impl Member {
         self.publish_lease(now, genesis, out);
     }
 
-    fn publish_lease(&mut self, now: BootTime, genesis: &Genesis, out: &mut Outside) {
+    pub(super) fn publish_lease(&mut self, now: BootTime, genesis: &Genesis, out: &mut Outside) {
         let incarnation = self.incarnation;
         let Some(daemon) = &mut self.daemon else {
             return;
         };
+        let is_lent = daemon
+            .keeping()
+            .is_some_and(|keeping| keeping.keeper.lends_lease(now));
+        daemon.holder.count_third_vote(is_lent);
         let until = match out.bug {
             Some(Bug::RunUnannounced) => {
                 let mut state = daemon.state.clone();
@@ -485,51 +510,10 @@ impl Member {
         }
     }
 
-    fn on_propose(
-        &mut self,
-        number: u64,
-        origin: Place,
-        is_relayed: bool,
-        proposal: Arc<consensus::state::Proposal>,
-        out: &mut Outside,
-    ) {
-        let now = self.now(out);
-        let Some(daemon) = &mut self.daemon else {
-            return;
-        };
-        if daemon.raft.role == RaftRole::Leader {
-            let mut todo = Todo::default();
-            let index = daemon.raft.append(Some(proposal), now, &mut todo);
-            let term = daemon.raft.term;
-            daemon.asked.push((index, term, origin, number));
-            self.perform(todo, out);
-            return;
-        }
-        match daemon.raft.leader {
-            Some(leader) if !is_relayed && leader != self.place && leader != origin => {
-                let lan = daemon.best_lan(leader);
-                let message = Message::Propose {
-                    id: number,
-                    origin,
-                    is_relayed: true,
-                    proposal,
-                };
-                out.send(self.place, leader, lan, message);
-            }
-            Some(_) | None => {
-                let lan = daemon.best_lan(origin);
-                let message = Message::Answered {
-                    id: number,
-                    is_decided: false,
-                };
-                out.send(self.place, origin, lan, message);
-            }
-        }
-    }
-
-    fn perform(&mut self, todo: Todo, out: &mut Outside) {
+    pub(super) fn perform(&mut self, todo: Todo, out: &mut Outside) {
         let now = self.now(out);
         let mut todos = VecDeque::from([todo]);
+        let mut to_third = Vec::new();
         while let Some(Todo { sends, syncs }) = todos.pop_front() {
             let Some(daemon) = &mut self.daemon else {
                 return;
@@ -541,15 +525,22 @@ impl Member {
                         .raft
                         .on_message(to, message, now, &mut out.random, &mut more);
                     todos.push_back(more);
+                } else if to == THIRD && daemon.keeping.is_some() {
+                    to_third.push(message);
                 } else {
                     let lan = daemon.best_lan(to);
-                    out.send(self.place, to, lan, Message::Raft(message));
+                    daemon.send(self.place, to, lan, Message::Raft(message), out);
                 }
             }
             for sync in syncs {
                 let is_empty = sync.is_empty(daemon.syncs.back(), &self.durable);
                 if daemon.syncs.is_empty() && is_empty {
+                    let commit = self.durable.commit;
                     let sends = sync.finish(&mut self.durable);
+                    if daemon.keeping.is_some() {
+                        // The mark reaches the disk only with a real write, and a pair depends on that.
+                        self.durable.commit = commit;
+                    }
                     let syncs = Vec::new();
                     todos.push_back(Todo { sends, syncs });
                     continue;
@@ -565,17 +556,25 @@ impl Member {
                 out.later(self.place, self.run, wait, Happening::DiskDone);
             }
         }
+        for call in to_third {
+            self.ask_third(call, out);
+        }
     }
 
-    fn on_disk_done(&mut self, out: &mut Outside) {
+    fn on_disk_done(&mut self, genesis: &Genesis, out: &mut Outside) {
         let sync = self
             .daemon
             .as_mut()
             .and_then(|daemon| daemon.syncs.pop_front());
         if let Some(sync) = sync {
+            let has_note = sync.note.is_some();
             let sends = sync.finish(&mut self.durable);
             let syncs = Vec::new();
             self.perform(Todo { sends, syncs }, out);
+            if has_note {
+                self.on_note_saved(out);
+                self.keep(genesis, out);
+            }
         }
     }
 
@@ -589,11 +588,13 @@ impl Member {
             let now = self.now(out);
             self.publish_lease(now, genesis, out);
             self.each_agent(genesis, out, |agent, desk| agent.on_change(desk));
+            self.keep(genesis, out);
         }
         self.send_proposals(out);
+        self.agree_as_third(out);
     }
 
-    fn apply_next(&mut self, out: &mut Outside) -> bool {
+    pub(super) fn apply_next(&mut self, out: &mut Outside) -> bool {
         let now = self.now(out);
         let unix_ms = self.clock.unix_ms(out.now);
         let Some(daemon) = &mut self.daemon else {
@@ -607,11 +608,18 @@ impl Member {
         };
         daemon.applied += 1;
         let index = daemon.applied;
-        out.on_committed(index, &entry);
+        let is_own_word = daemon.keeping.is_some()
+            && daemon.raft.role == RaftRole::Leader
+            && daemon.raft.voters.contains(self.place);
+        if is_own_word && !self.durable.holds(index, &entry) {
+            out.oracle.report(Broken::Vote(
+                "the leader commits an entry that is not on its disk",
+            ));
+        }
         if let Some(proposal) = &entry.proposal {
             planted_apply(&mut daemon.state, index, proposal, out.bug, unix_ms);
         }
-        out.check_applied(self.place, index, digest(&daemon.state));
+        out.on_applied(self.place, index, &entry, &daemon.state);
         daemon.watcher.on_applied(&daemon.state, now);
         let mut answers = Vec::new();
         daemon.asked.retain(|(asked, term, origin, number)| {
@@ -633,57 +641,9 @@ impl Member {
                 id: number,
                 is_decided: true,
             };
-            out.send(self.place, origin, lan, message);
+            daemon.send(self.place, origin, lan, message, out);
         }
         true
-    }
-
-    fn send_proposals(&mut self, out: &mut Outside) {
-        let now = self.now(out);
-        let Some(daemon) = &mut self.daemon else {
-            return;
-        };
-        let leader = match daemon.raft.role {
-            RaftRole::Leader => Some(self.place),
-            RaftRole::Follower | RaftRole::PreCandidate(_) | RaftRole::Candidate(_) => {
-                daemon.raft.leader
-            }
-        };
-        let due = daemon.proposals.due(leader, now);
-        let Some(leader) = leader.filter(|_| !due.is_empty()) else {
-            return;
-        };
-        if leader == self.place {
-            for (number, proposal) in due {
-                self.on_propose(number, self.place, false, proposal, out);
-            }
-            self.settle_own(out);
-            return;
-        }
-        // Over another member, when the link to the leader is silent.
-        let through = if daemon.hears(leader, now) {
-            leader
-        } else {
-            daemon
-                .places()
-                .find(|place| *place != self.place && *place != leader && daemon.hears(*place, now))
-                .unwrap_or(leader)
-        };
-        let lan = daemon.best_lan(through);
-        for (number, proposal) in due {
-            let message = Message::Propose {
-                id: number,
-                origin: self.place,
-                is_relayed: false,
-                proposal,
-            };
-            out.send(self.place, through, lan, message);
-        }
-    }
-
-    /// Applies entries that needed no other member to be committed.
-    fn settle_own(&mut self, out: &mut Outside) {
-        while self.apply_next(out) {}
     }
 
     pub(super) fn modules_shown(&self) -> String {

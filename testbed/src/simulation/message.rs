@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use consensus::liveness::{BootTime, RunTime};
+use consensus::liveness::{BootTime, RunTime, Stance};
 use consensus::state::{Epoch, Incarnation, Proposal};
 
 use super::raft;
@@ -32,6 +32,19 @@ pub(super) enum Message {
         known: RunTime,
     },
     Raft(raft::RaftMessage),
+    /// The server of a pair has started, and asks for the stance of the other.
+    Recall {
+        asked: BootTime,
+    },
+    Recalled {
+        asked: BootTime,
+    },
+    /// A call between the servers of a pair, or the answer to a call of the run `to_run`.
+    InPair {
+        stance: Stance,
+        to_run: Option<Incarnation>,
+        message: Box<Message>,
+    },
     /// Goes to the presumed leader, which may relay it once.
     Propose {
         id: u64,
@@ -101,7 +114,20 @@ impl Message {
         match self {
             Self::Beat(_) | Self::BeatAnswer { .. } => Channel::Beats,
             Self::Raft(_) | Self::Propose { .. } | Self::Answered { .. } => Channel::Control,
+            Self::Recall { .. } | Self::Recalled { .. } => Channel::Control,
             Self::Mirror { .. } => Channel::Mirror,
+            Self::InPair { message, .. } => message.channel(),
         }
+    }
+
+    pub(super) fn is_answer(&self) -> bool {
+        use raft::RaftMessage::{AppendAnswer, PreVoteAnswer, VoteAnswer};
+        matches!(
+            self,
+            Self::BeatAnswer { .. }
+                | Self::Recalled { .. }
+                | Self::Answered { .. }
+                | Self::Raft(PreVoteAnswer { .. } | VoteAnswer { .. } | AppendAnswer { .. })
+        )
     }
 }

@@ -55,6 +55,13 @@ impl Network {
         *cuts = cuts.saturating_sub(1);
     }
 
+    /// True when a call between two members gets its answer on some LAN.
+    pub(super) fn connects(&self, one: Place, other: Place) -> bool {
+        let control = Channel::Control as usize;
+        let mut lans = self.cuts[..self.lans].iter();
+        lans.any(|cuts| cuts[one][other][control] == 0 && cuts[other][one][control] == 0)
+    }
+
     pub(super) fn mend_all(&mut self) {
         *self = Self::new(self.places, self.lans);
     }

@@ -1,12 +1,14 @@
 //! Checks properties at every moment, with a view of all members at once.
 
 use consensus::state::{
-    ClusterState, EventId, EventKind, MirrorRecord, ModuleName, Proposal, Violation,
+    ClusterState, Command, EventId, EventKind, MirrorRecord, ModuleName, Proposal, Violation,
 };
 
 use super::copy::Writes;
 use super::member::Member;
+use super::pair::Pair;
 use super::raft::{Entry, majority};
+use super::split::Branches;
 use crate::planted::Bug;
 
 /// A property that did not hold.
@@ -36,6 +38,9 @@ pub enum Broken {
         /// The member.
         member: &'static str,
     },
+    /// R20 or R21.
+    #[error("R20: {0}")]
+    Vote(&'static str),
     /// P4.
     #[error("P4: {module} is led by {primary}, whose copy was not in sync")]
     StalePromoted {
@@ -118,6 +123,10 @@ pub(super) struct Oracle {
     pub(super) broken: Option<Broken>,
     pub(super) failovers: u64,
     pub(super) role_changes: u64,
+    /// Takes of the third vote.
+    pub(super) takes: u64,
+    /// Only in a pair.
+    pub(super) branches: Option<Branches>,
 }
 
 /// The writes of one module.
@@ -128,8 +137,14 @@ pub(super) struct Data {
 }
 
 impl Oracle {
-    pub(super) fn new(truth: ClusterState, log: Vec<Entry>, modules: usize) -> Self {
+    pub(super) fn new(
+        truth: ClusterState,
+        log: Vec<Entry>,
+        modules: usize,
+        pair: Option<Pair>,
+    ) -> Self {
         Self {
+            branches: pair.map(|pair| Branches::new(pair, &truth, &log)),
             // The first entries were applied together, so only later states are compared.
             digests: vec![0; log.len()],
             truth,
@@ -139,7 +154,15 @@ impl Oracle {
             broken: None,
             failovers: 0,
             role_changes: 0,
+            takes: 0,
         }
+    }
+
+    /// Forgets all but the first `length` entries, which end in `truth`.
+    pub(super) fn go_back(&mut self, truth: ClusterState, length: usize) {
+        self.truth = truth;
+        self.log.truncate(length);
+        self.digests.truncate(length);
     }
 
     pub(super) fn next_write(&mut self, module: usize) -> u32 {
@@ -161,10 +184,14 @@ impl Oracle {
             return false;
         }
         self.log.push(entry.clone());
-        self.fresh.push(index);
+        // In a pair the quorum may be one disk. Its leader checks that.
+        if self.branches.is_none() {
+            self.fresh.push(index);
+        }
         if let Some(proposal) = &entry.proposal {
             let before = self.truth.modules.clone();
             let last_event = self.truth.last_event;
+            self.takes += u64::from(matches!(proposal.command, Command::TakeVote(_)));
             planted_apply(&mut self.truth, index, proposal, bug, 0);
             if let Err(violation) = self.truth.validate() {
                 self.report(Broken::Invalid { index, violation });
@@ -289,6 +316,7 @@ pub(super) fn digest(state: &ClusterState) -> u64 {
         &state.declarations,
         &state.withdrawals,
         &state.role_change_index,
+        &state.third_vote,
         state.events.back(),
     );
     let bytes = postcard::to_stdvec(&facts).unwrap_or_default();

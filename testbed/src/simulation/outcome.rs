@@ -21,6 +21,10 @@ pub struct Outcome {
     pub failovers: u64,
     /// Changes of primary or in-sync set.
     pub role_changes: u64,
+    /// Takes of the third vote.
+    pub takes: u64,
+    /// Logs that were given up after a split.
+    pub rejoins: u64,
     /// The faults, by kind.
     pub faults: Vec<String>,
     /// Its last lines, or all of them when asked for.

@@ -3,10 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use consensus::liveness::Answer;
+use consensus::state::ClusterState;
+
+use super::arbiter::{Arbiter, Request};
 use super::faults::Deed;
 use super::message::{Channel, Message, Payload, Place};
 use super::network::{Link, Network, PLACES_MAX};
-use super::oracle::Oracle;
+use super::oracle::{Oracle, digest};
 use super::raft::Entry;
 use super::random::Random;
 use super::rules::Rules;
@@ -21,6 +25,16 @@ pub(super) const NAMES: [&str; PLACES_MAX] = ["a", "b", "w", "x", "y"];
 pub(super) enum Happening {
     Tick,
     DiskDone,
+    /// The tie-breaker has answered the question of this number.
+    Decided {
+        number: u64,
+        answer: Answer,
+    },
+    /// A message that needs no network: an answer of the third voter, or a proposal of this run.
+    Local {
+        from: Place,
+        message: Message,
+    },
     StepDone {
         module: usize,
     },
@@ -62,6 +76,8 @@ pub(super) enum Event {
         message: Message,
     },
     Deed(Deed),
+    /// The tie-breaker acts, and answers after this time or never.
+    Arbitrate(Request, Option<u64>),
     Heal,
     Check,
 }
@@ -103,6 +119,10 @@ pub(super) struct Outside {
     /// When the last frame of each stream arrives: a stream keeps its order.
     pub(super) stream_last: [[u64; PLACES_MAX]; PLACES_MAX],
     pub(super) disks_us: [(u64, u64); PLACES_MAX],
+    pub(super) is_running: [bool; PLACES_MAX],
+    pub(super) arbiter: Arbiter,
+    /// How many more times a pair is hit in the middle of a step.
+    pub(super) ambushes: u64,
     pub(super) random: Random,
     pub(super) rules: Rules,
     pub(super) trace: Trace,
@@ -144,21 +164,26 @@ impl Outside {
         self.random.between(low, high) * 1000
     }
 
-    pub(super) fn on_committed(&mut self, index: usize, entry: &Entry) {
+    /// A member has applied this entry, and has made this state of it.
+    pub(super) fn on_applied(
+        &mut self,
+        place: Place,
+        index: usize,
+        entry: &Entry,
+        state: &ClusterState,
+    ) {
+        if !self.oracle.on_applied(place, index, entry) {
+            let apart = format_args!("{} applies on its own {index}: {entry}", NAMES[place]);
+            return self.trace.note(self.now, apart);
+        }
         if self.oracle.on_committed(index, entry, self.bug) {
             self.must_check = true;
-            let name = entry.proposal.as_ref().map(|proposal| {
-                let text = format!("{:?}", proposal.command);
-                text.chars().take(120).collect::<String>()
-            });
-            let name = name.unwrap_or_else(|| "leader's first entry".to_owned());
             self.trace
-                .note(self.now, format_args!("committed {index}: {name}"));
+                .note(self.now, format_args!("committed {index}: {entry}"));
+            self.ambush();
         }
-    }
-
-    pub(super) fn check_applied(&mut self, place: Place, index: usize, digest: u64) {
-        self.oracle.check_applied(NAMES[place], index, digest);
+        self.oracle
+            .check_applied(NAMES[place], index, digest(state));
     }
 
     pub(super) fn acknowledge(&mut self, place: Place, module: usize, write: u32) {

@@ -23,6 +23,8 @@ pub(super) enum Purpose {
     /// Of the partnership of a module.
     Partner(usize),
     Operator,
+    /// Of the keeper of the third vote.
+    Keeper,
 }
 
 #[derive(Debug)]

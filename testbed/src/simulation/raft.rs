@@ -1,17 +1,20 @@
 //! A small Raft: pre-vote, elections, replication, leadership transfer, and a disk that forgets what was not synced.
 //!
 //! It stands in for openraft, which has its own tests: here the log has to be *a* correct log whose entries commit late,
-//! unseen by their author, or never. Members are fixed and the log is kept whole.
+//! unseen by their author, or never. Members are fixed and the log is kept whole. Only the voters of a pair change.
 
+use std::fmt;
 use std::sync::Arc;
 
-use consensus::liveness::BootTime;
+use consensus::liveness::{BootTime, VoteNote};
 use consensus::state::Proposal;
 
 use super::clock::MS;
+use super::genesis::Genesis;
 use super::message::Place;
 use super::network::PLACES_MAX;
 use super::random::Random;
+use super::voters::{THIRD, Voters};
 use crate::planted::Bug;
 
 const BEAT_NS: u64 = 100 * MS;
@@ -29,8 +32,10 @@ pub(super) fn majority(places: usize) -> usize {
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
     pub(super) term: u64,
-    /// None: the blank entry of a new leader.
+    /// None: the blank entry of a new leader, or a configuration.
     pub(super) proposal: Option<Arc<Proposal>>,
+    /// The configuration from this entry on.
+    pub(super) voters: Option<Voters>,
 }
 
 impl Entry {
@@ -40,7 +45,17 @@ impl Entry {
             (Some(mine), Some(theirs)) => Arc::ptr_eq(mine, theirs),
             (None, Some(_)) | (Some(_), None) => false,
         };
-        self.term == other.term && same_proposal
+        (self.term, self.voters) == (other.term, other.voters) && same_proposal
+    }
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.proposal, self.voters) {
+            (Some(proposal), _) => write!(f, "{:.140}", format!("{:?}", proposal.command)),
+            (None, Some(voters)) => write!(f, "{voters:?}"),
+            (None, None) => write!(f, "first entry of term {}", self.term),
+        }
     }
 }
 
@@ -93,6 +108,7 @@ pub(super) struct Durable {
     pub(super) voted: Option<Place>,
     pub(super) log: Vec<Entry>,
     pub(super) commit: usize,
+    pub(super) note: VoteNote,
 }
 
 impl Durable {
@@ -111,6 +127,7 @@ pub(super) struct Sync {
     keep: usize,
     append: Vec<Entry>,
     commit: usize,
+    pub(super) note: Option<VoteNote>,
     then: Vec<(Place, RaftMessage)>,
 }
 
@@ -120,7 +137,7 @@ impl Sync {
         let vote = before.map_or((durable.term, durable.voted), |before| {
             (before.term, before.voted)
         });
-        self.append.is_empty() && (self.term, self.voted) == vote
+        self.append.is_empty() && self.note.is_none() && (self.term, self.voted) == vote
     }
 
     /// It is on the disk.
@@ -130,6 +147,9 @@ impl Sync {
         durable.log.truncate(self.keep);
         durable.log.extend(self.append);
         durable.commit = self.commit.min(durable.log.len());
+        if let Some(note) = self.note {
+            durable.note = note;
+        }
         self.then
     }
 }
@@ -155,6 +175,13 @@ pub(super) struct Raft {
     me: Place,
     /// Members of the cluster.
     pub(super) places: usize,
+    /// The newest configuration in the log, its index, and the one that the log begins with.
+    pub(super) voters: Voters,
+    voters_index: usize,
+    first_voters: Voters,
+    pub(super) may_campaign: bool,
+    /// A follower may give its log up (R21).
+    allows_reversion: bool,
     pub(super) term: u64,
     voted: Option<Place>,
     pub(super) log: Vec<Entry>,
@@ -174,15 +201,21 @@ pub(super) struct Raft {
 impl Raft {
     pub(super) fn new(
         me: Place,
-        places: usize,
+        genesis: &Genesis,
         durable: &Durable,
         now: BootTime,
         random: &mut Random,
         bug: Option<Bug>,
     ) -> Self {
+        let voters = Voters::of(&genesis.state.voters());
         let mut raft = Self {
             me,
-            places,
+            places: genesis.places,
+            voters,
+            voters_index: 0,
+            first_voters: voters,
+            may_campaign: durable.note.rejoin.is_none(),
+            allows_reversion: genesis.pair.is_some(),
             term: durable.term,
             voted: durable.voted,
             log: durable.log.clone(),
@@ -197,8 +230,63 @@ impl Raft {
             matched: [0; PLACES_MAX],
             bug,
         };
+        raft.read_voters();
         raft.wait_for_leader(now, random);
         raft
+    }
+
+    fn read_voters(&mut self) {
+        let mut entries = self.log.iter().enumerate().rev();
+        let newest = entries.find_map(|(position, entry)| Some((entry.voters?, position + 1)));
+        (self.voters, self.voters_index) = newest.unwrap_or((self.first_voters, 0));
+    }
+
+    pub(super) fn committed_voters(&self) -> Option<Voters> {
+        (self.voters_index <= self.commit).then_some(self.voters)
+    }
+
+    /// A leader takes the next step towards `wanted`, or stands down when it votes no more.
+    pub(super) fn reconfigure(&mut self, wanted: Voters, now: BootTime, todo: &mut Todo) {
+        let is_settled = self.role == RaftRole::Leader && self.term_at(self.commit) == self.term;
+        let Some(voters) = self.committed_voters().filter(|_| is_settled) else {
+            return;
+        };
+        let is_ready = |place: Place| {
+            voters.contains(place) || !wanted.contains(place) || self.matched[place] >= self.commit
+        };
+        if !voters.contains(self.me) {
+            (self.role, self.leader) = (RaftRole::Follower, None);
+        } else if voters != wanted && (0..self.places).all(is_ready) {
+            self.push(None, Some(voters.towards(wanted)), now, todo);
+        }
+    }
+
+    /// A takeover by hand: the third voter appears as the leader of a new term, and makes this member the only voter.
+    pub(super) fn lead_alone(
+        &mut self,
+        seizure: Arc<Proposal>,
+        now: BootTime,
+        random: &mut Random,
+        todo: &mut Todo,
+    ) {
+        let term = self.term + 1;
+        let entry = |(proposal, voters)| Entry {
+            term,
+            proposal,
+            voters,
+        };
+        let entries = [(None, Some(Voters::only(self.me))), (Some(seizure), None)].map(entry);
+        self.see_term(term, todo);
+        self.on_append(THIRD, term, self.last(), entries.into(), 0, todo);
+        self.campaign(now, random, todo);
+    }
+
+    /// Saves the note, and with it the mark of what is committed.
+    pub(super) fn persist_note(&self, note: VoteNote, todo: &mut Todo) {
+        self.persist(self.log.len(), Vec::new(), Vec::new(), todo);
+        if let Some(sync) = todo.syncs.last_mut() {
+            sync.note = Some(note);
+        }
     }
 
     fn last(&self) -> At {
@@ -221,8 +309,9 @@ impl Raft {
     }
 
     fn others(&self) -> impl Iterator<Item = Place> + use<> {
-        let me = self.me;
-        (0..self.places).filter(move |place| *place != me)
+        let (me, places, voters) = (self.me, self.places, self.voters);
+        (0..PLACES_MAX)
+            .filter(move |place| *place != me && (*place < places || voters.contains(*place)))
     }
 
     fn persist(
@@ -238,15 +327,21 @@ impl Raft {
             keep,
             append,
             commit: self.commit,
+            note: None,
             then,
         });
     }
 
     /// To be called often.
     pub(super) fn on_tick(&mut self, now: BootTime, random: &mut Random, todo: &mut Todo) {
+        let is_voter = self.committed_voters().is_none_or(|v| v.contains(self.me));
         match self.role {
             RaftRole::Leader if now >= self.beat_due => self.replicate(now, todo),
             RaftRole::Leader => {}
+            _ if !(is_voter && self.may_campaign) => {}
+            _ if now >= self.election_due && self.voters.has_majority(1 << self.me) => {
+                self.campaign(now, random, todo);
+            }
             RaftRole::Follower | RaftRole::PreCandidate(_) | RaftRole::Candidate(_)
                 if now >= self.election_due =>
             {
@@ -261,7 +356,7 @@ impl Raft {
         }
     }
 
-    fn campaign(&mut self, now: BootTime, random: &mut Random, todo: &mut Todo) {
+    pub(super) fn campaign(&mut self, now: BootTime, random: &mut Random, todo: &mut Todo) {
         self.term += 1;
         self.voted = Some(self.me);
         self.leader = None;
@@ -299,12 +394,24 @@ impl Raft {
         now: BootTime,
         todo: &mut Todo,
     ) -> usize {
+        self.push(proposal, None, now, todo)
+    }
+
+    fn push(
+        &mut self,
+        proposal: Option<Arc<Proposal>>,
+        voters: Option<Voters>,
+        now: BootTime,
+        todo: &mut Todo,
+    ) -> usize {
         let keep = self.log.len();
         let entry = Entry {
             term: self.term,
             proposal,
+            voters,
         };
         self.log.push(entry.clone());
+        self.read_voters();
         let index = self.log.len();
         let stored = RaftMessage::AppendAnswer {
             term: self.term,
@@ -366,7 +473,7 @@ impl Raft {
                 {
                     let votes = votes | 1 << from;
                     self.role = RaftRole::PreCandidate(votes);
-                    if votes.count_ones() as usize >= majority(self.places) {
+                    if self.voters.has_majority(votes) {
                         self.campaign(now, random, todo);
                     }
                 } else if !is_granted {
@@ -382,7 +489,7 @@ impl Raft {
                 {
                     let votes = votes | 1 << from;
                     self.role = RaftRole::Candidate(votes);
-                    let is_elected = votes.count_ones() as usize >= majority(self.places);
+                    let is_elected = self.voters.has_majority(votes);
                     if is_elected || self.bug == Some(Bug::VoteWithoutQuorum) {
                         self.lead(now, todo);
                     }
@@ -506,6 +613,9 @@ impl Raft {
                 append.push(entry);
             }
         }
+        if !append.is_empty() {
+            self.read_voters();
+        }
         self.commit = self.commit.max(commit.min(index));
         let is_accepted = true;
         let answer = RaftMessage::AppendAnswer {
@@ -518,6 +628,9 @@ impl Raft {
 
     fn on_append_answer(&mut self, from: Place, is_accepted: bool, index: usize, todo: &mut Todo) {
         if !is_accepted {
+            if self.allows_reversion && index <= self.matched[from] {
+                self.matched[from] = 0;
+            }
             // A repeated or old refusal changes nothing. The next heartbeat sends the entries.
             if index < self.next[from] && index > self.matched[from] {
                 self.next[from] = index;
@@ -527,12 +640,9 @@ impl Raft {
         }
         self.matched[from] = self.matched[from].max(index);
         self.next[from] = self.next[from].max(index + 1);
-        let mut matched = self.matched;
-        let matched = &mut matched[..self.places];
-        matched.sort_unstable();
         let on_majority = match self.bug {
             Some(Bug::CommitWithoutQuorum) => self.matched[self.me],
-            _ => matched[self.places - majority(self.places)],
+            _ => self.voters.agreed(&self.matched),
         };
         if on_majority > self.commit && self.term_at(on_majority) == self.term {
             self.commit = on_majority;

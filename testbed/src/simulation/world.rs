@@ -1,13 +1,16 @@
 //! Everything at once: the queue of future events, the members, the faults, and the oracle.
 
+mod checks;
+
 use consensus::state::command::{ReconfigureModule, SetWanted};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use consensus::liveness::Timing;
-use consensus::state::{AckMode, Command, MirrorRecord, Wanted};
+use consensus::state::{AckMode, Command, MirrorRecord, TiebreakerKind, Wanted};
 
 use super::Options;
+use super::arbiter::Arbiter;
 use super::clock::{Clock, DRIFT_PPM_MAX, MS, SECOND};
 use super::faults::{
     DISK_USUAL_US, Deed, Plan, draw, draw_clone, draw_hearts, draw_stops, draw_wait_rules,
@@ -19,6 +22,7 @@ use super::network::{Link, Network, PLACES_MAX};
 use super::oracle::{Broken, Oracle};
 use super::outcome::Outcome;
 use super::outside::{Event, NAMES, Outside};
+use super::pair::set_tiebreaker;
 use super::place::{holds_copies, id};
 use super::random::Random;
 use super::rules::Rules;
@@ -61,15 +65,24 @@ impl World {
             .collect();
         let lease_ms = random.pick(&[1500, 1500, 1500, 3000]);
         // A part of the seeds has five voters, the others three.
-        let places = if seed.is_multiple_of(4) { 5 } else { 3 };
-        let genesis = Genesis::new(places, lease_ms, &acks)?;
+        let (pair, is_pair) = (options.pair, options.pair.is_some());
+        let places = match pair {
+            Some(_) => 2,
+            None if seed.is_multiple_of(4) => 5,
+            None => 3,
+        };
+        let tiebreaker = pair.and_then(|pair| pair.first_tiebreaker(&mut random));
+        let genesis = Genesis::new(places, pair, tiebreaker, lease_ms, &acks)?;
         let lans = random.pick(&[1, 1, 2]);
-        let safety = random.between(8, 16) * SECOND;
+        let safety = random.between(8, if is_pair { 24 } else { 16 }) * SECOND;
         let mut plan = draw(&mut random, safety, places, modules, lans);
         draw_hearts(seed, safety, modules, &mut plan);
         draw_stops(seed, safety, places, &mut plan);
         draw_wait_rules(seed, safety, &mut plan);
-        draw_clone(seed, safety, places, &mut plan);
+        match pair {
+            Some(pair) => pair.draw(&mut random, safety, lans, &mut plan),
+            None => draw_clone(seed, safety, places, &mut plan),
+        }
         let members = (0..places)
             .map(|place| {
                 let ppm = random.between(0, 2 * DRIFT_PPM_MAX) as i64 - DRIFT_PPM_MAX as i64;
@@ -78,8 +91,10 @@ impl World {
             .collect();
         let absent = random
             .chance(30)
-            .then(|| random.between(0, places as u64 - 1) as Place);
-        let pair_stays_cut = absent.is_none() && random.chance(15);
+            .then(|| random.between(0, places as u64 - 1) as Place)
+            .filter(|_| !is_pair);
+        let pair_stays_cut = absent.is_none() && random.chance(15) && !is_pair;
+        let ambushes = pair.map_or(0, |_| random.between(0, 4));
         let log = genesis.durable.log.clone();
         let mut out = Outside {
             now: 0,
@@ -88,10 +103,13 @@ impl World {
             network: Network::new(places, lans),
             stream_last: [[0; PLACES_MAX]; PLACES_MAX],
             disks_us: [DISK_USUAL_US; PLACES_MAX],
+            is_running: [false; PLACES_MAX],
+            arbiter: Arbiter::default(),
+            ambushes,
             random,
             rules: Rules::default(),
             trace: Trace::new(options.keeps_trace),
-            oracle: Oracle::new(genesis.state.clone(), log, modules),
+            oracle: Oracle::new(genesis.state.clone(), log, modules, pair),
             bug: options.bug,
             must_check: false,
             acknowledged: 0,
@@ -144,6 +162,12 @@ impl World {
             acknowledged: self.out.acknowledged,
             failovers: self.out.oracle.failovers,
             role_changes: self.out.oracle.role_changes,
+            takes: self.out.oracle.takes,
+            rejoins: self
+                .out
+                .oracle
+                .branches
+                .map_or(0, |branches| branches.rejoins),
             faults: self
                 .plan
                 .kinds
@@ -159,7 +183,7 @@ impl World {
         let target = match &event {
             Event::Of { place, .. } => Some(*place),
             Event::Deliver { to, .. } => Some(*to),
-            Event::Deed(_) | Event::Heal | Event::Check => None,
+            Event::Deed(_) | Event::Arbitrate(..) | Event::Heal | Event::Check => None,
         };
         if let Some(member) = target.map(|place| &mut self.members[place])
             && member.is_frozen
@@ -185,6 +209,9 @@ impl World {
                 }
             }
             Event::Deed(deed) => self.perform(deed),
+            Event::Arbitrate(request, answers_after) => {
+                request.act(answers_after, &mut self.members, &mut self.out);
+            }
             Event::Heal => self.heal(),
             Event::Check => return self.on_check(),
         }
@@ -249,6 +276,9 @@ impl World {
             Deed::Resume { module, place } => self.wish(module, place, Wanted::Started),
             Deed::WaitRule { place, holds } => out.rules.set(place, holds),
             Deed::Heart { module, ms } => self.reconfigure(module, ms),
+            Deed::Tiebreaker { place, condition } => out.arbiter.conditions[place] = condition,
+            Deed::Change { kind } => self.ask_anybody(set_tiebreaker(kind, self.out.now / MS)),
+            Deed::Seize { place } => self.members[place].seize(out),
         }
     }
 
@@ -345,6 +375,10 @@ impl World {
 
     /// Operators repeat their wishes until they come true.
     fn ask(&mut self) {
+        let is_healing_pair = self.genesis.pair.is_some() && self.healing_from.is_some();
+        if is_healing_pair && self.out.oracle.truth.tiebreaker().is_none() {
+            self.ask_anybody(set_tiebreaker(Some(TiebreakerKind::Store), 1));
+        }
         for (module, place, wanted) in self.wishes.clone() {
             let Some(record) = self
                 .genesis
@@ -371,6 +405,7 @@ impl World {
     fn heal(&mut self) {
         self.healing_from = Some(self.out.now);
         self.out.network.mend_all();
+        (self.out.arbiter.conditions, self.out.ambushes) = Default::default();
         self.out.disks_us = [DISK_USUAL_US; PLACES_MAX];
         self.wishes
             .iter_mut()
@@ -463,7 +498,7 @@ impl World {
             }
             (None, Some((since, acknowledged))) => {
                 let is_served = self.out.acknowledged > acknowledged || !self.can_serve();
-                now - since >= WELL_FOR && is_served
+                now - since >= WELL_FOR && is_served && !self.kill_one_of_pair()
             }
             (Some(what), _) if is_mute => {
                 self.report_not_served(what, now - from);
@@ -477,6 +512,27 @@ impl World {
                 false
             }
         }
+    }
+
+    /// A healed pair must survive the death of either server, and with a store a blackout after which only one returns. False when this is no pair, or has been shown.
+    fn kill_one_of_pair(&mut self) -> bool {
+        if self.genesis.pair.is_none() || self.absent.is_some() {
+            return false;
+        }
+        let (place, now) = (self.out.random.pick(&[0, 1]), self.out.now);
+        let dies = format_args!("HEALED, and {} loses its power", NAMES[place]);
+        self.out.trace.note(now, dies);
+        self.members[place].crash(true, &mut self.out);
+        let tiebreaker = self.out.oracle.truth.tiebreaker();
+        let has_store = tiebreaker.is_some_and(|by| by.kind == TiebreakerKind::Store);
+        if has_store && self.out.random.chance(30) {
+            let place = 1 - place;
+            self.members[place].crash(true, &mut self.out);
+            self.out
+                .schedule(now + SECOND, Event::Deed(Deed::Boot { place }));
+        }
+        (self.absent, self.healing_from, self.well_since) = (Some(place), Some(now), None);
+        true
     }
 
     /// True when only the member that stays away has a whole copy. A proposal on its way may have caused that.
@@ -530,7 +586,7 @@ impl World {
                 }
             }
         }
-        None
+        self.missing_in_pair()
     }
 
     fn situation(&self) -> String {
@@ -546,83 +602,12 @@ impl World {
                 .as_ref()
                 .map(|daemon| format!("{:?} term {}", daemon.raft.role, daemon.raft.term));
             let raft = raft.unwrap_or_default();
-            format!("{}: {} {raft}", NAMES[member.place], member.modules_shown())
+            let keepings = member.daemon.iter().flat_map(|daemon| &daemon.keeping);
+            let obstacle: String = keepings.flat_map(|k| k.keeper.obstacle()).collect();
+            let (name, modules) = (NAMES[member.place], member.modules_shown());
+            format!("{name}: {modules} {raft} {obstacle}")
         });
         records.chain(members).collect::<Vec<_>>().join(" | ")
-    }
-
-    /// Checks P1, P2 and the newly committed entries at this moment.
-    fn check(&mut self) {
-        self.out.oracle.check_quorum(&self.members);
-        for module in 0..self.genesis.modules.len() {
-            if let Some(broken) = self.broken_in(module) {
-                self.out.oracle.report(broken);
-            }
-        }
-    }
-
-    fn broken_in(&self, module: usize) -> Option<Broken> {
-        let name = &self.genesis.modules[module];
-        let record = self.out.oracle.truth.modules.get(name)?;
-        let acknowledged = &self.out.oracle.modules[module].acknowledged;
-        let (mut granted, mut owners) = (0, 0);
-        for member in self
-            .members
-            .iter()
-            .filter(|member| !member.copies.is_empty())
-        {
-            let now = member.now(&self.out);
-            let copy = &member.copies[module];
-            let lost = |write, place: String| Broken::WriteLost {
-                module: name.to_string(),
-                write,
-                place,
-            };
-            owners += usize::from(now < member.address_until[module]);
-            let tenure = member
-                .daemon
-                .as_ref()
-                .and_then(|daemon| daemon.agents.get(module))
-                .and_then(super::agent::Agent::tenure);
-            if tenure.is_some_and(|tenure| tenure.gate.is_open(now)) {
-                granted += 1;
-                if let Some(write) = acknowledged.first_missing_in(&copy.memory) {
-                    return Some(lost(
-                        write,
-                        format!("on {}, which serves", NAMES[member.place]),
-                    ));
-                }
-            }
-            if !record.in_sync.contains(&id(member.place)) || member.is_wiped {
-                continue;
-            }
-            // Writes that were only received are lost with the run. The copy then does not count until the new run is announced (R16).
-            let is_received = record.received_only.contains(&id(member.place));
-            let counts = !is_received
-                || (member.is_up()
-                    && self
-                        .out
-                        .oracle
-                        .truth
-                        .knows_run(id(member.place), member.incarnation));
-            let holds = if is_received {
-                &copy.memory
-            } else {
-                &copy.disk
-            };
-            if let Some(write) = acknowledged.first_missing_in(holds).filter(|_| counts) {
-                let place = format!("on {}, which is in sync", NAMES[member.place]);
-                return Some(lost(write, place));
-            }
-        }
-        let two = |what| Broken::Two {
-            what,
-            module: name.to_string(),
-        };
-        if granted > 1 {
-            return Some(two("the right to serve"));
-        }
-        (owners > 1).then(|| two("the virtual address"))
     }
 }
 
