@@ -92,7 +92,7 @@ impl VoteKeeper {
             // The return has come while the store answered.
             Some(_) if number < self.next_record() => return,
             Some(Barrier::HeldBy(_)) => format!("{} holds the third vote", self.view.other_name()),
-            Some(Barrier::Superseded) => "the store knows a later state of this server: this machine is a clone, or was restored from a snapshot".to_owned(),
+            Some(Barrier::Superseded) => "another machine has taken the vote under the name of this server, so one of the two is a clone or a restored snapshot; when that one is off, repeat `skcli cluster tiebreaker set`".to_owned(),
         };
         if matches!(self.phase, Phase::Holding { .. }) {
             self.end_take();
