@@ -64,6 +64,7 @@ fn write(overview: &Overview, console: &ConsoleFigures) -> String {
     }
     if console.has_daemon {
         of_cluster(&mut out, overview);
+        of_tiebreaker(&mut out, overview);
         overview
             .modules
             .iter()
@@ -115,6 +116,23 @@ fn of_cluster(out: &mut Exposition, overview: &Overview) {
             ],
             true,
         );
+    }
+}
+
+fn of_tiebreaker(out: &mut Exposition, overview: &Overview) {
+    let Some(view) = &overview.tiebreaker else {
+        return;
+    };
+    let me = &overview.answered_by;
+    out.flag("tiebreaker_info", &[("kind", &view.kind)], true);
+    out.flag(
+        "tiebreaker_vote_held",
+        &[],
+        view.holder.as_ref() == Some(me),
+    );
+    if let Some(own) = view.servers.iter().find(|each| each.server == *me) {
+        out.flag("tiebreaker_healthy", &[], own.is_healthy);
+        out.flag("tiebreaker_ready", &[], own.is_ready);
     }
 }
 

@@ -16,6 +16,7 @@ mod overview;
 mod people;
 mod session;
 mod settings;
+mod tiebreaker;
 mod welcome;
 
 use crate::app::App;
@@ -33,6 +34,7 @@ pub(crate) fn all() -> Routes {
         .merge(installing::routes())
         .merge(settings::routes())
         .merge(cluster::routes())
+        .merge(tiebreaker::routes())
         .merge(welcome::routes())
         .merge(session::routes())
         .merge(people::routes())

@@ -35,9 +35,16 @@ browserSuite("fresh servers", prepare, () => {
     await inspect(marie);
     await marie.press("Make cluster paris");
     await lab.shell("s2", await joinLine(marie));
-    await marie.sees("s2 has joined.");
+    await marie.sees(/s2 has joined\. How are ties broken\? Witness.*Store.*Power switch.*Router.*None in force/);
     ticket = await marie.page.evaluate(() => localStorage.ticket);
     await inspect(marie);
+    // A look at the form of a store is no step of the task.
+    await marie.line("Store").getByRole("button").click();
+    await marie.type({ "Directory or URL": lab.directory });
+    await marie.page.keyboard.press("Enter");
+    await marie.sees(/no tie-breaker was set/i, marie.dialog);
+    await inspect(marie);
+    await marie.page.keyboard.press("Escape");
     await marie.press("Go to the overview");
     await marie.sees("No module yet.");
     marie.took(t, 3);

@@ -118,11 +118,14 @@ const REFUSED_SAMPLES = {
     "DELETE /tokens/{name}",
     "DELETE /users/{name}",
   ],
-  // All members are up, shop runs on both servers, and there is no farm and no provider.
+  // All members are up, shop runs on both servers, and a witness breaks the ties, and there is no farm and no provider.
   409: [
     "POST /cluster/members/{member}/drain",
+    "POST /cluster/tiebreaker/seize",
+    "POST /cluster/tiebreaker/test",
     "POST /modules/{module}/force",
     "POST /session/openid/start",
+    "PUT /cluster/tiebreaker",
     "DELETE /cluster/members/{member}",
     "DELETE /modules/{module}",
   ],

@@ -21,6 +21,7 @@ export interface Beat {
   at_unix_ms: number;
   has_majority: boolean;
   headline?: Headline | null;
+  tiebreaker?: TiebreakerView | null;
 }
 
 export interface Bucket {
@@ -324,6 +325,17 @@ export interface NewSettings {
   version?: number;
 }
 
+export interface NewTiebreaker {
+  accept_split_brain?: boolean;
+  endpoint?: string;
+  options?: Record<string, string>;
+  region?: string;
+  router?: string;
+  secret_file?: string;
+  store?: string;
+  switch?: string;
+}
+
 export interface NewToken {
   modules?: Array<string>;
   role: string;
@@ -369,6 +381,7 @@ export interface Overview {
   headline?: Headline | null;
   members: Array<MemberView>;
   modules: Array<ModuleView>;
+  tiebreaker?: TiebreakerView | null;
   troubles: Array<Trouble>;
   version: string;
 }
@@ -435,6 +448,10 @@ export interface ResourceReply {
   value: string;
 }
 
+export interface Seizure {
+  reason?: string;
+}
+
 export interface Sentence {
   fields: Record<string, string>;
   kind: string;
@@ -491,6 +508,22 @@ export interface TemplateView {
   name: string;
   preparation: string;
   words: Array<WordView>;
+}
+
+export interface TiebreakerServer {
+  detail: string;
+  is_healthy: boolean;
+  is_ready: boolean;
+  server: string;
+}
+
+export interface TiebreakerView {
+  holder?: string | null;
+  is_ready: boolean;
+  kind: string;
+  name: string;
+  risk?: string | null;
+  servers: Array<TiebreakerServer>;
 }
 
 export interface Trouble {

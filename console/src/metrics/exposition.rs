@@ -14,6 +14,10 @@ state_age_seconds gauge Time since this server last heard a majority.
 certificate_expiry_timestamp_seconds gauge When the member certificate of this server ends.
 member_down gauge 1 while a majority counts the member as down.
 lan_heard_age_seconds gauge Time since this server last heard the member on the LAN.
+tiebreaker_info gauge Always 1. The label says how ties are broken.
+tiebreaker_healthy gauge 1 while the last check of the tie-breaker by this server succeeded.
+tiebreaker_ready gauge 1 while this server could take the third vote.
+tiebreaker_vote_held gauge 1 while this server holds the third vote.
 module_state gauge 1 for the state that the module has on this server.
 module_ready gauge 1 while this server serves the module, or is its ready secondary.
 module_primary gauge 1 while this server is PRIM or ALONE.

@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use api::console::v1::{Bucket, Hearing, MemberView, Trouble};
-use api::v1::ReintegrationReply;
+use api::v1::{ReintegrationReply, TiebreakerServer, TiebreakerView};
 
 use super::*;
 
@@ -56,8 +56,19 @@ fn overview() -> Overview {
         lan: 1,
         age_ms: None,
     }];
+    let check = |(server, is_healthy): (&str, bool)| TiebreakerServer {
+        server: server.into(),
+        is_healthy,
+        ..TiebreakerServer::default()
+    };
     Overview {
         cluster: "lab".into(),
+        tiebreaker: Some(TiebreakerView {
+            kind: "store".into(),
+            holder: Some("s2".into()),
+            servers: [("s2", false), ("s1", true)].map(check).into(),
+            ..TiebreakerView::default()
+        }),
         answered_by: "s1".into(),
         has_majority: true,
         members: vec![MemberView {
@@ -130,6 +141,21 @@ fn values_have_the_units_of_prometheus() {
     }
     assert_eq!(text.matches("sidekick_trouble{").count(), 1);
     assert!(text.contains(r#"sidekick_finding_accepted{kind="single_voter""#));
+}
+
+#[test]
+fn each_server_reports_its_own_part_in_the_tiebreaker() {
+    for (server, healthy, held) in [("s1", 1, 0), ("s2", 0, 1)] {
+        let overview = Overview {
+            answered_by: server.into(),
+            ..overview()
+        };
+        let text = written(&overview, true);
+        for (name, value) in [("healthy", healthy), ("vote_held", held)] {
+            let line = format!(r#"tiebreaker_{name}{{cluster="lab",server="{server}"}} {value}"#);
+            assert!(text.contains(&line), "{line} in {text}");
+        }
+    }
 }
 
 #[test]

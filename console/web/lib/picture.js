@@ -18,6 +18,9 @@ export const revision = signal(0);
 
 export const modules = computed(() => picture.value?.modules ?? []);
 export const members = computed(() => picture.value?.members ?? []);
+/** Two servers and no witness. */
+export const isPair = computed(() => members.value.length === 2 && !members.value.some((each) => each.is_witness));
+export const tiebreaker = computed(() => picture.value?.tiebreaker);
 export const troubles = computed(() => picture.value?.troubles ?? []);
 export const newestEvent = computed(() => picture.value?.events[0]?.id);
 export const isLive = computed(() => picture.value !== undefined && !silence.value);

@@ -3,9 +3,10 @@
 import { age } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { liveSign, members, picture, silence, troubles } from "../lib/picture.js";
+import { may } from "../lib/session.js";
 import { plainly, t, tell } from "../lib/text.js";
 import { useLayoutEffect, useRef } from "../vendor.js";
-import { loaded, ReloadButton } from "./loading.js";
+import { Action, loaded, ReloadButton } from "./loading.js";
 import { Sign, tabIcon } from "./sign.js";
 
 /** @import { Children } from "../vendor.js" */
@@ -39,6 +40,13 @@ function Advice() {
     ${links.length > 0 && html`<p>${t(of ? "lookFrom" : "lookFromCut")}${links}</p>`}`;
 }
 
+/** The step by hand, on the one of two servers that is left without a majority. */
+function TakeOver() {
+  const servers = members.value.filter((each) => !each.is_witness);
+  if (silence.value || picture.value?.has_majority || servers.length !== 2 || !may("Cluster/Seize")) return null;
+  return html`<${Action} run=${async () => (await import("../dialogs/tiebreaker.js")).seize()}>${t("seize")}…<//>`;
+}
+
 /** @param {string} title @param {string} sign */
 function setTab(title, sign) {
   document.title = title;
@@ -56,6 +64,7 @@ export function Headline({ isLarge }) {
     <section class="headline box ${sign} ${isLarge ? "large" : ""}" aria-label=${t("headline")}>
       <${Sign} sign=${sign} />
       <div><strong>${cut ?? sentences.map((each) => tell(each))}</strong>${cut && html`<${Advice} />`}</div>
+      <${TakeOver} />
       ${cut && html`<${ReloadButton} />`}
       ${!cut && isLarge && module && html`<a class="button" href="#/modules/${module}/why">${t("why")}</a>`}
     </section>`;

@@ -15,8 +15,10 @@ import { Password } from "./fields.js";
  * The console would refuse these without a fresh password, so asking at once saves a click.
  * @param {Order} order
  */
-export const isGuarded = ({ path }) =>
-  loginWay() === "password" && /^\/(users|tokens|directories)\/|^\/modules(\/.+\/settings)?$/.test(path);
+export const isGuarded = ({ method, path }) =>
+  loginWay() === "password" &&
+  (/^\/(users|tokens|directories)\/|^\/modules(\/.+\/settings)?$/.test(path) ||
+    (method === "PUT" && path === "/cluster/tiebreaker"));
 
 /** @param {unknown} error */
 export const wantsPassword = (error) => error instanceof Refusal && ["asleep", "password_needed"].includes(error.kind);

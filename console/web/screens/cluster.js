@@ -1,16 +1,17 @@
 // The members, and who hears whom.
 
 import { drain, editMember, invite, removeMember } from "../dialogs/members.js";
+import { chooseTiebreaker, testTiebreaker } from "../dialogs/tiebreaker.js";
 import { age, duration, seconds } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { liveSign, members, modules } from "../lib/picture.js";
+import { isPair, liveSign, members, modules, tiebreaker } from "../lib/picture.js";
 import { may } from "../lib/session.js";
-import { t, word } from "../lib/text.js";
+import { english, t, word } from "../lib/text.js";
 import { Action } from "../parts/loading.js";
 import { Fact } from "../parts/plan.js";
 import { Sign, SignWord } from "../parts/sign.js";
 
-/** @import { Hearing, MemberView } from "../api.js" */
+/** @import { Hearing, MemberView, TiebreakerView } from "../api.js" */
 
 /** Even the widest lease has several heartbeats within this time. */
 const HEARD_WITHIN_MS = 5000;
@@ -80,6 +81,28 @@ function Hearings() {
     <table><thead><tr><td />${all.map(({ name }) => html`<th scope="col">${name}</th>`)}</tr></thead><tbody>${rows}</tbody></table>`;
 }
 
+/** @param {{view: TiebreakerView}} props */
+function Tiebreaker({ view: { kind, name, holder, is_ready: isReady, servers, risk } }) {
+  const isSet = kind !== "none";
+  const standing = holder ? t("tieHeld", { server: holder }) : t(isReady ? "tieReady" : "tieNotReady");
+  const checks = servers.map(
+    ({ server, is_healthy: isHealthy, detail }) =>
+      html`<${Fact} sign=${liveSign(isHealthy ? "ready" : "at_risk")}><b>${server}</b> ${english(detail)}<//>`,
+  );
+  return html`
+    <div class="bar">
+      <h2>${t("tiebreaker")}</h2>
+      ${isSet && may("Cluster/TestTiebreaker") && html`<${Action} run=${testTiebreaker}>${t("testTie")}…<//>`}
+      ${may("Cluster/SetTiebreaker") && html`<${Action} run=${chooseTiebreaker}>${t("chooseTie")}…<//>`}
+    </div>
+    <section class="card stack" aria-label=${t("tiebreaker")}>
+      <p><b>${word("tie", kind)}</b> ${name && html`<code>${name}</code>`}</p>
+      <${Fact} sign=${liveSign(isReady ? "ready" : "at_risk")}>${isSet || holder ? standing : t("aboutTie_none")}<//>
+      ${checks}
+      ${risk && html`<${Fact} sign=${liveSign("off")}>${english(risk)}<//>`}
+    </section>`;
+}
+
 export default function ClusterScreen() {
   const all = members.value;
   const mayInvite = may("Cluster/CreateToken");
@@ -90,8 +113,9 @@ export default function ClusterScreen() {
       ${mayInvite && !hasWitness && html`<${Action} run=${() => invite(t("addWitness"), { witness: true })}>${t("addWitness")}…<//>`}
       ${mayInvite && html`<${Action} run=${() => invite(t("addServer"), {})}>${t("addServer")}…<//>`}
     </div>
-    ${all.length < 3 && html`<p class="box off">${t(all.length === 1 || hasWitness ? "oneServer" : "twoServers")}</p>`}
+    ${all.length < 3 && !isPair.value && html`<p class="box off">${t("oneServer")}</p>`}
     <ul class="list">${all.map((member) => html`<${MemberLine} key=${member.id} member=${member} />`)}</ul>
     ${mayInvite && all.length > 1 && html`<small>${t("howToLeave")} <code>skcli cluster leave</code></small>`}
+    ${isPair.value && tiebreaker.value && html`<${Tiebreaker} view=${tiebreaker.value} />`}
     ${all.length > 1 && html`<${Hearings} />`}`;
 }

@@ -1,11 +1,12 @@
 // Behind a one-time link: a new cluster, a place in another one, or a password.
 
 import { JoinLine } from "../dialogs/members.js";
+import { TieChoices } from "../dialogs/tiebreaker.js";
 import { html } from "../lib/html.js";
 import { admit } from "../lib/login.js";
 import { Mistake } from "../lib/mistake.js";
-import { members } from "../lib/picture.js";
-import { link } from "../lib/place.js";
+import { isPair, members } from "../lib/picture.js";
+import { dialog, link } from "../lib/place.js";
 import { call } from "../lib/rest.js";
 import { t } from "../lib/text.js";
 import { dryRun } from "../parts/change.js";
@@ -80,9 +81,10 @@ function ClusterForm({ draft: { values, bind }, run }) {
 const SecondServer = () => html`
   <${Entrance} title=${t("secondServer")} step=${3}>
     ${members.value.length > 0 ? html`<${JoinLine} />` : html`<${Waiting} />`}
-    ${members.value.length === 2 && html`<p class="box off">${t("twoServers")}</p>`}
+    ${isPair.value && html`<h2>${t("howTies")}</h2><${TieChoices} />`}
     <div class="buttons"><button class="primary" onClick=${leave}>${t("toOverview")}</button></div>
-  <//>`;
+  <//>
+  ${dialog.value}`;
 
 /** @param {{server: string}} props */
 function FreshServer({ server }) {

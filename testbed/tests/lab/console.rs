@@ -50,6 +50,11 @@ fn fresh_page() {
 }
 
 #[test]
+fn fresh_pair() {
+    file("fresh-pair");
+}
+
+#[test]
 fn page_faults() {
     file("page-faults");
 }
