@@ -16,7 +16,14 @@ const ROUNDS_S: &[(&str, u64)] = &[
     ("n_1_second_loss", 40),
     ("primary_daemon_killed", 3),
     ("primary_power_cut", 5),
+    ("router_power_cut", 6),
+    ("store_blackout", 40),
+    ("store_link_cut", 10),
+    ("store_misbehaves", 25),
+    ("store_power_cut", 7),
     ("storm", 60),
+    ("switch_takeover", 60),
+    ("tiebreaker_changes", 40),
     ("virtual_machine_by_virsh", 50),
 ];
 

@@ -143,6 +143,41 @@ fn a_clone_disturbs_no_pair_with_a_store() {
     cluster.wait_state("s2", &alone, DEADLINE).unwrap();
 }
 
+/// Goal (R19): a clone that boots before its network reaches the store alone. It disturbs no module, but its record keeps both servers
+/// from taking the vote. They say so, and `set` mends that.
+#[test]
+fn a_clone_that_reached_only_the_store_disturbs_nobody() {
+    let Some(mut cluster) = mirror(Topology::pair(Some(Tiebreaker::Share))) else {
+        return;
+    };
+    let epoch = cluster.module_state("s2").unwrap().epoch;
+    cluster.lab().isolate(SPARE).unwrap();
+    boot_clone(&mut cluster, "s1", true);
+    wait::until("the clone to take the vote", DEADLINE, || {
+        let state = cluster
+            .tiebreaker_state(SPARE)
+            .map_err(|e| format!("{e:#}"))?;
+        (state["holder"] == "s1")
+            .then_some(())
+            .ok_or(state.to_string())
+    })
+    .unwrap();
+    cluster.lab().heal().unwrap();
+    wait_said(&cluster, SPARE, "takes part in nothing");
+    assert_eq!(cluster.wait_mirrored(DEADLINE).unwrap(), "s1");
+    assert_eq!(cluster.module_state("s2").unwrap().epoch, epoch);
+    wait::until("the record of the clone to be found", DEADLINE, || {
+        let state = cluster.tiebreaker_state("s2").unwrap().to_string();
+        state.contains("clone").then_some(()).ok_or(state)
+    })
+    .unwrap();
+    assert_eq!(cluster.tiebreaker_state("s2").unwrap()["is_ready"], false);
+    cluster.set_tiebreaker(Some(Tiebreaker::Share)).unwrap();
+    cluster.lab_mut().power_cut("s1").unwrap();
+    let alone = [api::v1::ModuleState::Alone];
+    cluster.wait_state("s2", &alone, DEADLINE).unwrap();
+}
+
 /// Goal: a server whose clock was far ahead at its start comes back by itself. A cluster whose members all boot with new addresses says so,
 /// and comes back with the commands of the manual.
 #[test]

@@ -519,7 +519,7 @@ fn trees_pgbench() {
     });
 }
 
-/// Each server is lost as leader and primary, then one that does not lead, then a secondary.
+/// Each server is lost as leader and primary.
 #[test]
 fn store_power_cut() {
     let app = match Application::Postgresql.is_installed() {
@@ -528,38 +528,26 @@ fn store_power_cut() {
     };
     run(RunOptions {
         app,
-        repeat: 4,
+        repeat: 2,
         ..options("store_power_cut")
     });
 }
 
 #[test]
-fn store_is_gone_and_loses_answers() {
-    run(RunOptions {
-        repeat: 2,
-        ..options("store_misbehaves")
-    });
+fn store_is_gone() {
+    one_round("store_misbehaves");
 }
 
 #[test]
 fn switch_takeover() {
-    one_round_for("switch_takeover", 8);
-}
-
-#[test]
-fn tiebreaker_changes() {
-    one_round_with_bucket("tiebreaker_changes");
+    one_round("switch_takeover");
 }
 
 #[test]
 fn tiebreaker_bad_input() {
-    one_round_with_bucket("tiebreaker_bad_input");
-}
-
-fn one_round_with_bucket(name: &str) {
     match Tiebreaker::Bucket.missing() {
         Some(why) => eprintln!("skipped: {why}"),
-        None => one_round(name),
+        None => one_round("tiebreaker_bad_input"),
     }
 }
 

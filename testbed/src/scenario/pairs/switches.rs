@@ -39,7 +39,7 @@ pub(super) fn takeover(arena: &mut Arena) -> anyhow::Result<Figures> {
 
     arena.lab().isolate(APPLIANCE)?;
     arena.lab_mut().power_cut(&first)?;
-    stays_waiting(arena, &second, arena.length.unwrap_or(AGENT_GAVE_UP))?;
+    stays_waiting(arena, &second, AGENT_GAVE_UP)?;
     arena.lab().heal()?;
     let answers = wait::boot_ns();
     let served_ms = arena.wait_served_by(&second, answers, SERVED_DEADLINE)?;
