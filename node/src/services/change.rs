@@ -354,10 +354,13 @@ fn risks(before: &ClusterState, after: &ClusterState) -> Vec<String> {
     voters.remove(&THIRD_VOTER);
     if !fewer.is_superset(&voters) && !fewer.contains(&THIRD_VOTER) {
         let majority = fewer.len() / 2 + 1;
-        risks.push(format!(
-            "{} voters are left; the cluster can decide only while {majority} of them are connected",
-            fewer.len()
-        ));
+        risks.push(match Vec::from_iter(&fewer)[..] {
+            [only] => format!("one voter is left; the cluster cannot decide without {}", after.name_of(*only)),
+            _ => format!(
+                "{} voters are left; the cluster can decide only while {majority} of them are connected",
+                fewer.len()
+            ),
+        });
     }
     let single =
         stopped_by_voter(after).filter(|now| Some(now) != stopped_by_voter(before).as_ref());

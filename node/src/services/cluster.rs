@@ -298,8 +298,9 @@ fn notices(member: &Member, status: &consensus::Status, has_quorum: bool) -> Vec
 /// The advice of `me` when it has no majority in its pair. `obstacle` says why it has not taken the third vote.
 fn lost_partner(state: &ClusterState, me: ServerId, obstacle: Option<String>) -> Option<String> {
     let other = &partner(state, me)?.name;
-    let way_out =
-        format!("bring it back; if it is switched off or lost for good, type `{TAKE_OVER}` here");
+    let way_out = format!(
+        "bring {other} back; if it is switched off or lost for good, type `{TAKE_OVER}` here"
+    );
     let voters = state.voters();
     if voters.contains(&THIRD_VOTER) {
         let why = obstacle.map(|why| format!(": {why}")).unwrap_or_default();
@@ -440,10 +441,7 @@ mod tests {
         for me in [S1, S2] {
             let told =
                 lost_partner(&story.state, me, Some("no answer".to_owned())).expect("advice");
-            assert!(
-                told.contains("third vote: no answer; bring it back"),
-                "{told}"
-            );
+            assert!(told.contains("third vote: no answer; bring s"), "{told}");
         }
     }
 

@@ -148,3 +148,17 @@ fn regression_a_plan_is_compared_with_the_state_it_was_made_on() {
         ]
     );
 }
+
+#[test]
+fn a_member_that_replaces_the_third_vote_costs_no_voter() {
+    let mut story = Story::with_tiebreaker(consensus::state::TiebreakerKind::Store);
+    let token = [9; 32];
+    story.apply(Command::CreateToken(CreateToken {
+        token,
+        witness: true,
+        expires_at_unix_s: 1 << 40,
+    }));
+    let member = crate::services::story::member(9, "w", MemberKind::Witness);
+    let risks = risks_of(&story, Command::AddMember(AddMember { token, member }));
+    assert_eq!(risks, Vec::<String>::new());
+}

@@ -15,7 +15,7 @@ use crate::daemon::Daemon;
 use crate::member::{Member, TiebreakerCheck, unix_ms};
 use crate::services::lookup::CATCH_UP_MAX;
 use crate::services::refusal::{Refusal, chain};
-use crate::shell::addresses::{VirtualAddress, find_interface, on_link};
+use crate::shell::addresses::{AddressError, VirtualAddress, find_interface, on_link};
 use crate::shell::blocking::blocking;
 
 const CHECK_EVERY: Duration = Duration::from_secs(10);
@@ -198,20 +198,23 @@ async fn lan_of(member: &Member, router: IpAddr) -> Result<Vec<String>, String> 
         .flatten()
         .chain(addresses.iter().map(|it| &it.1));
     let asked: Vec<((), IpAddr)> = asked.map(|ip| ((), *ip)).collect();
-    let near = blocking(move || -> anyhow::Result<Vec<IpAddr>> {
-        let interface = find_interface(&VirtualAddress {
+    let near = blocking(move || {
+        let router = VirtualAddress {
             ip: router,
             interface: None,
+        };
+        let interface = find_interface(&router).map_err(|error| match error {
+            AddressError::NoInterface { address, networks } => format!(
+                "{address} is in no network of this server ({networks}); the router must be on a LAN of both servers"
+            ),
+            AddressError::AlreadyPermanent { address, .. } => {
+                format!("{address} is an address of this server; the router must be a third machine")
+            }
+            error => chain(error),
         })?;
-        let near = on_link(interface.index, asked)?;
-        Ok(near.into_iter().map(|((), ip)| ip).collect())
+        on_link(interface.index, asked).map_err(chain)
     });
-    let near = near.await.map_err(|error| {
-        format!(
-            "the router must be another machine on a network of both servers: {}",
-            chain(error)
-        )
-    })?;
+    let near: Vec<IpAddr> = near.await?.into_iter().map(|((), ip)| ip).collect();
     if !heard
         .iter()
         .any(|lan| lan.iter().all(|ip| near.contains(ip)))
