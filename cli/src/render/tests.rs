@@ -333,6 +333,7 @@ fn json_names_are_stable() {
         "members",
         "notices",
         "term",
+        "tiebreaker",
     ];
     assert_eq!(names(cluster).unwrap(), expected);
 }
