@@ -28,6 +28,7 @@ use crate::heard::Heard;
 use crate::liveness::{Sighting, Timing, VoteKeeper};
 use crate::liveness_shell::{
     Arbiter, Beats, HeartbeatService, Keeping, Lease, Liveness, LivenessThread, Pulse, declare,
+    newest_lineage,
 };
 use crate::position::LogPosition;
 use crate::proto::heartbeats_server::HeartbeatsServer;
@@ -79,8 +80,9 @@ pub struct Options {
     pub lease_ms: u64,
     /// How far the log of this member reached, as other members remember it ([`Consensus::remembered`]); zero when none does.
     pub remembered: LogPosition,
-    /// Another member has just answered. Only then a log that has to yield is given up, because the other one may be gone (R21).
-    pub is_answered: bool,
+    /// The [stances](Consensus::stance) of the members that have just answered. A log that has to yield is given up only if the one that
+    /// stays is among them, because it may be gone (R21).
+    pub stances: Vec<Vec<u8>>,
     /// True when this member may take part at once. Otherwise it does not vote, append, grant leases or send heartbeats before
     /// [`Consensus::admit`].
     pub is_admitted: bool,
@@ -214,7 +216,7 @@ impl Consensus {
             known,
             lease_ms,
             remembered,
-            is_answered,
+            stances,
             is_admitted,
         } = options;
         let store = open_store(
@@ -233,7 +235,7 @@ impl Consensus {
         let flusher = Flusher::start().map_err(StartError::Thread)?;
         let log = RaftLog::new(&store, flusher.clone()).map_err(StartError::Log)?;
         let snapshots = SnapshotStore::new(&store, flusher);
-        let note = open_note(&log, &snapshots, me, incarnation, is_answered).await;
+        let note = open_note(&log, &snapshots, me, incarnation, newest_lineage(&stances)).await;
         let note = note.map_err(StartError::Log)?;
         let (marks, is_rejoining) = (log.marks(), note.rejoin.is_some());
         let found = marks.end();

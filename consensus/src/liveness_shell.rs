@@ -28,6 +28,7 @@ pub use lease::Lease;
 pub(crate) use lease::{LeasePublisher, Terms};
 pub(crate) use listen::HeartbeatService;
 pub use pulses::Pulse;
+pub(crate) use stances::newest_lineage;
 
 use crate::clock;
 use crate::heard::Heard;

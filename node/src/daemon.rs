@@ -390,7 +390,7 @@ impl Daemon {
                 .collect(),
             lease_ms: identity.lease_ms,
             remembered: memories.log,
-            is_answered: !recalled.answered.is_empty(),
+            stances: recalled.stances.values().cloned().collect(),
             // A new member has no history that it could have forgotten.
             is_admitted: is_new,
         })

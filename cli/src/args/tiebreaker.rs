@@ -11,7 +11,7 @@ pub(crate) enum TiebreakerVerb {
     State(Tried),
     /// Let both servers try the tie-breaker now; nothing is switched off; exit code 7 if one fails
     Test(Tried),
-    /// Do without a tie-breaker: the first server is the only voter again
+    /// Do without a tie-breaker: one server is the only voter again, as in a new pair
     Unset(Tried),
     /// The same as `skcli cluster takeover`
     Seize(Takeover),

@@ -149,6 +149,9 @@ fn steps(name: &str, servers: &[Server], here: Option<usize>, has_cluster: bool)
         ));
     }
     // An even number of servers can split into halves, of which none is a majority.
+    if servers.len() == 2 {
+        lines.push("then break ties with a store, a switch or a router (skcli cluster tiebreaker set --help), or".to_owned());
+    }
     if servers.len().is_multiple_of(2) {
         lines.push("on another machine, with a token of skcli cluster token --witness:".to_owned());
         lines.push(format!(

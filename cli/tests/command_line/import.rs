@@ -21,6 +21,7 @@ const INIT: &str =
     "    skcli cluster init cluster --server n1 --address 127.0.0.1:9453,[fd00:51::1]:9453\n";
 const OTHERS: &str = "on n2, with a token:
     skcli cluster join 127.0.0.1:9453 TOKEN --server n2 --address 198.51.100.2:9453,[fd00:51::2]:9453
+then break ties with a store, a switch or a router (skcli cluster tiebreaker set --help), or
 on another machine, with a token of skcli cluster token --witness:
     skcli cluster join 127.0.0.1:9453 TOKEN --server witness --address HOST:9453
 ";

@@ -10,6 +10,7 @@ use super::Consensus;
 use crate::clock;
 use crate::liveness::{BootTime, Relation, VoteKeeper};
 use crate::proto;
+use crate::raft::fork::apply_rest;
 use crate::state::{MemberKind, MemberName, Proposal, Rejection, ServerId};
 
 /// How long a daemon that ends waits for the other server to take the vote.
@@ -50,6 +51,9 @@ pub enum SeizeError {
         "this server has given up its own log for that of the other server, and does not have all of it yet; start the other server"
     )]
     Rejoining,
+    /// The log cannot be read.
+    #[error("the log cannot be read ({0}); see to the disk of the state directory")]
+    Log(#[from] std::io::Error),
     /// The disk is slow.
     #[error(
         "the takeover is not on the disk of the state directory yet, and goes on when that disk answers; see `skcli status`"
@@ -173,8 +177,11 @@ impl Consensus {
     pub async fn seize(&self, proposal: Proposal) -> Result<(), SeizeError> {
         let inner = &*self.inner;
         self.check_seize()?;
-        let begun_at = inner.applied.borrow().position.index;
-        (*self.state()).clone().apply(begun_at + 1, &proposal)?;
+        // It commits the whole log, and nothing may refuse it then.
+        let applied = inner.applied.borrow().clone();
+        let mut state = (*applied.state).clone();
+        apply_rest(&mut state, &inner.log, applied.position.index + 1)?;
+        state.apply(self.held().index + 1, &proposal)?;
         self.keeper(|keeper| keeper.seize(proposal));
         let seized = self.until(|keeper| keeper.note().seizure.is_none());
         timeout(SEIZE_MAX, seized)

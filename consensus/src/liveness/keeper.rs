@@ -275,8 +275,10 @@ impl VoteKeeper {
                 let (applied, gap_ns) = (self.view.applied, self.gap_ns());
                 self.contact.on_grant(theirs, applied, gap_ns, now);
             }
+            // A former witness does not have the log that stays.
+            Relation::Yields if self.note.yields_to > Some(theirs.lineage) => {}
             Relation::Yields => {
-                self.note.yields_to = self.note.yields_to.max(Some(theirs.lineage));
+                self.note.yields_to = Some(theirs.lineage);
                 self.has_yielded = true;
                 (self.phase, self.question) = (Phase::Free, None);
                 self.contact.is_armed = false;

@@ -1,5 +1,6 @@
 //! Puts the stance of this server into its calls, and checks that of the others (R21).
 
+use prost::Message as _;
 use tonic::Status;
 
 use super::Liveness;
@@ -59,6 +60,12 @@ impl Liveness {
             keeper.on_answer(from, &stance, sent, is_grant, clock::now())
         })
     }
+}
+
+/// The newest lineage in these encoded stances.
+pub(crate) fn newest_lineage(stances: &[Vec<u8>]) -> Option<Lineage> {
+    let lineage = |bytes: &Vec<u8>| read(proto::Stance::decode(bytes.as_slice()).ok()).lineage;
+    stances.iter().map(lineage).max()
 }
 
 fn read(stance: Option<proto::Stance>) -> Stance {

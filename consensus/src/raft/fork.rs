@@ -11,7 +11,7 @@ use super::codec::decode_state;
 use super::log::{RaftLog, SnapshotStore};
 use super::machine::Stored;
 use super::types::{Entry, LogId, Raft, Record, Vote};
-use crate::liveness::VoteNote;
+use crate::liveness::{Lineage, VoteNote};
 use crate::state::command::Rejoin;
 use crate::state::{ClusterState, Incarnation, Proposal, ServerId, THIRD_VOTER};
 
@@ -60,10 +60,12 @@ pub(crate) async fn open_note(
     snapshots: &SnapshotStore,
     me: ServerId,
     run: Incarnation,
-    is_answered: bool,
+    answered: Option<Lineage>,
 ) -> io::Result<VoteNote> {
     let before = log.note()?;
-    let Some(lineage) = before.yields_to.filter(|_| is_answered) else {
+    let Some(lineage) =
+        answered.filter(|_| before.yields_to.is_some() && answered >= before.yields_to)
+    else {
         return Ok(before);
     };
     let mut rejoin = replay(log, snapshots)?.rejoin_of(me, run);
@@ -86,11 +88,17 @@ fn replay(log: &RaftLog, snapshots: &SnapshotStore) -> io::Result<ClusterState> 
         Some(stored) => (decode_state(&stored.data)?, stored.meta.last_log_id),
         None => (ClusterState::default(), None),
     };
-    for entry in log.entries_after(last)? {
+    apply_rest(&mut state, log, last.map_or(0, |last| last.index + 1))?;
+    Ok(state)
+}
+
+/// Applies the entries from `first` on, committed or not.
+pub(crate) fn apply_rest(state: &mut ClusterState, log: &RaftLog, first: u64) -> io::Result<()> {
+    for entry in log.entries_since(first)? {
         if let EntryPayload::Normal(Record(proposal)) = entry.payload {
             // A refused entry changes nothing.
             let _ = state.apply(entry.log_id.index, &proposal);
         }
     }
-    Ok(state)
+    Ok(())
 }

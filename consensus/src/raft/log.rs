@@ -104,7 +104,7 @@ impl RaftLog {
             vote: log.mark(VOTE)?,
         });
         let committed = log.mark::<Option<LogId>>(COMMITTED)?.flatten();
-        for entry in log.entries_after(committed)? {
+        for entry in log.entries_since(committed.map_or(0, |last| last.index + 1))? {
             log.shared.note_entry(&entry);
         }
         Ok(log)
@@ -144,9 +144,8 @@ impl RaftLog {
         Ok(())
     }
 
-    pub(crate) fn entries_after(&self, last: Option<LogId>) -> io::Result<Vec<Entry>> {
-        let start = last.map_or(0, |last| last.index.saturating_add(1));
-        self.entries_from(start, None, usize::MAX)
+    pub(crate) fn entries_since(&self, first: u64) -> io::Result<Vec<Entry>> {
+        self.entries_from(first, None, usize::MAX)
     }
 
     pub(crate) fn last_log_id(&self) -> io::Result<Option<LogId>> {

@@ -403,6 +403,7 @@ impl Cluster {
         });
         let remembered = self.remembered(id);
         let lease_ms = self.lease_ms;
+        let stances = self.nodes().map(|node| node.on().stance()).collect();
         let node = self.nodes.get_mut(&id).unwrap();
         node.incarnation += 1;
         let options = Options {
@@ -416,7 +417,7 @@ impl Cluster {
             known,
             lease_ms,
             remembered,
-            is_answered: true,
+            stances,
             is_admitted: !self.asks_first,
         };
         let consensus = start_when_closed(options).await?;
@@ -514,7 +515,7 @@ impl Cluster {
             known: BTreeMap::new(),
             lease_ms: self.lease_ms,
             remembered: self.remembered(id),
-            is_answered: true,
+            stances: Vec::new(),
             is_admitted: true,
         };
         start_when_closed(options).await

@@ -182,3 +182,27 @@ async fn after_a_split_with_a_router_the_former_primary_stays() {
     assert!(rejoins(&mut cluster, &module, 2).await);
     both_are_ready(&cluster).await;
 }
+
+/// Goal: a server that knows that it must yield keeps its log while only the former witness answers, so an operator can still use it.
+#[tokio::test(flavor = "multi_thread")]
+async fn regression_a_log_is_given_up_only_to_the_one_that_stays() {
+    let mut cluster = Cluster::start(2, true).await;
+    cluster.power_off(1).await;
+    cluster.power_off(3).await;
+    eventually("it has listened", || {
+        cluster.node(2).on().check_seize().is_ok()
+    })
+    .await;
+    seize(&cluster, 2).await.unwrap();
+    cluster.power_back(1).await;
+    timeout(PATIENCE, cluster.node(1).on().yielded())
+        .await
+        .unwrap();
+    cluster.node(1).on().noted().await;
+    cluster.power_off(1).await;
+    cluster.power_off(2).await;
+    cluster.power_back(3).await;
+    cluster.power_back(1).await;
+    let first = cluster.node(1).on();
+    assert!(first.must_yield() && !first.is_rejoining());
+}

@@ -58,11 +58,12 @@ pub(super) async fn test(daemon: &Daemon, dry_run: bool) -> Result<TestTiebreake
     }
     let mut reports = reports(&member, &state, ANSWER_MAX, &set.settings).await;
     let are_both_well = reports.len() == 2 && reports.values().all(|it| it.failure.is_none());
-    if let (Settings::Store(store), true) = (&settings, are_both_well)
-        && let Err(why) = race::run(&member, other.id, store).await
-    {
+    if let (Settings::Store(store), true) = (&settings, are_both_well) {
+        let failure = race::run(&member, other.id, store).await.err();
+        member.tiebreaker_check.lock().lost_race =
+            failure.clone().map(|why| (set.settings.clone(), why));
         for report in reports.values_mut() {
-            report.failure = Some(why.clone());
+            report.failure.clone_from(&failure);
         }
     }
     Ok(TestTiebreakerReply {

@@ -115,7 +115,7 @@ async fn lone_voter() -> (Consensus, TempDir) {
         known: BTreeMap::new(),
         lease_ms: 1500,
         remembered: LogPosition::default(),
-        is_answered: true,
+        stances: Vec::new(),
         is_admitted: true,
     };
     let consensus = Consensus::start(options).await.unwrap();

@@ -1,12 +1,12 @@
 //! Checks the tie-breaker from this server: regularly, so that a fault shows before the night on which it is needed, and on request.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::peer::v1::{AskTiebreakerRequest, TiebreakerReport};
 use consensus::state::{ClusterState, TiebreakerKind};
-use tiebreaker::Settings;
+use tiebreaker::{Place, Settings};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::read_settings;
@@ -89,12 +89,15 @@ async fn check(member: &Member, settings: &str, writes: bool) -> Option<String> 
         Ok(settings) => settings,
         Err(error) => return Some(error.to_string()),
     };
-    // The thorough check of a switch expects the other server to be on.
-    let may_be_off = matches!(settings, Settings::Switch(_)) && other.is_down;
+    // The thorough check of a switch expects the other server to be on. One that calls it off belongs to another machine.
+    let is_thorough = match settings {
+        Settings::Switch(_) => !other.is_down,
+        Settings::Store(_) | Settings::Router(_) => writes,
+    };
     let other = other.name.as_str();
     let checked = member
         .tiebreakers
-        .check(&settings, other, writes && !may_be_off)
+        .check(&settings, other, is_thorough)
         .await;
     checked.err().map(|error| error.to_string())
 }
@@ -127,11 +130,13 @@ pub(in crate::services) fn report(member: &Member) -> Option<TiebreakerReport> {
         settings,
         failure,
         unready_since_unix_ms,
+        lost_race,
     } = member.tiebreaker_check.lock().clone();
+    let lost_race = lost_race.and_then(|(of, why)| (of == set.settings).then_some(why));
     let is_checked = settings == set.settings;
     Some(TiebreakerReport {
         is_checked,
-        failure: failure.filter(|_| is_checked),
+        failure: failure.filter(|_| is_checked).or(lost_race),
         is_ready: vote.is_ready,
         obstacle: vote.obstacle,
         unready_since_unix_ms: unready_since_unix_ms.filter(|_| !vote.is_ready),
@@ -157,7 +162,10 @@ pub(in crate::services) async fn answer(
         Settings::Store(store) if request.is_unclaimed => {
             let cluster = hex::encode(member.identity.cluster_id);
             let inspected = member.tiebreakers.inspect(&store, &cluster).await;
-            inspected.err().map(|error| error.to_string())
+            match inspected {
+                Ok(()) => runs_here(&store.place).await,
+                Err(error) => Some(error.to_string()),
+            }
         }
         Settings::Router(router) if request.is_new => match lan_of(member, router.address).await {
             Ok(found) => {
@@ -177,6 +185,28 @@ pub(in crate::services) async fn answer(
         warnings,
         ..report(member).unwrap_or_default()
     })
+}
+
+/// Says so if the store is this server itself. Loopback may be a tunnel, and the race shows whether it leads to one store.
+async fn runs_here(place: &Place) -> Option<String> {
+    let url: http::Uri = match place {
+        Place::Bucket { endpoint: url, .. } | Place::Blob { url, .. } => url.parse().ok()?,
+        Place::Share { .. } => return None,
+    };
+    let host = url.host()?.trim_matches(['[', ']']);
+    let mut addresses = tokio::net::lookup_host((host, 443)).await.ok()?;
+    // The kernel reaches an address of its own from that address. Connecting sends nothing.
+    let source = |at: SocketAddr| {
+        let any = if at.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+        let socket = UdpSocket::bind(any).ok()?;
+        socket.connect(at).ok()?;
+        Some(socket.local_addr().ok()?.ip())
+    };
+    let own = addresses.find(|at| !at.ip().is_loopback() && source(*at) == Some(at.ip()))?;
+    Some(format!(
+        "the store runs on this server ({}), and would be lost with it; it must lie on a third machine",
+        own.ip()
+    ))
 }
 
 /// Refuses a router on whose network the servers exchange no heartbeats: there a cut cable between them would always split the pair.

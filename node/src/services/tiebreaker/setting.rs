@@ -184,9 +184,11 @@ impl Setting<'_> {
         let (client, identity) = (&self.member.tiebreakers, &self.member.identity);
         let cluster = hex::encode(identity.cluster_id);
         let claimed = client.claim(store, &cluster, identity.cluster.as_str());
-        let claimed = claimed.await;
-        claimed.map_err(|error| self.unfit(self.member.id(), &error.to_string()))?;
-        let refusal = match self.prove(store).await {
+        let proved = match claimed.await {
+            Ok(()) => self.prove(store).await,
+            Err(error) => Err(self.unfit(self.member.id(), &error.to_string())),
+        };
+        let refusal = match proved {
             Err(refusal) => refusal,
             Ok(()) => match self.commit().await {
                 Ok(()) => return Ok(()),
