@@ -14,6 +14,15 @@ fn is_skipped() -> bool {
 /// Goal: all cells in the course of time, a few every day. Method: the matrix itself.
 #[test]
 fn matrix_slice_of_the_day() {
+    matrix_slice(None, false);
+}
+
+#[test]
+fn matrix_slice_with_a_store() {
+    matrix_slice("1/160".parse().ok(), true);
+}
+
+fn matrix_slice(slice: Option<matrix::Slice>, store: bool) {
     if is_skipped() {
         return;
     }
@@ -21,9 +30,9 @@ fn matrix_slice_of_the_day() {
         state: None,
         leader: None,
         cuts: None,
-        slice: None,
-        today: true,
-        store: false,
+        slice,
+        today: slice.is_none(),
+        store,
         labs: 1,
         seed: 1,
         json: false,
@@ -35,15 +44,24 @@ fn matrix_slice_of_the_day() {
 /// Goal: the harness of the long run works. Method: a run of two faults.
 #[test]
 fn chaos_of_two_faults() {
+    two_faults(SHORT_FAULTS, false);
+}
+
+#[test]
+fn chaos_of_two_faults_with_a_store() {
+    two_faults(7, true);
+}
+
+fn two_faults(seed: u64, store: bool) {
     if is_skipped() {
         return;
     }
     let options = chaos::Options {
         minutes: 5,
-        seed: Some(SHORT_FAULTS),
+        seed: Some(seed),
         every: std::time::Duration::ZERO,
         ack: Acknowledgement::Disk,
-        store: false,
+        store,
         faults: Some(2),
         json: false,
         report: None,

@@ -575,3 +575,13 @@ fn router_split() {
 fn takeover_by_mistake() {
     one_round("takeover_by_mistake");
 }
+
+#[test]
+fn takeover_by_hand() {
+    one_round("takeover_by_hand");
+}
+
+#[test]
+fn store_blackout() {
+    one_round("store_blackout");
+}
