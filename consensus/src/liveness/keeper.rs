@@ -199,7 +199,9 @@ impl VoteKeeper {
             self.note.claim = self.view.kind.map(|_| self.claim());
             "an operator says that the other server is off".clone_into(&mut self.evidence);
         }
-        if (set_at, self.view.records_returned) != (before.set_at, before.records_returned) {
+        let is_returned = self.view.records_returned != before.records_returned
+            || before.holder.is_some() && self.view.holder.is_none();
+        if is_returned || set_at != before.set_at {
             // After a blackout this server can take the vote only if it still knows this.
             self.saved = None;
             self.patrol_from = BootTime::default();

@@ -2,6 +2,7 @@
 
 mod clones;
 mod hearts;
+mod keeper;
 mod lease;
 mod skew;
 mod voters;
