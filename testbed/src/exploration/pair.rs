@@ -94,7 +94,8 @@ pub fn pair_case_for(bug: Bug) -> Option<(Pair, PairBounds)> {
         | Bug::ArmedAfterStart
         | Bug::ArmedWhileSeeking
         | Bug::ClaimsUncompared
-        | Bug::ClaimDroppedEarly => TAKES,
+        | Bug::ClaimDroppedEarly
+        | Bug::ChangeUnnoticed => TAKES,
         Bug::OldRecordTrusted => CRASH,
         Bug::FailedAgentCounts => FAULTS,
         Bug::DownWithoutVote | Bug::RouterShields => LEASES,

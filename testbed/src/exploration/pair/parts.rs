@@ -183,6 +183,10 @@ impl Parts {
         (1..=shortest).take_while(is_shared).last().unwrap_or(0)
     }
 
+    pub(super) fn ends_in_change(&self, log: LogId) -> bool {
+        self.logs[log].state.third_vote.set_at == self.index(log)
+    }
+
     pub(super) fn has_command(&self, log: LogId, command: usize) -> bool {
         let log = &self.logs[log];
         log.command == Some(command) || log.length > 0 && self.has_command(log.before, command)

@@ -61,7 +61,9 @@ impl Steps<'_> {
         let applied = self.parts.logs[self.parts.run(own.run).applied].length;
         if applied < own.committed {
             let log = self.parts.prefix(own.log, applied + 1);
-            let next = self.feed(now, me, Input::Applied(log));
+            let mut next = self.feed(now, me, Input::Applied(log));
+            // The keeper drops its question to the former tie-breaker, and may ask the new one at once.
+            next.servers[me].has_switched &= !self.parts.ends_in_change(log);
             self.add("applies an entry", next);
         }
         if now.left.crashes > 0 {
