@@ -15,6 +15,7 @@ mod power;
 mod provision;
 mod room;
 mod scenario;
+mod share;
 
 use crate::lab::namespaces::NetworkHandle;
 use crate::lab::{self, Lab};

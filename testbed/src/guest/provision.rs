@@ -21,17 +21,19 @@ pub(super) fn provision(guests: &Guests, profile: Profile) -> anyhow::Result<()>
     let first = guests.all().next().context("a topology without members")?;
     step(first, &format!("init lab {lease} {}", addresses(first)))?;
     for guest in guests.all().skip(1) {
-        let token = step(first, &format!("token {}", kind(guest)))?;
-        step(
-            guest,
-            &format!("join {} {token} {}", first.address(1), addresses(guest)),
-        )?;
+        join(first, guest)?;
     }
     guests
         .topology
         .modules
         .iter()
         .try_for_each(|module| start(guests, module))
+}
+
+pub(super) fn join(member: Guest<'_>, guest: Guest<'_>) -> anyhow::Result<()> {
+    let token = step(member, &format!("token {}", kind(guest)))?;
+    let words = format!("join {} {token} {}", member.address(1), addresses(guest));
+    step(guest, &words).map(drop)
 }
 
 fn start(guests: &Guests, module: &Module) -> anyhow::Result<()> {

@@ -2,7 +2,7 @@
 
 use super::ledger::{self, Ledger};
 use super::mirror::Mirror;
-use super::{Guests, boot, evidence, power};
+use super::{Guests, boot, evidence, power, share};
 use crate::cluster::package::Acknowledgement;
 use anyhow::Context as _;
 use std::io::Write as _;
@@ -108,6 +108,13 @@ pub(super) const ALL: &[Scenario] = &[
         rounds: 1,
         round_s: 40,
         story: Story::Database(power::primary_reboot),
+    },
+    Scenario {
+        name: "store_on_samba",
+        about: "a pair whose store is a share of SMB loses its primary",
+        rounds: 1,
+        round_s: 120,
+        story: Story::Database(share::store_on_samba),
     },
 ];
 
