@@ -113,7 +113,7 @@ pub(super) const ALL: &[Scenario] = &[
         name: "store_on_samba",
         about: "a pair whose store is a share of SMB loses its primary",
         rounds: 1,
-        round_s: 120,
+        round_s: 200,
         story: Story::Database(share::store_on_samba),
     },
 ];
