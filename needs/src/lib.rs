@@ -1,0 +1,61 @@
+//! How a test says what it needs of the machine. For tests only.
+//!
+//! Where a need is missing the test ends with the panic `skipped: WHY`, so that no runner takes it for passed.
+//! `tools/test` knows that panic and reports a skip. With `CI` set it allows only the skips in `.ci/unmet-needs`.
+
+use std::fmt::Display;
+use std::path::Path;
+
+/// Ends the test as skipped. Tests are grouped by `why`, so it names no temporary path.
+#[track_caller]
+pub fn skip(why: impl Display) -> ! {
+    panic!("skipped: {why}")
+}
+
+/// Skips if there is a reason, such as the answer of `testbed::cluster::missing`.
+#[track_caller]
+pub fn skip_if(why: Option<String>) {
+    if let Some(why) = why {
+        skip(why);
+    }
+}
+
+/// Skips unless the need is met.
+#[track_caller]
+pub fn that(is_met: bool, need: &str) {
+    if !is_met {
+        skip(format_args!("needs {need}"));
+    }
+}
+
+/// What an attempt has made. Skips if it failed: for a need that shows only when it is tried.
+#[track_caller]
+pub fn made<T, E: Display>(attempt: Result<T, E>, need: &str) -> T {
+    match attempt {
+        Ok(made) => made,
+        Err(error) => skip(format_args!("needs {need}\n{error}")),
+    }
+}
+
+/// The rights of root.
+#[track_caller]
+pub fn root() {
+    that(rustix::process::geteuid().is_root(), "root");
+}
+
+/// Root, and the device through which FUSE mounts.
+#[track_caller]
+pub fn fuse() {
+    root();
+    that(Path::new("/dev/fuse").exists(), "/dev/fuse");
+}
+
+/// These programs on the `PATH`.
+#[track_caller]
+pub fn programs(names: &[&str]) {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    for name in names {
+        let is_there = std::env::split_paths(&path).any(|place| place.join(name).is_file());
+        that(is_there, &format!("the program {name}"));
+    }
+}
