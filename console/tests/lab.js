@@ -170,9 +170,15 @@ export async function startMirror(name, options) {
   await mirrored(name);
 }
 
+/** For the option `skip` of a test. Node ends with status 0 after a skip, so `testbed console` learns of it by a file. */
+export function skipped(need) {
+  fs.appendFileSync(path.join(directory, "skipped"), `needs ${need}\n`);
+  return `needs ${need}`;
+}
+
 /** For the option `skip` of a test: why it cannot run without these programs, or false. */
 export function lacks(...programs) {
   const places = [...process.env.PATH.split(":"), "/usr/sbin"];
   const missing = programs.find((program) => !places.some((place) => fs.existsSync(path.join(place, program))));
-  return missing !== undefined && `skipped: ${missing} is not installed`;
+  return missing !== undefined && skipped(`the program ${missing}`);
 }

@@ -19,7 +19,7 @@ export const monitoring = fileURLToPath(new URL("../../packaging/monitoring", im
 
 export const lacksMail = () =>
   lab.lacks("openssl") ||
-  (spawnSync(PYTHON, ["-c", "import aiosmtpd"]).status !== 0 && "skipped: python3-aiosmtpd is not installed");
+  (spawnSync(PYTHON, ["-c", "import aiosmtpd"]).status !== 0 && lab.skipped("python3-aiosmtpd"));
 
 export function certificate(name) {
   const files = [inLab(`${name}.pem`), inLab(`${name}.key`)];

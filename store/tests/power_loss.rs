@@ -28,13 +28,8 @@ fn acknowledged_commits_survive_power_loss() {
     if let Some(directory) = env::var_os(WRITER_STORE) {
         write_for_ever(Path::new(&directory));
     }
-    let mut disk = match Disk::create() {
-        Ok(disk) => disk,
-        Err(reason) => {
-            println_skipped(&reason);
-            return;
-        }
-    };
+    needs::root();
+    let mut disk = needs::made(Disk::create(), "ext4 on a loop device");
     for round in 0..2 {
         let acknowledged = write_until_power_loss(&disk);
         disk.remount();
@@ -60,11 +55,6 @@ fn acknowledged_commits_survive_power_loss() {
         }
         assert!(acknowledged.len() >= ACKNOWLEDGED_MIN);
     }
-}
-
-#[expect(clippy::print_stderr, reason = "a skipped test says why")]
-fn println_skipped(reason: &str) {
-    eprintln!("skipped: {reason}");
 }
 
 fn key(writer: u64, number: u64) -> Vec<u8> {
@@ -179,9 +169,6 @@ struct Disk {
 
 impl Disk {
     fn create() -> Result<Disk, String> {
-        if !rustix::process::geteuid().is_root() {
-            return Err("mounting needs root".into());
-        }
         let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
         let (image, mount) = (
             directory.path().join("image"),

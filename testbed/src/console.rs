@@ -59,6 +59,17 @@ enum Order {
 /// # Errors
 /// The lab did not start, or the test failed.
 pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
+    match perform(options)? {
+        Some(why) => crate::skipped("console", &why, false),
+        None => Ok(ExitCode::SUCCESS),
+    }
+}
+
+/// As `run`. If the test has skipped parts, returns the first reason.
+///
+/// # Errors
+/// As `run`.
+pub fn perform(options: &Options) -> anyhow::Result<Option<String>> {
     let mut lab = if options.fresh {
         Lab::up(Topology::farm())?
     } else {
@@ -75,7 +86,12 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
         "the test ended with {status}\n{}",
         logs(&lab)
     );
-    Ok(ExitCode::SUCCESS)
+    let reasons = lab.site().directory().join("skipped");
+    if !reasons.exists() {
+        return Ok(None);
+    }
+    let reasons = std::fs::read_to_string(reasons)?;
+    Ok(reasons.lines().next().map(str::to_owned))
 }
 
 fn in_client(lab: &Lab, words: &[String]) -> anyhow::Result<Command> {

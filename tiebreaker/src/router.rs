@@ -131,9 +131,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_router_counts_only_while_it_answers() {
-        let Some(mut site) = Site::new(&["nft"]) else {
-            return;
-        };
+        let mut site = Site::new(&["nft"]);
         let router = site.start(Command::new("unshare").args(["--net", "sleep", "infinity"]));
         until("the network of the router", || {
             std::fs::read(format!("/proc/{router}/comm")).unwrap() == b"sleep\n"
@@ -173,7 +171,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_address_that_answers_without_a_network_is_refused() {
-        let Some(_site) = Site::new(&[]) else { return };
+        let _site = Site::new(&[]);
         run(
             "ip addr add 10.0.1.2/24 dev lo; ip addr add 10.0.1.3/24 dev lo; ip addr add fd00::2/64 dev lo",
         );

@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_file_that_others_can_read_or_change_is_refused() {
-        let Some(site) = Site::new(&[]) else { return };
+        let site = Site::new(&[]);
         let file = site.private("key", "access_key_id=1");
         assert!(SecretFile::read(&file).is_ok());
         for (change, advice) in [

@@ -21,29 +21,20 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// `None`, and the reason is printed, without root or one of the programs.
-    pub(crate) fn new(programs: &[&str]) -> Option<Site> {
-        if let Some(program) = programs
-            .iter()
-            .find(|program| !succeeds(&format!("command -v {program}")))
-        {
-            println!("skipped: {program} is missing; `tools/setup test` installs it");
-            return None;
-        }
+    pub(crate) fn new(programs: &[&str]) -> Site {
+        needs::programs(programs);
         // SAFETY: no memory or descriptor is shared differently afterwards.
-        if let Err(error) = unsafe { unshare_unsafe(UnshareFlags::NEWNET | UnshareFlags::NEWNS) } {
-            println!("skipped: no namespaces here: {error}");
-            return None;
-        }
+        let entered = unsafe { unshare_unsafe(UnshareFlags::NEWNET | UnshareFlags::NEWNS) };
+        needs::made(entered, "network and mount namespaces");
         let directory = tempfile::tempdir().unwrap();
         run(&format!(
             "mount --make-rprivate /; mount -t tmpfs site {}; ip link set lo up",
             directory.path().display()
         ));
-        Some(Site {
+        Site {
             directory,
             servers: Vec::new(),
-        })
+        }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {

@@ -120,8 +120,7 @@ class PackageTest < VagrantTest
     said, status = Open3.capture2e("dpkg-deb", "-Znone", "--build", File.join(@directory, "tree"), ENV.fetch("PACKAGE"))
     assert status.success?, said
   rescue Errno::ENOENT
-    puts "skipped: there is no dpkg-deb"
-    skip
+    skip "needs the program dpkg-deb"
   end
 
   def package

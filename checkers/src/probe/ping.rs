@@ -87,24 +87,13 @@ mod tests {
 
     const LIMIT: Duration = Duration::from_secs(5);
 
-    /// Without the right to open an ICMP socket there is nothing to test.
-    fn is_allowed() -> bool {
-        let is_allowed = echo::ask_is_allowed();
-        if !is_allowed {
-            println!("skipped: no ICMP socket is allowed here");
-        }
-        is_allowed
-    }
-
     fn ping(host: &str) -> Ping {
         Ping::new(Host::new(host, Nobody::at_all()))
     }
 
     #[tokio::test]
     async fn this_machine_answers_over_both_families() {
-        if !is_allowed() {
-            return;
-        }
+        needs::that(echo::ask_is_allowed(), "an ICMP socket");
         for host in ["127.0.0.1", "::1", "[::1]", "localhost"] {
             let found = once(&ping(host), LIMIT).await;
             assert!(found.is_ok(), "{host}: {found:?}");
@@ -113,9 +102,7 @@ mod tests {
 
     #[tokio::test]
     async fn many_pings_at_once_find_their_own_answers() {
-        if !is_allowed() {
-            return;
-        }
+        needs::that(echo::ask_is_allowed(), "an ICMP socket");
         let pings: Vec<Ping> = (1..=50)
             .map(|last| ping(&format!("127.0.0.{last}")))
             .collect();
@@ -127,9 +114,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_host_that_answers_is_enough() {
-        if !is_allowed() {
-            return;
-        }
+        needs::that(echo::ask_is_allowed(), "an ICMP socket");
         // Too long for a name: nobody is asked for it.
         let hosts = ["x".repeat(300), "127.0.0.1".to_owned()];
         let programs: Arc<dyn Programs> = Nobody::at_all();

@@ -40,7 +40,7 @@ let visitors = [];
 /** Tests that share a lab and a browser. Each test gets windows of its own. */
 export function browserSuite(name, prepare, tests) {
   const hasDriver = fs.existsSync(new URL("../../node_modules/playwright-core", import.meta.url));
-  const skip = lab.lacks("chromium") || (!hasDriver && "skipped: type npm ci in console/");
+  const skip = lab.lacks("chromium") || (!hasDriver && lab.skipped("playwright-core: npm ci in console/"));
   describe(name, { skip }, () => {
     let launching;
     before(() => {

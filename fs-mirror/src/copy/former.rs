@@ -139,9 +139,7 @@ mod tests {
     #[test]
     fn a_directory_keeps_its_note_until_it_is_replicated_again() {
         let (copy, former) = (TestCopy::new(), FormerCopy::parse("8 newer").unwrap());
-        if let Err(error) = copy.copy.set_former(former) {
-            return println!("skipped: no such attributes here: {error}");
-        }
+        needs::made(copy.copy.set_former(former), "trusted extended attributes");
         let copy = copy.reopened();
         assert_eq!(copy.copy.former(), Some(former));
         copy.copy.persist_epoch(Epoch(9)).unwrap();

@@ -74,9 +74,7 @@ fn one_missing_disk_keeps_the_group_closed() {
 /// Goal: a peer that takes only the first directory is not added, and nothing waits for it.
 #[test]
 fn a_session_that_lacks_a_directory_ends() {
-    if !rustix::process::geteuid().is_root() || !Path::new("/dev/fuse").exists() {
-        return println!("skipped: mounting needs root and /dev/fuse");
-    }
+    needs::fuse();
     let (ours, theirs) = (server(), server());
     let (told, events) = mpsc::channel();
     let sink = Box::new(move |event| drop(told.send(event)));

@@ -222,9 +222,7 @@ fn an_older_directory_or_another_rule_for_local_files_ends_the_journal() {
 
 #[test]
 fn a_full_disk_ends_the_journal_and_fails_no_change() {
-    let Some(disk) = crate::testing::small::SmallDisk::new() else {
-        return;
-    };
+    let disk = crate::testing::small::SmallDisk::new();
     let journal = open(disk.path());
     checkpoint(&journal, 1);
     fs::write(disk.path().join("filler"), vec![1; 5 << 20]).unwrap_err();

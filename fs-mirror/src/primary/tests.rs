@@ -38,25 +38,14 @@ struct Pair {
     is_peer_old: bool,
 }
 
-/// Says why when this machine cannot mount.
-fn can_mount() -> bool {
-    let can = rustix::process::geteuid().is_root() && std::fs::metadata("/dev/fuse").is_ok();
-    if !can {
-        println!("skipped: mounting needs root and /dev/fuse");
-    }
-    can
-}
-
 impl Pair {
     /// A primary at epoch 1 over what `fill` puts into the directory; nobody follows yet.
-    fn new(counts_peer: bool, fill: &str) -> Option<Pair> {
+    fn new(counts_peer: bool, fill: &str) -> Pair {
         Pair::of(TestCopy::new(), TestCopy::new(), counts_peer, fill)
     }
 
-    fn of(ours: TestCopy, theirs: TestCopy, counts_peer: bool, fill: &str) -> Option<Pair> {
-        if !can_mount() {
-            return None;
-        }
+    fn of(ours: TestCopy, theirs: TestCopy, counts_peer: bool, fill: &str) -> Pair {
+        needs::fuse();
         sh_in(&ours, fill);
         let (gate, (told, events)) = (Arc::new(Gate::open_forever()), mpsc::channel());
         let sink = Box::new(move |event| drop(told.send(event)));
@@ -72,7 +61,7 @@ impl Pair {
         )
         .unwrap();
         let (primary, secondary) = (Some(primary), None);
-        Some(Pair {
+        Pair {
             primary,
             secondary,
             gate,
@@ -82,7 +71,7 @@ impl Pair {
             session: 0,
             acknowledges_on_receipt: false,
             is_peer_old: false,
-        })
+        }
     }
 
     fn primary(&self) -> &Primary {
@@ -231,9 +220,7 @@ impl Pair {
 /// both servers.
 #[test]
 fn regression_a_lost_mount_ends_the_tenure() {
-    let Some(mut pair) = Pair::new(false, "echo 1 > a") else {
-        return;
-    };
+    let mut pair = Pair::new(false, "echo 1 > a");
     pair.follow();
     assert!(!pair.primary().has_lost_mount());
     for copy in [&pair.ours, &pair.theirs] {
@@ -255,9 +242,7 @@ fn regression_a_lost_mount_ends_the_tenure() {
 
 #[test]
 fn a_tree_is_copied_and_follows() {
-    let Some(mut pair) = Pair::new(false, TREE) else {
-        return;
-    };
+    let mut pair = Pair::new(false, TREE);
     pair.attach(false);
     let (total, sent) = pair.wait_resynced();
     assert!(total > 6_000_000 && sent > 1_280_000, "{total} {sent}");
@@ -269,9 +254,7 @@ fn a_tree_is_copied_and_follows() {
 
 #[test]
 fn changes_while_the_tree_is_compared() {
-    let Some(mut pair) = Pair::new(false, TREE) else {
-        return;
-    };
+    let mut pair = Pair::new(false, TREE);
     sh_in(&pair.theirs, TREE);
     // The copy differs: other content, names that must go, other kinds.
     sh_in(
@@ -288,9 +271,7 @@ fn changes_while_the_tree_is_compared() {
 
 #[test]
 fn a_copy_that_comes_back_gets_what_differs() {
-    let Some(mut pair) = Pair::new(false, TREE) else {
-        return;
-    };
+    let mut pair = Pair::new(false, TREE);
     pair.attach(false);
     pair.wait_resynced();
     pair.secondary.take().unwrap().stop().unwrap();
@@ -305,9 +286,7 @@ fn a_copy_that_comes_back_gets_what_differs() {
 
 #[test]
 fn identical_copies_follow_without_a_comparison() {
-    let Some(mut pair) = Pair::new(true, TREE) else {
-        return;
-    };
+    let mut pair = Pair::new(true, TREE);
     let archive = format!("cp -a {}/. .", pair.ours.path().display());
     // Written below the mount, because the mount answers no change before the peer is attached.
     sh_in(&pair.theirs, &archive);
@@ -321,9 +300,7 @@ fn identical_copies_follow_without_a_comparison() {
 /// without a new barrier the hold would succeed at once.
 #[test]
 fn regression_what_a_peer_acknowledged_before_proves_nothing() {
-    let Some(pair) = Pair::new(true, "echo 1 >file") else {
-        return;
-    };
+    let pair = Pair::new(true, "echo 1 >file");
     let (dialled, mut silent_peer) = links();
     let mut hello = hello(1, 1);
     hello.start = Start::Identical;
@@ -346,12 +323,8 @@ fn regression_what_a_peer_acknowledged_before_proves_nothing() {
 /// stands still; the application is answered all the same.
 #[test]
 fn a_drain_means_applied_whatever_was_acknowledged() {
-    let Some(place) = SlowPlace::new() else {
-        return;
-    };
-    let Some(mut pair) = Pair::of(TestCopy::new(), place.copy(), true, "true") else {
-        return;
-    };
+    let place = SlowPlace::new();
+    let mut pair = Pair::of(TestCopy::new(), place.copy(), true, "true");
     pair.acknowledges_on_receipt = true;
     pair.attach(true);
     pair.sh("echo 1 > f");
@@ -372,12 +345,8 @@ fn a_drain_means_applied_whatever_was_acknowledged() {
 #[test]
 fn what_is_changed_after_the_drain_is_applied_before_the_end() {
     for (is_slow, is_used) in [(false, false), (true, false), (false, true), (true, true)] {
-        let Some(place) = SlowPlace::new() else {
-            return;
-        };
-        let Some(mut pair) = Pair::of(TestCopy::new(), place.copy(), true, "true") else {
-            return;
-        };
+        let place = SlowPlace::new();
+        let mut pair = Pair::of(TestCopy::new(), place.copy(), true, "true");
         pair.acknowledges_on_receipt = true;
         pair.attach(true);
         pair.primary().drain(Duration::from_secs(20)).unwrap();
@@ -402,9 +371,7 @@ fn what_is_changed_after_the_drain_is_applied_before_the_end() {
 #[test]
 fn a_drained_primary_ends_at_once() {
     for is_secondary_gone in [false, true] {
-        let Some(mut pair) = Pair::new(true, "true") else {
-            return;
-        };
+        let mut pair = Pair::new(true, "true");
         pair.attach(true);
         pair.sh("mkdir d && seq 10000 > d/f && cp d/f g && rm d/f");
         // The kernel may report closed or removed files late.
@@ -431,9 +398,7 @@ fn an_end_without_the_secondary_confirms_nothing() {
         (true, Unmount::Clean),
         (true, Unmount::Abort),
     ] {
-        let Some(pair) = Pair::new(counts_peer, "true") else {
-            return;
-        };
+        let pair = Pair::new(counts_peer, "true");
         pair.primary().drain(Duration::from_secs(20)).unwrap();
         pair.primary().stop(how).unwrap();
         assert!(!pair.primary().is_confirmed());
@@ -443,9 +408,7 @@ fn an_end_without_the_secondary_confirms_nothing() {
 /// Goal: a drain in one session confirms nothing for the next one, even when that has shipped as many changes.
 #[test]
 fn regression_a_drain_of_a_former_session_does_not_count() {
-    let Some(mut pair) = Pair::new(false, "true") else {
-        return;
-    };
+    let mut pair = Pair::new(false, "true");
     pair.attach(false);
     pair.wait_resynced();
     pair.primary().drain(Duration::from_secs(20)).unwrap();
@@ -475,9 +438,7 @@ fn regression_a_drain_of_a_former_session_does_not_count() {
 
 #[test]
 fn nothing_is_acknowledged_after_the_fence() {
-    let Some(pair) = Pair::new(false, "echo 1 > f") else {
-        return;
-    };
+    let pair = Pair::new(false, "echo 1 > f");
     pair.sh("echo 2 > f");
     let path = pair.ours.path();
     pair.gate.close();
@@ -498,9 +459,7 @@ fn nothing_is_acknowledged_after_the_fence() {
 
 #[test]
 fn processes_in_the_directory_are_cut_off_when_they_do_not_leave() {
-    let Some(pair) = Pair::new(false, "echo 1 > f") else {
-        return;
-    };
+    let pair = Pair::new(false, "echo 1 > f");
     let held = std::fs::File::open(pair.ours.path().join("f")).unwrap();
     let error = pair.primary().stop(Unmount::Clean).unwrap_err();
     let is_busy = matches!(error, StopError::Unmount(UnmountError::Busy(_)));
@@ -516,9 +475,7 @@ fn processes_in_the_directory_are_cut_off_when_they_do_not_leave() {
 /// content.
 #[test]
 fn regression_an_aborted_mount_shows_no_cached_content() {
-    let Some(pair) = Pair::new(false, "echo 1 > f") else {
-        return;
-    };
+    let pair = Pair::new(false, "echo 1 > f");
     let held = std::fs::File::open(pair.ours.path().join("f")).unwrap();
     let read = || std::os::unix::fs::FileExt::read_at(&held, &mut [0; 2], 0);
     assert_eq!(read().unwrap(), 2);
@@ -537,10 +494,7 @@ fn seeds() -> u64 {
 #[test]
 fn a_resync_under_load_ends_with_equal_copies() {
     for seed in 0..seeds() {
-        let Some(mut pair) = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, TREE)
-        else {
-            return;
-        };
+        let mut pair = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, TREE);
         let load = load::Load::start(&pair.ours.path(), 4, seed);
         // Something to compare that was there before, and something that is stale.
         eventually("the tree has grown", || load.count() > 500);
@@ -578,9 +532,7 @@ fn stay_equal_under_load(acknowledges_on_receipt: bool) {
         eventually("the tree has grown", || load.count() > 1000);
         load.stop();
         sh_in(&theirs, &format!("cp -a {}/. .", ours.path().display()));
-        let Some(mut pair) = Pair::of(ours, theirs, true, "true") else {
-            return;
-        };
+        let mut pair = Pair::of(ours, theirs, true, "true");
         let load = load::Load::start(&pair.ours.path(), 4, seed + 500);
         pair.acknowledges_on_receipt = acknowledges_on_receipt;
         pair.attach(true);
@@ -594,9 +546,7 @@ fn stay_equal_under_load(acknowledges_on_receipt: bool) {
 /// the stop would wait for it.
 #[test]
 fn regression_no_session_begins_after_a_stop() {
-    let Some(pair) = Pair::new(false, "") else {
-        return;
-    };
+    let pair = Pair::new(false, "");
     pair.primary().stop(Unmount::Clean).unwrap();
     let (dialled, _accepted) = links();
     let refused = pair.primary().attach(dialled, hello(1, 1));

@@ -14,12 +14,8 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// `None` where this machine cannot mount, after saying why.
-    fn new() -> Option<Fixture> {
-        if !rustix::process::geteuid().is_root() || std::fs::metadata("/dev/fuse").is_err() {
-            eprintln!("skipped: mounting needs root and /dev/fuse");
-            return None;
-        }
+    fn new() -> Fixture {
+        needs::fuse();
         let copy = TestCopy::new();
         let (told, ended) = mpsc::channel();
         let events: SecondaryEventSink = Box::new(move |event| match event {
@@ -28,11 +24,11 @@ impl Fixture {
             SecondaryEvent::MountLost => {}
         });
         let secondary = Secondary::start(copy.copy.clone(), events).unwrap();
-        Some(Fixture {
+        Fixture {
             copy,
             secondary,
             ended,
-        })
+        }
     }
 
     /// Greets the secondary as a primary would.
@@ -111,9 +107,7 @@ fn make(primary: &Replicator<Request>, name: &[u8], file: u64) {
 
 #[test]
 fn what_is_applied_is_seen_read_only_and_stays_after_the_stop() {
-    let Some(fixture) = Fixture::new() else {
-        return;
-    };
+    let fixture = Fixture::new();
     let primary = primary(3);
     fixture.greet(&primary, &hello(3, 1)).unwrap();
     make(&primary, b"file", 2);
@@ -142,9 +136,7 @@ fn what_is_applied_is_seen_read_only_and_stays_after_the_stop() {
 /// session.
 #[test]
 fn regression_a_session_that_is_over_makes_no_copy_whole() {
-    let Some(fixture) = Fixture::new() else {
-        return;
-    };
+    let fixture = Fixture::new();
     let primary = primary(3);
     fixture.greet(&primary, &hello(3, 1)).unwrap();
     make(&primary, b"file", 2);
@@ -166,9 +158,7 @@ fn regression_a_session_that_is_over_makes_no_copy_whole() {
 
 #[test]
 fn a_newer_session_takes_over_and_an_older_one_does_not() {
-    let Some(fixture) = Fixture::new() else {
-        return;
-    };
+    let fixture = Fixture::new();
     let (first, second, stale) = (primary(3), primary(4), primary(2));
     fixture.greet(&first, &hello(3, 5)).unwrap();
     make(&first, b"first", 2);
@@ -207,15 +197,13 @@ fn a_newer_session_takes_over_and_an_older_one_does_not() {
 /// nothing.
 #[test]
 fn a_session_goes_on_for_who_opened_it_and_where_it_runs() {
-    let Some(mut fixture) = Fixture::new() else {
-        return;
-    };
+    let mut fixture = Fixture::new();
     let (first, stranger) = (primary(3), primary(3));
     fixture.greet(&first, &hello(3, 5)).unwrap();
     make(&first, b"first", 2);
 
     // Another server of the cluster that knows the number, and one that opened none.
-    let other = Fixture::new().unwrap();
+    let other = Fixture::new();
     other.greet(&stranger, &hello(3, 5)).unwrap();
     let usurped = Hello {
         from: 77,
@@ -257,9 +245,7 @@ fn a_session_goes_on_for_who_opened_it_and_where_it_runs() {
 
 #[test]
 fn regression_no_session_begins_while_a_former_write_hangs() {
-    let Some(fixture) = Fixture::new() else {
-        return;
-    };
+    let fixture = Fixture::new();
     let hung = fixture.copy.copy.journal.changing();
     fixture.greet(&primary(1), &hello(1, 1)).unwrap_err();
     drop(hung);

@@ -15,12 +15,8 @@ pub(crate) struct SlowPlace {
 }
 
 impl SlowPlace {
-    /// `None` where this machine cannot mount, after saying why.
-    pub(crate) fn new() -> Option<SlowPlace> {
-        if !rustix::process::geteuid().is_root() || std::fs::metadata("/dev/fuse").is_err() {
-            println!("skipped: mounting needs root and /dev/fuse");
-            return None;
-        }
+    pub(crate) fn new() -> SlowPlace {
+        needs::fuse();
         let (below, gate) = (TestCopy::new(), Arc::new(Gate::open_forever()));
         let served = Primary::start(
             below.copy.clone(),
@@ -30,11 +26,11 @@ impl SlowPlace {
             Box::new(|_| {}),
             PrimaryOptions::default(),
         );
-        Some(SlowPlace {
+        SlowPlace {
             gate,
             _served: served.unwrap(),
             below,
-        })
+        }
     }
 
     /// A copy that stands still when this place does.

@@ -11,36 +11,34 @@ pub(crate) struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Of 4 MiB. `None` where this machine cannot mount, after saying why.
-    pub(crate) fn new() -> Option<SmallDisk> {
+    /// Of 4 MiB.
+    pub(crate) fn new() -> SmallDisk {
         SmallDisk::with_options("size=4m")
     }
 
     /// With these options of tmpfs.
-    pub(crate) fn with_options(options: &str) -> Option<SmallDisk> {
-        if !rustix::process::geteuid().is_root() {
-            println!("skipped: mounting a small file system needs root");
-            return None;
-        }
+    pub(crate) fn with_options(options: &str) -> SmallDisk {
+        needs::root();
         let mounted = tempfile::tempdir().unwrap();
         let status = Command::new("mount")
             .args(["-t", "tmpfs", "-o", options, "none"])
             .arg(mounted.path())
             .status();
         assert!(status.unwrap().success());
-        Some(SmallDisk { mounted })
+        SmallDisk { mounted }
     }
 
     /// XFS, which has reflinks, in the least room that it accepts.
-    pub(crate) fn with_reflinks() -> Option<SmallDisk> {
+    pub(crate) fn with_reflinks() -> SmallDisk {
         SmallDisk::made_by("mkfs.xfs -q -m reflink=1")
     }
 
-    pub(crate) fn ext4() -> Option<SmallDisk> {
+    pub(crate) fn ext4() -> SmallDisk {
         SmallDisk::made_by("mkfs.ext4 -q -b 4096")
     }
 
-    fn made_by(mkfs: &str) -> Option<SmallDisk> {
+    fn made_by(mkfs: &str) -> SmallDisk {
+        needs::root();
         let (image, mounted) = (
             tempfile::NamedTempFile::new_in("/dev/shm").unwrap(),
             tempfile::tempdir().unwrap(),
@@ -50,11 +48,11 @@ impl SmallDisk {
             .args(["-c", &script])
             .args([image.path(), mounted.path()])
             .status();
-        if !status.unwrap().success() {
-            println!("skipped: this needs root, a loop device and {mkfs}");
-            return None;
-        }
-        Some(SmallDisk { mounted })
+        needs::that(
+            status.unwrap().success(),
+            &format!("a loop device and {mkfs}"),
+        );
+        SmallDisk { mounted }
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -20,32 +20,20 @@ pub(crate) struct Mounted {
 }
 
 impl Mounted {
-    /// Says why when this machine cannot mount.
-    pub(crate) fn can_mount() -> bool {
-        let can = rustix::process::geteuid().is_root() && std::fs::metadata("/dev/fuse").is_ok();
-        if !can {
-            println!("skipped: mounting needs root and /dev/fuse");
-        }
-        can
-    }
-
-    /// `None` where this machine cannot mount.
-    pub(crate) fn new(access: MountAccess) -> Option<Mounted> {
+    pub(crate) fn new(access: MountAccess) -> Mounted {
         Mounted::with(access, |_| {})
     }
 
     /// The same after `prepare` has filled the directory.
-    pub(crate) fn with(access: MountAccess, prepare: impl FnOnce(&Path)) -> Option<Mounted> {
-        if !Mounted::can_mount() {
-            return None;
-        }
+    pub(crate) fn with(access: MountAccess, prepare: impl FnOnce(&Path)) -> Mounted {
+        needs::fuse();
         let directory = tempfile::tempdir().unwrap();
         let data = directory.path().join("data");
         std::fs::create_dir(&data).unwrap();
         prepare(&data);
         let mut mounted = Mounted::over(directory.path(), access);
         mounted.directory = Some(directory);
-        Some(mounted)
+        mounted
     }
 
     /// Mounts over `data` in a directory.

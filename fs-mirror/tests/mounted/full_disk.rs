@@ -6,7 +6,6 @@ use std::process::Command;
 use fs_mirror::fs::MountAccess;
 
 use crate::Mounted;
-use crate::programs::has;
 
 /// A file system of 64 MiB in a file, of which a tenth is kept for root. Taken off when dropped.
 struct Disk(PathBuf);
@@ -36,9 +35,8 @@ impl Drop for Disk {
 /// Quotas hold for the same reason; they are not tried, because the kernels of test machines have none for ext4.
 #[test]
 fn a_full_disk_is_full_for_whom_it_would_be_without_a_mirror() {
-    if !Mounted::can_mount() || !has("setpriv") || !has("mkfs.ext4") {
-        return;
-    }
+    needs::fuse();
+    needs::programs(&["setpriv", "mkfs.ext4"]);
     let directory = tempfile::tempdir().unwrap();
     let disk = Disk::new(directory.path());
     std::fs::create_dir(disk.0.join("data")).unwrap();

@@ -20,11 +20,9 @@ fn wait_until(what: &str, mut is_true: impl FnMut() -> bool) {
 
 #[test]
 fn a_secondary_shows_what_changes_below_and_refuses_changes() {
-    let Some(mounted) = Mounted::with(MountAccess::ReadOnly, |data| {
+    let mounted = Mounted::with(MountAccess::ReadOnly, |data| {
         std::fs::write(data.join("f"), "one").unwrap()
-    }) else {
-        return;
-    };
+    });
     let path = mounted.path();
     assert_eq!(std::fs::read_to_string(path.join("f")).unwrap(), "one");
     let refused = std::fs::write(path.join("f"), "x").unwrap_err();
@@ -50,9 +48,7 @@ fn a_secondary_shows_what_changes_below_and_refuses_changes() {
 
 #[test]
 fn a_mount_in_use_is_kept_or_aborted() {
-    let Some(mut mounted) = Mounted::new(MountAccess::ReadWrite) else {
-        return;
-    };
+    let mut mounted = Mounted::new(MountAccess::ReadWrite);
     std::fs::write(mounted.path().join("f"), "x").unwrap();
     let held = std::fs::File::open(mounted.path().join("f")).unwrap();
     let mount = mounted.mount.take().unwrap();
@@ -75,9 +71,7 @@ fn a_mount_in_use_is_kept_or_aborted() {
 
 #[test]
 fn requests_that_wait_for_the_gate_do_not_keep_an_abort_waiting() {
-    let Some(mut mounted) = Mounted::new(MountAccess::ReadWrite) else {
-        return;
-    };
+    let mut mounted = Mounted::new(MountAccess::ReadWrite);
     std::fs::write(mounted.path().join("f"), "x").unwrap();
     let files =
         (0..6).map(|n| std::fs::File::create(mounted.path().join(format!("f{n}"))).unwrap());
@@ -137,9 +131,7 @@ impl Drop for Elsewhere {
 
 #[test]
 fn a_copy_of_the_mount_in_another_namespace_does_not_keep_it_alive() {
-    let Some(mut mounted) = Mounted::new(MountAccess::ReadWrite) else {
-        return;
-    };
+    let mut mounted = Mounted::new(MountAccess::ReadWrite);
     let _elsewhere = Elsewhere::new();
     let started = Instant::now();
     mounted.unmount();
@@ -152,21 +144,19 @@ fn a_copy_of_the_mount_in_another_namespace_does_not_keep_it_alive() {
 }
 
 /// The daemon of `a_dead_mount_is_detached`: mounts, and waits to be killed.
-#[test]
-#[ignore = "a helper process of a_dead_mount_is_detached"]
-fn helper_that_is_killed() {
-    let directory = std::path::PathBuf::from(std::env::var_os("HELPER_DIRECTORY").unwrap());
-    let mounted = Mounted::over(&directory, MountAccess::ReadWrite);
-    println!("mounted");
+fn mount_until_killed(directory: &std::path::Path) {
+    let mounted = Mounted::over(directory, MountAccess::ReadWrite);
+    std::io::stdout().write_all(b"mounted\n").unwrap();
     std::io::stdin().read_line(&mut String::new()).unwrap();
     drop(mounted);
 }
 
 #[test]
 fn a_dead_mount_is_detached() {
-    if !Mounted::can_mount() {
-        return;
+    if let Some(directory) = std::env::var_os("HELPER_DIRECTORY") {
+        return mount_until_killed(directory.as_ref());
     }
+    needs::fuse();
     let directory = tempfile::tempdir().unwrap();
     std::fs::create_dir(directory.path().join("data")).unwrap();
     std::fs::write(directory.path().join("data/f"), "x").unwrap();
@@ -184,12 +174,7 @@ fn a_dead_mount_is_detached() {
     };
     for _ in 0..2 {
         let mut daemon = Command::new(std::env::current_exe().unwrap())
-            .args([
-                "--ignored",
-                "--exact",
-                "--nocapture",
-                "mounts::helper_that_is_killed",
-            ])
+            .args(["--exact", "--nocapture", "mounts::a_dead_mount_is_detached"])
             .env("HELPER_DIRECTORY", directory.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -222,15 +207,11 @@ fn a_dead_mount_is_detached() {
 fn the_name_of_the_copy_is_not_for_the_application() {
     use rustix::fs::{XattrFlags, getxattr, listxattr, removexattr, setxattr};
     const NAME: &str = "trusted.sidekick.copy";
-    let Some(mounted) = Mounted::new(MountAccess::ReadWrite) else {
-        return;
-    };
+    let mounted = Mounted::new(MountAccess::ReadWrite);
     let (path, below) = (mounted.path(), mounted.below());
     let mut value = [0; 64];
-    if getxattr(&below, NAME, &mut value[..]).is_err() {
-        println!("skipped: no such attributes here");
-        return;
-    }
+    let name = getxattr(&below, NAME, &mut value[..]);
+    needs::made(name, "trusted extended attributes");
     let refused = getxattr(&path, NAME, &mut value[..]).unwrap_err();
     assert_eq!(refused, rustix::io::Errno::NODATA);
     setxattr(&path, "user.colour", b"red", XattrFlags::empty()).unwrap();
@@ -263,9 +244,7 @@ fn run(program: &str, args: &[&std::ffi::OsStr]) {
 /// nothing else off. Method: a data disk below the mirror, as with any directory that is a mount point itself.
 #[test]
 fn regression_somebody_elses_umount_is_noticed_and_the_disk_below_stays() {
-    if !Mounted::can_mount() {
-        return;
-    }
+    needs::fuse();
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     std::fs::create_dir(&data).unwrap();
@@ -339,9 +318,7 @@ fn regression_somebody_elses_umount_is_noticed_and_the_disk_below_stays() {
 #[test]
 fn regression_a_covered_directory_is_never_bare() {
     use fs_mirror::SecondaryGroup;
-    if !Mounted::can_mount() {
-        return;
-    }
+    needs::fuse();
     let directory = tempfile::tempdir().unwrap();
     let (data, state_dir) = (
         directory.path().join("data"),

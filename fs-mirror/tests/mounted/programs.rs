@@ -4,23 +4,9 @@ use fs_mirror::fs::MountAccess;
 
 use crate::Mounted;
 
-/// True when the program is there; says so when not.
-pub(crate) fn has(program: &str) -> bool {
-    let found = std::process::Command::new("sh")
-        .args(["-c", &format!("command -v {program} > /dev/null")])
-        .status()
-        .unwrap();
-    if !found.success() {
-        println!("skipped: {program} is not installed");
-    }
-    found.success()
-}
-
 #[test]
 fn a_shell_session() {
-    let Some(mut mounted) = Mounted::new(MountAccess::ReadWrite) else {
-        return;
-    };
+    let mut mounted = Mounted::new(MountAccess::ReadWrite);
     mounted.sh(
         r#"
         umask 027
@@ -43,9 +29,8 @@ fn a_shell_session() {
 
 #[test]
 fn a_database() {
-    let Some(mounted) = Mounted::new(MountAccess::ReadWrite).filter(|_| has("sqlite3")) else {
-        return;
-    };
+    needs::programs(&["sqlite3"]);
+    let mounted = Mounted::new(MountAccess::ReadWrite);
     for mode in ["DELETE", "WAL"] {
         let script = format!(
             r#"
@@ -64,9 +49,8 @@ fn a_database() {
 
 #[test]
 fn a_repository() {
-    let Some(mounted) = Mounted::new(MountAccess::ReadWrite).filter(|_| has("git")) else {
-        return;
-    };
+    needs::programs(&["git"]);
+    let mounted = Mounted::new(MountAccess::ReadWrite);
     mounted.sh(
         r#"
         export GIT_AUTHOR_NAME=a GIT_AUTHOR_EMAIL=a@b GIT_COMMITTER_NAME=a GIT_COMMITTER_EMAIL=a@b HOME=$PWD
@@ -80,9 +64,7 @@ fn a_repository() {
 
 #[test]
 fn an_archive_survives_the_round_trip() {
-    let Some(mut mounted) = Mounted::new(MountAccess::ReadWrite) else {
-        return;
-    };
+    let mut mounted = Mounted::new(MountAccess::ReadWrite);
     mounted.sh(
         r#"
         mkdir t; cd t
@@ -104,9 +86,8 @@ fn an_archive_survives_the_round_trip() {
 
 #[test]
 fn permissions_of_another_user() {
-    let Some(mounted) = Mounted::new(MountAccess::ReadWrite).filter(|_| has("setpriv")) else {
-        return;
-    };
+    needs::programs(&["setpriv"]);
+    let mounted = Mounted::new(MountAccess::ReadWrite);
     mounted.sh(
         r#"
         chmod 755 .. .; as() { setpriv --reuid 1000 --regid 1000 --clear-groups -- "$@"; }
@@ -128,18 +109,16 @@ fn permissions_of_another_user() {
 
 #[test]
 fn direct_and_mapped_access() {
-    let Some(mounted) = Mounted::new(MountAccess::ReadWrite).filter(|_| has("python3")) else {
-        return;
-    };
+    needs::programs(&["python3"]);
+    let mounted = Mounted::new(MountAccess::ReadWrite);
     std::fs::write(mounted.path().join("check.py"), include_str!("check.py")).unwrap();
     mounted.sh("python3 check.py");
 }
 
 /// Runs a Python program in a plain directory and on the mount. Both must pass, so the program asks nothing that Linux does not do.
 fn passes_as_below(program: &str) {
-    let Some(mut mounted) = Mounted::new(MountAccess::ReadWrite).filter(|_| has("python3")) else {
-        return;
-    };
+    needs::programs(&["python3"]);
+    let mut mounted = Mounted::new(MountAccess::ReadWrite);
     let script = format!("chmod 755 .; python3 - <<'END'\n{program}\nEND");
     mounted.sh(&script);
     mounted.unmount();
@@ -189,18 +168,18 @@ for whence in os.SEEK_HOLE, os.SEEK_DATA:
 /// inode. Method: the kernel drops it when the last name that it knows is removed. Without `-I` Python would list the other name.
 #[test]
 fn regression_no_file_handle_is_given_out_that_goes_stale() {
-    let Some(mounted) = Mounted::with(MountAccess::ReadWrite, |data| {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    let numbers = release.split(|c: char| !c.is_ascii_digit()).take(2);
+    let version: Vec<u32> = numbers.map(|number| number.parse().unwrap()).collect();
+    needs::that(version >= vec![6, 9], "Linux 6.9, which can refuse handles");
+    needs::programs(&["python3"]);
+    let mounted = Mounted::with(MountAccess::ReadWrite, |data| {
         std::fs::write(data.join("kept"), "content").unwrap();
         std::fs::hard_link(data.join("kept"), data.join("seen")).unwrap();
-    })
-    .filter(|_| has("python3")) else {
-        return;
-    };
+    });
     mounted.sh(
         r#"python3 -I - <<'END'
-import ctypes, errno, os, re, struct, sys
-if [int(part) for part in re.findall(r"\d+", os.uname().release)[:2]] < [6, 9]:
-    print("skipped: this kernel cannot refuse handles"); sys.exit()
+import ctypes, errno, os, struct
 libc, handle = ctypes.CDLL(None, use_errno=True), ctypes.create_string_buffer(struct.pack("Ii", 128, 0), 136)
 if libc.name_to_handle_at(-100, b"seen", handle, ctypes.byref(ctypes.c_int()), 0):
     assert ctypes.get_errno() == errno.EOPNOTSUPP

@@ -1,6 +1,5 @@
 //! The ledger and the recorder, without a cluster: the oracle must be right before it judges anything.
 
-use crate::needs_lab;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 use testbed::lab::{Lab, Topology, topology};
@@ -43,7 +42,7 @@ fn record(lab: &Lab) -> Recorder {
 /// Goal: acknowledged rows survive a power cycle of the ledger's server, and the recorder goes on by itself.
 #[test]
 fn acknowledged_rows_survive_a_power_cycle() {
-    needs_lab!();
+    needs::skip_if(testbed::lab::missing());
     let mut lab = Lab::up(Topology::mirror()).unwrap();
     let mut ledger = start_ledger(&lab);
     let recorder = record(&lab);
@@ -65,7 +64,7 @@ fn acknowledged_rows_survive_a_power_cycle() {
 /// Goal: the recorder finds a loss. Method: throw the database away behind its back.
 #[test]
 fn planted_loss_is_found() {
-    needs_lab!();
+    needs::skip_if(testbed::lab::missing());
     let mut lab = Lab::up(Topology::mirror()).unwrap();
     let mut ledger = start_ledger(&lab);
     let recorder = record(&lab);

@@ -1,15 +1,9 @@
 //! Short parts of the long runs: the day's slice of the matrix of cuts, a few faults of chaos, power cuts and file operations.
 
+use testbed::cluster::missing_for;
 use testbed::cluster::package::Acknowledgement;
+use testbed::lab::Tiebreaker;
 use testbed::{chaos, file_operations, matrix};
-
-fn is_skipped() -> bool {
-    let missing = testbed::cluster::missing();
-    if let Some(why) = &missing {
-        eprintln!("skipped: {why}");
-    }
-    missing.is_some()
-}
 
 /// Goal: all cells in the course of time, a few every day. Method: the matrix itself.
 #[test]
@@ -23,9 +17,7 @@ fn matrix_slice_with_a_store() {
 }
 
 fn matrix_slice(slice: Option<matrix::Slice>, store: bool) {
-    if is_skipped() {
-        return;
-    }
+    needs::skip_if(missing_for(store.then_some(Tiebreaker::Bucket)));
     let options = matrix::Options {
         state: None,
         leader: None,
@@ -53,9 +45,7 @@ fn chaos_of_two_faults_with_a_store() {
 }
 
 fn two_faults(seed: u64, store: bool) {
-    if is_skipped() {
-        return;
-    }
+    needs::skip_if(missing_for(store.then_some(Tiebreaker::Bucket)));
     let options = chaos::Options {
         minutes: 5,
         seed: Some(seed),
@@ -81,8 +71,8 @@ fn power_cuts_of_each_kind() {
         (ended.status, String::from_utf8(said).unwrap())
     };
     let (status, said) = run(&["--points", "18"]);
-    if said.starts_with("skipped") {
-        return eprintln!("{said}");
+    if let Some(why) = said.strip_prefix("skipped: ") {
+        needs::skip(why.trim_end());
     }
     assert!(status.success(), "{said}");
     let (_, said) = run(&["--lose-marks"]);
@@ -92,9 +82,7 @@ fn power_cuts_of_each_kind() {
 /// Goal: copies that are in sync are equal. Method: one round of random file operations for each kind of event.
 #[test]
 fn file_operations_across_each_event() {
-    if is_skipped() {
-        return;
-    }
+    needs::skip_if(missing_for(None));
     let options = file_operations::Options {
         minutes: 5,
         rounds: Some(6),

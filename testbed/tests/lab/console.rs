@@ -1,21 +1,10 @@
 //! The tests in `console/tests`, each file in a lab of its own.
 
-use std::process::Command;
-
-use testbed::console::{Options, run};
+use testbed::console::{Options, perform};
 
 fn file(name: &str) {
-    let lacks_node = || {
-        Command::new("node")
-            .arg("--version")
-            .output()
-            .err()
-            .map(|_| "node is not installed".to_owned())
-    };
-    if let Some(why) = testbed::cluster::missing().or_else(lacks_node) {
-        eprintln!("skipped: {why}");
-        return;
-    }
+    needs::skip_if(testbed::cluster::missing());
+    needs::programs(&["node"]);
     let path = format!(
         "{}/../console/tests/{name}.test.js",
         env!("CARGO_MANIFEST_DIR")
@@ -24,8 +13,9 @@ fn file(name: &str) {
         fresh: name.starts_with("fresh"),
         command: vec!["node".to_owned(), path],
     };
-    if let Err(error) = run(&options) {
-        panic!("{error:#}");
+    match perform(&options) {
+        Ok(skipped) => needs::skip_if(skipped),
+        Err(error) => panic!("{error:#}"),
     }
 }
 

@@ -18,10 +18,7 @@ const STOP_DEADLINE: Duration = Duration::from_secs(5);
 /// connection without looking at it again, one that never sends anything.
 #[test]
 fn regression_silent_clients_do_not_keep_the_daemon() {
-    if let Some(why) = testbed::cluster::missing() {
-        eprintln!("skipped: {why}");
-        return;
-    }
+    needs::skip_if(testbed::cluster::missing());
     let mut lab = Lab::up(Topology::pair(None)).unwrap();
     lab.start_daemon("s1").unwrap();
     let root = lab.root("s1");
@@ -39,10 +36,7 @@ fn regression_silent_clients_do_not_keep_the_daemon() {
 /// with it. Method: a lone primary, and a client that keeps the daemon for half a second after that.
 #[test]
 fn regression_who_has_left_does_not_lead_again() {
-    if let Some(why) = testbed::cluster::missing() {
-        eprintln!("skipped: {why}");
-        return;
-    }
+    needs::skip_if(testbed::cluster::missing());
     let mut cluster = Cluster::form(Lab::up(Topology::mirror()).unwrap()).unwrap();
     let bare = package::write_bare(cluster.lab()).unwrap();
     let bare = bare.display().to_string();
@@ -73,10 +67,7 @@ fn regression_who_has_left_does_not_lead_again() {
 /// says that it may lag, and once the links heal it first catches up.
 #[test]
 fn regression_a_server_that_lags_asks_before_it_calls_a_module_unknown() {
-    if let Some(why) = testbed::cluster::missing() {
-        eprintln!("skipped: {why}");
-        return;
-    }
+    needs::skip_if(testbed::cluster::missing());
     let cluster = Cluster::form(Lab::up(Topology::mirror()).unwrap()).unwrap();
     cluster.lab().isolate("w").unwrap();
     let bare = package::write_bare(cluster.lab()).unwrap();
@@ -116,7 +107,9 @@ fn regression_systemd_does_not_give_up_on_the_daemon() {
         .arg(packaging.join("sidekick.service"))
         .output()
         .unwrap();
-    println!("{}", String::from_utf8_lossy(&checked.stdout));
-    let said = String::from_utf8_lossy(&checked.stderr);
+    let said = String::from_utf8([checked.stdout, checked.stderr].concat()).unwrap();
+    if let Some(why) = said.strip_prefix("in-systemd: skipped: ") {
+        needs::skip(why.trim_end());
+    }
     assert!(checked.status.success(), "{said}");
 }

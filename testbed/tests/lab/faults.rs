@@ -1,6 +1,5 @@
 //! The faults do what they say.
 
-use crate::needs_lab;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -40,7 +39,7 @@ fn is_heard(from: &UdpSocket, to: &UdpSocket) -> bool {
 /// Goal: a cut loses frames in one direction on one LAN and in no other, and healing undoes it. Method: datagrams both ways.
 #[test]
 fn cut_is_one_way() {
-    needs_lab!();
+    needs::skip_if(testbed::lab::missing());
     let lab = Lab::up(Topology::mirror()).unwrap();
     let (one, two) = (socket(&lab, "s1", 1), socket(&lab, "s2", 2));
     // Both know each other's hardware address before the cut.
@@ -66,7 +65,7 @@ fn cut_is_one_way() {
 /// Goal: a dying server says no goodbye. Method: a TCP connection to it must stay silent, not end.
 #[test]
 fn power_cut_sends_no_farewell() {
-    needs_lab!();
+    needs::skip_if(testbed::lab::missing());
     let mut lab = Lab::up(Topology::mirror()).unwrap();
     let mut server = crate::applications::start_ledger(&lab);
     let address = SocketAddr::new(topology::address_v4(1, 1).into(), 8080);
@@ -98,7 +97,7 @@ fn power_cut_sends_no_farewell() {
 /// Goal: the oracle sees two owners of one address. Method: give it to both servers, which must be found.
 #[test]
 fn two_owners_are_seen_on_the_wire() {
-    needs_lab!();
+    needs::skip_if(testbed::lab::missing());
     let lab = Lab::up(Topology::mirror()).unwrap();
     let v4 = Ipv4Addr::new(10, 77, 1, 100);
     let std::net::IpAddr::V6(v6) = topology::virtual_v6() else {

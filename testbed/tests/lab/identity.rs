@@ -12,12 +12,9 @@ const DEADLINE: Duration = Duration::from_secs(60);
 /// The machine that is no member.
 const SPARE: &str = "c";
 
-/// A mirror without an application, led by s1, and one more machine; `None` where no cluster can run.
-fn mirror(mut topology: Topology) -> Option<Cluster> {
-    if let Some(why) = testbed::cluster::missing_for(topology.tiebreaker) {
-        eprintln!("skipped: {why}");
-        return None;
-    }
+/// A mirror without an application, led by s1, and one more machine.
+fn mirror(mut topology: Topology) -> Cluster {
+    needs::skip_if(testbed::cluster::missing_for(topology.tiebreaker));
     topology.nodes.push(Node {
         name: SPARE.to_owned(),
         kind: NodeKind::Server,
@@ -25,7 +22,7 @@ fn mirror(mut topology: Topology) -> Option<Cluster> {
     });
     let cluster = Cluster::form_without(Lab::up(topology).unwrap(), SPARE).unwrap();
     cluster.install_bare("s1").unwrap();
-    Some(cluster)
+    cluster
 }
 
 /// Waits until `skcli cluster state` on a machine says this.
@@ -72,9 +69,7 @@ fn boot_clone(cluster: &mut Cluster, original: &str, keeps_addresses: bool) {
 /// Goal (R19): no clone disturbs its original, and an original that was replaced while it was cut off ends when it hears of that.
 #[test]
 fn regression_two_machines_never_act_as_one_member() {
-    let Some(mut cluster) = mirror(Topology::mirror()) else {
-        return;
-    };
+    let mut cluster = mirror(Topology::mirror());
     let starts = |cluster: &Cluster| {
         let events = cluster.events_of("s2").unwrap();
         events.iter().filter(|e| e.text.contains("(run ")).count()
@@ -107,9 +102,7 @@ fn regression_two_machines_never_act_as_one_member() {
 /// Goal (R19): the clone of a pair's only voter is a majority by itself. It boots before its network, and still disturbs nobody.
 #[test]
 fn regression_the_clone_of_an_only_voter_disturbs_nobody() {
-    let Some(mut cluster) = mirror(Topology::pair(None)) else {
-        return;
-    };
+    let mut cluster = mirror(Topology::pair(None));
     let epoch = cluster.module_state("s2").unwrap().epoch;
     cluster.lab().isolate(SPARE).unwrap();
     boot_clone(&mut cluster, "s1", true);
@@ -128,9 +121,7 @@ fn regression_the_clone_of_an_only_voter_disturbs_nobody() {
 /// Goal (R19): the clone of neither server of a pair disturbs it, although the clone reaches the store. The store still decides afterwards.
 #[test]
 fn a_clone_disturbs_no_pair_with_a_store() {
-    let Some(mut cluster) = mirror(Topology::pair(Some(Tiebreaker::Share))) else {
-        return;
-    };
+    let mut cluster = mirror(Topology::pair(Some(Tiebreaker::Share)));
     let epoch = cluster.module_state("s2").unwrap().epoch;
     for original in ["s1", "s2"] {
         boot_clone(&mut cluster, original, true);
@@ -147,9 +138,7 @@ fn a_clone_disturbs_no_pair_with_a_store() {
 /// from taking the vote. They say so, and `set` mends that.
 #[test]
 fn a_clone_that_reached_only_the_store_disturbs_nobody() {
-    let Some(mut cluster) = mirror(Topology::pair(Some(Tiebreaker::Share))) else {
-        return;
-    };
+    let mut cluster = mirror(Topology::pair(Some(Tiebreaker::Share)));
     let epoch = cluster.module_state("s2").unwrap().epoch;
     cluster.lab().isolate(SPARE).unwrap();
     boot_clone(&mut cluster, "s1", true);
@@ -182,9 +171,7 @@ fn a_clone_that_reached_only_the_store_disturbs_nobody() {
 /// and comes back with the commands of the manual.
 #[test]
 fn regression_a_wrong_clock_and_new_addresses_leave_nothing_behind() {
-    let Some(mut cluster) = mirror(Topology::mirror()) else {
-        return;
-    };
+    let mut cluster = mirror(Topology::mirror());
     let clock = |offset_s| WallClock {
         offset_s,
         drift_ppm: 0,

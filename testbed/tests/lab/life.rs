@@ -1,6 +1,5 @@
 //! Labs come and go without a trace.
 
-use crate::needs_lab;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -17,7 +16,7 @@ fn is_running(pid: u32) -> bool {
 /// Goal: after a lab's end there is no process, directory or cgroup of it. Method: look before and after.
 #[test]
 fn lab_leaves_nothing() {
-    needs_lab!();
+    needs::skip_if(testbed::lab::missing());
     let lab = Lab::up(Topology::mirror()).unwrap();
     let said = lab.exec("s1", &["hostname"], SOON).unwrap();
     assert_eq!(said.stdout.trim(), "s1");
@@ -36,7 +35,7 @@ fn lab_leaves_nothing() {
 /// Goal: even a SIGKILL of the testbed ends all it started, and `lab clean` removes the rest. Method: do it to a child.
 #[test]
 fn killed_testbed_leaves_nothing_that_runs() {
-    needs_lab!();
+    needs::skip_if(testbed::lab::missing());
     let mut child = Command::new(env!("CARGO_BIN_EXE_testbed"))
         .args(["lab", "up", "pair", "--bare"])
         .stdout(Stdio::piped())
@@ -81,7 +80,7 @@ fn killed_testbed_leaves_nothing_that_runs() {
 /// Goal: a server that lost power comes back with its disk and nothing else. Method: files, shared memory, processes, cgroups.
 #[test]
 fn power_cycle_keeps_the_disk_only() {
-    needs_lab!();
+    needs::skip_if(testbed::lab::missing());
     let mut lab = Lab::up(Topology::mirror()).unwrap();
     let data = lab.data_path().join("kept").display().to_string();
     let group = cgroup::mount_point().unwrap().join("module");

@@ -38,10 +38,8 @@ fn one_round_on_receipt(name: &str) {
 
 fn run(options: RunOptions) {
     let scenario = named(&options.name).unwrap();
-    if let Some(why) = scenario.missing() {
-        eprintln!("skipped: {why}");
-        return;
-    }
+    needs::skip_if(scenario.missing());
+    needs::that(options.app.is_installed(), options.app.name());
     let outcome = perform(scenario, &options);
     assert!(outcome.failure.is_none(), "{}", outcome.failure.unwrap());
 }
@@ -509,10 +507,6 @@ fn status_and_troubles() {
 
 #[test]
 fn trees_pgbench() {
-    if !Application::Postgresql.is_installed() {
-        eprintln!("skipped: PostgreSQL is not installed");
-        return;
-    }
     run(RunOptions {
         app: Application::Postgresql,
         ..options("trees_pgbench")
@@ -522,12 +516,8 @@ fn trees_pgbench() {
 /// Each server is lost as leader and primary.
 #[test]
 fn store_power_cut() {
-    let app = match Application::Postgresql.is_installed() {
-        true => Application::Postgresql,
-        false => Application::Ledger,
-    };
     run(RunOptions {
-        app,
+        app: Application::Postgresql,
         repeat: 2,
         ..options("store_power_cut")
     });
@@ -545,10 +535,8 @@ fn switch_takeover() {
 
 #[test]
 fn tiebreaker_bad_input() {
-    match Tiebreaker::Bucket.missing() {
-        Some(why) => eprintln!("skipped: {why}"),
-        None => one_round("tiebreaker_bad_input"),
-    }
+    needs::skip_if(Tiebreaker::Bucket.missing());
+    one_round("tiebreaker_bad_input");
 }
 
 #[test]
@@ -559,6 +547,11 @@ fn store_link_cut() {
 #[test]
 fn store_holder_lost() {
     one_round("store_holder_lost");
+}
+
+#[test]
+fn store_is_unfit() {
+    one_round("store_is_unfit");
 }
 
 #[test]

@@ -36,21 +36,19 @@ fn switch(site: &Site, agent: &str, options: &str) -> Switch {
 }
 
 /// A site with the agent `fence_script`.
-fn scripted(script: &str) -> Option<Site> {
-    let site = Site::new(&[])?;
+fn scripted(script: &str) -> Site {
+    let site = Site::new(&[]);
     site.private(
         "fence_script",
         &format!("#!/bin/sh\ncd {}\n{script}\n", site.path("").display()),
     );
     site.run("mount -t tmpfs agents /usr/local/sbin; cp fence_script /usr/local/sbin");
-    Some(site)
+    site
 }
 
 #[tokio::test]
 async fn a_server_is_switched_off_and_only_with_the_right_password() {
-    let Some(mut site) = Site::new(&["ipmi_sim", "ipmitool", "fence_ipmilan"]) else {
-        return;
-    };
+    let mut site = Site::new(&["ipmi_sim", "ipmitool", "fence_ipmilan"]);
     for (name, text) in [
         ("controller", CONTROLLER),
         ("chassis", CHASSIS),
@@ -97,9 +95,7 @@ async fn a_server_is_switched_off_and_only_with_the_right_password() {
 
 #[tokio::test]
 async fn no_agent_runs_with_what_would_not_switch_off() {
-    let Some(site) = scripted("touch ran") else {
-        return;
-    };
+    let site = scripted("touch ran");
     let client = Client::default();
     for (agent, options, words) in [
         ("true", "", "no fence agent"),
@@ -129,7 +125,7 @@ async fn no_agent_runs_with_what_would_not_switch_off() {
 #[tokio::test]
 async fn what_a_failed_agent_says_is_shown_without_secrets() {
     let script = r#"echo "$# arguments"; grep -v pasword; echo "unknown option 'pasword=hush3'" >&2; exit 2"#;
-    let Some(site) = scripted(script) else { return };
+    let site = scripted(script);
     let switch = switch(
         &site,
         "fence_script",
@@ -147,9 +143,7 @@ async fn what_a_failed_agent_says_is_shown_without_secrets() {
 
 #[tokio::test]
 async fn an_agent_that_is_given_up_ends_with_what_it_has_started() {
-    let Some(site) = scripted("sleep 100 & echo $! >new; mv new child; wait") else {
-        return;
-    };
+    let site = scripted("sleep 100 & echo $! >new; mv new child; wait");
     let (client, switch) = (Client::default(), switch(&site, "fence_script", ""));
     let started = async {
         while !site.path("child").exists() {

@@ -199,10 +199,7 @@ fn a_set_is_discarded_alone_and_the_last_takes_the_place_along() {
 /// Method: the directory is a small file system of its own, so that its sets are below the state directory, in it as well.
 #[test]
 fn without_room_nothing_is_touched() {
-    if !rustix::process::geteuid().is_root() {
-        eprintln!("skipped: mounting a small file system needs root");
-        return;
-    }
+    needs::root();
     let dir = tempfile::tempdir().unwrap();
     let small = small_disk(&dir);
     let aside = located(&small, &small.join("state"));
@@ -244,10 +241,7 @@ fn small_disk(dir: &tempfile::TempDir) -> PathBuf {
 
 #[test]
 fn regression_links_and_pipes_are_kept_on_another_file_system() {
-    if !rustix::process::geteuid().is_root() {
-        eprintln!("skipped: mounting a small file system needs root");
-        return;
-    }
+    needs::root();
     let dir = tempfile::tempdir().unwrap();
     let small = small_disk(&dir);
     let aside = located(&small, &dir.path().join("state"));
@@ -319,10 +313,7 @@ fn regression_a_restored_file_is_copied_from_its_beginning() {
 /// the notes are removed, and the one that is synced is older than the machine's start.
 #[test]
 fn regression_a_lost_note_makes_no_file_replications() {
-    if !rustix::process::geteuid().is_root() {
-        eprintln!("skipped: mounting a small file system needs root");
-        return;
-    }
+    needs::root();
     let dir = tempfile::tempdir().unwrap();
     let small = small_disk(&dir);
     let aside = located(&small, &dir.path().join("state"));

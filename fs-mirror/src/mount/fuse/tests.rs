@@ -54,12 +54,8 @@ struct Mounted {
 }
 
 impl Mounted {
-    /// `None` where this machine cannot mount; says why.
-    fn new() -> Option<Mounted> {
-        if !rustix::process::geteuid().is_root() || std::fs::metadata("/dev/fuse").is_err() {
-            println!("skipped: mounting needs root and /dev/fuse");
-            return None;
-        }
+    fn new() -> Mounted {
+        needs::fuse();
         let (copy, gate) = (TestCopy::new(), Arc::new(Gate::open_forever()));
         let syncs = Arc::new(Syncs::default());
         let shipping: Arc<dyn Shipping<Answer>> = Arc::clone(&syncs) as _;
@@ -74,12 +70,12 @@ impl Mounted {
         );
         let fs = Arc::new(fs.unwrap());
         let mount = Mount::start(fs, copy.copy.directory(), 4).unwrap();
-        Some(Mounted {
+        Mounted {
             gate,
             syncs,
             copy,
             mount: Some(mount),
-        })
+        }
     }
 }
 
@@ -94,9 +90,7 @@ impl Drop for Mounted {
 
 #[test]
 fn a_direct_write_that_must_be_durable_is_synced_on_both_copies() {
-    let Some(mounted) = Mounted::new() else {
-        return;
-    };
+    let mounted = Mounted::new();
     let file = std::fs::OpenOptions::new()
         .create(true)
         .write(true)

@@ -30,14 +30,12 @@ fn regression_files_that_replication_did_not_write_are_set_aside() {
         &theirs,
         "mkdir d; echo mine > accounts; echo same > same; echo mine > d/differs",
     );
-    let Some(mut pair) = Pair::of(
+    let mut pair = Pair::of(
         TestCopy::new(),
         theirs,
         false,
         "mkdir d; echo same > same; echo theirs > d/differs; for i in $(seq 20); do echo $i > d/f$i; done",
-    ) else {
-        return;
-    };
+    );
     let foreign = pair.theirs.copy.aside().foreign().unwrap();
     assert_eq!(foreign.files, 3);
     pair.follow();
@@ -73,9 +71,7 @@ fn regression_files_that_replication_did_not_write_are_set_aside() {
 #[test]
 fn regression_a_directory_that_was_moved_in_is_set_aside() {
     let fill = "mkdir -p d/e m/sub; for f in d/f d/g d/e/f m/f m/sub/f; do echo old > $f; done";
-    let Some(mut pair) = Pair::new(false, fill) else {
-        return;
-    };
+    let mut pair = Pair::new(false, fill);
     pair.follow();
     sh_in(
         &pair.theirs,
@@ -125,10 +121,7 @@ fn regression_a_directory_that_was_moved_in_is_set_aside() {
 fn regression_a_foreign_file_stays_foreign_over_a_broken_session() {
     let theirs = TestCopy::new();
     sh_in(&theirs, "echo mine > a; chmod 600 a");
-    let Some(mut pair) = Pair::of(TestCopy::new(), theirs, false, "echo ours > a; chmod 644 a")
-    else {
-        return;
-    };
+    let mut pair = Pair::of(TestCopy::new(), theirs, false, "echo ours > a; chmod 644 a");
     let root = pair.theirs.copy.root().try_clone_to_owned().unwrap();
     let (copy, path) = (Arc::clone(&pair.theirs.copy), pair.theirs.path().join("a"));
     let use_id = copy.begin_use(false);
@@ -148,9 +141,7 @@ fn regression_a_foreign_file_stays_foreign_over_a_broken_session() {
 /// does; a mere restart is no change.
 #[test]
 fn regression_a_removed_name_is_a_change_by_hand() {
-    let Some(mut pair) = Pair::new(false, "mkdir d; touch d/f d/g; touch -d @77 d") else {
-        return;
-    };
+    let mut pair = Pair::new(false, "mkdir d; touch d/f d/g; touch -d @77 d");
     pair.follow();
     pair.primary().set_equal();
     let aside = pair.ours.copy.aside().clone();
@@ -167,9 +158,7 @@ fn regression_a_removed_name_is_a_change_by_hand() {
 fn regression_a_file_that_is_changed_again_is_set_aside_again() {
     let theirs = TestCopy::new();
     sh_in(&theirs, "echo first > a");
-    let Some(mut pair) = Pair::of(TestCopy::new(), theirs, false, "echo ours > a") else {
-        return;
-    };
+    let mut pair = Pair::of(TestCopy::new(), theirs, false, "echo ours > a");
     let (copy, path) = (Arc::clone(&pair.theirs.copy), pair.theirs.path().join("a"));
     let use_id = copy.begin_use(false);
     let keeper = copy.keeper(Epoch(1), None).unwrap().unwrap();
@@ -195,9 +184,7 @@ fn regression_a_file_that_is_changed_again_is_set_aside_again() {
 /// moment between the two mounts, which only such a reader finds.
 #[test]
 fn regression_a_takeover_does_not_look_for_changes_by_hand() {
-    let Some(mut pair) = Pair::new(false, "touch f") else {
-        return;
-    };
+    let mut pair = Pair::new(false, "touch f");
     pair.follow();
     let copy = Arc::clone(&pair.theirs.copy);
     pair.stop_secondary();
@@ -217,9 +204,7 @@ fn regression_a_change_during_a_switchover_ends_the_session() {
     for (on_primary, is_hidden) in [(true, false), (true, true), (false, false), (false, true)] {
         println!("on the primary: {on_primary}; hidden: {is_hidden}");
         let (ours, theirs) = (TestCopy::in_memory(), TestCopy::in_memory());
-        let Some(mut pair) = Pair::of(ours, theirs, false, "seq 10 > log") else {
-            return;
-        };
+        let mut pair = Pair::of(ours, theirs, false, "seq 10 > log");
         pair.follow();
         pair.primary().set_equal();
         pair.primary().checkpoint(crate::testing::PATIENCE);
@@ -228,7 +213,7 @@ fn regression_a_change_during_a_switchover_ends_the_session() {
         let (next, former) = (pair.theirs, pair.ours);
         by_hand(if on_primary { &next } else { &former }, "echo row >> log");
 
-        let mut pair = Pair::of(next, former, true, "true").unwrap();
+        let mut pair = Pair::of(next, former, true, "true");
         pair.attach(true);
         // It waits for its answer until the record drops the secondary.
         let mut chmod = is_hidden.then(|| {

@@ -3,12 +3,12 @@
 use super::*;
 
 /// Two copies in a session that names objects on use.
-fn returned() -> Option<Pair> {
+fn returned() -> Pair {
     let mut pair =
-        Pair::in_sync("mkdir -p d/e; seq 99999 | tee table d/e/old d/e/log; seq 9 > small")?;
+        Pair::in_sync("mkdir -p d/e; seq 99999 | tee table d/e/old d/e/log; seq 9 > small");
     pair.stop_secondary();
     assert!(pair.come_back().is_from_journals);
-    Some(pair)
+    pair
 }
 
 /// Goal: a reintegration does not disguise damage. Method: the secondary loses something below its mount, where no search for changes
@@ -26,7 +26,7 @@ fn regression_what_the_secondary_has_lost_is_sent_again() {
     for (damage, change) in cases {
         for is_away in [false, true] {
             println!("{damage}; {change}; away: {is_away}");
-            let Some(mut pair) = returned() else { return };
+            let mut pair = returned();
             if is_away {
                 pair.primary().end_session();
                 pair.wait_lost();
@@ -51,7 +51,7 @@ fn regression_what_the_secondary_has_lost_is_sent_again() {
 /// Goal: the damage that a refused change has shown need not be the only one.
 #[test]
 fn regression_after_a_refused_change_everything_is_compared() {
-    let Some(mut pair) = returned() else { return };
+    let mut pair = returned();
     let below = pair.below_secondary();
     pair.sh(&format!("rm {below}/small {below}/d/e/old; rm small"));
     pair.wait_lost();

@@ -5,9 +5,7 @@ use crate::journal::marks::Marked;
 
 #[test]
 fn regression_a_second_stop_does_not_end_the_next_use() {
-    let Some(mut pair) = Pair::new(false, "true") else {
-        return;
-    };
+    let mut pair = Pair::new(false, "true");
     pair.primary().stop(Unmount::Abort).unwrap();
     let copy = Arc::clone(&pair.ours.copy);
     let _next = Secondary::start(Arc::clone(&copy), Box::new(drop)).unwrap();
@@ -18,9 +16,7 @@ fn regression_a_second_stop_does_not_end_the_next_use() {
 
 #[test]
 fn regression_no_tenure_begins_while_a_former_write_hangs() {
-    if !can_mount() {
-        return;
-    }
+    needs::fuse();
     let ours = TestCopy::in_memory();
     let start = || {
         let (copy, gate) = (Arc::clone(&ours.copy), Arc::new(Gate::open_forever()));
@@ -36,9 +32,7 @@ fn regression_no_tenure_begins_while_a_former_write_hangs() {
 /// Method: the sweeper has a time to ship, and the test holds its lock as a hung request would.
 #[test]
 fn regression_an_abort_does_not_wait_behind_a_hung_write() {
-    let Some(mut pair) = Pair::new(false, "echo 1 > a") else {
-        return;
-    };
+    let mut pair = Pair::new(false, "echo 1 > a");
     let root = pair.primary().fs.begin_resync(0, Marked::whole());
     pair.follow();
     let hung = loop {

@@ -5,14 +5,14 @@ use crate::testing::PATIENCE;
 
 impl Pair {
     /// Two copies that are equal and share a checkpoint.
-    pub(super) fn in_sync(fill: &str) -> Option<Pair> {
+    pub(super) fn in_sync(fill: &str) -> Pair {
         Pair::in_sync_on(TestCopy::in_memory(), TestCopy::in_memory(), fill)
     }
 
-    pub(super) fn in_sync_on(ours: TestCopy, theirs: TestCopy, fill: &str) -> Option<Pair> {
-        let mut pair = Pair::of(ours, theirs, false, fill)?;
+    pub(super) fn in_sync_on(ours: TestCopy, theirs: TestCopy, fill: &str) -> Pair {
+        let mut pair = Pair::of(ours, theirs, false, fill);
         assert!(!pair.come_back().is_from_journals);
-        Some(pair)
+        pair
     }
 
     /// Reintegrates, and makes the two checkpoints after which no coarse mark is left.
@@ -43,9 +43,7 @@ impl Pair {
 
 #[test]
 fn only_what_changed_after_an_orderly_leave_is_compared() {
-    let Some(mut pair) = Pair::in_sync(TREE) else {
-        return;
-    };
+    let mut pair = Pair::in_sync(TREE);
     pair.sh("seq 900000 > a/table");
     pair.secondary.as_ref().unwrap().take_leave();
     eventually("the checkpoint is complete", || {
@@ -83,14 +81,12 @@ fn each_kind_of_change_is_sent_or_taken_back() {
         .flat_map(|change| [(change, false), (change, true)])
     {
         println!("{change}; taken back: {is_taken_back}");
-        let Some(mut pair) = Pair::in_sync(TREE) else {
-            return;
-        };
+        let mut pair = Pair::in_sync(TREE);
         pair.stop_secondary();
         pair.sh(change);
         if is_taken_back {
             let (former, new) = pair.crash();
-            pair = Pair::of(new, former, false, "true").unwrap();
+            pair = Pair::of(new, former, false, "true");
         }
         assert!(pair.come_back().is_from_journals);
         pair.finish_equal();
@@ -109,9 +105,7 @@ fn regression_a_file_that_has_lost_its_first_name_keeps_the_secondary() {
         "stat old; rm old; mv unseen kept",
     ] {
         println!("{history}");
-        let Some(mut pair) = Pair::in_sync("echo 1 > old; ln old unseen") else {
-            return;
-        };
+        let mut pair = Pair::in_sync("echo 1 > old; ln old unseen");
         pair.sh(history);
         pair.primary().checkpoint(PATIENCE);
         pair.primary().checkpoint(PATIENCE);
@@ -128,9 +122,7 @@ fn regression_a_file_that_has_lost_its_first_name_keeps_the_secondary() {
 fn regression_a_write_to_a_file_without_a_known_name_keeps_the_secondary() {
     // The other name is replicated, or outside the directory.
     for (other, expected) in [("d/b", "a\nrow\n"), ("../outside", "")] {
-        let Some(mut pair) = Pair::in_sync(&format!("mkdir d; echo a > a; ln a {other}")) else {
-            return;
-        };
+        let mut pair = Pair::in_sync(&format!("mkdir d; echo a > a; ln a {other}"));
         let path = pair.ours.path().join("a");
         let mut open = std::fs::File::options().append(true).open(&path).unwrap();
         std::fs::remove_file(path).unwrap();
@@ -155,15 +147,13 @@ fn a_file_that_was_changed_below_a_stopped_module_is_found() {
         (true, "true"),
         (true, "chmod 600 a/sparse"),
     ] {
-        let Some(pair) = Pair::in_sync(TREE) else {
-            return;
-        };
+        let pair = Pair::in_sync(TREE);
         let (ours, theirs) = pair.crash();
         sh_in(
             if on_primary { &ours } else { &theirs },
             &format!("stat a/sparse; sleep 0.02; {BY_HAND}"),
         );
-        let mut pair = Pair::of(ours, theirs, false, "true").unwrap();
+        let mut pair = Pair::of(ours, theirs, false, "true");
         pair.sh(application);
         assert!(!pair.come_back().is_from_journals);
         pair.finish_equal();
@@ -172,9 +162,7 @@ fn a_file_that_was_changed_below_a_stopped_module_is_found() {
 
 #[test]
 fn a_peer_without_a_journal_is_compared_as_a_whole() {
-    let Some(mut pair) = Pair::in_sync(TREE) else {
-        return;
-    };
+    let mut pair = Pair::in_sync(TREE);
     for (is_peer_old, is_from_journals) in [(true, false), (false, false), (false, true)] {
         pair.stop_secondary();
         pair.sh("echo more >> d/e/f1");
@@ -186,9 +174,7 @@ fn a_peer_without_a_journal_is_compared_as_a_whole() {
 
 #[test]
 fn a_checkpoint_does_not_show_in_the_times_of_the_directory() {
-    let Some(pair) = Pair::in_sync("true") else {
-        return;
-    };
+    let pair = Pair::in_sync("true");
     let changed = || {
         let stat = pair
             .primary()
@@ -210,11 +196,9 @@ fn random_histories_end_with_equal_copies() {
     const ROUNDS: u64 = 6;
     let mut from_journals = 0;
     for seed in 0..seeds() {
-        let Some(mut pair) = Pair::in_sync(
+        let mut pair = Pair::in_sync(
             "mkdir -p d{0,1,2}/d{0,1}; for f in {.,d?,d?/d?}/; do seq 3000 | tee $f/f{0..7} >/dev/null; done",
-        ) else {
-            return;
-        };
+        );
         for round in seed * ROUNDS..(seed + 1) * ROUNDS {
             println!("round {round}");
             let change = |pair: &Pair, step: u64| {
@@ -225,7 +209,7 @@ fn random_histories_end_with_equal_copies() {
             change(&pair, 1);
             if round % 3 == 0 {
                 let (former, new) = pair.crash();
-                pair = Pair::of(new, former, false, "true").unwrap();
+                pair = Pair::of(new, former, false, "true");
                 change(&pair, 2);
             }
             let load = load::Load::start(&pair.ours.path(), round % 2 * 2, round);
@@ -250,10 +234,7 @@ fn files_that_are_unbound_stay_equal_and_are_synced() {
     const DIRECTORIES: &str =
         "mkdir -p d{0..3}/d{0..3} x{0..99}; seq 9 > kept; for d in d?/d? x*; do";
     let fill = format!("{DIRECTORIES} echo $d > $d/f1; : > $d/f2; done");
-    let Some(mut pair) = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, &fill)
-    else {
-        return;
-    };
+    let mut pair = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, &fill);
     sh_in(
         &pair.theirs,
         &format!("{DIRECTORIES} ln kept $d/f1; ln kept $d/f2; done"),
@@ -275,9 +256,7 @@ fn files_that_are_unbound_stay_equal_and_are_synced() {
 #[test]
 fn regression_a_change_by_hand_during_a_switchover_outlasts_the_checkpoints() {
     for (on_primary, has_journals) in [(false, true), (true, true), (false, false), (true, false)] {
-        let Some(pair) = Pair::in_sync(TREE) else {
-            return;
-        };
+        let pair = Pair::in_sync(TREE);
         let (ours, theirs) = pair.crash();
         if !has_journals {
             ours.copy.journal.give_up("it is damaged").unwrap();
@@ -287,7 +266,7 @@ fn regression_a_change_by_hand_during_a_switchover_outlasts_the_checkpoints() {
             if on_primary { &ours } else { &theirs },
             "sleep 0.02; echo by hand > d/e/f1",
         );
-        let mut pair = Pair::of(ours, theirs, true, "true").unwrap();
+        let mut pair = Pair::of(ours, theirs, true, "true");
         pair.attach(true);
         pair.primary().checkpoint(PATIENCE);
         pair.secondary.as_ref().unwrap().end_session();

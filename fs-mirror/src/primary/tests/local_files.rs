@@ -9,7 +9,7 @@ use crate::LocalFiles;
 use crate::copy::aside::{OVERWRITTEN, REMOVED};
 
 /// Both copies begin with what `fill` makes.
-fn pair(counts_peer: bool, fill: &str) -> Option<Pair> {
+fn pair(counts_peer: bool, fill: &str) -> Pair {
     let rule = LocalFiles::new(|path, is_directory| {
         let mut above = path.ancestors().skip(1);
         above.any(|each| each.ends_with("d1")) || (!is_directory && path.ends_with("f1"))
@@ -74,9 +74,7 @@ impl Pair {
 fn each_server_keeps_its_own_local_files() {
     for is_identical in [false, true] {
         let fill = "mkdir -p d1/sub a b c; for f in f1 d1/x d1/sub/y a/f1 b/f1 c/f1; do echo old >$f; done";
-        let Some(mut pair) = pair(is_identical, fill) else {
-            return;
-        };
+        let mut pair = pair(is_identical, fill);
         if is_identical {
             pair.attach(true);
         } else {
@@ -94,18 +92,16 @@ fn each_server_keeps_its_own_local_files() {
 }
 
 /// A pair in sync, whose secondary has no foreign files. `own` makes its local files.
-fn pair_in_sync(fill: &str, own: &str) -> Option<Pair> {
-    let mut pair = pair(true, fill)?;
+fn pair_in_sync(fill: &str, own: &str) -> Pair {
+    let mut pair = pair(true, fill);
     pair.write_local_files(own);
     pair.attach(true);
-    Some(pair)
+    pair
 }
 
 #[test]
 fn regression_a_reintegration_sets_local_files_aside() {
-    let Some(mut pair) = pair(false, "mkdir -p a/sub b; touch a/row") else {
-        return;
-    };
+    let mut pair = pair(false, "mkdir -p a/sub b; touch a/row");
     pair.write_local_files("echo audit >a/sub/f1; echo key >b/f1");
     pair.sh("mv a a2; rmdir b; touch b");
     pair.follow();
@@ -116,9 +112,7 @@ fn regression_a_reintegration_sets_local_files_aside() {
 #[test]
 fn regression_local_files_of_a_removed_directory_are_set_aside() {
     let own = "echo key >d1/key; echo first >a/f1; ln a/f1 b/f1; ln a/f1 f1; echo last >e/f1";
-    let Some(mut pair) = pair_in_sync("mkdir d1 a b c e", own) else {
-        return;
-    };
+    let mut pair = pair_in_sync("mkdir d1 a b c e", own);
     pair.sh("rmdir d1 a");
     let below_mount = format!("/proc/self/fd/{}/f1", pair.theirs.copy.root().as_raw_fd());
     fs::write(below_mount, "second").unwrap();
@@ -139,9 +133,7 @@ fn regression_local_files_of_a_removed_directory_are_set_aside() {
 fn regression_a_rename_sets_aside_the_local_files_that_would_cross() {
     use rustix::fs::{CWD, RenameFlags, renameat_with};
     let own = "mkdir d1/sub; for f in d1/x d1/sub/y d1/f1 a/d1/z; do echo own >$f; done";
-    let Some(mut pair) = pair_in_sync("mkdir -p d1 a/d1 b", own) else {
-        return;
-    };
+    let mut pair = pair_in_sync("mkdir -p d1 a/d1 b", own);
     let path = |name| pair.ours.path().join(name);
     fs::rename(path("d1"), path("old")).unwrap();
     renameat_with(CWD, path("b"), CWD, path("a/d1"), RenameFlags::EXCHANGE).unwrap();
@@ -158,9 +150,7 @@ fn regression_a_rename_sets_aside_the_local_files_that_would_cross() {
 
 #[test]
 fn no_rename_or_link_crosses_the_border() {
-    let Some(pair) = pair(false, "mkdir -p a d1/sub; touch f1 a/row") else {
-        return;
-    };
+    let pair = pair(false, "mkdir -p a d1/sub; touch f1 a/row");
     let path = |name| pair.ours.path().join(name);
     let files = [("f1", "row"), ("a/row", "a/f1"), ("a/row", "d1/row")];
     for (from, to) in files
@@ -179,9 +169,7 @@ fn no_rename_or_link_crosses_the_border() {
 /// Goal: a file that had a name on each side before the module loses no write that goes through its local name.
 #[test]
 fn a_file_with_a_replicated_name_is_replicated() {
-    let Some(mut pair) = pair(true, "echo old >row; ln row f1") else {
-        return;
-    };
+    let mut pair = pair(true, "echo old >row; ln row f1");
     pair.attach(true);
     pair.primary().set_record(Epoch(1), false).unwrap();
     pair.sh("echo first >f1");
@@ -195,9 +183,7 @@ fn a_file_with_a_replicated_name_is_replicated() {
 
 #[test]
 fn regression_a_file_with_two_local_names_keeps_the_secondary() {
-    let Some(mut pair) = pair_in_sync("mkdir d1; echo old >f1; ln f1 d1/x", "true") else {
-        return;
-    };
+    let mut pair = pair_in_sync("mkdir d1; echo old >f1; ln f1 d1/x", "true");
     pair.primary().set_record(Epoch(1), false).unwrap();
     pair.sh("echo new >>f1; echo own >d1/y; ln d1/y d1/z; chmod 600 d1/z");
     pair.stop_both();
@@ -215,9 +201,7 @@ fn regression_local_files_leave_the_times_of_directories_equal() {
         "mv d1 old",
     ] {
         let fill = format!("mkdir a b d1; touch b/f1; {SAME_TIMES}");
-        let Some(pair) = pair_in_sync(&fill, &format!("touch d1/own; {SAME_TIMES}")) else {
-            return;
-        };
+        let pair = pair_in_sync(&fill, &format!("touch d1/own; {SAME_TIMES}"));
         pair.sh(change);
         assert_eq!(pair.verify().listed(), [], "{change}");
     }
@@ -226,9 +210,7 @@ fn regression_local_files_leave_the_times_of_directories_equal() {
 #[test]
 fn under_load_the_secondary_gets_everything_but_the_local_files() {
     for seed in 0..seeds() {
-        let Some(mut pair) = pair(false, "") else {
-            return;
-        };
+        let mut pair = pair(false, "");
         let load = load::Load::start(&pair.ours.path(), 2, seed);
         eventually("the tree has grown", || load.count() > 500);
         pair.follow();
@@ -246,9 +228,7 @@ fn under_load_the_secondary_gets_everything_but_the_local_files() {
 
 #[test]
 fn regression_a_local_file_whose_first_name_is_gone_gets_no_replicated_name() {
-    let Some(mut pair) = pair(false, "mkdir d1") else {
-        return;
-    };
+    let mut pair = pair(false, "mkdir d1");
     pair.follow();
     pair.sh("echo own >f1; ln f1 d1/other; rm f1");
     let path = |name| pair.ours.path().join(name);

@@ -22,9 +22,7 @@ impl Pair {
 #[test]
 fn regression_a_reintegration_keeps_capabilities() {
     let (ours, theirs) = (TestCopy::in_memory(), TestCopy::in_memory());
-    let Some(mut pair) = Pair::of(ours, theirs, false, "seq 99999 > program") else {
-        return;
-    };
+    let mut pair = Pair::of(ours, theirs, false, "seq 99999 > program");
     for _whole_then_from_journals in 0..2 {
         pair.sh("echo version >> program");
         pair.set_xattr("program", "security.capability", &load::CAPABILITY);
@@ -36,9 +34,7 @@ fn regression_a_reintegration_keeps_capabilities() {
 
 #[test]
 fn regression_a_cut_in_the_listing_of_the_root_loses_none_of_its_attributes() {
-    let Some(mut pair) = Pair::in_sync("true") else {
-        return;
-    };
+    let mut pair = Pair::in_sync("true");
     pair.set_xattr("", "trusted.x", b"1");
     pair.stop_secondary();
     pair.come_back();
@@ -57,10 +53,8 @@ fn regression_a_cut_in_the_listing_of_the_root_loses_none_of_its_attributes() {
 
 #[test]
 fn regression_a_write_that_fails_leaves_the_times_equal() {
-    let Some(disk) = SmallDisk::new() else { return };
-    let Some(pair) = Pair::in_sync_on(disk.copy(), TestCopy::in_memory(), "true") else {
-        return;
-    };
+    let disk = SmallDisk::new();
+    let pair = Pair::in_sync_on(disk.copy(), TestCopy::in_memory(), "true");
     let (other, path) = (disk.path().join("other"), pair.ours.path().join("f"));
     for is_copy in [false, true] {
         pair.sh("echo 1 > f; touch -d @1 f");

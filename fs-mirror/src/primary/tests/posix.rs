@@ -12,7 +12,7 @@ use crate::TuningValues;
 use crate::testing::small::SmallDisk;
 
 /// Both copies begin with what `fill` makes. No session runs yet.
-fn pair(gathers_writes: bool, fill: &str) -> Option<Pair> {
+fn pair(gathers_writes: bool, fill: &str) -> Pair {
     let (ours, theirs) = (TestCopy::in_memory(), TestCopy::in_memory());
     ours.copy.tuning().set(TuningValues {
         gathers_writes,
@@ -51,9 +51,7 @@ impl Pair {
 
 #[test]
 fn gathered_writes_reach_the_secondary_at_fsync_close_and_drain() {
-    let Some(mut pair) = pair(true, "printf 'old ' >file; touch -d @5 .") else {
-        return;
-    };
+    let mut pair = pair(true, "printf 'old ' >file; touch -d @5 .");
     pair.attach(true);
     let mut writers = vec![pair.writer()];
     assert_eq!(pair.read_theirs("file"), "old ");
@@ -74,9 +72,7 @@ fn gathered_writes_reach_the_secondary_at_fsync_close_and_drain() {
 
 #[test]
 fn gathered_writes_do_not_delay_fencing() {
-    let Some(mut pair) = pair(true, "touch file") else {
-        return;
-    };
+    let mut pair = pair(true, "touch file");
     pair.attach(true);
     let mut writer = pair.writer();
     pair.gate.close();
@@ -90,9 +86,7 @@ fn gathered_writes_do_not_delay_fencing() {
 #[test]
 fn locks_mappings_direct_writes_and_attributes_in_both_cache_modes() {
     for (gathers_writes, cache) in [(false, "writethrough"), (true, "writeback")] {
-        let Some(mut pair) = pair(gathers_writes, "") else {
-            return;
-        };
+        let mut pair = pair(gathers_writes, "");
         pair.attach(true);
         pair.sh(&format!(
             "CACHE={cache} NAMES=100 python3 {}/tests/mounted/check.py",
@@ -119,9 +113,7 @@ impl Pair {
 #[test]
 fn a_copy_sends_its_bytes_only_to_the_first_release() {
     for is_peer_old in [false, true] {
-        let Some(mut pair) = pair(false, "seq 1300000 >file; touch -d @5 file") else {
-            return;
-        };
+        let mut pair = pair(false, "seq 1300000 >file; touch -d @5 file");
         pair.is_peer_old = is_peer_old;
         pair.attach(true);
         pair.copy_file();
@@ -133,14 +125,12 @@ fn a_copy_sends_its_bytes_only_to_the_first_release() {
 
 #[test]
 fn a_copy_in_a_resync_does_not_use_the_stale_source() {
-    let Some(mut pair) = Pair::of(
+    let mut pair = Pair::of(
         TestCopy::in_memory(),
         TestCopy::in_memory(),
         false,
         "seq 100000 >file",
-    ) else {
-        return;
-    };
+    );
     pair.ours.copy.tuning().set(TuningValues {
         resync_bytes_per_second: Some(1 << 20),
         ..TuningValues::default()
@@ -156,14 +146,12 @@ fn a_copy_in_a_resync_does_not_use_the_stale_source() {
 
 #[test]
 fn the_journal_knows_copies_and_unnamed_files() {
-    let Some(mut pair) = Pair::of(
+    let mut pair = Pair::of(
         TestCopy::in_memory(),
         TestCopy::in_memory(),
         false,
         "seq 900 >file; seq 100000 >same",
-    ) else {
-        return;
-    };
+    );
     let files = [(); 2].map(|()| pair.open_unnamed().unwrap());
     let link = |pair: &Pair, mut file: &File, name: &str| {
         file.write_all(b"content").unwrap();
@@ -194,17 +182,13 @@ fn the_journal_knows_copies_and_unnamed_files() {
 
 #[test]
 fn a_copy_shares_its_blocks_on_both_servers() {
-    let Some(disk) = SmallDisk::with_reflinks() else {
-        return;
-    };
-    let Some(mut pair) = Pair::of(
+    let disk = SmallDisk::with_reflinks();
+    let mut pair = Pair::of(
         disk.copy(),
         disk.copy(),
         false,
         "head -c 4M /dev/urandom >file",
-    ) else {
-        return;
-    };
+    );
     pair.follow();
     let free_bytes = || {
         pair.primary().drain(Duration::from_secs(20)).unwrap();
@@ -219,14 +203,12 @@ fn a_copy_shares_its_blocks_on_both_servers() {
 
 #[test]
 fn gathered_writes_that_find_no_room_fail_at_fsync() {
-    let Some(disk) = SmallDisk::new() else { return };
+    let disk = SmallDisk::new();
     let ours = disk.copy();
     ours.copy.tuning().set(TuningValues {
         gathers_writes: true,
         ..TuningValues::default()
     });
-    let Some(pair) = Pair::of(ours, TestCopy::in_memory(), false, "") else {
-        return;
-    };
+    let pair = Pair::of(ours, TestCopy::in_memory(), false, "");
     pair.sh("LC_ALL=C dd if=/dev/zero of=file bs=1M count=5 conv=fsync 2>&1 | grep 'fsync failed.*No space'");
 }

@@ -24,13 +24,9 @@ fn regression_the_secondary_removes_before_it_adds() {
             ("A=b B=a", true),
         ] {
             println!("{names}; {change}; whole: {is_whole}");
-            let Some(disk) = SmallDisk::with_options("size=4m,nr_inodes=400") else {
-                return;
-            };
+            let disk = SmallDisk::with_options("size=4m,nr_inodes=400");
             let fill = format!("{names}; {fill}");
-            let Some(mut pair) = Pair::in_sync_on(TestCopy::in_memory(), disk.copy(), &fill) else {
-                return;
-            };
+            let mut pair = Pair::in_sync_on(TestCopy::in_memory(), disk.copy(), &fill);
             pair.stop_secondary();
             pair.sh(&format!("{names}; {change}"));
             if is_whole {
@@ -45,11 +41,9 @@ fn regression_the_secondary_removes_before_it_adds() {
 
 #[test]
 fn regression_what_a_reader_has_seen_on_the_secondary_keeps_no_room() {
-    let Some(disk) = SmallDisk::new() else { return };
+    let disk = SmallDisk::new();
     let fill = "head -c 3M /dev/urandom > old";
-    let Some(pair) = Pair::in_sync_on(TestCopy::in_memory(), disk.copy(), fill) else {
-        return;
-    };
+    let pair = Pair::in_sync_on(TestCopy::in_memory(), disk.copy(), fill);
     sh_in(&pair.theirs, "stat old");
     pair.sh("rm old");
     // The secondary holds the file itself until the kernel of the primary has forgotten it.
@@ -63,9 +57,7 @@ fn regression_what_a_reader_has_seen_on_the_secondary_keeps_no_room() {
 
 #[test]
 fn regression_holes_take_no_room_on_the_secondary() {
-    let Some(mut pair) = Pair::in_sync("head -c 1M /dev/urandom > f") else {
-        return;
-    };
+    let mut pair = Pair::in_sync("head -c 1M /dev/urandom > f");
     pair.stop_secondary();
     pair.sh("fallocate -p -o 8K -l 900K f");
     pair.follow();
@@ -77,12 +69,8 @@ fn regression_holes_take_no_room_on_the_secondary() {
 /// ext4 has one block for all attributes of a file.
 #[test]
 fn regression_an_attribute_shrinks_before_another_one_grows() {
-    let Some(disk) = SmallDisk::ext4() else {
-        return;
-    };
-    let Some(mut pair) = Pair::in_sync_on(TestCopy::in_memory(), disk.copy(), "touch f") else {
-        return;
-    };
+    let disk = SmallDisk::ext4();
+    let mut pair = Pair::in_sync_on(TestCopy::in_memory(), disk.copy(), "touch f");
     let path = pair.ours.path().join("f");
     for (small, large) in [("a", "b"), ("b", "a"), ("a", "b")] {
         pair.stop_secondary();
@@ -103,12 +91,8 @@ fn regression_an_attribute_shrinks_before_another_one_grows() {
 /// tmpfs counts attributes among the inodes.
 #[test]
 fn regression_a_secondary_without_a_free_inode_keeps_its_attributes() {
-    let Some(disk) = SmallDisk::with_options("size=4m,nr_inodes=60") else {
-        return;
-    };
-    let Some(mut pair) = Pair::in_sync_on(TestCopy::in_memory(), disk.copy(), "touch f") else {
-        return;
-    };
+    let disk = SmallDisk::with_options("size=4m,nr_inodes=60");
+    let mut pair = Pair::in_sync_on(TestCopy::in_memory(), disk.copy(), "touch f");
     setxattr(
         pair.ours.path().join("f"),
         "trusted.x",
@@ -131,12 +115,8 @@ fn regression_a_secondary_without_a_free_inode_keeps_its_attributes() {
 /// tmpfs cannot zero a range.
 #[test]
 fn regression_a_mode_of_allocation_that_the_secondary_lacks_does_not_drop_it() {
-    let (Some(ext4), Some(tmpfs)) = (SmallDisk::ext4(), SmallDisk::new()) else {
-        return;
-    };
-    let Some(pair) = Pair::in_sync_on(ext4.copy(), tmpfs.copy(), "seq 9999 > f") else {
-        return;
-    };
+    let (ext4, tmpfs) = (SmallDisk::ext4(), SmallDisk::new());
+    let pair = Pair::in_sync_on(ext4.copy(), tmpfs.copy(), "seq 9999 > f");
     pair.sh("fallocate -z -o 10 -l 5000 f; fallocate -z -o 40000 -l 50000 f; fallocate -z -n -o 80000 -l 50000 f");
     pair.assert_equal();
 }

@@ -4,21 +4,19 @@ use super::*;
 use crate::TuningValues;
 
 /// A primary with nine blocks that the secondary lacks.
-fn pair(bytes_per_second: u64) -> Option<Pair> {
+fn pair(bytes_per_second: u64) -> Pair {
     let fill = "head -c 1152k /dev/urandom >data";
-    let pair = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, fill)?;
+    let pair = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, fill);
     pair.ours.copy.tuning().set(TuningValues {
         resync_bytes_per_second: Some(bytes_per_second),
         ..TuningValues::default()
     });
-    Some(pair)
+    pair
 }
 
 #[test]
 fn a_resync_keeps_to_its_bandwidth() {
-    let Some(mut pair) = pair(2 << 20) else {
-        return;
-    };
+    let mut pair = pair(2 << 20);
     let began = Instant::now();
     pair.follow();
     assert!(began.elapsed() >= Duration::from_millis(500));
@@ -27,9 +25,7 @@ fn a_resync_keeps_to_its_bandwidth() {
 
 #[test]
 fn a_resync_that_waits_delays_neither_writes_nor_a_stop() {
-    let Some(mut pair) = pair(4096) else {
-        return;
-    };
+    let mut pair = pair(4096);
     let began = Instant::now();
     pair.attach(false);
     eventually("a block is sent", || {

@@ -5,10 +5,10 @@ use std::os::fd::AsRawFd;
 use super::*;
 use crate::primary::verify::{Verification, VerifyError};
 
-fn mirrored(fill: &str) -> Option<Pair> {
-    let mut pair = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, fill)?;
+fn mirrored(fill: &str) -> Pair {
+    let mut pair = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, fill);
     pair.follow();
-    Some(pair)
+    pair
 }
 
 impl Pair {
@@ -39,11 +39,9 @@ fn each_kind_of_difference_is_listed_and_mended() {
         echo more >> $S/d/e/f6; ln -sf other $S/s; rm $S/d/hard; cp -p big $S/d/hard; ln -f $S/one $S/d/twin
         for at in 5 1048575 1048576; do printf X | dd of=$S/a/sparse bs=1 seek=$at conv=notrunc status=none; done
         for f in . d d/e d/e/f6 s a/sparse; do touch -h -r $f $S/$f; done"#;
-    let Some(mut pair) = mirrored(&format!(
+    let mut pair = mirrored(&format!(
         "{TREE} echo 1 > one; cp -p one d/twin; mv a/big ."
-    )) else {
-        return;
-    };
+    ));
     assert_eq!(pair.verify().listed(), []);
     let below = pair.below_secondary();
     pair.sh(&format!("S={below}; {DAMAGE}"));
@@ -76,9 +74,7 @@ fn each_kind_of_difference_is_listed_and_mended() {
 
 #[test]
 fn hundreds_of_differences_are_all_listed() {
-    let Some(pair) = mirrored("touch f{1..300}") else {
-        return;
-    };
+    let pair = mirrored("touch f{1..300}");
     pair.sh(&format!(
         "S={}; rm $S/f*; touch $S/g{{1..256}}; touch -r . $S/",
         pair.below_secondary()
@@ -92,9 +88,7 @@ fn hundreds_of_differences_are_all_listed() {
 
 #[test]
 fn changes_under_way_are_no_differences() {
-    let Some(pair) = mirrored("mkdir -p d{0,1,2}/d{0,1}") else {
-        return;
-    };
+    let pair = mirrored("mkdir -p d{0,1,2}/d{0,1}");
     let load = load::Load::start(&pair.ours.path(), 3, 1);
     let mut passes = 0;
     while passes < 20 || load.count() < 5000 {
@@ -107,9 +101,7 @@ fn changes_under_way_are_no_differences() {
 
 #[test]
 fn a_lost_or_old_peer_gives_no_result() {
-    let Some(mut pair) = mirrored("true") else {
-        return;
-    };
+    let mut pair = mirrored("true");
     let begun = pair.primary().verifier().unwrap();
     pair.stop_secondary();
     assert_eq!(

@@ -128,13 +128,11 @@ fn with_database(template: &str) -> Server {
 /// Goal: the application takes over although its user has another number on the second server.
 #[test]
 fn regression_files_of_the_other_servers_user_are_taken_over() {
+    needs::root();
     for (template, owner) in OWNERS {
         let server = with_database(template);
         let file = server.path("data/data/table");
-        if std::os::unix::fs::chown(&file, Some(STRANGER), None).is_err() {
-            println!("skipped: only root gives files away");
-            return;
-        }
+        std::os::unix::fs::chown(&file, Some(STRANGER), None).unwrap();
         let (is_started, said) = server.run("start_prim", &[("OWNER", owner)]);
         assert!(is_started, "{template}: {said}");
         assert_eq!(fs::metadata(file).unwrap().uid(), NOBODY, "{template}");

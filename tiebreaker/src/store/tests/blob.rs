@@ -27,9 +27,7 @@ fn token(permissions: &str, expiry: &str) -> String {
 
 #[tokio::test]
 async fn a_container_picks_one_winner_and_names_its_troubles() {
-    let Some(mut site) = Site::new(&["azurite-blob", "curl", "openssl"]) else {
-        return;
-    };
+    let mut site = Site::new(&["azurite-blob", "curl", "openssl"]);
     site.start(
         Command::new("azurite-blob")
             .args(["--silent", "--inMemoryPersistence", "--disableTelemetry"])

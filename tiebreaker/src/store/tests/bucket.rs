@@ -17,7 +17,7 @@ use crate::{Client, Place};
 const KEY: &str = "access_key_id=sidekick\nsecret_access_key=hush/hush+1\n";
 const PLAIN: &str = "http://127.0.0.1:9000";
 
-fn site() -> Option<Site> {
+fn site() -> Site {
     Site::new(&["minio", "curl"])
 }
 
@@ -60,7 +60,7 @@ fn place(location: &str, endpoint: &str, key: &Path) -> Place {
 
 #[tokio::test]
 async fn a_bucket_picks_one_winner() {
-    let Some(mut site) = site() else { return };
+    let mut site = site();
     let shop = start(&mut site, PLAIN);
     serves_as_a_store(&shop, &shop).await;
     // Other clusters share the bucket.
@@ -73,7 +73,7 @@ async fn a_bucket_picks_one_winner() {
 
 #[tokio::test]
 async fn each_trouble_of_a_bucket_has_its_own_sentence() {
-    let Some(mut site) = site() else { return };
+    let mut site = site();
     let (client, shop, key) = (
         Client::default(),
         store(&start(&mut site, PLAIN), "first"),
@@ -135,13 +135,14 @@ async fn each_trouble_of_a_bucket_has_its_own_sentence() {
 
 #[tokio::test]
 async fn an_authority_counts_from_when_the_system_trusts_it() {
-    let Some(mut site) = site() else { return };
+    let mut site = site();
     let mut chosen = ["SSL_CERT_FILE", "SSL_CERT_DIR"]
         .into_iter()
         .filter_map(std::env::var_os);
-    if chosen.any(|path| !Path::new(&path).starts_with("/etc/ssl/certs")) {
-        return println!("skipped: the environment chooses other authorities than the system's");
-    }
+    needs::that(
+        chosen.all(|path| Path::new(&path).starts_with("/etc/ssl/certs")),
+        "SSL_CERT_FILE and SSL_CERT_DIR unset, or in /etc/ssl/certs",
+    );
     let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     site.run("mkdir certs; mount -t tmpfs roots /etc/ssl/certs");
     site.private("certs/public.crt", &own.cert.pem());
@@ -187,7 +188,7 @@ async fn bad_line(delay: Option<Duration>) -> String {
 
 #[tokio::test]
 async fn a_late_answer_counts_and_a_lost_one_is_an_error() {
-    let Some(mut site) = site() else { return };
+    let mut site = site();
     let (client, shop) = (Client::default(), store(&start(&mut site, PLAIN), "first"));
     client.claim(&shop, "c1", "shop").await.unwrap();
     let over = |line: String| {

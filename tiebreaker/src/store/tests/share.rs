@@ -11,14 +11,11 @@ use super::{serves_as_a_store, store};
 use crate::testing::{Site, refusal, run, succeeds, until};
 use crate::{Client, Place, Settings, Store};
 
-fn site() -> Option<Site> {
-    let site = Site::new(&["bindfs"])?;
-    if !succeeds("test -c /dev/fuse") {
-        println!("skipped: no /dev/fuse");
-        return None;
-    }
+fn site() -> Site {
+    needs::fuse();
+    let site = Site::new(&["bindfs"]);
     site.run("mkdir nas; mount -t tmpfs -o size=1m nas nas");
-    Some(site)
+    site
 }
 
 /// Returns the place, and the process that serves it.
@@ -45,7 +42,7 @@ async fn claimed(place: &Place, folder: &str) -> (Client, Store) {
 
 #[tokio::test]
 async fn a_share_picks_one_winner_although_its_clients_remember_absent_names() {
-    let Some(mut site) = site() else { return };
+    let mut site = site();
     let (here, _) = mount(&mut site, "here", "negative_timeout=600");
     let (there, _) = mount(&mut site, "there", "negative_timeout=600");
     serves_as_a_store(&here, &there).await;
@@ -54,7 +51,7 @@ async fn a_share_picks_one_winner_although_its_clients_remember_absent_names() {
 
 #[tokio::test]
 async fn stored_marks_are_read_and_written_as_ever() {
-    let Some(mut site) = site() else { return };
+    let mut site = site();
     let (place, _) = mount(&mut site, "here", "rw");
     let (client, store) = claimed(&place, "first").await;
     for mark in ["nas/sidekick-cluster.json", "nas/first/mark.json"] {
@@ -70,7 +67,7 @@ async fn stored_marks_are_read_and_written_as_ever() {
 
 #[tokio::test]
 async fn a_share_that_is_full_or_unmounted_decides_nothing() {
-    let Some(mut site) = site() else { return };
+    let mut site = site();
     let (place, _) = mount(&mut site, "here", "rw");
     let (client, store) = claimed(&place, "first").await;
     site.run("! cat /dev/zero >nas/ballast");
@@ -103,7 +100,7 @@ fn threads() -> usize {
 
 #[tokio::test]
 async fn a_hung_share_costs_a_few_threads_and_leaves_some_for_a_take() {
-    let Some(mut site) = site() else { return };
+    let mut site = site();
     let (place, server) = mount(&mut site, "here", "rw");
     let (client, hung) = claimed(&place, "first").await;
     run(&format!("kill -STOP {server}"));

@@ -62,11 +62,11 @@ fn options(through: Option<u64>) -> SessionOptions {
 }
 
 /// A session over a copy that can be made to stand still.
-fn slow_mirror(options: SessionOptions) -> Option<(SlowPlace, Mirror)> {
-    let place = SlowPlace::new()?;
+fn slow_mirror(options: SessionOptions) -> (SlowPlace, Mirror) {
+    let place = SlowPlace::new();
     let copy = place.copy();
     let mirror = Mirror::with(tempfile::tempdir().unwrap(), copy, options);
-    Some((place, mirror))
+    (place, mirror)
 }
 
 impl Mirror {
@@ -88,9 +88,7 @@ impl Mirror {
 
 #[test]
 fn a_change_is_acknowledged_before_a_slow_disk_has_it() {
-    let Some((place, mirror)) = slow_mirror(options(Some(3))) else {
-        return;
-    };
+    let (place, mirror) = slow_mirror(options(Some(3)));
     mirror.ship(&create(b"file", 2));
     mirror.ship(&Change::Barrier);
     mirror.replicator.wait_idle(PATIENCE).unwrap();
@@ -108,9 +106,7 @@ fn a_change_is_acknowledged_before_a_slow_disk_has_it() {
 
 #[test]
 fn without_leave_a_change_is_acknowledged_when_it_is_applied() {
-    let Some((place, mirror)) = slow_mirror(options(None)) else {
-        return;
-    };
+    let (place, mirror) = slow_mirror(options(None));
     mirror.ship(&create(b"file", 2));
     mirror.replicator.wait_idle(PATIENCE).unwrap();
     place.stand_still();
@@ -123,9 +119,7 @@ fn without_leave_a_change_is_acknowledged_when_it_is_applied() {
 #[test]
 fn a_sync_and_a_barrier_are_acknowledged_when_the_disk_has_it_all() {
     for question in [sync(2), Change::Barrier] {
-        let Some((place, mirror)) = slow_mirror(options(Some(3))) else {
-            return;
-        };
+        let (place, mirror) = slow_mirror(options(Some(3)));
         mirror.ship(&create(b"file", 2));
         mirror.ship(&Change::Barrier);
         mirror.replicator.wait_idle(PATIENCE).unwrap();
@@ -145,9 +139,7 @@ fn a_sync_and_a_barrier_are_acknowledged_when_the_disk_has_it_all() {
 #[test]
 fn a_frame_of_a_later_epoch_is_acknowledged_when_it_is_applied() {
     let options = options(Some(3));
-    let Some((place, mirror)) = slow_mirror(options.clone()) else {
-        return;
-    };
+    let (place, mirror) = slow_mirror(options.clone());
     mirror.ship(&create(b"file", 2));
     mirror.replicator.set_record(Epoch(4), false).unwrap();
     mirror.replicator.wait_idle(PATIENCE).unwrap();

@@ -9,9 +9,7 @@ use crate::testing::small::SmallDisk;
 /// Goal: space that the application reserves does not take the room of this server's own log, and a hole takes none.
 #[test]
 fn regression_reserved_space_leaves_room_for_the_log() {
-    let Some(disk) = SmallDisk::new() else {
-        return;
-    };
+    let disk = SmallDisk::new();
     let mirror = Mirror::with(
         tempfile::tempdir().unwrap(),
         disk.copy(),
@@ -61,9 +59,7 @@ fn regression_reserved_space_leaves_room_for_the_log() {
 
 #[test]
 fn what_the_disk_cannot_store_is_named() {
-    let Some(disk) = SmallDisk::ext4() else {
-        return;
-    };
+    let disk = SmallDisk::ext4();
     let (source, copy) = (tempfile::tempdir().unwrap(), disk.copy());
     let path = copy.path().join("picture");
     std::fs::write(&path, "").unwrap();

@@ -268,10 +268,8 @@ fn access_control_lists_are_kept() {
     let path = source.path().join("guarded");
     std::fs::create_dir(&path).unwrap();
     for name in ["system.posix_acl_access", "system.posix_acl_default"] {
-        if rustix::fs::setxattr(&path, name, &acl, XattrFlags::empty()).is_err() {
-            eprintln!("skipped: this file system has no access control lists");
-            return;
-        }
+        let set = rustix::fs::setxattr(&path, name, &acl, XattrFlags::empty());
+        needs::made(set, "access control lists");
     }
     std::fs::write(path.join("inherits"), "x").unwrap();
     let mut mirror = Mirror::over(source, TestCopy::new());
