@@ -4,7 +4,7 @@ CARGO ?= cargo
 BIN   := $(or $(CARGO_TARGET_DIR),target)/debug
 FAST  := $(or $(CARGO_TARGET_DIR),target)/release
 
-.PHONY: setup build demo test bench deb lint doc clean
+.PHONY: setup build demo check test test-templates bench deb lint doc clean
 
 setup:
 	@tools/setup
@@ -14,13 +14,27 @@ build: setup
 	$(CARGO) build --locked --workspace --bins
 
 # KEEP=1 leaves the cluster up and prints how to talk to it.
-demo: build
+# With --workspace the dependencies have the same features for any choice of programs, so that they are built only once.
+demo: setup
+	@[ -e $(BIN)/testbed ] || echo "building the programs of the demonstration: 5 to 10 minutes on 2 cores, once"
+	$(CARGO) build --locked --workspace --bin sknode --bin skcli --bin testbed
 	$(BIN)/testbed demo $(if $(KEEP),--keep)
 
-test: build
+# The quick loop: format, lints and every test without a lab.
+check: lint
 	@tools/setup test
-	@if command -v ruby >/dev/null; then ruby vagrant/tests/cluster_test.rb; else echo "skipped: the tests of vagrant/ need ruby"; fi
-	$(CARGO) nextest run --locked --workspace
+	@tools/test --quick
+
+test:
+	@tools/setup test
+	@tools/test
+
+# The templates with the applications that they start, also the large ones that `make test` leaves out. One that is missing fails.
+test-templates:
+	@tools/setup templates
+	$(CARGO) build --locked --workspace --bin sknode --bin skcli --bin testbed
+	$(BIN)/testbed scenario run templates
+	$(BIN)/testbed scenario run templates_large
 
 bench:
 	@tools/setup bench
@@ -29,7 +43,7 @@ bench:
 
 # A Debian package of the release build, checked: dist/sidekick_VERSION_ARCHITECTURE.deb.
 deb: setup
-	$(CARGO) build --locked --release --bins
+	$(CARGO) build --locked --release --workspace --bin sknode --bin skcli --bin skconsole
 	packaging/check-deb "$$(packaging/deb $(FAST) dist)"
 
 lint:

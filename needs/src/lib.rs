@@ -4,7 +4,6 @@
 //! `tools/test` knows that panic and reports a skip. With `CI` set it allows only the skips in `.ci/unmet-needs`.
 
 use std::fmt::Display;
-use std::path::Path;
 
 /// Ends the test as skipped. Tests are grouped by `why`, so it names no temporary path.
 #[track_caller]
@@ -43,11 +42,12 @@ pub fn root() {
     that(rustix::process::geteuid().is_root(), "root");
 }
 
-/// Root, and the device through which FUSE mounts.
+/// Root, and the device through which FUSE mounts. A sandbox may have put another one in its place.
 #[track_caller]
 pub fn fuse() {
     root();
-    that(Path::new("/dev/fuse").exists(), "/dev/fuse");
+    let device = rustix::fs::stat("/dev/fuse").map(|device| device.st_rdev);
+    that(device == Ok(rustix::fs::makedev(10, 229)), "/dev/fuse");
 }
 
 /// These programs on the `PATH`.

@@ -33,7 +33,9 @@ pub fn missing() -> Option<String> {
     if let Some(why) = crate::lab::missing() {
         return Some(why);
     }
-    if !Path::new("/dev/fuse").exists() {
+    // A sandbox may have put another device in its place.
+    let device = rustix::fs::stat("/dev/fuse").map(|device| device.st_rdev);
+    if device != Ok(rustix::fs::makedev(10, 229)) {
         return Some("this machine has no /dev/fuse: modprobe fuse".to_owned());
     }
     ["sknode", "skcli"].into_iter().find_map(|name| {

@@ -82,13 +82,11 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
 }
 
 fn missing() -> Option<String> {
-    let device = ["/dev/fuse", "/dev/loop-control"]
-        .into_iter()
-        .find(|device| !Path::new(device).exists());
+    let device = Some("/dev/loop-control").filter(|device| !Path::new(device).exists());
     let tool = ["mkfs.ext4", "losetup"]
         .into_iter()
         .find(|tool| lab::files::tool(tool).is_none());
-    lab::missing().or(device.or(tool).map(|name| format!("{name} is missing")))
+    crate::cluster::missing().or(device.or(tool).map(|name| format!("{name} is missing")))
 }
 
 fn campaign(site: &Path, options: &Options, seed: u64) -> anyhow::Result<()> {
