@@ -54,6 +54,7 @@ pub use arena::Arena;
 pub(crate) use arena::{hold, ms_since};
 use figures::{Bound, Figures, Percentile};
 use machine::Starter;
+use templates::Applications;
 use unfit_disks::{Below, Role};
 
 /// Attributes of a `<heart>` that asks for the shortest lease.
@@ -70,6 +71,8 @@ pub enum Start {
     Formed,
     /// The same on a machine that can start a virtual one in this way.
     FormedWith(Starter),
+    /// The same on a machine that has these applications.
+    FormedFor(Applications),
     /// A mirrored module under load on two of seven members.
     MirroredAmongSeven,
     /// A mirrored module under load that asks for a lease as short as there is.
@@ -96,6 +99,7 @@ impl Start {
             | Start::ThreeServers
             | Start::MembersOf(_)
             | Start::Formed
+            | Start::FormedFor(_)
             | Start::FormedWith(_) => false,
         }
     }
@@ -106,6 +110,7 @@ impl Start {
             Start::Mirrored
             | Start::MirroredUnderLightLoad
             | Start::Formed
+            | Start::FormedFor(_)
             | Start::FormedWith(_)
             | Start::MembersOf(_)
             | Start::ThreeServers
@@ -121,6 +126,7 @@ impl Start {
             Start::Mirrored
             | Start::MirroredUnderLightLoad
             | Start::Formed
+            | Start::FormedFor(_)
             | Start::FormedWith(_)
             | Start::MirroredWithShortHeart => Topology::mirror(),
             Start::MirroredAmongSeven => Topology::seven(),
@@ -151,6 +157,7 @@ impl Scenario {
     pub fn missing(&self) -> Option<String> {
         let why = match self.start {
             Start::FormedWith(starter) => starter.missing(),
+            Start::FormedFor(applications) => applications.missing(),
             Start::Pair(kind) | Start::FormedPair(kind) => kind.and_then(Tiebreaker::missing),
             Start::Mirrored
             | Start::MirroredUnderLightLoad

@@ -299,10 +299,17 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "templates",
-        about: "each template of `skcli module new` whose program is installed: written to, swapped, read back",
-        start: Start::Formed,
+        about: "the templates mirror, postgresql, redis and nginx of `skcli module new`: written to, swapped, read back",
+        start: Start::FormedFor(Applications::Small),
         bounds: &[],
-        round: templates::templates,
+        round: |arena| templates::templates(arena, Applications::Small),
+    },
+    Scenario {
+        name: "templates_large",
+        about: "the same for mariadb, samba and nfs",
+        start: Start::FormedFor(Applications::Large),
+        bounds: &[],
+        round: |arena| templates::templates(arena, Applications::Large),
     },
     Scenario {
         name: "virtual_machine",

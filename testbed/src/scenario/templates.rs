@@ -1,4 +1,7 @@
 //! The templates of `skcli module new`, with the applications that they start.
+//!
+//! Two have no story here. `service` needs systemd, so `testbed guests run boots_alone` plays it. `compose` needs a daemon that
+//! fetches images.
 
 use super::arena::{Arena, ms_since};
 use super::figures::Figures;
@@ -8,6 +11,7 @@ use anyhow::{Context as _, ensure};
 use std::fs;
 use std::io::Write as _;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 /// The name of the module and of its directory.
@@ -26,9 +30,10 @@ const OWN_USERS: &str = "E=$DIR.etc; mkdir -p $E && mount -t tmpfs none $E && mk
 /// How somebody uses the application. The commands see `$ADDRESS`, `$DIR` and `$PASSWORD`.
 struct Story {
     template: &'static str,
+    among: Applications,
     /// Its words beside the address and the directory.
     words: &'static [&'static str],
-    /// Without these programs the story is skipped.
+    /// The programs that it needs.
     program: &'static str,
     /// Stands in `start_prim` below what the template has there.
     start: &'static str,
@@ -38,18 +43,39 @@ struct Story {
     read: &'static str,
 }
 
-/// Templates without a story, and why.
-const LEFT_OUT: [(&str, &str); 2] = [
-    (
-        "service",
-        "it needs systemd: testbed guests run boots_alone",
-    ),
-    ("compose", "it needs a daemon that fetches images"),
-];
+/// Which templates a scenario plays.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Applications {
+    /// Those whose application `tools/setup` installs.
+    Small,
+    /// Those whose application only `tools/setup templates` installs.
+    Large,
+}
+
+impl Applications {
+    fn stories(self) -> impl Iterator<Item = &'static Story> {
+        STORIES.iter().filter(move |story| story.among == self)
+    }
+
+    /// Why this machine cannot play them all.
+    pub(super) fn missing(self) -> Option<String> {
+        let is_missing = |program: &&str| {
+            let script = format!("{PATH}; type {program}");
+            let found = Command::new("bash").args(["-c", &script]).output();
+            !found.is_ok_and(|found| found.status.success())
+        };
+        let mut programs = self.stories().flat_map(|story| story.program.split(' '));
+        let program = programs.find(is_missing)?;
+        Some(format!(
+            "the program {program} is missing: tools/setup templates"
+        ))
+    }
+}
 
 const STORIES: &[Story] = &[
     Story {
         template: "mirror",
+        among: Applications::Small,
         words: &[],
         program: "python3",
         // The first module of README.md.
@@ -59,6 +85,7 @@ const STORIES: &[Story] = &[
     },
     Story {
         template: "postgresql",
+        among: Applications::Small,
         words: &[],
         program: "postgres",
         start: "",
@@ -67,6 +94,7 @@ const STORIES: &[Story] = &[
     },
     Story {
         template: "mariadb",
+        among: Applications::Large,
         words: &[],
         program: "mariadbd",
         start: "",
@@ -75,6 +103,7 @@ const STORIES: &[Story] = &[
     },
     Story {
         template: "redis",
+        among: Applications::Small,
         words: &[],
         program: "redis-server",
         start: "",
@@ -83,6 +112,7 @@ const STORIES: &[Story] = &[
     },
     Story {
         template: "samba",
+        among: Applications::Large,
         words: &[],
         program: "smbd smbclient",
         start: "",
@@ -91,6 +121,7 @@ const STORIES: &[Story] = &[
     },
     Story {
         template: "nginx",
+        among: Applications::Small,
         words: &[],
         program: "nginx",
         start: "",
@@ -99,6 +130,7 @@ const STORIES: &[Story] = &[
     },
     Story {
         template: "nfs",
+        among: Applications::Large,
         words: &["CLIENTS=10.77.0.0/16", "SIZE=32M", "GRACE=2"],
         program: "ganesha.nfsd nfs-cp",
         start: "",
@@ -107,22 +139,12 @@ const STORIES: &[Story] = &[
     },
 ];
 
-/// Goal: somebody who types what `skcli module new` says has an application that fails over. Method: for each program that this machine
-/// has, make the module, write through the application, cut the power of the primary, and read it back. Then exchange the roles, and read it again.
-pub(super) fn templates(arena: &mut Arena) -> anyhow::Result<Figures> {
+/// Goal: somebody who types what `skcli module new` says has an application that fails over. Method: for each template,
+/// make the module, write through the application, cut the power of the primary, and read it back. Then exchange the roles, and read it again.
+pub(super) fn templates(arena: &mut Arena, applications: Applications) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
     let mut played = 0.0;
-    for (template, why) in LEFT_OUT {
-        eprintln!("skipped: template {template}: {why}");
-    }
-    for story in STORIES {
-        if !shell(arena, "s1", "", &format!("type {}", story.program))?.0 {
-            eprintln!(
-                "skipped: template {}: {} is not installed",
-                story.template, story.program
-            );
-            continue;
-        }
+    for story in applications.stories() {
         if story.template == "samba" {
             for server in arena.cluster().server_names() {
                 give_own_users(arena, &server)?;
