@@ -13,7 +13,6 @@ mod table;
 mod trial;
 
 use super::Configuration;
-use crate::xml::{self, Element};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use table::{Answer, OWN, rows};
@@ -63,6 +62,7 @@ fn the_place_of_the_schema_is_accepted() {
 /// Goal: who follows the schema writes what the reader accepts, and the other way round.
 #[test]
 fn the_example_modules_follow_the_schema() {
+    needs::programs(&["xmllint"]);
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let folders = ["testbed/modules", "modules"].map(|folder| repository.join(folder));
     let modules = folders.iter().filter_map(|folder| folder.read_dir().ok());
@@ -74,42 +74,10 @@ fn the_example_modules_follow_the_schema() {
     assert!(!files.is_empty());
     let mut xmllint = Command::new("xmllint");
     xmllint.args(["--nonet", "--noout", "--schema"]);
-    match xmllint
-        .arg(document("userconfig.xsd"))
-        .args(&files)
-        .output()
-    {
-        Ok(output) => {
-            let said = String::from_utf8_lossy(&output.stderr);
-            assert!(output.status.success(), "{said}");
-        }
-        Err(_) => {
-            println!("xmllint is not installed: only the names are compared with the table");
-            for file in &files {
-                let text = std::fs::read_to_string(file).unwrap();
-                has_known_names(&xml::parse(&text).unwrap().root, "");
-            }
-        }
-    }
-}
-
-/// Checks the words within the element at `path`.
-fn has_known_names(element: &Element, path: &str) {
-    for child in &element.children {
-        let path = format!("{path}/{}", child.name);
-        let path = path.trim_start_matches('/');
-        let mut known = rows().filter(|row| row.path == path && row.answer != Answer::Refused);
-        assert!(known.any(|row| row.attribute.is_empty()), "<{path}>");
-        for attribute in &child.attributes {
-            let name = attribute.name.as_str();
-            let is_known = rows().any(|row| (row.path, row.attribute) == (path, name));
-            assert!(
-                is_known || OWN.contains(&(path, name)),
-                "{name} of <{path}>"
-            );
-        }
-        has_known_names(child, path);
-    }
+    xmllint.arg(document("userconfig.xsd")).args(&files);
+    let output = xmllint.output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{said}");
 }
 
 #[test]
