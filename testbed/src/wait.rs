@@ -5,6 +5,9 @@ use std::time::{Duration, Instant};
 
 /// Time between two looks at a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// A look costs the daemon milliseconds. After this time of waiting the looks are rarer, and leave the processor to other labs.
+const EAGER_FOR: Duration = Duration::from_secs(3);
+const LATE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time between two looks at a state that must stay.
 const STAYS_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -40,18 +43,19 @@ pub fn until<T>(
     deadline: Duration,
     mut look: impl FnMut() -> Result<T, String>,
 ) -> Result<T, TimedOut> {
-    let end = Instant::now() + deadline;
+    let began = Instant::now();
     loop {
         match look() {
             Ok(value) => return Ok(value),
-            Err(last) if Instant::now() >= end => {
+            Err(last) if began.elapsed() >= deadline => {
                 return Err(TimedOut {
                     what: what.to_owned(),
                     deadline,
                     last,
                 });
             }
-            Err(_) => std::thread::sleep(POLL_INTERVAL),
+            Err(_) if began.elapsed() < EAGER_FOR => std::thread::sleep(POLL_INTERVAL),
+            Err(_) => std::thread::sleep(LATE_POLL_INTERVAL),
         }
     }
 }

@@ -64,12 +64,28 @@ impl Observer {
     /// # Errors
     /// The daemon does not answer.
     pub fn module(&self, root: &Path, module: &str) -> anyhow::Result<v1::ModuleStateReply> {
+        self.module_over(&mut None, root, module)
+    }
+
+    /// As `module`, for who asks all the time: a new connection costs more than an answer. One that has answered stays in `kept`.
+    pub(crate) fn module_over(
+        &self,
+        kept: &mut Option<Channel>,
+        root: &Path,
+        module: &str,
+    ) -> anyhow::Result<v1::ModuleStateReply> {
         self.ask(async {
-            let mut client = ModuleClient::new(channel(root).await?);
+            let connection = match kept.take() {
+                Some(connection) => connection,
+                None => channel(root).await?,
+            };
+            let mut client = ModuleClient::new(connection.clone());
             let request = v1::ModuleStateRequest {
                 module: module.to_owned(),
             };
-            Ok(client.state(request).await?.into_inner())
+            let state = client.state(request).await?.into_inner();
+            *kept = Some(connection);
+            Ok(state)
         })
     }
 

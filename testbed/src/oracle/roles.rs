@@ -87,9 +87,10 @@ fn watch(root: &std::path::Path, module: &str, history: &Mutex<History>, stop: &
     let Ok(observer) = Observer::new() else {
         return;
     };
+    let mut connection = None;
     while !stop.load(Ordering::Relaxed) {
         // A server that does not answer has no record to check.
-        if let Ok(state) = observer.module(root, module) {
+        if let Ok(state) = observer.module_over(&mut connection, root, module) {
             note(&mut history.lock(), &state);
         }
         std::thread::sleep(ASK_INTERVAL);
