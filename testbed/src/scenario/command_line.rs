@@ -59,6 +59,9 @@ pub struct RunOptions {
     /// Play on two servers with this tie-breaker, in place of the scenario's witness or own tie-breaker
     #[arg(long, value_enum)]
     pub tiebreaker: Option<Tiebreaker>,
+    /// Let the client rest between its writes, which leaves the processor to other labs
+    #[arg(long)]
+    pub light: bool,
     /// Leave the lab's directories and logs behind
     #[arg(long)]
     pub keep: bool,
@@ -177,7 +180,7 @@ fn perform_in_a_lab(
         Ok(mut arena) => {
             arena.length = options.length();
             arena.heart = scenario.start.heart();
-            if scenario.start == Start::MirroredUnderLightLoad {
+            if options.light || scenario.start == Start::MirroredUnderLightLoad {
                 arena.load.rest = LIGHT_REST;
             }
             arena.set_acknowledgement(options.ack);

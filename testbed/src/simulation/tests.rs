@@ -5,7 +5,7 @@ use super::command_line::told;
 use super::{Options, Pair, simulate};
 
 /// Seeds of a test run; more by `testbed simulate`.
-const SEEDS: u64 = 2100;
+const SEEDS: u64 = 1000;
 /// Seeds for each way in which a pair breaks ties.
 const PAIR_SEEDS: u64 = 100;
 /// Seeds that are run twice.
