@@ -4,7 +4,7 @@
 //! it: a total, deterministic function of the log (R1). It reads no clock, does no I/O and cannot panic. A refused command changes nothing.
 //!
 //! It calls no member, and it never relies on one server's word about another: "down" is the opinion of a majority of the voters (R7).
-//! `docs/rules.md` has the rules R1 to R21.
+//! `docs/internals/rules.md` has the rules R1 to R21.
 
 mod apply;
 pub mod command;
@@ -130,7 +130,7 @@ impl ClusterState {
     }
 
     /// The sets of voters that decide whether a server holds a lease or is down, each by its own majority: the present voters, and former
-    /// ones on which a lease may still rest (`docs/roles.md`).
+    /// ones on which a lease may still rest (`docs/internals/roles.md`).
     pub fn electorates(&self) -> impl Iterator<Item = BTreeSet<ServerId>> + '_ {
         let former = self
             .former_voters

@@ -1,4 +1,4 @@
-//! Labs whose servers are guests of QEMU, each with a kernel, a systemd and disks of its own (docs/guests.md).
+//! Labs whose servers are guests of QEMU, each with a kernel, a systemd and disks of its own (docs/internals/guests.md).
 //!
 //! Such a lab is a [`Lab`] without servers. QEMU runs inside its switch, so the guests reach nothing but each other and the client,
 //! and they end with the process that made the lab, however it dies. A file describes them, so any process can drive them.

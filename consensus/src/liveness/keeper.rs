@@ -1,4 +1,4 @@
-//! Takes and returns the third vote of a pair (R20; `docs/roles.md`).
+//! Takes and returns the third vote of a pair (R20; `docs/internals/roles.md`).
 //!
 //! While nobody holds the vote it is silent, so both servers have every committed entry. A server that misses the other asks the
 //! tie-breaker, takes the vote and commits alone. It returns the vote by an entry of the log. The tie-breaker has no lease and no clock.

@@ -1,4 +1,4 @@
-//! Decides when the former voters need no say any more (`docs/roles.md`).
+//! Decides when the former voters need no say any more (`docs/internals/roles.md`).
 
 use std::collections::BTreeSet;
 

@@ -7,11 +7,11 @@ use super::*;
 
 const ALERTS: &str = include_str!("../../../packaging/monitoring/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../packaging/monitoring/dashboard.json");
-const MANUAL: &str = include_str!("../../../docs/monitoring.md");
+const MANUAL: &str = include_str!("../../../docs/guide/monitoring.md");
 
 /// From the table in the manual, because the console does not know the code of the daemon.
 pub(crate) fn kinds_of_troubles() -> Vec<&'static str> {
-    let rows = include_str!("../../../docs/troubles.md")
+    let rows = include_str!("../../../docs/reference/status.md")
         .lines()
         .filter(|row| row.ends_with("| critical |") || row.ends_with("| warning |"));
     let kinds: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();

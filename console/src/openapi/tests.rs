@@ -12,12 +12,15 @@ const TABLE_HEAD: &str = "| Route | Least role | Purpose | Query | Body |\n|---|
 #[test]
 fn generated_files_are_current() {
     let document = document();
-    let manual = fs::read_to_string(place("../docs/rest.md")).unwrap();
+    let manual = fs::read_to_string(place("../docs/reference/rest.md")).unwrap();
     let (prose, _) = manual.split_once(TABLE_HEAD).unwrap();
     let rows: String = routes(&document)
         .map(|(route, operation)| row(&document, &route, operation))
         .collect();
-    keep("../docs/rest.md", &format!("{prose}{TABLE_HEAD}{rows}"));
+    keep(
+        "../docs/reference/rest.md",
+        &format!("{prose}{TABLE_HEAD}{rows}"),
+    );
     keep("../docs/openapi.json", text());
     let types: String = entries(&document["components"]["schemas"])
         .map(declaration)

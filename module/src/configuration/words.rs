@@ -1,6 +1,6 @@
 //! Every word of SafeKit's `userconfig.xml`, and what becomes of it here.
 //!
-//! Goal: no word is ignored in silence, and `docs/module-words.md` and `docs/userconfig.xsd` say what the reader does.
+//! Goal: no word is ignored in silence, and `docs/reference/module-words.md` and `docs/userconfig.xsd` say what the reader does.
 //! Method: `table` holds the names with the expected answer. `trial` gives one sample of each to the real reader. Reasons, allowed
 //! words and forms of values come from the answers of the reader, so that nothing is written twice.
 //! `UPDATE_TESTDATA=1 cargo nextest run -p module words` writes both files anew.
@@ -37,7 +37,7 @@ fn is_current(name: &str, expected: &str) {
 
 #[test]
 fn the_page_of_words_is_true() {
-    is_current("module-words.md", &page::page());
+    is_current("reference/module-words.md", &page::page());
     println!("{}", page::summary());
 }
 

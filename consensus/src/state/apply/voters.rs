@@ -1,4 +1,4 @@
-//! Protects leases and declarations while the voters change (R7; `docs/roles.md`).
+//! Protects leases and declarations while the voters change (R7; `docs/internals/roles.md`).
 
 use std::collections::BTreeSet;
 

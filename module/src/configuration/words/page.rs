@@ -1,4 +1,4 @@
-//! `docs/module-words.md`.
+//! `docs/reference/module-words.md`.
 
 use super::table::{Answer, Row, rows};
 use super::trial::Trial;
@@ -6,7 +6,7 @@ use super::trial::Trial;
 const HEAD: &str = "\
 # The words of `userconfig.xml` and `cluster.xml`
 
-Every element and attribute of SafeKit's modules, and what Sidekick does with it. [module-language.md](module-language.md) describes
+Every element and attribute of SafeKit's modules, and what Sidekick does with it. [configuration.md](configuration.md) describes
 those that work. A test makes this page from the answers of the program, and tries each word with the value that stands here.
 
 * **works**: it does what it does in SafeKit.

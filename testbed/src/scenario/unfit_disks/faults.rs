@@ -15,9 +15,9 @@ use DiskFault::{Frozen, HungReads, Names, Reads, Slow, Sync, Writes};
 use Outcome::{Leaves, Reported, Serves, Stays};
 
 const LOCK_TIMEOUT_S: u64 = 5;
-/// The deadline of a call on the mount, from docs/SEMANTICS.md.
+/// The deadline of a call on the mount, from docs/reference/guarantees.md.
 const CALL_DEADLINE: Duration = Duration::from_secs(LOCK_TIMEOUT_S + 45);
-/// The service is back so soon after the copy of the primary froze: the waits of docs/SEMANTICS.md, and the start of the application.
+/// The service is back so soon after the copy of the primary froze: the waits of docs/reference/guarantees.md, and the start of the application.
 const FROZEN_MS_MAX: f64 = 17_000.0;
 const SLOW: &str = "the secondary is slow";
 
