@@ -6,10 +6,10 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use aya::programs::XdpMode;
+use host_net::{Netlink, SocketTable};
 
 use crate::error::During;
 use crate::host::links::{balances_by_arp, find_link};
-use crate::host::netlink::Netlink;
 use crate::host::routes::Route;
 use crate::host::{self, Host, flows};
 use crate::kernel::Programs;
@@ -30,7 +30,7 @@ pub struct Filter {
     programs: Programs,
     host: Host,
     lan: Lan,
-    socket_table: Netlink,
+    socket_table: SocketTable,
 }
 
 /// The state of an attached filter, which other programs and cables can change.
@@ -70,7 +70,7 @@ impl Filter {
             hook: choice.on(&link, settings.delivery),
             programs: Programs::load(&Constants::new(&settings, link.mac))?,
             lan: Lan::join(&link, &settings).during(format!("listen on {}", settings.interface))?,
-            socket_table: Netlink::open(libc::NETLINK_SOCK_DIAG).during("open the socket table")?,
+            socket_table: SocketTable::open().during("open the socket table")?,
             host,
             settings,
         };
@@ -259,7 +259,7 @@ pub fn remove_leftovers(name: &str, run_dir: &Path) -> Result<(), SystemError> {
 /// # Errors
 /// Those of [`Filter::attach`] that are about the interface or about eBPF.
 pub fn check_support(interface: &str) -> Result<Hook, AttachError> {
-    let route = Netlink::open(libc::NETLINK_ROUTE).during("open netlink")?;
+    let route = Netlink::open().during("open netlink")?;
     let link = find_link(&route, interface)?;
     Programs::load(&Constants::EMPTY)?;
     Ok(HookChoice::Automatic.on(&link, Delivery::Flooded))

@@ -5,7 +5,6 @@
 pub(crate) mod flows;
 mod journal;
 pub(crate) mod links;
-pub(crate) mod netlink;
 pub(crate) mod routes;
 mod sysctl;
 mod tc;
@@ -14,14 +13,18 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use host_net::{NLM_F_CREATE, NLM_F_EXCL, Netlink};
+
 use crate::error::During;
 use crate::kernel::{EGRESS, INGRESS, Programs};
 use crate::{AttachError, SystemError};
 use journal::{Change, Journal};
-use netlink::Netlink;
 use routes::Route;
 use sysctl::{Sysctl, Sysctls};
 use tc::Side;
+
+/// Flags of a request that makes something new.
+const CREATE: u16 = NLM_F_CREATE | NLM_F_EXCL;
 
 /// The network namespace in which this was opened, as one farm changes it.
 pub(crate) struct Host {
@@ -37,12 +40,20 @@ pub(crate) fn has_journal(run_dir: &Path) -> bool {
     Journal::exists(run_dir)
 }
 
+/// Turns these errors of the kernel into success.
+fn unless(harmless: &[i32], result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if harmless.contains(&error.raw_os_error().unwrap_or(0)) => Ok(()),
+        result => result,
+    }
+}
+
 impl Host {
     pub(crate) fn open(farm: &str, run_dir: &Path) -> Result<Host, SystemError> {
         Ok(Host {
             farm: farm.to_owned(),
             run_dir: run_dir.to_owned(),
-            route: Netlink::open(libc::NETLINK_ROUTE).during("open netlink")?,
+            route: Netlink::open().during("open netlink")?,
             sysctls: Sysctls::open().during("open the settings net.ipv4.conf.all")?,
             changes: Vec::new(),
         })

@@ -1,20 +1,19 @@
 //! The farm's presence on its LAN: memberships, announcements and the self-test. All of it ends with the process.
 
-pub(crate) mod frames;
-pub(crate) mod packet_socket;
-
 use std::io;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use etherparse::EtherType;
+use host_net::{PacketSocket, frames};
 use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
 
 use crate::host::links::Link;
 use crate::{Delivery, Mac, Settings};
-use frames::Step;
-use packet_socket::PacketSocket;
 
+/// IEEE 802 keeps this type for local experiments.
+pub(crate) const SELF_TEST: EtherType = EtherType(0x88b5);
 /// A self-test asks so many times, because frames may be lost.
 const ROUNDS: u32 = 8;
 /// A round ends early after so many frames, so that a busy LAN cannot prolong the test.
@@ -31,6 +30,22 @@ pub enum SelfTest {
     NoPeer,
 }
 
+/// `enum self_test_step` in `bpf/answer.h`.
+#[derive(Clone, Copy)]
+pub(crate) enum Step {
+    AskReal = 1,
+    AskVirtual,
+    Answer,
+}
+
+impl Step {
+    /// `struct self_test`.
+    pub(crate) fn payload(self, virtual_mac: Mac) -> Vec<u8> {
+        let words = [virtual_mac.to_word(), self as u64];
+        words.map(u64::to_le_bytes).concat()
+    }
+}
+
 pub(crate) struct Lan {
     socket: PacketSocket,
     pub(crate) own_mac: Mac,
@@ -44,7 +59,7 @@ pub(crate) struct Lan {
 
 impl Lan {
     pub(crate) fn join(link: &Link, settings: &Settings) -> io::Result<Lan> {
-        let socket = PacketSocket::open(link.index, frames::SELF_TEST.0)?;
+        let socket = PacketSocket::open(link.index, Some(SELF_TEST))?;
         let advertised_mac = match settings.delivery {
             Delivery::Flooded => {
                 socket.join(settings.virtual_mac)?;
@@ -72,7 +87,16 @@ impl Lan {
 
     pub(crate) fn announce(&self, address: IpAddr) -> io::Result<()> {
         let frames = frames::announcement(address, self.advertised_mac, self.own_mac);
-        frames.iter().try_for_each(|frame| self.socket.send(frame))
+        frames.iter().try_for_each(|frame| self.send(frame))
+    }
+
+    /// The socket lives as long as the farm, so it must work again after the link was down.
+    fn send(&self, frame: &[u8]) -> io::Result<()> {
+        self.socket.forget_error()?.send(frame)
+    }
+
+    fn receive(&self, deadline: Instant) -> io::Result<Option<Vec<u8>>> {
+        self.socket.forget_error()?.receive(deadline)
     }
 
     pub(crate) fn self_test(&self, wait: Duration) -> io::Result<SelfTest> {
@@ -86,7 +110,7 @@ impl Lan {
     fn ask_peers(&self, round: Duration) -> io::Result<SelfTest> {
         // Answers to earlier tests, those of other servers too, say nothing about now.
         for _ in 0..FRAMES_PER_ROUND_MAX {
-            if self.socket.receive(Instant::now())?.is_none() {
+            if self.receive(Instant::now())?.is_none() {
                 break;
             }
         }
@@ -108,19 +132,15 @@ impl Lan {
 
     fn ask_once(&self, wait: Duration) -> io::Result<SelfTest> {
         for step in [Step::AskReal, Step::AskVirtual] {
-            let question = frames::self_test(self.virtual_mac, step);
-            self.socket.send(&frames::ethernet(
-                Mac::BROADCAST,
-                self.own_mac,
-                frames::SELF_TEST,
-                &question,
-            ))?;
+            let question = step.payload(self.virtual_mac);
+            let frame = frames::ethernet(Mac::BROADCAST, self.own_mac, SELF_TEST, &question);
+            self.send(&frame)?;
         }
-        let answer = frames::self_test(self.virtual_mac, Step::Answer);
+        let answer = Step::Answer.payload(self.virtual_mac);
         let deadline = Instant::now() + wait;
         let mut result = SelfTest::NoPeer;
         for _ in 0..FRAMES_PER_ROUND_MAX {
-            let Some(frame) = self.socket.receive(deadline)? else {
+            let Some(frame) = self.receive(deadline)? else {
                 break;
             };
             let payload = frame

@@ -6,7 +6,14 @@
 use std::io;
 use std::net::Ipv4Addr;
 
-use super::netlink::{CREATE, Netlink, attribute};
+use host_net::Netlink;
+use netlink_packet_route::AddressFamily;
+use netlink_packet_route::RouteNetlinkMessage::{DelRoute, NewRoute};
+use netlink_packet_route::route::{
+    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
+};
+
+use super::{CREATE, unless};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Route {
@@ -18,44 +25,31 @@ pub(crate) struct Route {
 impl Route {
     /// Succeeds also when the route is there, or the interface is down.
     pub(super) fn add(self, netlink: &Netlink) -> io::Result<()> {
-        unless(
-            [libc::EEXIST, libc::ENETDOWN],
-            netlink.change(libc::RTM_NEWROUTE, CREATE, &self.message()),
-        )
+        let added = netlink.change(NewRoute(self.message()), CREATE);
+        unless(&[libc::EEXIST, libc::ENETDOWN], added)
     }
 
     /// Succeeds also when the route or the interface is absent.
     pub(super) fn remove(self, netlink: &Netlink) -> io::Result<()> {
-        unless(
-            [libc::ESRCH, libc::ENODEV],
-            netlink.change(libc::RTM_DELROUTE, 0, &self.message()),
-        )
+        let removed = netlink.change(DelRoute(self.message()), 0);
+        unless(&[libc::ESRCH, libc::ENODEV], removed)
     }
 
-    fn message(self) -> Vec<u8> {
+    fn message(self) -> RouteMessage {
         let (bits, length) = (self.address.to_bits(), self.prefix_length.min(32));
         let network = bits & !u32::MAX.checked_shr(length.into()).unwrap_or(0);
-        let flags = [0; 4];
-        [
-            &[libc::AF_INET as u8, length, 0, 0][..],
-            &[
-                libc::RT_TABLE_MAIN,
-                libc::RTPROT_STATIC,
-                libc::RT_SCOPE_LINK,
-                libc::RTN_UNICAST,
-            ],
-            &flags,
-            &attribute(libc::RTA_DST, &network.to_be_bytes()),
-            &attribute(libc::RTA_OIF, &self.interface.to_ne_bytes()),
-            &attribute(libc::RTA_PRIORITY, &(bits | (1 << 31)).to_ne_bytes()),
-        ]
-        .concat()
-    }
-}
-
-fn unless(harmless: [i32; 2], result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if harmless.map(Some).contains(&error.raw_os_error()) => Ok(()),
-        result => result,
+        let mut route = RouteMessage::default();
+        route.header.address_family = AddressFamily::Inet;
+        route.header.destination_prefix_length = length;
+        route.header.table = RouteHeader::RT_TABLE_MAIN;
+        route.header.protocol = RouteProtocol::Static;
+        route.header.scope = RouteScope::Link;
+        route.header.kind = RouteType::Unicast;
+        route.attributes = vec![
+            RouteAttribute::Destination(RouteAddress::Inet(Ipv4Addr::from_bits(network))),
+            RouteAttribute::Oif(self.interface),
+            RouteAttribute::Priority(bits | (1 << 31)),
+        ];
+        route
     }
 }

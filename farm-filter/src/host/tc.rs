@@ -4,15 +4,18 @@
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
-use super::netlink::{CREATE, Netlink, attribute, find, u32_at};
+use host_net::Netlink;
+use netlink_packet_route::RouteNetlinkMessage::{
+    self, DelQueueDiscipline, DelTrafficFilter, GetQueueDiscipline, GetTrafficFilter,
+    NewQueueDiscipline, NewTrafficFilter,
+};
+use netlink_packet_route::tc::{
+    TcAttribute, TcBpfFlags, TcFilterBpfOption, TcHandle, TcMessage, TcOption,
+};
 
-const TCMSG_BYTES: usize = 20;
+use super::CREATE;
+
 const CLSACT_HANDLE: u32 = 0xffff_0000;
-const CLSACT_PARENT: u32 = 0xffff_fff1;
-const TCA_BPF_FD: u16 = 6;
-const TCA_BPF_NAME: u16 = 7;
-const TCA_BPF_FLAGS: u16 = 8;
-const TCA_BPF_FLAG_ACT_DIRECT: u32 = 1;
 
 /// The parent of a filter.
 #[derive(Clone, Copy)]
@@ -29,82 +32,46 @@ pub(super) enum Qdisc {
     Ingress,
 }
 
-/// `struct tcmsg`.
-#[derive(Clone, Copy, Default)]
-struct Header {
-    interface: u32,
-    handle: u32,
-    parent: u32,
-    /// The priority of a filter in the upper half, and its Ethernet type in the lower.
-    info: u32,
+fn message(interface: u32, handle: u32, parent: u32) -> TcMessage {
+    let mut message = TcMessage::with_index(interface as i32);
+    message.header.handle = handle.into();
+    message.header.parent = parent.into();
+    message
 }
 
-impl Header {
-    fn clsact(interface: u32) -> Header {
-        Header {
-            interface,
-            handle: CLSACT_HANDLE,
-            parent: CLSACT_PARENT,
-            info: 0,
-        }
-    }
-
-    fn filter(interface: u32, side: Side) -> Header {
-        Header {
-            interface,
-            parent: side as u32,
-            ..Header::default()
-        }
-    }
-
-    fn read(message: &[u8]) -> Option<Header> {
-        Some(Header {
-            interface: u32_at(message, 4)?,
-            handle: u32_at(message, 8)?,
-            parent: u32_at(message, 12)?,
-            info: u32_at(message, 16)?,
-        })
-    }
-
-    fn with(self, attributes: &[Vec<u8>]) -> Vec<u8> {
-        let words = [0, self.interface, self.handle, self.parent, self.info];
-        [words.map(u32::to_ne_bytes).concat(), attributes.concat()].concat()
-    }
+fn clsact(interface: u32) -> TcMessage {
+    message(interface, CLSACT_HANDLE, TcHandle::CLSACT.into())
 }
 
-/// Lists qdiscs or filters, each with the attribute at `path`.
+/// The qdiscs or the filters of one interface.
 fn list(
     route: &Netlink,
-    kind: u16,
-    of: Header,
-    path: &[u16],
-) -> io::Result<Vec<(Header, Vec<u8>)>> {
-    let mut all = Vec::new();
-    route.dump(kind, &of.with(&[]), |message| {
-        if let Some(header) = Header::read(message).filter(|each| each.interface == of.interface) {
-            let value = find(&message[TCMSG_BYTES..], path).unwrap_or_default();
-            all.push((header, value.to_vec()));
-        }
-    })?;
-    Ok(all)
+    get: fn(TcMessage) -> RouteNetlinkMessage,
+    of: TcMessage,
+) -> io::Result<Vec<TcMessage>> {
+    let interface = of.header.index;
+    let answers = route.dump(get(of))?.into_iter();
+    let all = answers.filter_map(|answer| match answer {
+        NewQueueDiscipline(each) | NewTrafficFilter(each) => Some(each),
+        _other => None,
+    });
+    Ok(all.filter(|each| each.header.index == interface).collect())
 }
 
 pub(super) fn qdisc(route: &Netlink, interface: u32) -> io::Result<Option<Qdisc>> {
-    let of = Header {
-        interface,
-        ..Header::default()
-    };
-    let all = list(route, libc::RTM_GETQDISC, of, &[libc::TCA_KIND])?;
-    Ok(all.iter().find_map(|(_header, kind)| match &kind[..] {
-        b"clsact\0" => Some(Qdisc::Clsact),
-        b"ingress\0" => Some(Qdisc::Ingress),
+    let all = list(route, GetQueueDiscipline, message(interface, 0, 0))?;
+    let mut attributes = all.iter().flat_map(|each| &each.attributes);
+    Ok(attributes.find_map(|each| match each {
+        TcAttribute::Kind(kind) if kind == "clsact" => Some(Qdisc::Clsact),
+        TcAttribute::Kind(kind) if kind == "ingress" => Some(Qdisc::Ingress),
         _other => None,
     }))
 }
 
 pub(super) fn add_clsact(route: &Netlink, interface: u32) -> io::Result<()> {
-    let message = Header::clsact(interface).with(&[attribute(libc::TCA_KIND, b"clsact\0")]);
-    route.change(libc::RTM_NEWQDISC, CREATE, &message)
+    let mut qdisc = clsact(interface);
+    qdisc.attributes = vec![TcAttribute::Kind("clsact".to_owned())];
+    route.change(NewQueueDiscipline(qdisc), CREATE)
 }
 
 /// The qdisc stays when somebody else has put a filter below it.
@@ -113,25 +80,30 @@ pub(super) fn remove_unused_clsact(route: &Netlink, interface: u32) -> io::Resul
     {
         return Ok(());
     }
-    route.change(libc::RTM_DELQDISC, 0, &Header::clsact(interface).with(&[]))
+    route.change(DelQueueDiscipline(clsact(interface)), 0)
 }
 
-fn filters(route: &Netlink, of: Header) -> io::Result<Vec<(Header, Vec<u8>)>> {
-    list(
-        route,
-        libc::RTM_GETTFILTER,
-        of,
-        &[libc::TCA_OPTIONS, TCA_BPF_NAME],
-    )
+/// A filter whose options the library cannot read still shows, because the kernel first lists each priority without options.
+fn filters(route: &Netlink, interface: u32, side: Side) -> io::Result<Vec<TcMessage>> {
+    list(route, GetTrafficFilter, message(interface, 0, side as u32))
 }
 
-fn all_filters(route: &Netlink, interface: u32) -> io::Result<Vec<(Header, Vec<u8>)>> {
-    let on = |side| filters(route, Header::filter(interface, side));
+fn all_filters(route: &Netlink, interface: u32) -> io::Result<Vec<TcMessage>> {
+    let on = |side| filters(route, interface, side);
     Ok([on(Side::Ingress)?, on(Side::Egress)?].concat())
 }
 
-fn filter_name(farm: &str) -> Vec<u8> {
-    format!("sidekick:{farm}\0").into_bytes()
+fn filter_name(farm: &str) -> TcOption {
+    TcOption::Bpf(TcFilterBpfOption::ProgName(format!("sidekick:{farm}")))
+}
+
+fn own_filters(route: &Netlink, interface: u32, farm: &str) -> io::Result<Vec<TcMessage>> {
+    let name = filter_name(farm);
+    let has_name =
+        |each: &TcAttribute| matches!(each, TcAttribute::Options(all) if all.contains(&name));
+    let mut filters = all_filters(route, interface)?;
+    filters.retain(|filter| filter.attributes.iter().any(has_name));
+    Ok(filters)
 }
 
 /// Takes the first free priority, because a filter that runs earlier can accept a frame unseen.
@@ -142,44 +114,34 @@ pub(super) fn add_filter(
     farm: &str,
     program: BorrowedFd<'_>,
 ) -> io::Result<()> {
-    let mut header = Header::filter(interface, side);
-    let present = filters(route, header)?;
-    let is_free = |priority: &u32| {
-        present
-            .iter()
-            .all(|(each, _name)| each.info >> 16 != *priority)
-    };
-    let priority = (1..=0xffff)
-        .find(is_free)
+    let present = filters(route, interface, side)?;
+    // `info` has the priority of a filter in its upper half, and the Ethernet type in the lower.
+    let taken: Vec<u32> = present.iter().map(|each| each.header.info >> 16).collect();
+    let priority: u32 = (1..=0xffff)
+        .find(|priority| !taken.contains(priority))
         .ok_or(io::ErrorKind::ResourceBusy)?;
-    header.info = (priority << 16) | u32::from((libc::ETH_P_ALL as u16).to_be());
-    let options = [
-        attribute(TCA_BPF_FD, &program.as_raw_fd().to_ne_bytes()),
-        attribute(TCA_BPF_NAME, &filter_name(farm)),
-        attribute(TCA_BPF_FLAGS, &TCA_BPF_FLAG_ACT_DIRECT.to_ne_bytes()),
+    let mut filter = message(interface, 0, side as u32);
+    filter.header.info = (priority << 16) | u32::from((libc::ETH_P_ALL as u16).to_be());
+    filter.attributes = vec![
+        TcAttribute::Kind("bpf".to_owned()),
+        TcAttribute::Options(vec![
+            TcOption::Bpf(TcFilterBpfOption::ProgFd(program.as_raw_fd() as u32)),
+            filter_name(farm),
+            TcOption::Bpf(TcFilterBpfOption::Flags(TcBpfFlags::DirectAction)),
+        ]),
     ];
-    let message = header.with(&[
-        attribute(libc::TCA_KIND, b"bpf\0"),
-        attribute(libc::TCA_OPTIONS, &options.concat()),
-    ]);
-    route.change(libc::RTM_NEWTFILTER, CREATE, &message)
+    route.change(NewTrafficFilter(filter), CREATE)
 }
 
 /// True when the farm has its filter on both sides of the interface.
 pub(super) fn has_filters(route: &Netlink, interface: u32, farm: &str) -> io::Result<bool> {
-    let all = all_filters(route, interface)?;
-    Ok(all
-        .iter()
-        .filter(|(_, name)| *name == filter_name(farm))
-        .count()
-        == 2)
+    Ok(own_filters(route, interface, farm)?.len() == 2)
 }
 
 pub(super) fn remove_filters(route: &Netlink, interface: u32, farm: &str) -> io::Result<()> {
-    for (header, name) in all_filters(route, interface)? {
-        if name == filter_name(farm) {
-            route.change(libc::RTM_DELTFILTER, 0, &header.with(&[]))?;
-        }
+    for mut filter in own_filters(route, interface, farm)? {
+        filter.attributes.clear();
+        route.change(DelTrafficFilter(filter), 0)?;
     }
     Ok(())
 }

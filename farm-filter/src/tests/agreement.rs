@@ -31,9 +31,7 @@ const XDP_DROP: u32 = 1;
 /// addresses, so that the kernel finds real connections.
 #[test]
 fn kernel_and_reference_agree_on_a_million_frames() {
-    let Some(machine) = Machine::new() else {
-        return;
-    };
+    let machine = Machine::new();
     machine.within(|| {
         let _listener = TcpListener::bind("[::]:80").unwrap();
         let clients: Vec<_> = ["127.0.0.1:80", "[::1]:80"]

@@ -6,10 +6,11 @@ use etherparse::{
     ArpEthIpv4Packet, ArpOperation, EtherType, Icmpv6Type, IpNumber, Ipv4Header, Ipv6Header,
     PacketBuilder, TcpHeader,
 };
+use host_net::frames;
 
 use super::reference::Reference;
 use crate::Mac;
-use crate::lan::frames::{self, Step};
+use crate::lan::{SELF_TEST, Step};
 
 pub(super) const PORTS: [u16; 5] = [80, 443, 53, 0, 65535];
 
@@ -59,10 +60,7 @@ pub(super) fn frame(dice: &mut Dice, farm: &Reference) -> Vec<u8> {
     let (ether_type, payload) = match dice.below(20) {
         0 => {
             let step = dice.pick(&[Step::AskReal, Step::AskVirtual, Step::Answer]);
-            (
-                frames::SELF_TEST,
-                frames::self_test(farm.settings.virtual_mac, step),
-            )
+            (SELF_TEST, step.payload(farm.settings.virtual_mac))
         }
         1..=3 => {
             let asker = dice.pick(&[

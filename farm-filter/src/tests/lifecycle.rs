@@ -35,9 +35,7 @@ fn serve(network: &Network, farm: u8) -> Filter {
 
 #[test]
 fn two_farms_share_an_interface_and_leave_nothing_behind() {
-    let Some(network) = Network::new() else {
-        return;
-    };
+    let network = Network::new();
     let server = &network.servers[0];
     let before = snapshot(server);
     assert_eq!(
@@ -74,9 +72,7 @@ fn two_farms_share_an_interface_and_leave_nothing_behind() {
 
 #[test]
 fn what_the_operator_has_set_stays() {
-    let Some(network) = Network::new() else {
-        return;
-    };
+    let network = Network::new();
     let server = &network.servers[0];
     server.sh(
         "tc qdisc add dev lan clsact; echo 2 >/proc/sys/net/ipv4/conf/all/arp_ignore
@@ -91,9 +87,7 @@ fn what_the_operator_has_set_stays() {
 
 #[test]
 fn a_farm_stops_although_its_interface_and_its_journal_are_gone() {
-    let Some(network) = Network::new() else {
-        return;
-    };
+    let network = Network::new();
     let server = &network.servers[0];
     let filter = serve(&network, FARM);
     server.sh("ip link delete lan");
@@ -104,7 +98,7 @@ fn a_farm_stops_although_its_interface_and_its_journal_are_gone() {
 
 #[test]
 fn a_device_without_xdp_gets_tc() {
-    let Some(server) = Machine::new() else { return };
+    let server = Machine::new();
     server.sh("ip link add lan up type bridge");
     let settings = settings(FARM, 0, Delivery::Flooded, server.run_dir.path());
     let filter = server.within(|| Filter::attach_with(settings, HookChoice::Xdp).unwrap());
@@ -113,9 +107,7 @@ fn a_device_without_xdp_gets_tc() {
 
 #[test]
 fn a_refusal_says_why_and_changes_nothing() {
-    let Some(network) = Network::new() else {
-        return;
-    };
+    let network = Network::new();
     let server = &network.servers[0];
     server.sh(
         "ip link add br0 type bridge; ip link add port master br0 type veth peer name shaped
@@ -181,9 +173,8 @@ fn a_killed_daemon_falls_silent_and_its_leftovers_go() {
     if let Some(run_dir) = std::env::var_os(DAEMON_RUN_DIR) {
         return be_the_daemon(run_dir.as_ref());
     }
-    let Some(network) = Network::new() else {
-        return;
-    };
+    needs::programs(&["unshare"]);
+    let network = Network::new();
     let server = &network.servers[0];
     let before = snapshot(server);
     let mut command = Command::new("unshare");
@@ -222,9 +213,7 @@ fn a_killed_daemon_falls_silent_and_its_leftovers_go() {
 
 #[test]
 fn the_route_of_a_netmask_comes_back_and_goes_with_the_farm() {
-    let Some(network) = Network::new() else {
-        return;
-    };
+    let network = Network::new();
     let server = &network.servers[0];
     let mut filter = serve(&network, 100);
     let has_route = || server.sh("ip route").contains("198.51.100.0/24 dev lan");

@@ -8,12 +8,12 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use etherparse::{EtherType, PacketBuilder};
+use host_net::{Netlink, PacketSocket, frames};
 use rustix::thread::{UnshareFlags, move_into_link_name_space, unshare_unsafe};
 use tempfile::TempDir;
 
 use super::corpus::question;
-use crate::host::{links::find_link, netlink::Netlink};
-use crate::lan::{frames, packet_socket::PacketSocket};
+use crate::host::links::find_link;
 use crate::{
     Delivery, GroupTable, Mac, Protocol, Rule, Rules, Settings, Slot, Spread, Table, deal,
 };
@@ -95,24 +95,21 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new() -> Option<Machine> {
+    pub(super) fn new() -> Machine {
+        needs::programs(&["ip", "tc", "bridge"]);
         let made = std::thread::spawn(|| {
             // SAFETY: a new network namespace leaves the table of file descriptors alone.
             unsafe { unshare_unsafe(UnshareFlags::NEWNET) }?;
             File::open("/proc/thread-self/ns/net")
         });
-        let namespace = made
-            .join()
-            .unwrap()
-            .inspect_err(|error| println!("skipped: no network namespace: {error}"))
-            .ok()?;
+        let namespace = needs::made(made.join().unwrap(), "network namespaces");
         let machine = Machine {
             namespace,
             run_dir: TempDir::new().unwrap(),
         };
         machine.sh("ip link set lo up; cd /proc/sys/net; echo 0 >ipv6/conf/default/accept_dad
             for file in ipv4/conf/*/arp_ignore ipv4/conf/*/arp_announce bridge/*-call-*; do [ ! -e $file ] || echo 0 >$file; done");
-        Some(machine)
+        machine
     }
 
     pub(super) fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
@@ -134,8 +131,8 @@ impl Machine {
     /// Receives every frame of the interface, before any tc filter.
     pub(super) fn tap(&self) -> PacketSocket {
         self.within(|| {
-            let link = find_link(&Netlink::open(libc::NETLINK_ROUTE).unwrap(), "lan").unwrap();
-            PacketSocket::open(link.index, libc::ETH_P_ALL as u16).unwrap()
+            let link = find_link(&Netlink::open().unwrap(), "lan").unwrap();
+            PacketSocket::open(link.index, Some(EtherType(libc::ETH_P_ALL as u16))).unwrap()
         })
     }
 }
@@ -205,11 +202,11 @@ impl Answers {
 }
 
 impl Network {
-    pub(super) fn new() -> Option<Network> {
-        let switch = Machine::new()?;
+    pub(super) fn new() -> Network {
+        let switch = Machine::new();
         switch.sh("ip link add br0 up type bridge forward_delay 0 mcast_snooping 0");
         let [client, servers @ ..] = [CLIENT, 1, 2, 3].map(|host| {
-            let machine = Machine::new().unwrap();
+            let machine = Machine::new();
             let namespace = format!("/proc/{}/fd/{}", std::process::id(), machine.namespace.as_raw_fd());
             let ([v4, v6], mac) = (addresses(host), mac(host));
             switch.sh(&format!("ip link add port{host} up master br0 type veth peer name lan address {mac} netns {namespace}"));
@@ -224,11 +221,11 @@ impl Network {
             });
         }
         until(|| switch.sh("bridge link").matches("forwarding").count() == 4);
-        Some(Network {
+        Network {
             switch,
             client,
             servers,
-        })
+        }
     }
 
     pub(super) fn settings(&self, farm: u8, slot: Slot, delivery: Delivery) -> Settings {

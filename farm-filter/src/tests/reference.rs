@@ -9,9 +9,10 @@ use etherparse::{
     Ipv4HeaderSlice, Ipv6FragmentHeaderSlice, Ipv6HeaderSlice, Ipv6RawExtHeaderSlice,
     SingleVlanHeader, UdpHeaderSlice,
 };
+use host_net::frames;
 
 use crate::counters::Verdict;
-use crate::lan::frames::{self, Step};
+use crate::lan::{SELF_TEST, Step};
 use crate::{Delivery, Mac, Protocol, Settings, Slot, Table};
 
 pub(super) struct Reference {
@@ -160,7 +161,7 @@ impl Reference {
         let frame = Frame::read(bytes)?;
         match frame.ether_type {
             EtherType::ARP => self.on_arp(&frame),
-            frames::SELF_TEST => self.on_self_test(&frame),
+            SELF_TEST => self.on_self_test(&frame),
             EtherType::IPV4 => self.on_ip(&frame, at::<4>(frame.payload, 16)?.into()),
             EtherType::IPV6 => self
                 .on_solicitation(&frame)
@@ -250,10 +251,8 @@ impl Reference {
         [(Step::AskReal, frame.from), (Step::AskVirtual, farm)]
             .into_iter()
             .find_map(|(step, to)| {
-                let padding = frame
-                    .payload
-                    .strip_prefix(&frames::self_test(farm, step)[..])?;
-                let reply = [&frames::self_test(farm, Step::Answer), padding].concat();
+                let padding = frame.payload.strip_prefix(&step.payload(farm)[..])?;
+                let reply = [&Step::Answer.payload(farm), padding].concat();
                 Some(self.send(Verdict::Answered, frame, to, &reply))
             })
     }

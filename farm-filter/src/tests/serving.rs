@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use etherparse::{ArpOperation, EtherType};
+use host_net::frames;
 
 use super::network::{
     Answers, CLIENT, DEADLINE, FARM, Network, addresses, await_route, heard, mac, table, until,
@@ -12,7 +13,6 @@ use super::network::{
 };
 use crate::counters::Verdict;
 use crate::kernel::boot_ns;
-use crate::lan::frames;
 use crate::{
     BUCKETS, Delivery, Filter, Hook, HookChoice, Mac, Protocol, Rules, SelfTest, Slot, Table,
 };
@@ -51,9 +51,7 @@ impl Connection {
 fn in_every_way(test: impl Fn(&mut Farm)) {
     for (delivery, choice) in WAYS {
         println!("{delivery:?}, {choice:?}");
-        let Some(mut farm) = Farm::new(delivery, choice) else {
-            return;
-        };
+        let mut farm = Farm::new(delivery, choice);
         test(&mut farm);
         let learned = farm.network.switch.sh("bridge fdb");
         assert!(
@@ -64,8 +62,8 @@ fn in_every_way(test: impl Fn(&mut Farm)) {
 }
 
 impl Farm {
-    fn new(delivery: Delivery, choice: HookChoice) -> Option<Farm> {
-        let network = Network::new()?;
+    fn new(delivery: Delivery, choice: HookChoice) -> Farm {
+        let network = Network::new();
         let filters = [0, 1, 2].map(|slot| {
             let server = &network.servers[usize::from(slot)];
             let filter = server.within(|| {
@@ -93,7 +91,7 @@ impl Farm {
             table: Table::default(),
         };
         farm.set(table(&[&[0, 1, 2], &[1, 2]]));
-        Some(farm)
+        farm
     }
 
     fn set(&mut self, table: Table) {
@@ -258,9 +256,7 @@ fn fragments_reach_the_server_of_their_flow() {
 
 #[test]
 fn xdp_drops_before_a_capture_sees_the_packet() {
-    let Some(mut farm) = Farm::new(Delivery::Flooded, HookChoice::Xdp) else {
-        return;
-    };
+    let mut farm = Farm::new(Delivery::Flooded, HookChoice::Xdp);
     farm.set(table(&[&[0]]));
     let taps = farm.network.servers.each_ref().map(|server| server.tap());
     let _open = farm.connect(2);
@@ -274,9 +270,7 @@ fn xdp_drops_before_a_capture_sees_the_packet() {
 
 #[test]
 fn the_guard_keeps_back_what_would_end_the_flooding() {
-    let Some(farm) = Farm::new(Delivery::Flooded, HookChoice::Automatic) else {
-        return;
-    };
+    let farm = Farm::new(Delivery::Flooded, HookChoice::Automatic);
     let (server, client) = (farm.network.servers[0].tap(), farm.network.client.tap());
     let frames = [
         frames::ethernet(

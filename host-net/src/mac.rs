@@ -8,9 +8,10 @@ use std::net::IpAddr;
 pub struct Mac(pub [u8; 6]);
 
 impl Mac {
-    pub(crate) const BROADCAST: Mac = Mac([0xff; 6]);
+    /// All machines of a LAN.
+    pub const BROADCAST: Mac = Mac([0xff; 6]);
 
-    /// `5a:fe` and the IPv4 address. The four words of an IPv6 address are folded into one.
+    /// The default of a farm: `5a:fe` and the IPv4 address. The four words of an IPv6 address are folded into one.
     pub fn virtual_for(address: IpAddr) -> Mac {
         let word = match address {
             IpAddr::V4(v4) => v4.to_bits(),
@@ -20,12 +21,13 @@ impl Mac {
         Mac([0x5a, 0xfe, a, b, c, d])
     }
 
-    pub(crate) fn is_unicast(self) -> bool {
+    /// True when one machine can have it.
+    pub fn is_unicast(self) -> bool {
         self.0[0] & 1 == 0 && self.0 != [0; 6]
     }
 
-    /// The `mac_t` of the kernel programs.
-    pub(crate) fn to_word(self) -> u64 {
+    /// The six bytes in a little-endian word: the `mac_t` of the farm's kernel programs.
+    pub fn to_word(self) -> u64 {
         let [a, b, c, d, e, f] = self.0;
         u64::from_le_bytes([a, b, c, d, e, f, 0, 0])
     }

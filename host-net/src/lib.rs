@@ -1,0 +1,15 @@
+//! The network of this machine: netlink, packet sockets, and the frames of ARP and neighbour discovery. It decides nothing.
+//!
+//! All calls are synchronous, because the thread that renews an address must not depend on a runtime that may be busy. A socket stays
+//! in the network namespace where it was opened, whichever thread uses it.
+
+pub mod frames;
+mod mac;
+mod netlink;
+mod packet_socket;
+
+pub use mac::Mac;
+pub use netlink::route::{LocalAddress, Netlink, address_message};
+pub use netlink::socket_table::{SocketTable, TcpSocket};
+pub use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
+pub use packet_socket::PacketSocket;

@@ -1,0 +1,81 @@
+//! Requests to the kernel and their answers, for any protocol of netlink. A change takes one system call out and one in (0.2 ms).
+
+pub(crate) mod route;
+pub(crate) mod socket_table;
+
+use std::io::{self, Read};
+
+use netlink_packet_core::{NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NetlinkBuffer};
+use parking_lot::{Mutex, MutexGuard};
+use socket2::{Domain, Socket, Type};
+
+const HEADER_BYTES: usize = 16;
+/// The kernel fills at most 32 KiB at a time.
+const DATAGRAM_BYTES_MAX: usize = 64 * 1024;
+
+struct Client {
+    socket: Socket,
+    /// The number of the last request. The lock is held until its answer is read.
+    sequence: Mutex<u32>,
+}
+
+impl Client {
+    fn open(protocol: i32) -> io::Result<Client> {
+        let domain = Domain::from(libc::AF_NETLINK);
+        Ok(Client {
+            socket: Socket::new(domain, Type::RAW, Some(protocol.into()))?,
+            sequence: Mutex::new(0),
+        })
+    }
+
+    /// Returns the number of the request.
+    fn send(&self, kind: u16, flags: u16, body: &[u8]) -> io::Result<MutexGuard<'_, u32>> {
+        let mut sequence = self.sequence.lock();
+        *sequence = sequence.wrapping_add(1);
+        let mut request = NetlinkBuffer::new([&[0; HEADER_BYTES][..], body].concat());
+        request.set_length((HEADER_BYTES + body.len()) as u32);
+        request.set_message_type(kind);
+        request.set_flags(NLM_F_REQUEST | flags);
+        request.set_sequence_number(*sequence);
+        self.socket.send(&request.into_inner())?;
+        Ok(sequence)
+    }
+
+    /// Hands the type and the body of every answer to `each`, until the end of a dump or an acknowledgement. Passes over the answers
+    /// to earlier requests.
+    fn ask(
+        &self,
+        kind: u16,
+        flags: u16,
+        body: &[u8],
+        mut each: impl FnMut(u16, &[u8]),
+    ) -> io::Result<()> {
+        let sequence = self.send(kind, flags, body)?;
+        let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
+        loop {
+            let size = (&self.socket).read(&mut buffer)?;
+            let mut rest = &buffer[..size];
+            while !rest.is_empty() {
+                let answer = NetlinkBuffer::new_checked(rest).map_err(io::Error::other)?;
+                match answer.message_type() {
+                    _ if answer.sequence_number() != *sequence => {}
+                    NLMSG_ERROR | NLMSG_DONE => return status(answer.payload()),
+                    other => each(other, answer.payload()),
+                }
+                let next = (answer.length() as usize).next_multiple_of(4);
+                rest = rest.get(next..).unwrap_or_default();
+            }
+        }
+    }
+}
+
+fn status(body: &[u8]) -> io::Result<()> {
+    match bytes_at(body, 0).map_or(0, i32::from_ne_bytes) {
+        0.. => Ok(()),
+        negated => Err(io::Error::from_raw_os_error(-negated)),
+    }
+}
+
+fn bytes_at<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
+    bytes.get(offset..)?.first_chunk().copied()
+}

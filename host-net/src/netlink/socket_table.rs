@@ -1,0 +1,82 @@
+//! The kernel's table of TCP sockets (`linux/inet_diag.h`).
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+
+use netlink_packet_core::NLM_F_DUMP;
+
+use super::{Client, bytes_at};
+
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
+const SOCK_DESTROY: u16 = 21;
+
+/// Ports, addresses, interface and cookie: `struct inet_diag_sockid`.
+type SocketId = [u8; 48];
+
+/// A connection to the table. Every error is the kernel's.
+pub struct SocketTable(Client);
+
+/// A socket of this machine. One of IPv6 also holds IPv4 connections, with the addresses in their IPv6 form.
+pub struct TcpSocket {
+    /// This end.
+    pub local: SocketAddr,
+    /// The other end.
+    pub remote: SocketAddr,
+    /// The timer that runs for it: `idiag_timer`.
+    pub timer: u8,
+    family: u8,
+    id: SocketId,
+}
+
+impl SocketTable {
+    /// Connects in the network namespace of the calling thread.
+    pub fn open() -> io::Result<SocketTable> {
+        Client::open(libc::NETLINK_SOCK_DIAG).map(SocketTable)
+    }
+
+    /// Hands the sockets of `AF_INET` or `AF_INET6` to `each`, which must not use this table. `states` has one bit for each wanted state.
+    pub fn list(
+        &self,
+        family: i32,
+        states: u32,
+        mut each: impl FnMut(TcpSocket),
+    ) -> io::Result<()> {
+        let body = request(family as u8, states, &[0; 48]);
+        let found = |_: u16, answer: &[u8]| read_socket(answer).into_iter().for_each(&mut each);
+        self.0.ask(SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &body, found)
+    }
+
+    /// Ends a connection with a reset. The kernel has done it when the call returns. It answers only when it could not, as for a
+    /// connection that has ended by itself, and that answer is passed over.
+    pub fn destroy(&self, socket: &TcpSocket) -> io::Result<()> {
+        let body = request(socket.family, u32::MAX, &socket.id);
+        self.0.send(SOCK_DESTROY, 0, &body).map(drop)
+    }
+}
+
+/// `struct inet_diag_req_v2`.
+fn request(family: u8, states: u32, id: &SocketId) -> Vec<u8> {
+    let header = [family, libc::IPPROTO_TCP as u8, 0, 0];
+    [&header[..], &states.to_ne_bytes(), id].concat()
+}
+
+/// `struct inet_diag_msg`.
+fn read_socket(body: &[u8]) -> Option<TcpSocket> {
+    let [family, _state, timer] = bytes_at(body, 0)?;
+    let end = |port_at: usize, address_at: usize| {
+        let ip = match i32::from(family) {
+            libc::AF_INET => IpAddr::from(bytes_at::<4>(body, address_at)?),
+            libc::AF_INET6 => IpAddr::from(bytes_at::<16>(body, address_at)?),
+            _other => return None,
+        };
+        let port = u16::from_be_bytes(bytes_at(body, port_at)?);
+        Some(SocketAddr::new(ip, port))
+    };
+    Some(TcpSocket {
+        local: end(4, 8)?,
+        remote: end(6, 24)?,
+        timer,
+        family,
+        id: bytes_at(body, 4)?,
+    })
+}
