@@ -2,6 +2,7 @@
 
 pub(crate) mod clones;
 mod leftovers;
+pub mod log_buffer;
 mod own_record;
 mod participation;
 pub(crate) mod renumbering;
@@ -29,15 +30,15 @@ use tonic::service::Routes;
 
 use self::leftovers::{end_processes, remove_filters, take_lock};
 use self::participation::{Arrival, check_run};
-use crate::agent::open_addition::replace_durably;
+use crate::agent::mirror::primary::pending_add::replace_durably;
 use crate::agent::{self, AgentHandle, AskServer, Request};
-use crate::arbitration::Arbitration;
-use crate::leaving;
 use crate::listener::{ControlSocket, Listener, ListenerError, MemberDialer, MirrorConnection};
 use crate::member::Member;
+use crate::membership::arbitration::Arbitration;
+use crate::membership::cert_renewal::{keep_renewed, renew_alone};
+use crate::membership::leave;
+use crate::membership::rejoin_check::recall;
 use crate::paths::{self, Paths};
-use crate::recall::recall;
-use crate::renewal::{keep_renewed, renew_alone};
 use crate::security::{Identity, Security};
 use crate::shell::addresses::{pin_neighbours, remove_leftovers};
 use crate::shell::cgroup::Cgroup;
@@ -210,7 +211,7 @@ impl Daemon {
             let author = format!("{} {}", identity.kind, identity.server);
             self.become_member_again(identity, &author).await?;
         } else {
-            leaving::finish(&self.paths)?;
+            leave::finish(&self.paths)?;
             make_state_dirs(&self.paths)?;
             tracing::info!("in no cluster yet: skcli cluster init, or skcli cluster join");
         }
@@ -289,7 +290,7 @@ impl Daemon {
             Some(identity) => format!("{}-{}", identity.cluster, identity.server_id),
             None => "unknown".to_owned(),
         };
-        let aside = leaving::set_aside(&self.paths, &label)?;
+        let aside = leave::set_aside(&self.paths, &label)?;
         tracing::info!(
             "left the cluster; its former state on this server is in {}",
             aside.display()

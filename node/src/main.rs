@@ -9,9 +9,9 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::{Parser, ValueEnum};
 use node::daemon::{Daemon, End};
+use node::membership::witness::has_joined_as_witness;
 use node::paths::Paths;
 use node::services;
-use node::witness::has_joined_as_witness;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tracing_subscriber::filter::Targets;
@@ -145,7 +145,8 @@ fn start_anew() -> anyhow::Result<()> {
 }
 
 fn start_log(format: LogFormat) {
-    let lines = tracing_subscriber::fmt::layer().with_writer(|| node::daemon_log::LogWriter);
+    let lines =
+        tracing_subscriber::fmt::layer().with_writer(|| node::daemon::log_buffer::LogWriter);
     let log = tracing_subscriber::registry().with(log_filter(std::env::var("SIDEKICK_LOG").ok()));
     match format {
         LogFormat::Text => log.with(lines.with_ansi(false)).init(),

@@ -16,14 +16,14 @@ use fs_mirror::stream::link::LinkError;
 use tokio::sync::watch;
 
 use crate::core::troubles::Reported;
-use crate::lease_watch::LeaseWatch;
 use crate::listener::MemberDialer;
+use crate::membership::lease_watch::LeaseWatch;
+use crate::modules::exclusive_locks::Seats;
+use crate::modules::start_times::Starts;
 use crate::on_demand::OnDemand;
 use crate::paths::Paths;
-use crate::seats::Seats;
 use crate::security::{Identity, Security};
 use crate::shell::watchdog::Watchdog;
-use crate::starts::Starts;
 
 /// How long one attempt to commit this daemon's start looks for a leader.
 const START_PROPOSAL_DEADLINE: Duration = Duration::from_secs(5);

@@ -4,60 +4,21 @@
 //! its commands in `change.rs`, which also does the dry run. A verb that another server must run gets there through `reach.rs`.
 
 mod access;
-mod agents;
-mod arguments;
-mod asking;
-mod caller;
-mod change;
 mod cluster;
-mod configuring;
-mod control;
-mod difference;
-mod discarding;
-mod disk_threads;
-mod diverged;
-mod errd;
-mod expecting;
-mod explain;
-mod facts;
 mod farm;
-mod farm_commands;
-mod farm_risks;
-mod force;
-mod former_copies;
 mod health;
-mod installing;
-mod joining;
-mod log;
-mod lookup;
-mod members;
 mod module;
-mod module_leases;
 mod observer;
-mod once_only;
 mod peer;
-mod placing;
-mod planning;
-mod preflight;
-mod progress;
-mod reach;
-mod refusal;
-mod renumbering;
-mod state;
-mod stopping;
+mod rpc;
 #[cfg(test)]
 pub(crate) mod story;
-mod switching;
-mod tiebreaker;
-mod verifying;
-mod waiting;
-mod watched;
 
 pub use self::cluster::ClusterService;
 pub use self::module::ModuleService;
 pub use self::peer::PeerService;
 pub use health::serve_health;
-pub use refusal::Refusal;
+pub use rpc::refusal::Refusal;
 
 use std::sync::Arc;
 
@@ -82,6 +43,6 @@ pub const ALL: Services = Services {
             .add_service(ReporterServer::new(peer.clone()))
             .add_service(peer.server())
     },
-    ask_server: state::ask_server,
+    ask_server: module::status::state::ask_server,
     with_console: access::with_console,
 };

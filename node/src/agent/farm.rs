@@ -1,6 +1,6 @@
 //! The agent of a farm or light module. It shares scripts, checkers, rules and the count of failures with the agent of a mirror.
 //!
-//! `core/farm_plan.rs` decides the steps. `farm/traffic.rs` keeps the filter in step with the record, whatever this task waits for.
+//! `core/farm/plan.rs` decides the steps. `farm/traffic.rs` keeps the filter in step with the record, whatever this task waits for.
 
 mod attached;
 mod probing;
@@ -20,22 +20,22 @@ use module::{Configuration, Package};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::preparing::until_ready;
-use super::reconfiguring::{Reconfiguring, unpack};
+use super::app::scripts::Application;
+use super::app::supervisor::Supervisor;
+use super::checks::runner::Watching;
+use super::reconfigure::{Reconfiguring, unpack};
 use super::requests::answer;
-use super::scripts::Application;
-use super::supervisor::Supervisor;
-use super::watching::Watching;
+use super::retry::until_ready;
 use super::{
-    AskServer, CheckerSwitch, Report, Request, RestartRefused, SCRIPTS_LOOK, at_boot, removal,
+    AskServer, CheckerSwitch, Report, Request, RestartRefused, SCRIPTS_LOOK, boot_policy, uninstall,
 };
-use crate::core::farm_plan::{FarmGoal, FarmPlan, FarmStep, FarmView, Liveliness};
-use crate::core::farm_reach::ports_of;
-use crate::core::script_order::{ScriptState, StopAction};
-use crate::core::wait_rules::WaitRules;
+use crate::core::app::script_order::{ScriptState, StopAction};
+use crate::core::farm::plan::{FarmGoal, FarmPlan, FarmStep, FarmView, Liveliness};
+use crate::core::farm::reachability::ports_of;
+use crate::core::mirror::wait_rules::WaitRules;
 use crate::member::Member;
+use crate::modules::versions::Version;
 use crate::shell::blocking::blocking;
-use crate::versions::Version;
 use probing::{Prober, Probing};
 use traffic::Traffic;
 
@@ -132,7 +132,7 @@ impl FarmAgent {
         let configuration = package.configuration().clone();
         let application = Application::new(member, module, &configuration, &unpacked)?;
         application.end_leftovers().await?;
-        at_boot::follow(member, module, record.package, &configuration.service, ask).await?;
+        boot_policy::follow(member, module, record.package, &configuration.service, ask).await?;
         let mut watching = Watching::new(member, module, &package, &unpacked)?;
         watching.switch(CheckerSwitch::of(&module_dir).is_off(), Duration::ZERO);
         watching.ask_with(Arc::clone(ask));
@@ -353,7 +353,7 @@ impl FarmAgent {
                 self.traffic.say_goodbye().await;
                 answer(done, ());
             }
-            None => removal::remove(&self.member, &self.module, &self.application).await,
+            None => uninstall::remove(&self.member, &self.module, &self.application).await,
         }
     }
 

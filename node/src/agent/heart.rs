@@ -18,7 +18,7 @@ use crate::shell::addresses::pin_neighbours;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Keeps the words in force until it is dropped.
-pub(super) struct HeartWords {
+pub(crate) struct HeartWords {
     _pulse: Option<Pulse>,
     _pinning: Sender<Infallible>,
 }

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use api::v1::{ModuleState, Quality};
 
 use super::{FarmReport, RuleReport, Upkeep};
-use crate::core::failed_copy::Failures;
-use crate::core::plan::{Running, Stage};
-use crate::core::reintegration::ShownProgress;
+use crate::core::mirror::failed_copy::Failures;
+use crate::core::mirror::plan::{Running, Stage};
+use crate::core::replication::resync_progress::ShownProgress;
 use crate::shell::addresses::{AddressTrouble, Urgency};
 
 /// The directory of this server's copy.
@@ -175,7 +175,7 @@ impl Report {
     /// True when this server has stopped the module, because the application failed too often.
     pub fn is_given_up(&self) -> bool {
         let said = self.application_trouble.as_ref();
-        said.is_some_and(|said| said.starts_with(super::supervisor::GIVEN_UP))
+        said.is_some_and(|said| said.starts_with(super::app::supervisor::GIVEN_UP))
     }
 
     /// Notes what runs here and what operators want. A failure to start is cleared where the application is not to run, and when an
@@ -465,7 +465,7 @@ fn waits_for(holders: &[ServerId], name: impl Fn(ServerId) -> String) -> String 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::goal::tests::record;
+    use crate::core::mirror::goal::tests::record;
 
     const ME: ServerId = ServerId(1);
     const PEER: ServerId = ServerId(2);

@@ -8,9 +8,10 @@ use fs_mirror::{Hello, Link, RefusalReason, Start, StreamName};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{Agent, Asker, Local};
-use crate::core::default_primary::MOVED_BY_FAILURE;
-use crate::core::plan::Stage;
+use super::Asker;
+use super::mirror::{Agent, Local};
+use crate::core::mirror::failback::MOVED_BY_FAILURE;
+use crate::core::mirror::plan::Stage;
 
 /// How long a stream may wait until this server has applied the record that its primary has.
 const RECORD_PATIENCE: Duration = Duration::from_millis(700);
@@ -314,7 +315,7 @@ impl Agent {
 }
 
 /// A stream from a primary that has applied a newer record than this server.
-pub(super) struct EarlySession {
+pub(crate) struct EarlySession {
     link: Link,
     hello: Hello,
     pub(super) until: Instant,

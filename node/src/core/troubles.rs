@@ -3,11 +3,12 @@
 //! `modules`, `members`, `tiebreaker` and `readiness` find what is wrong at this moment. [`Troubles`] adds for how long it has been so.
 
 mod headline;
+mod input;
 mod members;
 mod modules;
+pub mod past;
 mod readiness;
 mod sentences;
-mod sight;
 #[cfg(test)]
 mod tests;
 mod tiebreaker;
@@ -17,13 +18,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::console::v1::{Headline, Sentence, Trouble};
 use consensus::state::ModuleName;
 
+pub use input::{Reported, Sight};
 pub use members::sign_of_member;
 pub use modules::sign_of_server;
 pub use readiness::{
     ACCEPTANCES, Surveyed, acceptance_of, acceptances, foreseen, stopped_by_voter,
 };
 pub use sentences::sentence;
-pub use sight::{Reported, Sight};
 
 /// A trouble that was not there at the last look counts as this old at most, whatever the clock of another server says.
 const HEAD_START_MS_MAX: u64 = 3_000;

@@ -10,8 +10,8 @@ use consensus::state::Incarnation;
 
 use crate::listener::is_here;
 use crate::member::Member;
+use crate::membership::rejoin_check::Recalled;
 use crate::paths::Paths;
-use crate::recall::Recalled;
 
 /// The file in the state directory that says where the last run took part.
 const LAST_RUN: &str = "last-run";

@@ -9,7 +9,7 @@ use super::Daemon;
 use super::participation::{others_known, others_of};
 use crate::listener::{MemberDialer, is_here};
 use crate::member::Member;
-use crate::recall::recall;
+use crate::membership::rejoin_check::recall;
 use crate::security::Security;
 
 /// Pause between two attempts to listen on a missing address.

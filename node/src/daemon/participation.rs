@@ -13,9 +13,9 @@ use consensus::state::{ClusterState, Incarnation, MemberKind, ServerId, THIRD_VO
 
 use super::clones::{CloneGuard, note_run, superseded, way_out_of_clone};
 use super::{Daemon, StartError};
-use crate::agent::open_addition::replace_durably;
+use crate::agent::mirror::primary::pending_add::replace_durably;
 use crate::member::Member;
-use crate::recall::{Memories, Recalled, is_enough, recall};
+use crate::membership::rejoin_check::{Memories, Recalled, is_enough, recall};
 use crate::security::{Identity, Known};
 
 /// Pause before this member asks the others again what they remember of it.

@@ -16,7 +16,7 @@ use super::Daemon;
 use super::participation::others_known;
 use crate::listener::{MemberDialer, is_here};
 use crate::member::Member;
-use crate::recall::recall_moved;
+use crate::membership::rejoin_check::recall_moved;
 use crate::security::Known;
 
 /// Pause between two attempts to reach the others and to record the addresses.

@@ -24,7 +24,7 @@ use tonic::{Request, Response, Status};
 
 use self::documents::Writing;
 pub(super) use self::documents::{console_certificate_until, note_on_module};
-use super::refusal::Refusal;
+use super::rpc::refusal::Refusal;
 use crate::core::access::links::Links;
 use crate::core::access::{notifications, people};
 use crate::daemon::{Daemon, LocalRoutes};

@@ -1,5 +1,11 @@
 //! The `Cluster` service: the verbs of `skcli cluster`.
 
+pub(super) mod join;
+pub(super) mod members;
+pub(super) mod plan;
+mod renumbering;
+pub(super) mod tiebreaker;
+
 use consensus::state::command::CreateToken;
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -23,18 +29,17 @@ use futures_util::Stream;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use super::arguments::{millis, parse};
-use super::change::VerbChange;
-use super::lookup::require_member;
-use super::refusal::{Refusal, chain};
-use super::tiebreaker::{self, seizing, setting};
-use super::{joining, members, planning};
+use super::rpc::arguments::{millis, parse};
+use super::rpc::change::VerbChange;
+use super::rpc::lookup::require_member;
+use super::rpc::refusal::{Refusal, chain};
 use crate::core::tiebreaker::{TAKE_OVER, on_record, partner};
 use crate::core::voter_change::{OpenChange, advice, not_voting_yet};
 use crate::daemon::Daemon;
 use crate::daemon::renumbering::lost_addresses;
 use crate::member::{Member, unix_ms};
 use crate::security::JoinToken;
+use tiebreaker::{set, takeover};
 
 /// How long a token is valid when the caller does not say.
 const TOKEN_VALID_FOR: Duration = Duration::from_secs(15 * 60);
@@ -65,7 +70,7 @@ impl ClusterService {
 impl Cluster for ClusterService {
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitReply>, Status> {
         Ok(Response::new(
-            joining::init(&self.daemon, request.into_inner()).await?,
+            join::init(&self.daemon, request.into_inner()).await?,
         ))
     }
 
@@ -108,7 +113,7 @@ impl Cluster for ClusterService {
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
-        Ok(Response::new(joining::join(&self.daemon, request).await?))
+        Ok(Response::new(join::join(&self.daemon, request).await?))
     }
 
     async fn leave(&self, request: Request<LeaveRequest>) -> Result<Response<ChangeReply>, Status> {
@@ -162,7 +167,7 @@ impl Cluster for ClusterService {
         let member = require_member(&self.daemon, "there is no plan to show")?;
         let members = cluster_state(&member).members;
         Ok(Response::new(
-            planning::plan(&self.daemon, &member, &members).await,
+            plan::plan(&self.daemon, &member, &members).await,
         ))
     }
 
@@ -171,7 +176,7 @@ impl Cluster for ClusterService {
         request: Request<SetTiebreakerRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
         Ok(Response::new(
-            setting::set(&self.daemon, request.into_inner()).await?,
+            set::set(&self.daemon, request.into_inner()).await?,
         ))
     }
 
@@ -180,7 +185,7 @@ impl Cluster for ClusterService {
         request: Request<UnsetTiebreakerRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
         Ok(Response::new(
-            setting::unset(&self.daemon, request.into_inner()).await?,
+            set::unset(&self.daemon, request.into_inner()).await?,
         ))
     }
 
@@ -203,7 +208,7 @@ impl Cluster for ClusterService {
 
     async fn seize(&self, request: Request<SeizeRequest>) -> Result<Response<ChangeReply>, Status> {
         Ok(Response::new(
-            seizing::seize(&self.daemon, request.into_inner()).await?,
+            takeover::seize(&self.daemon, request.into_inner()).await?,
         ))
     }
 
@@ -394,7 +399,7 @@ fn reply(event: &Event) -> EventReply {
             .map(ToString::to_string)
             .unwrap_or_default(),
         epoch: event.epoch.map_or(0, |epoch| epoch.0),
-        text: super::explain::headline(event),
+        text: super::module::status::explain::headline(event),
         author: event.author.clone(),
         evidence: event.evidence.clone(),
         cause: event.cause.map_or(0, |cause| cause.0),

@@ -1,6 +1,8 @@
 //! The `Farm` service: the verbs of `skcli farm`, and `skcli node drain`.
 
-mod draining;
+pub(super) mod commands;
+mod drain;
+pub(super) mod risks;
 mod shares;
 
 use std::sync::Arc;
@@ -15,18 +17,18 @@ use futures_util::future::{join, join_all};
 use module::Balancing;
 use tonic::{Request, Response, Status};
 
-use super::agents::ask_agent;
-use super::configuring::read_package;
-use super::lookup::{require_member, require_outline};
-use super::refusal::Refusal;
-use super::state;
+use super::module::setup::config::read_package;
+use super::module::status::state;
+use super::rpc::agents::ask_agent;
+use super::rpc::lookup::{require_member, require_outline};
+use super::rpc::refusal::Refusal;
 use crate::agent;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use shares::{FarmClient, Sharing};
 
 /// The `Farm` service of the administration API.
-pub(super) struct FarmService {
+pub(crate) struct FarmService {
     daemon: Arc<Daemon>,
 }
 
@@ -99,7 +101,7 @@ impl Farm for FarmService {
 
     async fn drain(&self, request: Request<DrainRequest>) -> Result<Response<ChangeReply>, Status> {
         Ok(Response::new(
-            draining::drain(&self.daemon, request.get_ref()).await?,
+            drain::drain(&self.daemon, request.get_ref()).await?,
         ))
     }
 

@@ -1,5 +1,11 @@
 //! The `Module` service: the verbs of `skcli module`.
 
+mod checks;
+pub(super) mod control;
+pub(super) mod copies;
+pub(super) mod setup;
+pub(super) mod status;
+
 use consensus::state::command::{ClaimFirst, SetWanted, UninstallModule};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,20 +23,21 @@ use futures_util::Stream;
 use tonic::{Request, Response, Status};
 
 use super::access::gate::may_read;
-use super::change::VerbChange;
-use super::disk_threads::STATE;
-use super::expecting::{check_epoch, check_newest};
-use super::lookup::{
+use super::rpc::change::VerbChange;
+use super::rpc::disk_threads::STATE;
+use super::rpc::lookup::{
     newest_mirror, require_member, require_module, require_outline, servers_named,
 };
-use super::refusal::Refusal;
-use super::waiting::{Until, WaitGoal, settled};
-use super::{
-    asking, configuring, control, discarding, diverged, explain, force, former_copies, installing,
-    log, state, stopping, switching, verifying, watched,
-};
+use super::rpc::preconditions::{check_epoch, check_newest};
+use super::rpc::refusal::Refusal;
 use crate::daemon::Daemon;
-use crate::packages;
+use crate::modules::packages;
+use checks::{checkers, resources};
+use control::wait::{Until, WaitGoal, settled};
+use control::{force, former_copies, stop};
+use copies::{discard, diverged, verify};
+use setup::{config, install};
+use status::{ask, explain, log, state};
 
 /// The `Module` service of the administration API.
 pub struct ModuleService {
@@ -63,35 +70,33 @@ impl ModuleService {
         let mut servers = servers_named(member.id(), &state, what, &record, &request.server)?;
         let mut change = VerbChange::new(&member, what, &request.author, request.dry_run).awaited();
         if request.from_script {
-            change = change.because(stopping::BY_SCRIPT);
+            change = change.because(stop::BY_SCRIPT);
         }
         let mut done = Vec::new();
         let mirror = state.modules.get(&record.name);
         if let Some(mirror) = mirror.filter(|_| wanted == Wanted::Started) {
-            configuring::refuse_unfinished(what, mirror)?;
+            config::refuse_unfinished(what, mirror)?;
         }
         let last = match wanted {
             Wanted::Started => None,
-            Wanted::Stopped => mirror.and_then(|mirror| stopping::stops_last(mirror, &servers)),
+            Wanted::Stopped => mirror.and_then(|mirror| stop::stops_last(mirror, &servers)),
         };
         let stops_last = match last.zip(mirror) {
             Some((secondary, mirror)) if !change.is_dry_run() => {
-                stopping::tell_to_stop_last(&self.daemon, &member, mirror, secondary, &request)
-                    .await
+                stop::tell_to_stop_last(&self.daemon, &member, mirror, secondary, &request).await
             }
             Some(_) | None => false,
         };
         if let Some(last) = last {
             // A dry run tells nobody, and supposes that the secondary can be told.
-            stopping::put_in_order(&mut servers, last, stops_last || change.is_dry_run());
+            stop::put_in_order(&mut servers, last, stops_last || change.is_dry_run());
         }
         for server in &servers {
             if wanted == Wanted::Started
                 && !change.is_dry_run()
                 && let Some(mirror) = mirror
             {
-                stopping::tell_to_stay_started(&self.daemon, &member, mirror, *server, &request)
-                    .await;
+                stop::tell_to_stay_started(&self.daemon, &member, mirror, *server, &request).await;
             }
             if stops_last && last == Some(*server) {
                 let name = state.name_of(*server);
@@ -128,7 +133,7 @@ impl ModuleService {
         let member = require_member(&self.daemon, what)?;
         let (state, record) = newest_mirror(&member, what, &request.module).await?;
         check_epoch(&state, what, &record.name, request.expected_epoch)?;
-        configuring::refuse_unfinished(what, &record)?;
+        config::refuse_unfinished(what, &record)?;
         let servers = servers_named(
             member.id(),
             &state,
@@ -176,7 +181,7 @@ impl ModuleService {
         change.count_losses(&self.daemon, &record.name).await;
         let mut lines = change.lines_or(vec![format!("module {}: {name} is primary", record.name)]);
         if let Some(former_copies::Objection::Unknown(why)) = objection {
-            lines.retain(|line| line != super::change::NO_RISK);
+            lines.retain(|line| line != super::rpc::change::NO_RISK);
             lines.push(format!("risk: {why}"));
         }
         let goal = WaitGoal {
@@ -203,7 +208,7 @@ impl Module for ModuleService {
         &self,
         request: Request<InstallRequest>,
     ) -> Result<Response<InstallReply>, Status> {
-        let reply = installing::install(&self.daemon, request.into_inner()).await?;
+        let reply = install::install(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 
@@ -211,7 +216,7 @@ impl Module for ModuleService {
         &self,
         request: Request<ModuleRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
-        let reply = installing::place(&self.daemon, request.into_inner()).await?;
+        let reply = install::place(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 
@@ -251,7 +256,7 @@ impl Module for ModuleService {
         &self,
         request: Request<ConfigurationRequest>,
     ) -> Result<Response<ConfigurationReply>, Status> {
-        let reply = configuring::show(&self.daemon, &request.into_inner()).await?;
+        let reply = config::show(&self.daemon, &request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 
@@ -259,7 +264,7 @@ impl Module for ModuleService {
         &self,
         request: Request<ConfigureRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
-        let reply = configuring::change(&self.daemon, request.into_inner()).await?;
+        let reply = config::change(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 
@@ -335,7 +340,7 @@ impl Module for ModuleService {
         &self,
         request: Request<api::v1::VerifyRequest>,
     ) -> Result<Response<api::v1::VerifyReply>, Status> {
-        let reply = verifying::verify(&self.daemon, request.into_inner()).await?;
+        let reply = verify::verify(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 
@@ -343,7 +348,7 @@ impl Module for ModuleService {
         &self,
         request: Request<ModuleRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
-        let (verb, what) = (api::peer::v1::Verb::Resync, verifying::NOT_RESYNCED);
+        let (verb, what) = (api::peer::v1::Verb::Resync, verify::NOT_RESYNCED);
         let reply = control::at_primary(&self.daemon, request.into_inner(), verb, what).await?;
         Ok(Response::new(reply))
     }
@@ -372,7 +377,7 @@ impl Module for ModuleService {
         &self,
         request: Request<DiscardDivergedRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
-        let reply = discarding::discard(&self.daemon, request.into_inner()).await?;
+        let reply = discard::discard(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 
@@ -420,7 +425,7 @@ impl Module for ModuleService {
         &self,
         request: Request<SetResourceRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
-        let reply = watched::set(&self.daemon, request.into_inner()).await?;
+        let reply = resources::set(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 
@@ -428,7 +433,7 @@ impl Module for ModuleService {
         &self,
         request: Request<SwitchCheckersRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
-        let reply = switching::everywhere(&self.daemon, request.into_inner()).await?;
+        let reply = checkers::everywhere(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 
@@ -436,7 +441,7 @@ impl Module for ModuleService {
         &self,
         request: Request<api::v1::SwitchClassRequest>,
     ) -> Result<Response<api::v1::ClassesReply>, Status> {
-        let reply = super::errd::switch_class(&self.daemon, request.into_inner()).await?;
+        let reply = checks::errd::switch_class(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 
@@ -444,17 +449,17 @@ impl Module for ModuleService {
         &self,
         request: Request<api::v1::CountFailuresRequest>,
     ) -> Result<Response<api::v1::FailuresReply>, Status> {
-        let reply = super::errd::count_failures(&self.daemon, request.into_inner()).await?;
+        let reply = checks::errd::count_failures(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 
     async fn ask(&self, request: Request<AskRequest>) -> Result<Response<AskReply>, Status> {
-        let reply = asking::ask(&self.daemon, request.into_inner()).await?;
+        let reply = ask::ask(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 
     async fn note(&self, request: Request<NoteRequest>) -> Result<Response<ChangeReply>, Status> {
-        let reply = watched::note(&self.daemon, request.into_inner()).await?;
+        let reply = resources::note(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 

@@ -7,8 +7,8 @@
 mod disks;
 mod figures;
 mod following;
+mod overview;
 mod own;
-mod picture;
 pub(super) mod readiness;
 mod recorder;
 pub(super) mod reporter;
@@ -29,19 +29,19 @@ use futures_util::stream::BoxStream;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use super::log;
-use super::lookup::{member_named, require_member};
-use super::refusal::{Refusal, chain};
-use super::tiebreaker::health;
+use super::cluster::tiebreaker::health;
+use super::module::status::log;
+use super::rpc::lookup::{member_named, require_member};
+use super::rpc::refusal::{Refusal, chain};
 use crate::daemon::Daemon;
-use crate::daemon_log;
+use crate::daemon::log_buffer;
 use crate::member::Member;
 use crate::on_demand::OnDemand;
-use picture::Picture;
-use readiness::accepting;
+use overview::Picture;
+use readiness::accept;
 use recorder::Recorder;
 
-pub(super) struct ObserverService {
+pub(crate) struct ObserverService {
     daemon: Arc<Daemon>,
     picture: OnDemand<Picture>,
     recorder: Arc<Recorder>,
@@ -104,13 +104,13 @@ impl Observer for ObserverService {
         let (daemon, recorder) = (Arc::clone(&self.daemon), Arc::clone(&self.recorder));
         let pictures = self
             .picture
-            .subscribe(|publisher| Box::pin(picture::keep_drawn(daemon, recorder, publisher)));
+            .subscribe(|publisher| Box::pin(overview::keep_drawn(daemon, recorder, publisher)));
         Ok(Response::new(updates::stream(pictures)))
     }
 
     async fn check(&self, _: Request<CheckRequest>) -> Result<Response<Overview>, Status> {
         let member = require_member(&self.daemon, "nothing was checked")?;
-        let checked = picture::checked(&self.daemon, member, &self.recorder);
+        let checked = overview::checked(&self.daemon, member, &self.recorder);
         Ok(Response::new(checked.await))
     }
 
@@ -118,9 +118,9 @@ impl Observer for ObserverService {
         &self,
         request: Request<AcceptRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
-        let member = require_member(&self.daemon, accepting::WHAT)?;
-        let checked = picture::checked(&self.daemon, Arc::clone(&member), &self.recorder).await;
-        let reply = accepting::accept(&member, request.get_ref(), &checked.troubles).await?;
+        let member = require_member(&self.daemon, accept::WHAT)?;
+        let checked = overview::checked(&self.daemon, Arc::clone(&member), &self.recorder).await;
+        let reply = accept::accept(&member, request.get_ref(), &checked.troubles).await?;
         Ok(Response::new(reply))
     }
 
@@ -172,7 +172,7 @@ impl Observer for ObserverService {
         let server = request.into_inner().server;
         let Some(mut other) = self.other(&server).await? else {
             return Ok(Response::new(DaemonLogReply {
-                lines: daemon_log::lines(),
+                lines: log_buffer::lines(),
             }));
         };
         let reply = other.daemon_log(DaemonLogRequest::default()).await;

@@ -20,20 +20,22 @@ use consensus::state::{
 };
 use tonic::{Request, Response, Status};
 
-use super::arguments::parse;
-use super::caller::{CallerStanding, PeerCaller};
-use super::change::VerbChange;
-use super::lookup::{
+use super::cluster::tiebreaker::{health, race};
+use super::module::control;
+use super::module::setup::{config, preflight};
+use super::rpc::arguments::parse;
+use super::rpc::caller::{CallerStanding, PeerCaller};
+use super::rpc::change::VerbChange;
+use super::rpc::forward;
+use super::rpc::lookup::{
     CATCH_UP_MAX, CHANGE_DEADLINE, member_named, newest_state, require_mirror_in_state,
     require_outline,
 };
-use super::refusal::{Refusal, chain, not_proposed};
-use super::tiebreaker::{health, race};
-use super::{configuring, control, preflight, reach};
+use super::rpc::refusal::{Refusal, chain, not_proposed};
 use crate::core::tiebreaker::partner;
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::packages;
+use crate::modules::packages;
 use crate::security::{JoinToken, Security};
 
 /// Characters that the author of a join may have.
@@ -375,7 +377,7 @@ impl Peer for PeerService {
             .try_into()
             .map_err(|_| Refusal::invalid(WHAT, "the hash of a package has 32 bytes"))?;
         let path = self.member.paths.package(&PackageHash(hash));
-        let package = super::disk_threads::PEERS
+        let package = super::rpc::disk_threads::PEERS
             .run(WHAT, move || Ok(std::fs::read(path)))
             .await?
             .map_err(|error| Refusal::unknown(WHAT, error.to_string()))?;
@@ -396,9 +398,10 @@ impl Peer for PeerService {
         } = request.into_inner();
         let (daemon, member) = (&self.daemon, &self.member);
         let (state, record) = require_outline(member, WHAT, &module).await?;
-        let mut reply = super::state::own(daemon, member, &state, &record);
+        let mut reply = super::module::status::state::own(daemon, member, &state, &record);
         if with_filter {
-            reply.filter = super::state::filter_of(daemon, member, &record, member.id()).await;
+            reply.filter =
+                super::module::status::state::filter_of(daemon, member, &record, member.id()).await;
         }
         Ok(Response::new(reply))
     }
@@ -412,9 +415,11 @@ impl Peer for PeerService {
         let request = request.into_inner();
         let (state, record) = require_mirror_in_state(&self.member, WHAT, &request.module).await?;
         let me = self.member.id();
-        let mut reply = super::diverged::here(&self.daemon, me, &state, &record).await?;
+        let mut reply =
+            super::module::copies::diverged::here(&self.daemon, me, &state, &record).await?;
         if request.counts_foreign {
-            let foreign = super::diverged::foreign_here(&self.daemon, &record).await?;
+            let foreign =
+                super::module::copies::diverged::foreign_here(&self.daemon, &record).await?;
             reply.foreign_files = Some(foreign.files);
             reply.foreign_bytes = Some(foreign.bytes);
         }
@@ -431,7 +436,8 @@ impl Peer for PeerService {
         let (state, record) = require_mirror_in_state(&self.member, WHAT, &request.module).await?;
         let name = state.name_of(self.member.id());
         let reply =
-            super::discarding::discard_here(&self.daemon, &name, &record, request.id).await?;
+            super::module::copies::discard::discard_here(&self.daemon, &name, &record, request.id)
+                .await?;
         Ok(Response::new(reply))
     }
 
@@ -440,13 +446,13 @@ impl Peer for PeerService {
         request: Request<api::v1::VerifyRequest>,
     ) -> Result<Response<api::v1::VerifyReply>, Status> {
         self.require_peer(PeerCaller::of(&request)).await?;
-        let reply = super::verifying::here(&self.daemon, request.get_ref()).await?;
+        let reply = super::module::copies::verify::here(&self.daemon, request.get_ref()).await?;
         Ok(Response::new(reply))
     }
 
     async fn usage(&self, request: Request<UsageRequest>) -> Result<Response<UsageReply>, Status> {
         self.require_peer(PeerCaller::of(&request)).await?;
-        let usage = super::planning::here(&self.daemon, &self.member).await;
+        let usage = super::cluster::plan::here(&self.daemon, &self.member).await;
         let unread = || {
             Refusal::failed(
                 "there are no figures",
@@ -473,7 +479,7 @@ impl Peer for PeerService {
         const WHAT: &str = "the module was not installed";
         self.require_peer(PeerCaller::of(&request)).await?;
         let request = request.into_inner();
-        configuring::fetch(&self.member, WHAT, &request.package_hash).await?;
+        config::fetch(&self.member, WHAT, &request.package_hash).await?;
         let notices = preflight::check_here(&self.member, WHAT, &request).await?;
         Ok(Response::new(CheckModuleReply {
             notices,
@@ -506,7 +512,7 @@ impl Peer for PeerService {
         let RelayRequest { to, call } = request.into_inner();
         let call =
             call.ok_or_else(|| Refusal::invalid(WHAT, "this version does not know the call"))?;
-        let outcome = reach::directly(&self.member, ServerId(to), call, Some(origin)).await;
+        let outcome = forward::directly(&self.member, ServerId(to), call, Some(origin)).await;
         Ok(Response::new(RelayReply {
             outcome: Some(outcome),
         }))

@@ -9,7 +9,7 @@ use consensus::state::{
     PackageHash, Proposal, ServerId, Tiebreaker, TiebreakerKind, Wanted,
 };
 
-use super::change::follow;
+use super::rpc::change::follow;
 use crate::member::unix_ms;
 
 pub(crate) const S1: ServerId = ServerId(1);

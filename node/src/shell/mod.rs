@@ -9,7 +9,7 @@ pub mod blocking;
 pub mod cgroup;
 mod frames;
 pub mod heap;
-pub mod holders;
+pub mod open_files;
 mod packet_socket;
 pub mod process;
 pub mod scripts;

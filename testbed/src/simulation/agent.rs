@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use consensus::liveness::{BootTime, Timing};
 use consensus::state::{Command, Epoch, MirrorRecord, ServerId, StepDownReason};
-use node::core::failed_copy::{Failures, is_compared_first};
-use node::core::hand_over::{HandOver, hand_over};
-use node::core::module_agent::{
+use node::core::mirror::failed_copy::{Failures, is_compared_first};
+use node::core::mirror::hand_over::{HandOver, hand_over};
+use node::core::mirror::plan::{Running, Stage, Step};
+use node::core::mirror::planner::{
     AgentRequests, ModuleAgent, Next, STEP_RETRY, ScriptActivity, View,
 };
-use node::core::plan::{Running, Stage, Step};
 
 use super::clock::{MS, SECOND};
 use super::desk::Desk;

@@ -2,7 +2,7 @@
 
 use consensus::liveness::{BootTime, Timing};
 use consensus::state::{ClusterState, Command, MirrorRecord, ModuleName, ServerId};
-use node::core::right::DaemonFacts;
+use node::core::mirror::right::DaemonFacts;
 
 use super::clock::{Clock, SECOND};
 use super::copy::Copy;

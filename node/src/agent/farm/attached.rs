@@ -16,7 +16,7 @@ use farm_filter::{
 use module::Configuration;
 use parking_lot::{Mutex, RwLock};
 
-use crate::core::farm_table::{rules_of, table_of};
+use crate::core::farm::table::{rules_of, table_of};
 use crate::member::Member;
 use crate::shell::addresses::{
     AddressError, Interface, PROBE_WAIT, VirtualAddress, common_interface, probe_for_strangers,

@@ -1,4 +1,4 @@
-//! Probes the ports of a farm on its servers, and learns what the others have found of this one (`core/farm_reach.rs`).
+//! Probes the ports of a farm on its servers, and learns what the others have found of this one (`core/farm/reachability.rs`).
 //!
 //! A finding is the resource `port.SERVER_PORT`, because every release tells its resources to the other servers.
 
@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::super::AskServer;
-use crate::core::farm_reach::{Answer, Reach};
+use crate::core::farm::reachability::{Answer, Reach};
 use crate::member::Member;
 use crate::shell::addresses::on_link;
 use crate::shell::blocking::blocking;

@@ -2,13 +2,13 @@
 
 use tokio::sync::oneshot;
 
-use super::super::preparing::refuse;
 use super::super::requests::{Request, RestartRefused, answer};
-use super::super::scripts::ScriptEnd;
-use super::super::supervisor::{Remedy, Supervision};
 use super::FarmAgent;
-use crate::core::farm_plan::Liveliness;
-use crate::core::module_agent::STEP_RETRY;
+use crate::agent::app::scripts::ScriptEnd;
+use crate::agent::app::supervisor::{Remedy, Supervision};
+use crate::agent::retry::refuse;
+use crate::core::farm::plan::Liveliness;
+use crate::core::mirror::planner::STEP_RETRY;
 
 const RESTARTS: &str = "the application is started again";
 

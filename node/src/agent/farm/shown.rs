@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::FarmAgent;
 use super::attached::Attached;
-use crate::core::farm_plan::{Attachment, FarmGoal, FarmView};
-use crate::core::script_order::ScriptState;
+use crate::core::app::script_order::ScriptState;
+use crate::core::farm::plan::{Attachment, FarmGoal, FarmView};
 
 /// The part of a report that only farm and light modules have.
 #[derive(Clone)]

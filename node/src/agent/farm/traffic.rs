@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 
 use super::super::PROPOSAL_DEADLINE;
 use super::attached::Attached;
-use crate::core::farm_plan::Attachment;
-use crate::core::farm_table::{confirmation, offer, owes_confirmation};
+use crate::core::farm::plan::Attachment;
+use crate::core::farm::table::{confirmation, offer, owes_confirmation};
 use crate::member::Member;
 use crate::shell::blocking::blocking;
 

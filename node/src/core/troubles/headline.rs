@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use api::console::v1::{Headline, Sentence, Trouble};
 use consensus::state::{Outline, THIRD_VOTER, Wanted};
 
+use super::past::{follows_failure, moved};
 use super::readiness::listed;
 use super::sentences::PATTERNS;
 use super::{Finding, Findings, Sight, Sign, sentence};
-use crate::core::past::{follows_failure, moved};
 
 /// Sorts the most urgent trouble first, and accepted ones last.
 pub(super) fn rank(finding: &Finding) -> (bool, Reverse<Sign>, Option<usize>) {

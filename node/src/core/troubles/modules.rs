@@ -5,8 +5,8 @@ use api::peer::v1::ModuleReport;
 use api::v1::{ModuleState, Quality};
 use consensus::state::{MirrorRecord, Outline, ServerId, Wanted};
 
+use super::past::{follows_failure, moved};
 use super::{Course, Finding, Findings, Sight, Sign, sentence};
-use crate::core::past::{follows_failure, moved};
 
 /// With long leases the delay is a lease and a half.
 const OUTAGE_DELAY_MS_MIN: u64 = 5_000;

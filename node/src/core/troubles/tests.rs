@@ -13,8 +13,8 @@ use api::v1::{ModuleState, Quality, ServerModuleReply};
 use consensus::state::command::{Declare, DropSecondary, InstallFarm, Switchover, UninstallModule};
 use consensus::state::{Command, FarmSettings, Incarnation, PackageHash, Round, ServerId, Wanted};
 
+use super::past::{Past, STOPPED_LAST};
 use super::*;
-use crate::core::past::{Past, STOPPED_LAST};
 use crate::services::story::{S1, S2, Story};
 
 const W: ServerId = ServerId(3);

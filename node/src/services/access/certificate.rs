@@ -12,8 +12,8 @@ use super::Console;
 use super::documents::Writing;
 use crate::member::unix_ms;
 use crate::security::console_certificate::{self, fingerprint, is_due};
-use crate::services::change::NO_RISK;
-use crate::services::refusal::{Refusal, chain};
+use crate::services::rpc::change::NO_RISK;
+use crate::services::rpc::refusal::{Refusal, chain};
 
 const LOOK_EVERY: Duration = Duration::from_secs(3600);
 /// The least time between two attempts, so that servers whose clocks disagree do not fill the log.

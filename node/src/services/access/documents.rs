@@ -14,10 +14,10 @@ use super::Console;
 use crate::core::access::{Context, EditError};
 use crate::member::{Member, unix_ms};
 use crate::security::ServerSecret;
-use crate::services::change::VerbChange;
-use crate::services::lookup::{CHANGE_DEADLINE, newest_state, require_member};
-use crate::services::preflight::check_releases;
-use crate::services::refusal::{Refusal, chain};
+use crate::services::module::setup::preflight::check_releases;
+use crate::services::rpc::change::VerbChange;
+use crate::services::rpc::lookup::{CHANGE_DEADLINE, newest_state, require_member};
+use crate::services::rpc::refusal::{Refusal, chain};
 
 /// A message that is the content of a document.
 pub(super) trait Content: Message + Default {

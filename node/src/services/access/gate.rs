@@ -17,7 +17,7 @@ use tower::ServiceExt;
 use super::Console;
 use crate::member::unix_ms;
 use crate::security::sha256;
-use crate::services::refusal::Refusal;
+use crate::services::rpc::refusal::Refusal;
 
 const WHAT: &str = "nothing was done";
 /// The most bytes of a request whose modules are checked.

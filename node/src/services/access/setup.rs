@@ -17,7 +17,7 @@ use super::documents::{Content, secret_of};
 
 use crate::paths::Paths;
 use crate::security::{files, sha256};
-use crate::services::refusal::Refusal;
+use crate::services::rpc::refusal::Refusal;
 use crate::shell::blocking::blocking;
 
 /// It lies beside the identity, so it is set aside when this server leaves its cluster.

@@ -8,7 +8,7 @@ use consensus::state::{ClusterState, FarmRecord, ServerId, Wanted};
 use farm_filter::{BUCKETS, Slot};
 use module::{Balancing, BalancingRule, Group, Spread};
 
-use crate::core::farm_table::{group_of, rule_of, rules_of};
+use crate::core::farm::table::{group_of, rule_of, rules_of};
 
 /// A farm with its configuration, at one moment.
 pub(super) struct Sharing {

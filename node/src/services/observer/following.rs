@@ -20,7 +20,7 @@ use super::{dial, own};
 use crate::core::troubles::Reported;
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
-use crate::services::arguments::millis;
+use crate::services::rpc::arguments::millis;
 
 /// Further reports wait in their streams.
 const WAITING_MAX: usize = 64;

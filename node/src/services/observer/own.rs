@@ -19,9 +19,9 @@ use crate::core::troubles::Reported;
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
 use crate::on_demand::{Publisher, Subscription};
-use crate::services::arguments::millis;
-use crate::services::state;
-use crate::services::tiebreaker::health;
+use crate::services::cluster::tiebreaker::health;
+use crate::services::module::status::state;
+use crate::services::rpc::arguments::millis;
 
 /// A watcher hears something this often, so that it can tell calm from loss.
 pub(super) const BEAT: Duration = Duration::from_secs(2);

@@ -3,7 +3,7 @@
 //! One task keeps the survey current, also while nobody watches. The reports carry it to the other members. `needs` reads what a package
 //! asks for, `machine` looks whether it is there, and `accepting` records the findings that an operator lives with.
 
-pub(super) mod accepting;
+pub(super) mod accept;
 mod exports;
 mod machine;
 mod needs;
@@ -21,14 +21,14 @@ use module::Package;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::dial;
-use crate::core::past::Past;
+use crate::core::troubles::past::Past;
 use crate::core::troubles::{Surveyed, foreseen};
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::packages;
+use crate::modules::packages;
 use crate::services::access::console_certificate_until;
-use crate::services::disk_threads;
-use crate::services::lookup::CATCH_UP_MAX;
+use crate::services::rpc::disk_threads;
+use crate::services::rpc::lookup::CATCH_UP_MAX;
 use machine::{Machine, Roots};
 
 const SURVEY_EVERY: Duration = Duration::from_secs(120);

@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use crate::core::past::{follows_failure, moved};
+use crate::core::troubles::past::{follows_failure, moved};
 use crate::daemon::Daemon;
 use crate::history::{self, History, LOGGED_IN, LOGIN_REFUSED};
 use crate::member::unix_ms;
-use crate::services::facts;
-use crate::services::refusal::{Refusal, chain};
+use crate::services::rpc::facts;
+use crate::services::rpc::refusal::{Refusal, chain};
 use crate::shell::blocking::blocking;
 
 /// Logins that wait for the disk. Refused ones get half of the room, and further ones are in the daemon's log alone.

@@ -13,10 +13,11 @@ use tonic::{Request, Response, Status};
 
 use super::{own, readiness};
 use crate::core::troubles::Reported;
-use crate::daemon_log;
+use crate::daemon::log_buffer;
 use crate::member::unix_ms;
-use crate::services::caller::PeerCaller;
-use crate::services::{PeerService, Refusal, log};
+use crate::services::module::status::log;
+use crate::services::rpc::caller::PeerCaller;
+use crate::services::{PeerService, Refusal};
 
 const NO_SURVEY: &str = "there is no survey";
 
@@ -86,7 +87,7 @@ impl Reporter for PeerService {
     ) -> Result<Response<DaemonLogReply>, Status> {
         self.require_servers(PeerCaller::of(&request)).await?;
         Ok(Response::new(DaemonLogReply {
-            lines: daemon_log::lines(),
+            lines: log_buffer::lines(),
         }))
     }
 }

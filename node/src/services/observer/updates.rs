@@ -9,9 +9,9 @@ use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, iter, unfold};
 use tonic::Status;
 
-use super::picture::Picture;
+use super::overview::Picture;
 use crate::on_demand::Subscription;
-use crate::services::facts;
+use crate::services::rpc::facts;
 
 const EVENTS_IN_OVERVIEW: usize = 50;
 

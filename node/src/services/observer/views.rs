@@ -6,12 +6,12 @@ use consensus::state::{
     Event, EventKind, FarmRecord, Member, MemberKind, MirrorRecord, Outline, ServerId, Wanted,
 };
 
-use crate::core::farm_table::group_of;
-use crate::core::past::{is_by_daemon, stop_ms};
+use crate::core::farm::table::group_of;
+use crate::core::troubles::past::{is_by_daemon, stop_ms};
 use crate::core::troubles::{Sight, Sign, sign_of_member, sign_of_server};
-use crate::services::explain::gap_ms;
-use crate::services::facts;
-use crate::services::state::word;
+use crate::services::module::status::explain::gap_ms;
+use crate::services::module::status::state::word;
+use crate::services::rpc::facts;
 
 const PAUSES_MAX: usize = 3;
 

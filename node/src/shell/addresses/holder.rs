@@ -1,5 +1,5 @@
 //! Brings a virtual address to this server and keeps it here. The thread asks the LAN first, adds the address when it is free, and then
-//! goes on asking and listening. `core/address_inquiry.rs` decides; the thread of this file acts.
+//! goes on asking and listening. `core/vip/conflict.rs` decides; the thread of this file acts.
 //!
 //! It is a thread of its own, so that no step of the agent delays the address, and no silent neighbour delays the agent. It starts before
 //! the copy is mounted, so that the answer is known when the address is wanted.
@@ -17,8 +17,8 @@ use super::routes::RouteKeeper;
 use super::{
     AddressError, AddressKeeper, Interface, Manners, VirtualAddress, connections, find_interface,
 };
-use crate::core::address_inquiry::{Inquiry, Reaction};
-use crate::core::address_times::Renewal;
+use crate::core::vip::conflict::{Inquiry, Reaction};
+use crate::core::vip::lifetime::Renewal;
 use crate::shell::frames::Mac;
 
 /// Pause before an address that could not be added is tried again.

@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use super::netlink::Netlink;
 use super::{AddressError, Interface};
-use crate::core::address_times::{EXPIRY_ALONE, EXPIRY_MAX, Renewal};
+use crate::core::vip::lifetime::{EXPIRY_ALONE, EXPIRY_MAX, Renewal};
 use crate::shell::announce::{Announcer, Schedule};
 
 /// The lifetime that the kernel gets. One second is its smallest unit.

@@ -147,7 +147,7 @@ mod tests {
     use super::super::tests::{FOUR, PATIENCE, cable, eventually, ip};
     use super::super::{AddressHolder, Manners, VirtualAddress};
     use super::*;
-    use crate::core::address_times::Renewal;
+    use crate::core::vip::lifetime::Renewal;
     use crate::shell::test_network::{in_own_network, output, run};
 
     fn hold(address: &str, is_source: bool, prefix_length: u8) -> AddressHolder {

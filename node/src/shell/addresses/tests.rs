@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use super::*;
-use crate::core::address_times::Renewal;
+use crate::core::vip::lifetime::Renewal;
 use crate::shell::frames::{claim, claim_ether_type};
 use crate::shell::packet_socket::PacketSocket;
 use crate::shell::test_network::{Host, in_own_network, output, run};

@@ -1,0 +1,297 @@
+//! Counts the failures of an application, starts it again, and gives it up after too many. Modules of every kind share this.
+
+mod remedies;
+
+pub(crate) use remedies::Remedy;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::v1::{Counting, FailuresReply};
+use consensus::state::command::SetWanted;
+use consensus::state::{Command, Epoch, ModuleName, Wanted};
+use futures_util::FutureExt;
+use module::Service;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
+
+use super::crash_count::DeathNotes;
+use super::reboot::Reboot;
+use super::scripts::{Application, ScriptEnd};
+use crate::agent::checks::runner::Watching;
+use crate::agent::requests::{RestartRefused, answer};
+use crate::agent::{PROPOSAL_DEADLINE, Report};
+use crate::core::app::given_up::{Follows, GivenUp};
+use crate::core::app::restart_limit::{DeathResponse, Limit};
+use crate::core::app::script_order::StopAction;
+use crate::member::Member;
+
+/// Starts that may fail before the module stops on this server.
+const START_FAILURES_MAX: u32 = 3;
+/// The words before the reason why a module was given up, and behind it.
+pub(crate) const GIVEN_UP: &str = "stopped on this server: ";
+const WAY_OUT: &str = "; mend that, then type: ";
+
+/// What an agent remembers of the failures of its application.
+pub(crate) struct Supervisor {
+    member: Arc<Member>,
+    module: ModuleName,
+    report: watch::Sender<Report>,
+    /// The caller that waits for a restart.
+    pub(crate) restart: Option<oneshot::Sender<Result<(), RestartRefused>>>,
+    pub(crate) given_up: GivenUp,
+    pub(crate) reboot: Reboot,
+    /// Why this server gives away the role that it has at this epoch, when no person has asked.
+    pub(crate) moves_because: Option<(Epoch, String)>,
+    start_failures: u32,
+    /// How often the application died here, and why it was given up.
+    deaths: DeathNotes,
+    /// The module was there at the last look.
+    has_seen_record: bool,
+    /// Operators wanted the module to run here at the last look.
+    is_started: bool,
+    /// The proposal to stop the module here; its answer is true when that is on record and applied.
+    stop_proposed: Option<JoinHandle<bool>>,
+}
+
+/// A supervisor with the parts of the module that it acts on.
+pub(crate) struct Supervision<'a> {
+    pub(crate) kept: &'a mut Supervisor,
+    pub(crate) application: &'a mut Application,
+    pub(crate) watching: &'a mut Watching,
+    pub(crate) service: &'a Service,
+}
+
+impl Supervisor {
+    /// Why the module was stopped on this server, if it was given up.
+    pub(crate) fn why_given_up(&self) -> Option<&str> {
+        let said = self.deaths.given_up()?;
+        said.strip_prefix(GIVEN_UP)
+            .unwrap_or(said)
+            .split(WAY_OUT)
+            .next()
+    }
+
+    /// Goes on from the notes of an earlier daemon.
+    pub(crate) fn load(
+        member: &Arc<Member>,
+        module: &ModuleName,
+        report: watch::Sender<Report>,
+    ) -> Supervisor {
+        let deaths = DeathNotes::load(&member.paths.module(module));
+        Supervisor {
+            member: Arc::clone(member),
+            module: module.clone(),
+            report,
+            restart: None,
+            given_up: deaths.state(),
+            reboot: Reboot::default(),
+            moves_because: None,
+            start_failures: 0,
+            deaths,
+            has_seen_record: false,
+            is_started: false,
+            stop_proposed: None,
+        }
+    }
+}
+
+impl Supervision<'_> {
+    /// Reacts to the end of a script, or of the application; true when the agent must pause before the next start.
+    pub(crate) fn on_script_end(&mut self, end: &ScriptEnd) -> bool {
+        match end {
+            ScriptEnd::Started => {
+                self.kept.start_failures = 0;
+                self.say_of_application(None);
+                self.answer_restart(Ok(()));
+            }
+            ScriptEnd::StartFailed(why) => {
+                self.on_start_failed(why);
+                return true;
+            }
+            ScriptEnd::Died => return self.on_death(),
+            ScriptEnd::Stopped | ScriptEnd::Changed => self.watching.end_role(),
+            ScriptEnd::Elsewhere(said) => {
+                tracing::info!(module = %self.kept.module, "{said}");
+                self.application.note(said);
+            }
+        }
+        false
+    }
+
+    /// Reads or changes the count of failures for a script.
+    pub(crate) fn count(&mut self, counting: Counting) -> FailuresReply {
+        self.kept.deaths.count(counting, self.limit())
+    }
+
+    /// Starts an application that has died again; false when it was given up instead.
+    fn on_death(&mut self) -> bool {
+        let because = "the application has ended by itself";
+        let restarts = self.count_failure(because, "it is started again");
+        if restarts {
+            self.application.expect_life(true);
+            self.application.stop();
+        }
+        restarts
+    }
+
+    /// Tries again a few times, then stops the module here, so that the other server can lead.
+    fn on_start_failed(&mut self, why: &str) {
+        let script = self.application.state().application().0.start;
+        self.kept.start_failures += 1;
+        tracing::error!(module = %self.kept.module, failures = self.kept.start_failures, "{script} failed: {why}");
+        self.application
+            .note(&format!("error: {script} failed: {why}"));
+        self.say_of_application(Some(format!("{script} failed: {why}")));
+        self.answer_restart(Err(RestartRefused::Failed));
+        self.application.stop();
+        if self.kept.start_failures >= START_FAILURES_MAX {
+            self.kept.start_failures = 0;
+            self.give_up(&format!(
+                "{script} failed {START_FAILURES_MAX} times in a row, the last time: {why}"
+            ));
+        }
+    }
+
+    /// `maxloop` and `loop_interval`.
+    fn limit(&self) -> Limit {
+        Limit::of(self.service)
+    }
+
+    /// Counts a failure of the application, and says that `consequence` follows. After too many failures the module stops on this server
+    /// instead, so that the other one can lead; then the answer is false.
+    pub(crate) fn count_failure(&mut self, because: &str, consequence: &str) -> bool {
+        let limit = self.limit();
+        let within = in_words(limit.within);
+        let said = match self.kept.deaths.on_death(limit) {
+            DeathResponse::Restart { number: 0 } => format!("{because}: {consequence}"),
+            DeathResponse::Restart { number } => format!(
+                "{because}: {consequence}, failure {number} of {} within {within}",
+                limit.restarts_max
+            ),
+            DeathResponse::Stop { deaths } => {
+                let why = format!(
+                    "{because}; that was failure {deaths} within {within}, more than maxloop=\"{}\" allows",
+                    limit.restarts_max
+                );
+                self.answer_restart(Err(RestartRefused::Failed));
+                self.give_up(&why);
+                self.application.stop();
+                return false;
+            }
+        };
+        self.log_error(&said);
+        self.say_of_application(Some(said));
+        true
+    }
+
+    /// Stops the module on this server, for a reason that stays until an operator starts it again.
+    fn give_up(&mut self, why: &str) {
+        self.kept.given_up.begin();
+        self.application.stop_for(StopAction::Stop);
+        let said = format!(
+            "{GIVEN_UP}{why}{WAY_OUT}skcli module start -m {} --server {}",
+            self.kept.module,
+            self.kept.member.name()
+        );
+        self.log_error(&said);
+        self.kept.deaths.give_up(&said);
+        self.say_of_application(Some(said));
+    }
+
+    /// Follows what operators want here. A module that was given up stays so, with its reason, until somebody starts it again.
+    pub(crate) fn watch_wanted(&mut self, wanted: Option<Wanted>) {
+        self.kept.is_started = wanted == Some(Wanted::Started);
+        if !self.kept.is_started {
+            self.application.stop_for(StopAction::Stop);
+        }
+        self.review_reboot();
+        let ended = self.kept.stop_proposed.take_if(|task| task.is_finished());
+        if ended
+            .and_then(FutureExt::now_or_never)
+            .is_some_and(|end| end.unwrap_or(false))
+        {
+            self.kept.given_up.on_recorded();
+            self.kept.deaths.note_recorded();
+        }
+        let is_first = !std::mem::replace(&mut self.kept.has_seen_record, wanted.is_some());
+        match self.kept.given_up.look(wanted) {
+            Follows::Nothing => {}
+            Follows::Propose => self.propose_stop(),
+            Follows::Noted => self.kept.deaths.note_recorded(),
+            Follows::StartedAgain => {
+                self.kept.deaths.forget();
+                self.application.expect_life(false);
+                self.say_of_application(None);
+            }
+        }
+        if is_first && self.kept.given_up.is_given_up() {
+            self.say_of_application(self.kept.deaths.given_up().map(str::to_owned));
+        }
+    }
+
+    /// Proposes to stop the module here, unless that is under way. Without a majority the next look proposes it again.
+    fn propose_stop(&mut self) {
+        if self.kept.stop_proposed.is_some() {
+            return;
+        }
+        let member = Arc::clone(&self.kept.member);
+        let command = Command::SetWanted(SetWanted {
+            module: self.kept.module.clone(),
+            server: member.id(),
+            wanted: Wanted::Stopped,
+        });
+        let why = self.kept.why_given_up().unwrap_or_default();
+        let proposal = member.proposal(command, why);
+        self.kept.stop_proposed = Some(tokio::spawn(async move {
+            let consensus = &member.consensus;
+            let proposed =
+                consensus.propose_and_apply(proposal, PROPOSAL_DEADLINE, PROPOSAL_DEADLINE);
+            match proposed.await {
+                Ok((_, applied)) => applied.is_some(),
+                Err(error) => {
+                    tracing::info!(%error, "the cluster does not know yet that the module is stopped here");
+                    false
+                }
+            }
+        }));
+    }
+
+    fn log_error(&self, said: &str) {
+        tracing::error!(module = %self.kept.module, "{said}");
+        self.application.note(&format!("error: {said}"));
+    }
+
+    fn say_of_application(&self, trouble: Option<String>) {
+        self.kept
+            .report
+            .send_modify(|report| report.application_trouble = trouble);
+    }
+
+    pub(crate) fn answer_restart(&mut self, result: Result<(), RestartRefused>) {
+        if let Some(done) = self.kept.restart.take() {
+            answer(done, result);
+        }
+    }
+
+    /// Counts the request of a script for `maxloop`; false when it was one too many. The request of a person begins the count anew.
+    pub(crate) fn counts(&mut self, script: Option<String>, consequence: &str) -> bool {
+        self.application.stop_for(StopAction::Stop);
+        match script {
+            Some(script) => self.count_failure(&format!("the script {script} asks"), consequence),
+            None => {
+                self.kept.deaths.forget();
+                true
+            }
+        }
+    }
+}
+
+/// The time in the largest unit that fits it.
+fn in_words(time: Duration) -> String {
+    match time.as_secs() {
+        seconds if seconds.is_multiple_of(3600) => format!("{} h", seconds / 3600),
+        seconds if seconds.is_multiple_of(60) => format!("{} min", seconds / 60),
+        seconds => format!("{seconds} s"),
+    }
+}

@@ -1,0 +1,127 @@
+//! The actions of failover rules that are the same for every kind of module.
+
+use std::time::Duration;
+
+use checkers::Reason;
+use module::Action;
+
+use super::Supervision;
+use crate::agent::app::reboot::Reboot;
+use crate::agent::checks::runner::Handler;
+use crate::core::app::script_order::StopAction;
+
+/// The part of a rule's action that is left to the agent.
+pub(crate) enum Remedy {
+    /// Nothing; the supervisor has done it.
+    Done,
+    /// Stop and start the application here.
+    Restart,
+    /// Stop and start the module, so that another server may take over.
+    StopStart,
+    /// Give the role to the other server.
+    Swap,
+}
+
+impl Supervision<'_> {
+    /// Follows the first rule that is due. Returns what is left to do, and the reason in words.
+    pub(crate) fn follow_rule(&mut self, now: Duration) -> Option<(Remedy, String)> {
+        if self.kept.restart.is_some() || self.kept.given_up.is_given_up() {
+            return None;
+        }
+        let handled = self.take_handled();
+        if self.watching.is_off() {
+            return None;
+        }
+        let (action, reason) = handled.or_else(|| self.watching.take_due(now))?;
+        let because = format!("{}: {}", reason.label, reason.text);
+        if action == Action::StopStart {
+            self.application.stop_for(StopAction::StopStart);
+        }
+        if matches!(action, Action::Restart | Action::StopStart)
+            && self.watching.may_name_helper(&reason)
+        {
+            self.application.renew_helpers();
+        }
+        match action {
+            Action::Wait => return None,
+            Action::StopStart
+                if self.service.reboots && self.kept.deaths.may_reboot(self.limit()) =>
+            {
+                if self.count_failure(&because, "this server reboots") {
+                    self.kept.reboot = Reboot::Stopping(self.kept.deaths.on_reboot(self.limit()));
+                }
+            }
+            Action::StopStart => return Some((Remedy::StopStart, because)),
+            Action::Restart => return Some((Remedy::Restart, because)),
+            Action::Swap => return Some((Remedy::Swap, because)),
+            Action::Stop => self.give_up(&because),
+            Action::Handler(program) => {
+                let resource = reason.resources.first().map(ToString::to_string);
+                let task = self
+                    .application
+                    .handle(&program, resource.unwrap_or_default());
+                self.watching.set_handler(Handler { reason, task });
+            }
+            Action::RestartServices(names) => self.restart_services(&names, &reason, &because),
+        }
+        Some((Remedy::Done, because))
+    }
+
+    /// The consequence of a program that has failed to mend something.
+    fn take_handled(&mut self) -> Option<(Action, Reason)> {
+        let Handler { reason, task } = self.watching.take_ended_handler()?;
+        match futures_util::FutureExt::now_or_never(task)? {
+            Ok(Ok(())) => {
+                self.say_of_application(None);
+                None
+            }
+            Ok(Err(why)) => {
+                let text = format!("{}; {why}", reason.text);
+                Some((Action::StopStart, Reason { text, ..reason }))
+            }
+            Err(error) => {
+                tracing::error!(module = %self.kept.module, %error, "the program of a failover rule could not run");
+                None
+            }
+        }
+    }
+
+    fn restart_services(&mut self, names: &[String], reason: &Reason, because: &str) {
+        let services = names.join(", ");
+        if self.count_failure(because, &format!("the scripts restart {services}")) {
+            let task = self.application.restart_services(services);
+            let reason = reason.clone();
+            self.watching.set_handler(Handler { reason, task });
+        }
+    }
+
+    /// Calls a pending reboot off when an operator has stepped in.
+    pub(super) fn review_reboot(&mut self) {
+        if !self.kept.is_started {
+            self.kept.reboot.call_off("the module was stopped");
+        } else if self.watching.is_off() {
+            self.kept.reboot.call_off("the checkers were switched off");
+        } else if !self.service.reboots {
+            self.kept.reboot.call_off("automatic_reboot is off now");
+        }
+    }
+
+    /// Asks for the reboot that a rule wants, once the module has left this server; true when the module starts again instead.
+    pub(crate) fn reboot(&mut self) -> bool {
+        self.review_reboot();
+        let Some(why) = self.kept.reboot.on_stopped(self.kept.member.paths.root()) else {
+            self.say_of_application(Some(
+                "this server reboots, as automatic_reboot says".to_owned(),
+            ));
+            return false;
+        };
+        let said = if self.kept.is_started {
+            format!("this server does not reboot, and the module starts again: {why}")
+        } else {
+            format!("this server does not reboot: {why}")
+        };
+        self.log_error(&said);
+        self.say_of_application(None);
+        true
+    }
+}

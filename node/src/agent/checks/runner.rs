@@ -1,0 +1,443 @@
+//! Runs the checkers of a module, and takes the actions that its failover rules name.
+
+mod change;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use checkers::{Judge, Moment, Reason, Resources, RuleState, Runner, States, Verdict};
+use consensus::state::{MirrorRecord, ModuleName};
+use module::{Action, BuiltIn, Checker, Origin, Package, Probe, ResourceName, Rule, When};
+use tokio::sync::watch;
+
+pub(crate) use super::handler::Handler;
+use super::handler::Handling;
+use super::programs::ModulePrograms;
+use super::remote::AskServer;
+use super::restarts::Restarts;
+use crate::agent::mirror::script_states::leading_state;
+use crate::agent::mirror::{Agent, Local};
+use crate::core::app::checker_change::Launch;
+use crate::core::app::script_order::ScriptState;
+use crate::core::mirror::plan::Stage;
+use crate::core::mirror::wait_rules::WaitRules;
+use crate::member::Member;
+use crate::shell::cgroup::CgroupError;
+use change::Coming;
+
+/// The first looks of the checkers mostly end within this time.
+const DECIDES_SOON: Duration = Duration::from_secs(5);
+
+/// The checkers and rules of one module on this server.
+pub(crate) struct Watching {
+    resources: Resources,
+    pub(super) built_in: BuiltIn,
+    changed: watch::Receiver<u64>,
+    programs: Arc<ModulePrograms>,
+    runner: Runner,
+    checkers: Vec<Checker>,
+    /// The state of the module at the last look.
+    moment: Moment,
+    rules: Vec<Rule>,
+    judge: Judge,
+    /// What the rules said at the last look.
+    verdict: Verdict,
+    /// When the module came into its present state, or when the last action was taken.
+    settled_at: Instant,
+    handling: Handling,
+    restarts: Restarts,
+    /// An operator has switched the rules off.
+    is_off: bool,
+    /// What the application was started with, or will be.
+    launch: Launch,
+    /// The virtual addresses in force.
+    addresses: Vec<IpAddr>,
+    coming: Option<Coming>,
+}
+
+/// A failover rule and what it does at this moment.
+#[derive(Clone, Debug)]
+pub struct RuleReport {
+    /// The name of the rule.
+    pub label: String,
+    /// The rule in its own language.
+    pub text: String,
+    /// Since when its condition holds; `None`: it does not.
+    pub holds_since: Option<SystemTime>,
+    /// When it acts if its condition goes on to hold.
+    pub acts_at: Option<SystemTime>,
+    /// Its action is `wait`.
+    pub waits: bool,
+}
+
+impl Watching {
+    /// The checkers of a package that is unpacked in `unpacked`. None looks yet.
+    ///
+    /// # Errors
+    /// There is no cgroup v2 for the programs of custom checkers.
+    pub(crate) fn new(
+        member: &Arc<Member>,
+        module: &ModuleName,
+        package: &Package,
+        unpacked: &Path,
+    ) -> Result<Watching, CgroupError> {
+        let configuration = package.configuration();
+        let checkers = configuration.watching.checkers.clone();
+        let rules = configuration.watching.rules.clone();
+        let built_in = BuiltIn::of(configuration.mode, &configuration.heart);
+        let resources = Resources::new(names_of(&checkers, &rules, &built_in));
+        resources.set_classes(&configuration.watching.classes);
+        let programs = Arc::new(ModulePrograms::new(
+            member,
+            module,
+            configuration,
+            unpacked,
+        )?);
+        let runner = Runner::new(
+            module.to_string(),
+            checkers.clone(),
+            resources.clone(),
+            Arc::clone(&programs) as Arc<dyn checkers::Programs>,
+        );
+        Ok(Watching {
+            changed: resources.changed(),
+            built_in,
+            resources,
+            programs,
+            runner,
+            moment: Moment::Stopped,
+            rules,
+            judge: Judge::new().with_checkers(&checkers),
+            checkers,
+            verdict: Verdict::default(),
+            settled_at: Instant::now(),
+            handling: Handling::default(),
+            restarts: Restarts::default(),
+            is_off: false,
+            launch: Launch::of(package),
+            addresses: configuration.addresses(),
+            coming: None,
+        })
+    }
+
+    /// Lets `<module>` notice the restarts of a module on another server.
+    pub(crate) fn ask_with(&mut self, ask: AskServer) {
+        self.restarts.ask = Some(ask);
+    }
+
+    /// Switches the rules off, or on again. Then the time of every rule that does not wait begins anew.
+    pub(crate) fn switch(&mut self, is_off: bool, now: Duration) {
+        if self.is_off && !is_off {
+            self.judge.resume(now);
+            // A program that has failed meanwhile has no consequence.
+            self.handling.take_ended();
+            self.settled_at = Instant::now();
+        }
+        self.is_off = is_off;
+    }
+
+    /// Disables the classes of a role whose processes have ended. The end of `prestart` ends no role.
+    pub(crate) fn end_role(&self) {
+        if self.moment != Moment::Stopped {
+            self.resources.disable_classes_of_role();
+        }
+    }
+
+    /// True when an operator has switched the rules off.
+    pub(crate) fn is_off(&self) -> bool {
+        self.is_off
+    }
+
+    /// The table that programs and operators set, too.
+    pub(crate) fn resources(&self) -> Resources {
+        self.resources.clone()
+    }
+
+    /// Returns when a resource has changed.
+    pub(crate) async fn changed(&mut self) {
+        if self.changed.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// When to look again although no resource changes.
+    pub(crate) fn look_again_at(&self) -> Option<Duration> {
+        self.verdict.look_again_at
+    }
+
+    /// Why this server must not lead.
+    pub(crate) fn waits(&self) -> Option<String> {
+        let reason = self.verdict.waits.as_ref()?;
+        Some(format!("{}: {}", reason.label, reason.text))
+    }
+
+    /// The same if the reason is something that only a primary sees.
+    pub(crate) fn waits_as_primary(&self) -> Option<String> {
+        let reason = self.verdict.waits.as_ref();
+        reason.filter(|reason| is_of_primary(reason, &self.checkers))?;
+        self.waits()
+    }
+
+    /// The same if the reason is something that nobody watches once the application has stopped.
+    pub(crate) fn waits_while_running(&self) -> Option<String> {
+        let named = &self.verdict.waits.as_ref()?.resources;
+        self.checkers
+            .iter()
+            .find(|checker| checker.when != When::Pre && named.contains(&checker.resource))?;
+        self.waits()
+    }
+
+    /// The same for operators, who need not know of the first looks unless these take long.
+    pub(crate) fn waits_noticeably(&self) -> Option<String> {
+        let is_new = self.settled_at.elapsed() < DECIDES_SOON;
+        self.waits()
+            .filter(|_| !self.verdict.is_deciding || !is_new)
+    }
+
+    /// The rules as operators see them at `now`.
+    pub(crate) fn rules(&self, now: Duration) -> Vec<RuleReport> {
+        let clock = SystemTime::now();
+        let at = |time: Duration| match time.checked_sub(now) {
+            Some(left) => clock + left,
+            None => clock - now.saturating_sub(time),
+        };
+        let rules = self.verdict.rules.iter();
+        rules
+            .map(|rule| RuleReport {
+                label: rule.label.clone(),
+                text: rule.text.clone(),
+                holds_since: rule.holds_since.map(at),
+                acts_at: rule.acts_at.map(at),
+                waits: self
+                    .rules
+                    .iter()
+                    .any(|each| each.label == rule.label && each.action == Action::Wait),
+            })
+            .collect()
+    }
+
+    /// True when a rule names a resource of the other server, or when that server may lack a module that this one needs.
+    fn needs_other_server(&self) -> bool {
+        self.restarts.is_watching() || self.rules.iter().any(|rule| rule.condition.names_remote())
+    }
+
+    fn look(&mut self, now: Duration, moment: Moment, remote: Option<&States>) {
+        self.changed.borrow_and_update();
+        if moment == Moment::Stopped {
+            self.judge = Judge::new().with_checkers(&self.checkers);
+        }
+        self.handling.follow(moment);
+        self.runner.arm(moment);
+        self.follow_restarts(moment);
+        if self.moment != moment {
+            self.settled_at = Instant::now();
+        }
+        self.moment = moment;
+        let verdict = self
+            .judge
+            .look(now, &self.rules, &self.resources.states(), remote);
+        self.verdict = match self.is_off {
+            true => without_consequences(verdict, &self.rules, &self.resources.states()),
+            false => verdict,
+        }
+        .with_details(|| self.resources.snapshot());
+    }
+
+    /// Tells other modules of the starts of this application, and watches theirs while it runs.
+    fn follow_restarts(&mut self, moment: Moment) {
+        let serves = |moment| !matches!(moment, Moment::Stopped | Moment::Waiting | Moment::Second);
+        if serves(moment) != serves(self.moment) {
+            self.programs.note_serving(serves(moment));
+        }
+        if serves(moment) && !self.is_off {
+            self.restarts.watch(&self.checkers, &self.programs);
+        } else {
+            self.restarts.end();
+        }
+    }
+
+    /// Looks for a module without roles. `owners` are the other machines that have one of its addresses.
+    pub(crate) fn look_alone(
+        &mut self,
+        now: Duration,
+        moment: Moment,
+        owners: BTreeMap<IpAddr, String>,
+    ) {
+        self.programs.note_owners(owners);
+        self.judge.set_may_swap(false);
+        self.look(now, moment, None);
+    }
+
+    /// The state of the module at the last look.
+    pub(crate) fn moment(&self) -> Moment {
+        self.moment
+    }
+
+    /// The action of the first rule that is due, unless a program still tries to mend something.
+    pub(crate) fn take_due(&mut self, now: Duration) -> Option<(Action, Reason)> {
+        if let Some(reason) = self.restarts.take() {
+            return Some((Action::StopStart, reason));
+        }
+        let (action, reason) = self.verdict.action.take()?;
+        if self.handling.is_under_way() || !self.has_news(&reason) {
+            return None;
+        }
+        self.judge.acted(now);
+        self.settled_at = Instant::now();
+        Some((action, reason))
+    }
+
+    /// The program of a rule that has ended.
+    pub(crate) fn take_ended_handler(&mut self) -> Option<Handler> {
+        let handler = self.handling.take_ended()?;
+        self.settled_at = Instant::now();
+        Some(handler)
+    }
+
+    /// Notes the program that runs as the consequence of a rule.
+    pub(crate) fn set_handler(&mut self, handler: Handler) {
+        self.handling.begin(handler);
+    }
+
+    /// What the `wait` rules said at the last look.
+    pub(crate) fn wait_rules(&self) -> WaitRules {
+        match &self.verdict.waits {
+            None => WaitRules::Free,
+            Some(_) if self.verdict.is_deciding => WaitRules::Deciding,
+            Some(_) => WaitRules::Hold,
+        }
+    }
+
+    /// True when the reason may be a process that `prestart` has started.
+    pub(crate) fn may_name_helper(&self, reason: &Reason) -> bool {
+        self.of_helpers(reason).next().is_some()
+    }
+
+    fn of_helpers(&self, reason: &Reason) -> impl Iterator<Item = &Checker> {
+        self.checkers.iter().filter(|checker| {
+            let sees_processes = matches!(
+                checker.probe,
+                Probe::Process(_) | Probe::Tcp { .. } | Probe::Custom { .. }
+            );
+            sees_processes
+                && checker.when == When::Pre
+                && reason.resources.contains(&checker.resource)
+        })
+    }
+
+    /// True when the checkers have looked since the module came into its present state, or since the last action. Without that, one old
+    /// finding would count again and again. A rule with a stability time has waited for newer ones anyway, unless it watches a helper that
+    /// has just been started again.
+    fn has_news(&self, reason: &Reason) -> bool {
+        let is_hasty = |rule: &&Rule| rule.label == reason.label && rule.holds_for.is_zero();
+        if !self.rules.iter().any(|rule| is_hasty(&rule)) {
+            // A program may speak only when something changes.
+            let polled = self
+                .of_helpers(reason)
+                .filter(|checker| !matches!(checker.probe, Probe::Custom { .. }));
+            let polled: Vec<_> = polled.map(|checker| checker.resource.clone()).collect();
+            return self.resources.have_news(&polled, self.settled_at);
+        }
+        self.resources.have_news(&reason.resources, self.settled_at)
+    }
+}
+
+impl Agent {
+    /// Lets the checkers look that the state of the module calls for, and compares their results with the rules.
+    pub(crate) fn look_at_resources(&mut self, record: Option<&MirrorRecord>) {
+        let (now, moment) = (self.now(), self.moment(record));
+        if let Local::Leading(leading) = &self.local {
+            self.installed
+                .watching
+                .programs
+                .note_owners(leading.troubled_addresses());
+        }
+        let is_needed = moment != Moment::Stopped
+            && (self.installed.watching.needs_other_server()
+                || self.installed.watching.verdict.waits.is_some()
+                || self.waiting_role.is_passing_on()
+                || self.group().is_some() && matches!(self.local, Local::Leading(_))
+                || self.default_primary(record).is_some());
+        self.other
+            .set_period(self.installed.configuration.watching.period);
+        self.other.need(is_needed);
+        let word = self.other.word();
+        let remote = word.as_ref().map(|word| &word.states);
+        let has_successor = record.is_some_and(|record| record.in_sync.len() >= 2);
+        let may_swap = has_successor && self.other.excluded_by().is_none();
+        self.installed.watching.judge.set_may_swap(may_swap);
+        if let Some(record) = record {
+            let right = self.standing().right(record);
+            self.installed.watching.programs.note_right(right);
+            self.show_built_in(record, moment);
+        }
+        self.installed.watching.look(now, moment, remote);
+        if let Some(record) = record {
+            self.tell_replication(record);
+        }
+        self.look_at_wait_rules(record);
+    }
+
+    fn moment(&self, record: Option<&MirrorRecord>) -> Moment {
+        let application = &self.installed.application;
+        let is_changing = application.is_busy() || application.is_changing_beside();
+        match &self.local {
+            _ if application.state() == ScriptState::Stop => Moment::Stopped,
+            // `prestart` still runs.
+            Local::Nothing if application.is_busy() => Moment::Stopped,
+            Local::Leading(leading) if leading.stage() == Stage::Serving => {
+                match self.installed.watching.moment {
+                    // The application goes on while the scripts of a secondary that came or went run.
+                    before @ (Moment::Alone | Moment::Prim)
+                        if !application.is_busy() && is_changing =>
+                    {
+                        before
+                    }
+                    _ if is_changing => Moment::Waiting,
+                    _ if leading_state(record) == ScriptState::Prim => Moment::Prim,
+                    _ => Moment::Alone,
+                }
+            }
+            Local::Following(_) if application.state() == ScriptState::Second && !is_changing => {
+                Moment::Second
+            }
+            Local::Leading(_) | Local::Following(_) | Local::Nothing => Moment::Waiting,
+        }
+    }
+}
+
+/// Rules that were switched off go on to show whether their conditions hold. Those of `<tocheck>` stay in force, because an
+/// application that starts on an empty directory may make new data there.
+fn without_consequences(verdict: Verdict, rules: &[Rule], states: &States) -> Verdict {
+    let is_of_path =
+        |rule: &&Rule| rule.origin == Origin::Default && rule.label.starts_with("tocheck_");
+    let of_paths: Vec<Rule> = rules.iter().filter(is_of_path).cloned().collect();
+    let silent = |rule: RuleState| RuleState {
+        acts_at: None,
+        ..rule
+    };
+    Verdict {
+        rules: verdict.rules.into_iter().map(silent).collect(),
+        ..Judge::new().look(Duration::ZERO, &of_paths, states, None)
+    }
+}
+
+/// True when the reason names something that only a primary looks at.
+fn is_of_primary(reason: &Reason, checkers: &[Checker]) -> bool {
+    let mut of_primary = checkers.iter().filter(|checker| checker.when == When::Prim);
+    of_primary.any(|checker| reason.resources.contains(&checker.resource))
+}
+
+/// The resources that checkers, programs and the daemon set.
+fn names_of(checkers: &[Checker], rules: &[Rule], built_in: &BuiltIn) -> BTreeSet<ResourceName> {
+    let mut names = checkers::set_by_programs(rules);
+    names.extend(built_in.names().cloned());
+    names.extend(checkers.iter().map(|checker| checker.resource.clone()));
+    names
+}
+
+#[cfg(test)]
+mod tests;

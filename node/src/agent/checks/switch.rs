@@ -1,0 +1,43 @@
+//! The switch that keeps the failover rules of a module from acting on this server.
+
+use std::path::{Path, PathBuf};
+
+use crate::agent::mirror::primary::pending_add::replace_durably;
+
+const OFF: &[u8] = b"off";
+const ON: &[u8] = b"on";
+
+/// A file in the directory of the module, so that the switch stays as it is over a restart of the daemon.
+pub(crate) struct CheckerSwitch(PathBuf);
+
+impl CheckerSwitch {
+    pub(crate) fn of(module_dir: &Path) -> Self {
+        Self(module_dir.join("checkers"))
+    }
+
+    /// Durable on return.
+    pub(crate) fn write(&self, is_off: bool) -> std::io::Result<()> {
+        replace_durably(&self.0, if is_off { OFF } else { ON })
+    }
+
+    /// The rules act when nobody has said anything, or when the file cannot be read.
+    pub(crate) fn is_off(&self) -> bool {
+        std::fs::read(&self.0).is_ok_and(|text| text == OFF)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_switch_stays_as_it_is() {
+        let directory = tempfile::tempdir().unwrap();
+        let is_off = || CheckerSwitch::of(directory.path()).is_off();
+        assert!(!is_off());
+        for expected in [true, false, true] {
+            CheckerSwitch::of(directory.path()).write(expected).unwrap();
+            assert_eq!(is_off(), expected);
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! A copy whose path leads elsewhere, because its disk was unmounted or mounted, or somebody unmounted the mirror.
+
+use std::time::Duration;
+
+use consensus::state::Epoch;
+use tokio::sync::{mpsc, watch};
+
+use crate::agent::{Report, Request};
+use crate::core::mirror::planner::ModuleAgent;
+
+/// The state that outlives the agent until the directory can be opened again.
+pub(crate) struct Displaced {
+    pub(crate) requests: mpsc::Receiver<Request>,
+    pub(crate) report: watch::Sender<Report>,
+    /// The last epoch at which this server led. A later tenure at the same epoch must not call the copies identical.
+    pub(crate) led_at: Option<Epoch>,
+}
+
+impl Displaced {
+    /// What an agent with this brain leaves behind.
+    pub(crate) fn of(
+        requests: mpsc::Receiver<Request>,
+        report: watch::Sender<Report>,
+        brain: &ModuleAgent,
+    ) -> Displaced {
+        Displaced {
+            requests,
+            report,
+            led_at: brain.led_at(),
+        }
+    }
+
+    /// The brain of the next agent.
+    pub(crate) fn next_brain(&self, lease_length: Duration) -> ModuleAgent {
+        let mut brain = ModuleAgent::new(Duration::ZERO, lease_length);
+        brain.set_led_at(self.led_at);
+        brain
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Goal: a primary whose disk was away does not call the copies identical when it leads again at the same epoch, because the other one
+    /// may have been left behind meanwhile. Method: the brains of two agents, one after the other.
+    #[test]
+    fn regression_a_disk_that_came_back_begins_no_first_tenure() {
+        let (_asks, requests) = mpsc::channel(1);
+        let before = Displaced {
+            requests,
+            report: watch::Sender::new(Report::default()),
+            led_at: None,
+        };
+        let mut brain = before.next_brain(Duration::from_secs(1));
+        assert!(brain.begin_tenure(Epoch(7)));
+        let displaced = Displaced::of(before.requests, before.report, &brain);
+        let mut brain = displaced.next_brain(Duration::from_secs(1));
+        assert!(!brain.begin_tenure(Epoch(7)));
+        assert!(brain.begin_tenure(Epoch(8)));
+    }
+}

@@ -1,0 +1,133 @@
+//! The orders that operators give to a primary about the other copy. `partnership/duties.rs` carries them out.
+
+use std::sync::Arc;
+
+use api::v1::VerificationReply;
+use fs_mirror::primary::verify::{Verification, VerifyError};
+use tokio::sync::{mpsc, oneshot};
+
+use super::verify::Verifications;
+use crate::agent::mirror::{Agent, Local};
+
+/// Further callers wait.
+const ORDERS_MAX: usize = 4;
+
+/// Why an order was not carried out.
+#[derive(Debug, thiserror::Error)]
+pub enum UpkeepError {
+    /// The tenure is over.
+    #[error("the primary has stopped leading")]
+    NotPrimary,
+    /// Copies that are known to differ are not compared.
+    #[error("the secondary is not in sync")]
+    NotInSync,
+    /// One runs at a time.
+    #[error("another verification or resync is under way")]
+    Busy,
+    /// Such a primary drops nobody (R11).
+    #[error("the disk of the primary has failed, so the other copy must go on counting")]
+    FailedDisk,
+    /// The comparison did not reach its end.
+    #[error(transparent)]
+    Verify(#[from] VerifyError),
+    /// A journal cannot be removed.
+    #[error("the journal cannot be removed: {0}")]
+    Journal(std::io::Error),
+}
+
+pub(crate) type Done<T> = oneshot::Sender<Result<T, UpkeepError>>;
+
+pub(crate) enum Order {
+    Verify(Arc<Verification>, Done<VerificationReply>),
+    Resync(ResyncOrder),
+}
+
+pub(crate) struct ResyncOrder {
+    pub(crate) author: String,
+    pub(super) keeps_differing: bool,
+    pub(crate) done: Done<()>,
+}
+
+/// How services reach one tenure.
+#[derive(Clone)]
+pub struct Upkeep {
+    orders: mpsc::Sender<Order>,
+    /// The running verification, and the last one.
+    pub verifications: Arc<Verifications>,
+}
+
+struct CancelOnDrop(Arc<Verification>);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.cancel();
+    }
+}
+
+impl Upkeep {
+    pub(crate) fn new() -> (Upkeep, mpsc::Receiver<Order>) {
+        let (orders, received) = mpsc::channel(ORDERS_MAX);
+        (
+            Upkeep {
+                orders,
+                verifications: Arc::default(),
+            },
+            received,
+        )
+    }
+
+    /// Compares the copies, as long as the caller waits.
+    pub async fn verify(&self) -> Result<VerificationReply, UpkeepError> {
+        let found = CancelOnDrop(Arc::default());
+        self.order(|done| Order::Verify(Arc::clone(&found.0), done))
+            .await
+    }
+
+    /// Returns when the secondary does not count any more, and its next reintegration will compare everything.
+    pub async fn resync(&self, author: &str, keeps_differing: bool) -> Result<(), UpkeepError> {
+        let author = author.to_owned();
+        self.order(|done| {
+            Order::Resync(ResyncOrder {
+                author,
+                keeps_differing,
+                done,
+            })
+        })
+        .await
+    }
+
+    async fn order<T>(&self, order: impl FnOnce(Done<T>) -> Order) -> Result<T, UpkeepError> {
+        let (done, answer) = oneshot::channel();
+        self.orders
+            .send(order(done))
+            .await
+            .map_err(|_| UpkeepError::NotPrimary)?;
+        answer.await.unwrap_or(Err(UpkeepError::NotPrimary))
+    }
+}
+
+impl Agent {
+    pub(crate) fn upkeep(&self) -> Option<&Upkeep> {
+        match &self.local {
+            Local::Leading(leading) => Some(&leading.upkeep),
+            Local::Following(_) | Local::Nothing => None,
+        }
+    }
+
+    /// The next time of `syncat`, on a secondary that waits for it.
+    pub(crate) fn next_sync(&self) -> Option<String> {
+        let schedule = self.installed.tuning.schedules.borrow().sync_at.clone()?;
+        let waits = matches!(&self.local, Local::Following(secondary) if !secondary.has_session());
+        waits.then(|| schedule.next_text(std::time::SystemTime::now()))
+    }
+
+    /// Puts the warning of the last verification into the log of the module.
+    pub(crate) fn log_differences(&self) {
+        if let Some(warning) = self
+            .upkeep()
+            .and_then(|upkeep| upkeep.verifications.take_warning())
+        {
+            self.installed.application.note(&warning);
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! What a primary does about its peer because an operator or a schedule says so.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use api::v1::VerificationReply;
+use consensus::state::{MirrorRecord, ServerId};
+use fs_mirror::CopyGroup;
+use fs_mirror::primary::verify::Verification;
+use module::Schedule;
+use tokio::sync::{mpsc, watch};
+
+use super::Partnership;
+use crate::agent::mirror::primary::peer_commands::{Done, Order, ResyncOrder, Upkeep, UpkeepError};
+use crate::agent::mirror::primary::tuning::{MirrorTuning, Schedules};
+use crate::agent::requests::answer;
+use crate::core::replication::peer_sync::{Facts, StreamState};
+use crate::core::replication::resync_progress::Reintegration;
+use crate::core::replication::sync_window::{SyncWindow, WindowFacts};
+use crate::shell::blocking::blocking;
+
+/// How often the clock is read while the module has a schedule. The clock may be set at any time.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The orders and schedules of one tenure.
+pub(crate) struct Duties {
+    pub(crate) upkeep: Upkeep,
+    orders: mpsc::Receiver<Order>,
+    copy: Arc<CopyGroup>,
+    schedules: watch::Receiver<Schedules>,
+    looked_at: SystemTime,
+    /// The time of `verifyat` has come. The pass waits until the peer is in sync.
+    is_verification_due: bool,
+    /// `None`: replication is continuous.
+    window: Option<SyncWindow>,
+    /// Why the peer is being sent away.
+    parting: Option<Parting>,
+}
+
+enum Parting {
+    Ordered(ResyncOrder),
+    UntilNextSync,
+}
+
+impl Duties {
+    pub(crate) fn new(copy: Arc<CopyGroup>, tuning: &MirrorTuning) -> Duties {
+        let (upkeep, orders) = Upkeep::new();
+        Duties {
+            upkeep,
+            orders,
+            copy,
+            schedules: tuning.schedules.subscribe(),
+            looked_at: SystemTime::now(),
+            is_verification_due: false,
+            window: None,
+            parting: None,
+        }
+    }
+
+    /// Waits for an order, or until the schedules need a look.
+    pub(super) async fn next(&mut self) -> Option<Order> {
+        let has_schedule = *self.schedules.borrow() != Schedules::default();
+        tokio::select! {
+            order = self.orders.recv() => order,
+            Ok(()) = self.schedules.changed() => None,
+            () = tokio::time::sleep(LOOK_EVERY), if has_schedule => None,
+        }
+    }
+
+    /// True between the times of `syncat`.
+    pub(super) fn rests(&self) -> bool {
+        self.window == Some(SyncWindow::Closed)
+    }
+
+    fn is_verifying(&self) -> bool {
+        self.upkeep.verifications.running().is_some()
+    }
+}
+
+impl Partnership {
+    pub(super) fn on_order(&mut self, order: Order) {
+        match order {
+            Order::Verify(_, done) if self.duties.is_verifying() => {
+                answer(done, Err(UpkeepError::Busy))
+            }
+            Order::Verify(_, done) if self.stream.state() != StreamState::CaughtUp => {
+                answer(done, Err(UpkeepError::NotInSync))
+            }
+            Order::Verify(found, done) => self.verify(found, Some(done)),
+            Order::Resync(order) if self.duties.parting.is_some() => {
+                answer(order.done, Err(UpkeepError::Busy))
+            }
+            Order::Resync(order) => self.duties.parting = Some(Parting::Ordered(order)),
+        }
+    }
+
+    fn verify(&self, found: Arc<Verification>, done: Option<Done<VerificationReply>>) {
+        let verifications = &self.duties.upkeep.verifications;
+        verifications.start(self.module.clone(), self.primary.verifiers(), found, done);
+    }
+
+    /// Does what is due. True when the facts may have changed.
+    pub(super) async fn do_duties(
+        &mut self,
+        record: &MirrorRecord,
+        peer: ServerId,
+        facts: Facts,
+    ) -> bool {
+        if self.duties.parting.is_none() {
+            self.follow_schedules(record, peer);
+        }
+        let Some(parting) = self.duties.parting.take() else {
+            return false;
+        };
+        let may_count = record.in_sync.contains(&peer) || facts.addition_open == Some(record.epoch);
+        if may_count && facts.has_failed_disk {
+            parting.refuse(UpkeepError::FailedDisk);
+            return false;
+        }
+        if may_count {
+            // The stream lives until the peer is dropped, so that no write waits for the log.
+            self.drop_peer_because(record, peer, &parting.evidence())
+                .await;
+            self.duties.parting = Some(parting);
+            return true;
+        }
+        self.primary.end_session();
+        self.stream.on_new_peer();
+        match parting {
+            Parting::Ordered(order) => self.begin_resync(order).await,
+            Parting::UntilNextSync => {}
+        }
+        true
+    }
+
+    fn follow_schedules(&mut self, record: &MirrorRecord, peer: ServerId) {
+        let schedules = self.duties.schedules.borrow_and_update().clone();
+        let now = SystemTime::now();
+        let before = std::mem::replace(&mut self.duties.looked_at, now);
+        let has_come = |schedule: &Schedule| schedule.is_between(before, now);
+        let counts = record.in_sync.contains(&peer);
+        let is_due = schedules
+            .verify_at
+            .is_some_and(|at| self.duties.is_verification_due || has_come(&at));
+        let can_verify = counts && self.stream.state() == StreamState::CaughtUp;
+        self.duties.is_verification_due = is_due && !can_verify;
+        if is_due && can_verify && !self.duties.is_verifying() {
+            self.verify(Arc::default(), None);
+        }
+        match schedules.sync_at {
+            Some(at) => self.move_window(WindowFacts {
+                // A new copy is filled at once, because there is only one until then.
+                has_come: has_come(&at) || record.unfilled.contains(&peer),
+                has_stream: self.stream.state() != StreamState::Down,
+                counts,
+            }),
+            None => self.duties.window = None,
+        }
+    }
+
+    fn move_window(&mut self, facts: WindowFacts) {
+        let now = self.started.elapsed();
+        let window = self.duties.window.unwrap_or_default().next(now, facts);
+        self.duties.window = Some(window);
+        // The checkpoint makes the next run cost what changes from now on.
+        if window.is_over(now) && !self.primary.is_checkpointing() && !self.duties.is_verifying() {
+            self.duties.parting = Some(Parting::UntilNextSync);
+        }
+    }
+
+    /// No session runs, so no checkpoint can bring the journals back.
+    async fn begin_resync(&mut self, order: ResyncOrder) {
+        let copy = Arc::clone(&self.duties.copy);
+        let keeps_differing = order.keeps_differing;
+        let given_up = blocking(move || {
+            // First, because without journals the next daemon replaces the differing files too.
+            if keeps_differing {
+                copy.aside().note_by_hand();
+            }
+            copy.give_up_journals()
+        })
+        .await;
+        *self.reintegration.lock() = Reintegration::default();
+        self.duties.window = self.duties.window.and(Some(SyncWindow::Running));
+        if keeps_differing {
+            self.by_hand.keep_differing();
+        }
+        answer(order.done, given_up.map_err(UpkeepError::Journal));
+    }
+}
+
+impl Parting {
+    fn evidence(&self) -> String {
+        match self {
+            Parting::Ordered(order) => format!("{} asks for a whole comparison", order.author),
+            Parting::UntilNextSync => "the secondary waits for the next time of syncat".to_owned(),
+        }
+    }
+
+    fn refuse(self, error: UpkeepError) {
+        match self {
+            Parting::Ordered(order) => answer(order.done, Err(error)),
+            Parting::UntilNextSync => {}
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Takes a new configuration for an installed module while it runs.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::state::{MirrorRecord, ModuleName, Outline, PackageHash};
+use futures_util::FutureExt as _;
+use module::Package;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use super::app::scripts::Application;
+use super::checks::runner::Watching;
+use super::heart::HeartWords;
+use super::mirror::{Agent, Local};
+use crate::member::Member;
+use crate::modules::packages;
+use crate::modules::packages::PackageUnavailable;
+use crate::modules::versions;
+use crate::modules::versions::Version;
+use crate::shell::blocking::blocking;
+
+/// Pause before the agent asks again for a package that no member could give.
+const FETCH_AGAIN: Duration = Duration::from_secs(5);
+
+type Unpacked = Result<(Package, PathBuf), PackageUnavailable>;
+
+/// How long a start of the application waits for new scripts, because an operator who changes them and restarts the application wants
+/// those.
+const AWAITED_MAX: Duration = Duration::from_secs(2);
+
+/// Fetches and unpacks a package in the background, because nothing may delay the agent.
+#[derive(Default)]
+pub(crate) struct Reconfiguring {
+    under_way: Option<(PackageHash, JoinHandle<Unpacked>)>,
+    since: Option<Instant>,
+    not_before: Option<Instant>,
+}
+
+impl Reconfiguring {
+    /// True while the application is about to get new scripts.
+    pub(super) fn awaits_scripts(&self) -> bool {
+        let is_soon = |since: Instant| since.elapsed() < AWAITED_MAX;
+        self.under_way.is_some() && self.since.is_some_and(is_soon)
+    }
+
+    /// Returns the package of `record` once it is unpacked here, or why it is not. Begins to fetch it if need be.
+    pub(super) fn fetched(
+        &mut self,
+        member: &Arc<Member>,
+        record: &Outline,
+    ) -> Option<anyhow::Result<(Package, PathBuf)>> {
+        let ended = self.under_way.take_if(|(_, task)| task.is_finished());
+        if let Some((_, task)) = ended.filter(|(package, _)| *package == record.package) {
+            let unpacked = task.now_or_never()?.map_err(anyhow::Error::new);
+            return Some(unpacked.and_then(|unpacked| Ok(unpacked?)));
+        }
+        if self.under_way.is_none() && self.not_before.is_none_or(|at| Instant::now() >= at) {
+            let version = Version::in_force(&member.state(), record);
+            let task = tokio::spawn(unpack(
+                Arc::clone(member),
+                record.name.clone(),
+                record.package,
+                version,
+            ));
+            self.under_way = Some((record.package, task));
+            self.since = Some(Instant::now());
+        }
+        None
+    }
+
+    /// Notes whether the fetched package came into force.
+    pub(super) fn note(&mut self, module: &ModuleName, outcome: anyhow::Result<()>) {
+        match outcome {
+            Ok(()) => tracing::info!(%module, "a new configuration is in force here"),
+            Err(error) => {
+                let error = format!("{error:#}");
+                tracing::warn!(%module, error, "could not take the new configuration: the former one stays in force");
+                self.not_before = Some(Instant::now() + FETCH_AGAIN);
+            }
+        }
+    }
+}
+
+impl Agent {
+    /// Takes the configuration on record as soon as its package is here; until then the former one counts. New time-outs, variables and
+    /// scripts apply from the next run of a script, new addresses at once, and checkers as `core/app/checker_change.rs` says.
+    pub(super) fn take_configuration(&mut self, record: Option<&MirrorRecord>) {
+        let installed = &mut self.installed;
+        installed
+            .watching
+            .follow_application(&installed.application);
+        let Some(record) = record.filter(|record| record.package != self.installed.package) else {
+            return;
+        };
+        if let Some(fetched) = self.reconfiguring.fetched(&self.member, &record.outline()) {
+            let outcome =
+                fetched.and_then(|(package, directory)| self.put_in_force(&package, &directory));
+            self.reconfiguring.note(&self.module, outcome);
+        }
+    }
+
+    fn put_in_force(&mut self, package: &Package, unpacked: &Path) -> anyhow::Result<()> {
+        let configuration = package.configuration().clone();
+        let next = Application::new(&self.member, &self.module, &configuration, unpacked)?;
+        self.installed.application.take_scripts(next);
+        let next = Watching::new(&self.member, &self.module, package, unpacked)?;
+        let installed = &mut self.installed;
+        installed.watching.change_to(next, &installed.application);
+        installed
+            .watching
+            .follow_application(&installed.application);
+        if let Local::Leading(leading) = &mut self.local {
+            let lease = self.member.consensus.lease();
+            leading.change_addresses(&configuration.virtual_addresses, &lease)?;
+        }
+        self.installed.heart =
+            HeartWords::follow(&self.member, &self.module, &configuration.heart)?;
+        self.installed.tuning.set(&configuration);
+        self.installed.configuration = configuration;
+        self.installed.package = PackageHash(package.hash());
+        Ok(())
+    }
+}
+
+/// Fetches and unpacks a package, and notes it as `version`.
+pub(super) async fn unpack(
+    member: Arc<Member>,
+    module: ModuleName,
+    package: PackageHash,
+    version: Version,
+) -> Unpacked {
+    let unpacked = packages::unpacked(&member, &module, &package).await?;
+    blocking(move || versions::note(&member.paths.module(&module), version)).await?;
+    Ok(unpacked)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Goal: an application that is restarted right after `module config` starts with the new scripts, but a package that nobody can give
+    /// does not keep it from starting.
+    #[tokio::test]
+    async fn regression_a_start_awaits_new_scripts_for_a_while() {
+        let mut reconfiguring = Reconfiguring::default();
+        assert!(!reconfiguring.awaits_scripts());
+        let fetching = tokio::spawn(std::future::pending());
+        reconfiguring.under_way = Some((PackageHash([7; 32]), fetching));
+        reconfiguring.since = Some(Instant::now());
+        assert!(reconfiguring.awaits_scripts());
+        reconfiguring.since = Instant::now().checked_sub(AWAITED_MAX);
+        assert!(!reconfiguring.awaits_scripts());
+        reconfiguring.since = Some(Instant::now());
+        reconfiguring.under_way = None;
+        assert!(!reconfiguring.awaits_scripts());
+    }
+}

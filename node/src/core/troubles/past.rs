@@ -1,0 +1,166 @@
+//! Reads from the events how modules and members came to be as they are.
+
+use std::collections::BTreeMap;
+
+use consensus::state::{
+    ClusterState, Event, EventKind, ModuleName, ServerId, StepDownReason, Wanted,
+};
+
+use crate::core::mirror::failback::{GIVEN_AWAY, MOVED_BY_FAILURE};
+
+/// The evidence of a hand-over. " in N ms" follows when the time is known.
+pub const ENDED_IN_ORDER: &str = "application stopped, drained, unmounted";
+
+/// The evidence of the stop of a secondary that has waited for its primary.
+pub const STOPPED_LAST: &str = "the module is stopped everywhere, and its primary has ended";
+/// Begins the evidence of a start or stop after a boot.
+pub const BY_BOOT: &str = "boot=";
+
+/// The events that the state keeps, by their subject.
+#[derive(Default)]
+pub struct Past<'a> {
+    modules: BTreeMap<&'a str, Vec<&'a Event>>,
+    presences: BTreeMap<ServerId, &'a Event>,
+}
+
+impl<'a> Past<'a> {
+    /// Sorts the events of `state`.
+    pub fn of(state: &'a ClusterState) -> Past<'a> {
+        let mut past = Past::default();
+        for event in &state.events {
+            if let Some(module) = &event.module {
+                let events = past.modules.entry(module.as_str()).or_default();
+                events.push(event);
+                if event.kind == EventKind::ModuleUninstalled {
+                    events.clear();
+                }
+            } else if let EventKind::ServerDown { server, .. }
+            | EventKind::ServerUp { server }
+            | EventKind::ServerStarted { server, .. }
+            | EventKind::MemberAdded { member: server, .. } = &event.kind
+            {
+                past.presences.insert(server.id, event);
+            }
+        }
+        past
+    }
+
+    /// The events of the present installation of a module, newest first.
+    pub fn of_module(&self, module: &ModuleName) -> impl Iterator<Item = &'a Event> {
+        self.modules
+            .get(module.as_str())
+            .into_iter()
+            .flatten()
+            .rev()
+            .copied()
+    }
+
+    /// The last time that a member came or went.
+    pub fn presence_of(&self, server: ServerId) -> Option<&'a Event> {
+        self.presences.get(&server).copied()
+    }
+
+    /// The last change of the primary.
+    pub fn last_move(&self, module: &ModuleName) -> Option<&'a Event> {
+        self.of_module(module)
+            .find(|event| event.kind.moves_primary())
+    }
+
+    /// The last change of the primary, until the application has started after it.
+    pub fn unfinished_move(&self, module: &ModuleName) -> Option<&'a Event> {
+        self.of_module(module)
+            .take_while(|event| !matches!(event.kind, EventKind::ApplicationStarted { .. }))
+            .find(|event| event.kind.moves_primary())
+    }
+
+    /// The events since both copies last became whole, newest first.
+    pub fn since_mirrored(&self, module: &ModuleName) -> impl Iterator<Item = &'a Event> {
+        self.of_module(module)
+            .take_while(|event| !matches!(event.kind, EventKind::SecondaryAdded { .. }))
+    }
+
+    /// The event since which the copy of `server` lacks writes.
+    pub fn outdated(&self, module: &ModuleName, server: ServerId) -> Option<&'a Event> {
+        let leads_alone = |event: &&Event| {
+            matches!(
+                event.kind,
+                EventKind::TookOver { .. } | EventKind::PrimaryClaimed { .. }
+            )
+        };
+        self.since_mirrored(module)
+            .find(|event| event.kind.outdates().is_some_and(|who| who.id == server))
+            .or_else(|| self.since_mirrored(module).filter(leads_alone).last())
+    }
+
+    /// Why `server` gave the module up, if that was its last start or stop. A daemon has only two other reasons to stop a module.
+    pub fn why_given_up(&self, module: &ModuleName, server: ServerId) -> Option<&'a str> {
+        let (event, wanted) = self.of_module(module).find_map(|event| match &event.kind {
+            EventKind::WantedChanged {
+                server: who,
+                wanted,
+            } if who.id == server => Some((event, *wanted)),
+            _ => None,
+        })?;
+        let why = event.evidence.as_str();
+        let is_planned = why == STOPPED_LAST || why.starts_with(BY_BOOT);
+        (wanted == Wanted::Stopped && is_by_daemon(event) && !is_planned).then_some(why)
+    }
+
+    /// The stops since the last start, each with its server, newest first.
+    pub fn stops(&self, module: &ModuleName) -> impl Iterator<Item = (&'a Event, ServerId)> {
+        let wishes = self.of_module(module).filter_map(|event| {
+            let EventKind::WantedChanged { server, wanted } = &event.kind else {
+                return None;
+            };
+            Some((*wanted == Wanted::Stopped).then_some((event, server.id)))
+        });
+        wishes.map_while(std::convert::identity)
+    }
+}
+
+/// True when a daemon is the author, and not a person or a script.
+pub fn is_by_daemon(event: &Event) -> bool {
+    event.author.starts_with("server ") || event.author.starts_with("witness ")
+}
+
+/// True for a hand-over in order that a failure or a rule has caused.
+pub fn is_unplanned(event: &Event) -> bool {
+    event.evidence.starts_with(GIVEN_AWAY) || event.evidence.starts_with(MOVED_BY_FAILURE)
+}
+
+/// True for a change of the primary that nobody asked for.
+pub fn follows_failure(event: &Event) -> bool {
+    is_unplanned(event)
+        || matches!(
+            event.kind,
+            EventKind::FailedOver { .. }
+                | EventKind::HandedOver { .. }
+                | EventKind::PrimaryResumed { .. }
+                | EventKind::SteppedDown {
+                    reason: StepDownReason::ApplicationFailed | StepDownReason::DiskFailed,
+                    ..
+                }
+        )
+}
+
+/// The names of the former and the new primary, if the role went from one server to the other without force.
+pub fn moved(event: &Event) -> Option<(&str, &str)> {
+    let (EventKind::SwitchedOver { from, to }
+    | EventKind::FailedOver { from, to }
+    | EventKind::HandedOver { from, to }
+    | EventKind::SteppedDown {
+        server: from,
+        next: Some(to),
+        ..
+    }) = &event.kind
+    else {
+        return None;
+    };
+    Some((from.name.as_str(), to.name.as_str()))
+}
+
+/// How long the former primary took to end before this hand-over.
+pub fn stop_ms(event: &Event) -> Option<u64> {
+    let (_, rest) = event.evidence.rsplit_once(ENDED_IN_ORDER)?;
+    rest.strip_prefix(" in ")?.split_once(" ms")?.0.parse().ok()
+}

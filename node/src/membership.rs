@@ -1,0 +1,9 @@
+//! What keeps this server a member of its cluster: its lease and certificate, the tie-breaker of a pair, the check before it takes part
+//! again, and the way out.
+
+pub(crate) mod arbitration;
+pub mod cert_renewal;
+pub mod lease_watch;
+pub mod leave;
+pub(crate) mod rejoin_check;
+pub mod witness;

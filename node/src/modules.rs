@@ -1,0 +1,7 @@
+//! What this server keeps about its modules beside their agents: packages, earlier configurations, and what modules share with each other.
+
+pub mod exclusive_locks;
+pub mod packages;
+pub mod start_times;
+pub(crate) mod unfinished;
+pub mod versions;

@@ -1,0 +1,273 @@
+//! Checks the tie-breaker from this server: regularly, so that a fault shows before the night on which it is needed, and on request.
+
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::peer::v1::{AskTiebreakerRequest, TiebreakerReport};
+use consensus::state::{ClusterState, TiebreakerKind};
+use tiebreaker::{Place, Settings};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::read_settings;
+use crate::core::tiebreaker::partner;
+use crate::daemon::Daemon;
+use crate::member::{Member, TiebreakerCheck, unix_ms};
+use crate::services::rpc::lookup::CATCH_UP_MAX;
+use crate::services::rpc::refusal::{Refusal, chain};
+use crate::shell::addresses::{AddressError, VirtualAddress, find_interface, on_link};
+use crate::shell::blocking::blocking;
+
+const CHECK_EVERY: Duration = Duration::from_secs(10);
+/// A fence agent is a program that logs in, and management boards have few sessions.
+const CHECK_SWITCH_EVERY: Duration = Duration::from_secs(180);
+/// A store that is full, or a key that may only read, shows only in a write.
+const WRITE_EVERY: Duration = Duration::from_secs(3600);
+/// One lost ping is no fault.
+const CONFIRM_AFTER: Duration = Duration::from_secs(1);
+
+pub(crate) async fn keep_checked(daemon: Arc<Daemon>) {
+    let member = daemon.until_member().await;
+    let mut applied = member.consensus.watch();
+    loop {
+        let set = applied.borrow_and_update().state.tiebreaker().cloned();
+        let watching = async {
+            match &set {
+                Some(set) => watch_over(&member, set.kind, &set.settings).await,
+                None => std::future::pending().await,
+            }
+        };
+        let replaced = async {
+            let waited = applied.wait_for(|now| now.state.tiebreaker() != set.as_ref());
+            waited.await.is_ok()
+        };
+        tokio::select! {
+            () = watching => {}
+            goes_on = replaced => if !goes_on { return },
+        }
+    }
+}
+
+async fn watch_over(member: &Member, kind: TiebreakerKind, settings: &str) {
+    let check_every = match kind {
+        TiebreakerKind::Store | TiebreakerKind::Router => CHECK_EVERY,
+        TiebreakerKind::Switch => CHECK_SWITCH_EVERY,
+    };
+    let (mut check_at, mut write_at) = (Instant::now(), Instant::now());
+    loop {
+        let is_ready = member.consensus.third_vote().is_ready;
+        let was_failing = {
+            let mut last = member.tiebreaker_check.lock();
+            let since = last.unready_since_unix_ms.unwrap_or_else(unix_ms);
+            last.unready_since_unix_ms = (!is_ready).then_some(since);
+            last.failure.is_some()
+        };
+        if Instant::now() >= check_at {
+            // Only a write can tell that a fault is over which a write has found.
+            let writes = was_failing || Instant::now() >= write_at;
+            let mut failure = check(member, settings, writes).await;
+            if failure.is_some() && !was_failing {
+                sleep(CONFIRM_AFTER).await;
+                failure = check(member, settings, writes).await;
+            }
+            note(member, settings, failure);
+            check_at = Instant::now() + check_every;
+            if writes {
+                write_at = Instant::now() + WRITE_EVERY;
+            }
+        }
+        sleep(CHECK_EVERY).await;
+    }
+}
+
+/// Returns the failure.
+async fn check(member: &Member, settings: &str, writes: bool) -> Option<String> {
+    let state = member.state();
+    // The tie-breaker rests while the cluster has one server.
+    let other = partner(&state, member.id())?;
+    let settings = match Settings::from_json(settings) {
+        Ok(settings) => settings,
+        Err(error) => return Some(error.to_string()),
+    };
+    // The thorough check of a switch expects the other server to be on. One that calls it off belongs to another machine.
+    let is_thorough = match settings {
+        Settings::Switch(_) => !other.is_down,
+        Settings::Store(_) | Settings::Router(_) => writes,
+    };
+    let other = other.name.as_str();
+    let checked = member
+        .tiebreakers
+        .check(&settings, other, is_thorough)
+        .await;
+    checked.err().map(|error| error.to_string())
+}
+
+/// Remembers the outcome of a check, if `settings` are in force.
+fn note(member: &Member, settings: &str, failure: Option<String>) {
+    let state = member.state();
+    if state
+        .tiebreaker()
+        .is_none_or(|set| set.settings != settings)
+    {
+        return;
+    }
+    let mut last = member.tiebreaker_check.lock();
+    match (&last.failure, &failure) {
+        (None, Some(failure)) => tracing::warn!("the tie-breaker cannot be used: {failure}"),
+        (Some(_), None) => tracing::info!("the tie-breaker can be used again"),
+        (None, None) | (Some(_), Some(_)) => {}
+    }
+    settings.clone_into(&mut last.settings);
+    last.failure = failure;
+}
+
+/// What this server knows without asking anybody; `None` without a tie-breaker.
+pub(crate) fn report(member: &Member) -> Option<TiebreakerReport> {
+    let state = member.state();
+    let set = state.tiebreaker()?;
+    let vote = member.consensus.third_vote();
+    let TiebreakerCheck {
+        settings,
+        failure,
+        unready_since_unix_ms,
+        lost_race,
+    } = member.tiebreaker_check.lock().clone();
+    let lost_race = lost_race.and_then(|(of, why)| (of == set.settings).then_some(why));
+    let is_checked = settings == set.settings;
+    Some(TiebreakerReport {
+        is_checked,
+        failure: failure.filter(|_| is_checked).or(lost_race),
+        is_ready: vote.is_ready,
+        obstacle: vote.obstacle,
+        unready_since_unix_ms: unready_since_unix_ms.filter(|_| !vote.is_ready),
+        warnings: Vec::new(),
+    })
+}
+
+pub(crate) async fn answer(
+    member: &Member,
+    request: &AskTiebreakerRequest,
+) -> Result<TiebreakerReport, Refusal> {
+    if request.catches_up {
+        let newest = timeout(CATCH_UP_MAX, member.consensus.read_index(CATCH_UP_MAX)).await;
+        if !matches!(newest, Ok(Ok(_))) {
+            return Ok(TiebreakerReport::default());
+        }
+    }
+    if request.settings.is_empty() {
+        return Ok(report(member).unwrap_or_default());
+    }
+    let mut warnings = Vec::new();
+    let failure = match read_settings("nothing was checked", &request.settings)? {
+        Settings::Store(store) if request.is_unclaimed => {
+            let cluster = hex::encode(member.identity.cluster_id);
+            let inspected = member.tiebreakers.inspect(&store, &cluster).await;
+            match inspected {
+                Ok(()) => runs_here(&store.place).await,
+                Err(error) => Some(error.to_string()),
+            }
+        }
+        Settings::Router(router) if request.is_new => match lan_of(member, router.address).await {
+            Ok(found) => {
+                warnings = found;
+                check(member, &request.settings, true).await
+            }
+            Err(why) => Some(why),
+        },
+        Settings::Store(_) | Settings::Switch(_) | Settings::Router(_) => {
+            check(member, &request.settings, true).await
+        }
+    };
+    note(member, &request.settings, failure.clone());
+    Ok(TiebreakerReport {
+        is_checked: true,
+        failure,
+        warnings,
+        ..report(member).unwrap_or_default()
+    })
+}
+
+/// Says so if the store is this server itself. Loopback may be a tunnel, and the race shows whether it leads to one store.
+async fn runs_here(place: &Place) -> Option<String> {
+    let url: http::Uri = match place {
+        Place::Bucket { endpoint: url, .. } | Place::Blob { url, .. } => url.parse().ok()?,
+        Place::Share { .. } => return None,
+    };
+    let host = url.host()?.trim_matches(['[', ']']);
+    let mut addresses = tokio::net::lookup_host((host, 443)).await.ok()?;
+    // The kernel reaches an address of its own from that address. Connecting sends nothing.
+    let source = |at: SocketAddr| {
+        let any = if at.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+        let socket = UdpSocket::bind(any).ok()?;
+        socket.connect(at).ok()?;
+        Some(socket.local_addr().ok()?.ip())
+    };
+    let own = addresses.find(|at| !at.ip().is_loopback() && source(*at) == Some(at.ip()))?;
+    Some(format!(
+        "the store runs on this server ({}), and would be lost with it; it must lie on a third machine",
+        own.ip()
+    ))
+}
+
+/// Refuses a router on whose network the servers exchange no heartbeats: there a cut cable between them would always split the pair.
+/// Returns a warning for each virtual address on another network.
+async fn lan_of(member: &Member, router: IpAddr) -> Result<Vec<String>, String> {
+    let (state, me) = (member.state(), member.id());
+    let Some(other) = partner(&state, me) else {
+        return Err("this cluster is no pair".to_owned());
+    };
+    let own = state.members.get(&me).map(|own| &own.addresses);
+    let lans = own.into_iter().flatten().zip(&other.addresses).enumerate();
+    let heard: Vec<[IpAddr; 2]> = lans
+        .filter(|(lan, _)| member.consensus.hears(other.id, *lan))
+        .map(|(_, (own, its))| [own.ip(), its.ip()])
+        .collect();
+    let addresses = virtual_addresses(&state);
+    let asked = heard
+        .iter()
+        .flatten()
+        .chain(addresses.iter().map(|it| &it.1));
+    let asked: Vec<((), IpAddr)> = asked.map(|ip| ((), *ip)).collect();
+    let near = blocking(move || {
+        let router = VirtualAddress {
+            ip: router,
+            interface: None,
+        };
+        let interface = find_interface(&router).map_err(|error| match error {
+            AddressError::NoInterface { address, networks } => format!(
+                "{address} is in no network of this server ({networks}); the router must be on a LAN of both servers"
+            ),
+            AddressError::AlreadyPermanent { address, .. } => {
+                format!("{address} is an address of this server; the router must be a third machine")
+            }
+            error => chain(error),
+        })?;
+        on_link(interface.index, asked).map_err(chain)
+    });
+    let near: Vec<IpAddr> = near.await?.into_iter().map(|((), ip)| ip).collect();
+    if !heard
+        .iter()
+        .any(|lan| lan.iter().all(|ip| near.contains(ip)))
+    {
+        return Err(format!(
+            "the servers exchange no heartbeats on the network of {router}; choose a router on one of their LANs, or give both an address there with `skcli cluster set`"
+        ));
+    }
+    let far = addresses.iter().filter(|(_, ip)| !near.contains(ip));
+    Ok(far
+        .map(|(module, ip)| {
+            format!(
+                "{ip} of {module} is not on the network of the router, so the server that goes on may be one that its clients do not reach"
+            )
+        })
+        .collect())
+}
+
+fn virtual_addresses(state: &ClusterState) -> Vec<(String, IpAddr)> {
+    let mut all = Vec::new();
+    for record in state.outlines() {
+        let addresses = record.addresses.iter();
+        all.extend(addresses.map(|ip| (record.name.to_string(), *ip)));
+    }
+    all
+}

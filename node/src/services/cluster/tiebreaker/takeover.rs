@@ -1,0 +1,168 @@
+//! `skcli cluster takeover`: a person's word that the other server is off. It needs no majority, so its plan is of the state known here.
+
+use api::v1::{ChangeReply, SeizeRequest};
+use consensus::state::command::SeizeVote;
+use consensus::state::{
+    ClusterState, Command, MemberKind, ModuleName, Outline, REASON_MAX, ServerId, Wanted,
+};
+
+use crate::core::tiebreaker::TAKE_OVER;
+use crate::daemon::Daemon;
+use crate::services::rpc::lookup::require_member;
+use crate::services::rpc::refusal::Refusal;
+
+const WHAT: &str = "this server did not take over";
+
+pub(crate) async fn seize(daemon: &Daemon, request: SeizeRequest) -> Result<ChangeReply, Refusal> {
+    let member = require_member(daemon, WHAT)?;
+    let reason = request.reason.trim();
+    if reason.is_empty() && !request.dry_run || reason.chars().count() > REASON_MAX {
+        let why = format!("it needs a reason of 1 to {REASON_MAX} characters, for the record");
+        return Err(Refusal::invalid(WHAT, why).next(TAKE_OVER));
+    }
+    let refused = |error: consensus::SeizeError| {
+        Refusal::not_now(WHAT, error.to_string()).next("skcli cluster state")
+    };
+    member.consensus.check_seize().map_err(refused)?;
+    let fails_over = |module: &ModuleName| {
+        let report = daemon.agent(module).map(|agent| agent.report());
+        report.is_none_or(|it| it.borrow().service.as_ref().is_none_or(|it| it.failover))
+    };
+    let me = member.id();
+    if request.dry_run {
+        let lines = plan(&member.state(), me, &fails_over);
+        return Ok(ChangeReply { lines, epoch: 0 });
+    }
+    let author = match request.author.as_str() {
+        "" => "unknown",
+        author => author,
+    };
+    let command = Command::SeizeVote(SeizeVote {
+        server: me,
+        reason: reason.to_owned(),
+    });
+    let proposal = member.proposal_by(command, author, reason);
+    // A task of its own goes to the end even when the caller goes away.
+    let seizing = std::sync::Arc::clone(&member);
+    let seized = tokio::spawn(async move { seizing.consensus.seize(proposal).await }).await;
+    let seized = seized.map_err(|error| Refusal::failed(WHAT, error.to_string()))?;
+    seized.map_err(refused)?;
+    let state = member.state();
+    let mut lines = vec![format!(
+        "{} decides alone now; {} joins again by itself when it is back",
+        member.name(),
+        other_server(&state, me)
+    )];
+    lines.extend(fates(&state, me, &fails_over));
+    Ok(ChangeReply { lines, epoch: 0 })
+}
+
+fn other_server(state: &ClusterState, me: ServerId) -> String {
+    let mut members = state.members.values();
+    let other = members.find(|each| each.id != me && each.kind == MemberKind::Server);
+    other.map_or_else(|| "the other server".to_owned(), |it| it.name.to_string())
+}
+
+fn plan(
+    state: &ClusterState,
+    me: ServerId,
+    fails_over: &dyn Fn(&ModuleName) -> bool,
+) -> Vec<String> {
+    let other = other_server(state, me);
+    let mut steps = vec![format!(
+        "this server decides alone; {other} stays a member, and joins again by itself when it is back"
+    )];
+    let members = state.members.values();
+    let witnesses = members.filter(|each| each.kind == MemberKind::Witness);
+    steps.extend(witnesses.map(|each| {
+        format!(
+            "the witness {} is removed, because it is not heard; it can join again with a new token",
+            each.name
+        )
+    }));
+    steps.extend(fates(state, me, fails_over));
+    let risks = [
+        format!(
+            "if {other} is not really off, both servers serve and own the virtual addresses until they hear each other"
+        ),
+        format!(
+            "writes that {other} has acknowledged alone are not here; when it is back, its differing files are set aside (skcli module diverged)"
+        ),
+        format!("modules, settings and users that were changed on {other} meanwhile are lost"),
+    ];
+    let steps = steps.into_iter().map(|step| format!("would be: {step}"));
+    steps
+        .chain(risks.map(|risk| format!("risk: {risk}")))
+        .collect()
+}
+
+/// A sentence for each module.
+fn fates(
+    state: &ClusterState,
+    me: ServerId,
+    fails_over: &dyn Fn(&ModuleName) -> bool,
+) -> Vec<String> {
+    let other = other_server(state, me);
+    let fate = |record: Outline| {
+        let name = &record.name;
+        let mirror = state.modules.get(name);
+        let fate = match mirror {
+            _ if !record.is_on(me) => format!("waits for {other}: it is not installed here"),
+            Some(mirror) if mirror.in_sync.is_empty() => {
+                "stays as it is: it was never started".to_owned()
+            }
+            Some(mirror) if mirror.unfilled.contains(&me) => {
+                format!("waits for {other}: the copy here was never filled")
+            }
+            Some(mirror) if !mirror.in_sync.contains(&me) => format!(
+                "waits for {other}, which has its only whole copy; to go on with the older one here: skcli module prim -m {name} --force"
+            ),
+            _ if record.wanted_on(me) == Wanted::Stopped => {
+                format!("stays stopped here until: skcli module start -m {name}")
+            }
+            Some(mirror) if mirror.primary != Some(me) && !fails_over(name) => {
+                format!("has its failover off, and waits for: skcli module prim -m {name}")
+            }
+            Some(_) | None => "runs here".to_owned(),
+        };
+        format!("{name} {fate}")
+    };
+    state.outlines().map(fate).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use consensus::state::command::DropSecondary;
+
+    use super::*;
+    use crate::services::story::{S1, S2, Story};
+
+    #[test]
+    fn the_plan_says_what_runs_here_and_what_is_given_up() {
+        let told = |story: &Story, me| plan(&story.state, me, &|_| true).join("\n");
+        let whole = told(&Story::mirrored(), S2);
+        for part in [
+            "would be: the witness w is removed",
+            "would be: db runs here",
+            "risk: if s1 is not really off",
+            "risk: writes that s1 has acknowledged alone",
+            "changed on s1 meanwhile are lost",
+        ] {
+            assert!(whole.contains(part), "{whole}");
+        }
+        let mut story = Story::pair();
+        assert!(!told(&story, S2).contains("witness"));
+        assert!(fates(&story.state, S2, &|_| false)[0].contains("failover off"));
+        assert_eq!(fates(&story.state, S1, &|_| false), ["db runs here"]);
+        story.apply(Command::DropSecondary(DropSecondary {
+            module: story.record().name.clone(),
+            epoch: story.record().epoch,
+            primary: S1,
+            server: S2,
+        }));
+        assert!(told(&story, S2).contains("db waits for s1, which has its only whole copy"));
+        assert!(told(&story, S1).contains("db runs here"));
+        story.want(S1, Wanted::Stopped);
+        assert!(told(&story, S1).contains("db stays stopped here"));
+    }
+}

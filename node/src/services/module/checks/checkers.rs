@@ -1,0 +1,143 @@
+//! `skcli module checkers on|off`: whether the failover rules of a module act.
+//!
+//! Each server keeps the switch for itself, because members of the first release cannot read a record with a new field.
+
+use std::sync::Arc;
+
+use api::peer::v1::relay_reply::Outcome;
+use api::peer::v1::relay_request::Call;
+use api::peer::v1::{ControlRequest, Verb};
+use api::v1::{ChangeReply, SwitchCheckersRequest};
+use consensus::state::{Note, ServerId};
+
+use crate::agent::{CheckerSwitch, Request};
+use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::services::rpc::lookup::{require_member, require_module};
+use crate::services::rpc::refusal::{Refusal, chain};
+use crate::services::rpc::{dedup, forward};
+
+const WHAT: &str = "the checkers were not switched on every server";
+
+/// Switches the rules on all servers of the module.
+pub(crate) async fn everywhere(
+    daemon: &Arc<Daemon>,
+    request: SwitchCheckersRequest,
+) -> Result<ChangeReply, Refusal> {
+    let member = require_member(daemon, WHAT)?;
+    let record = require_module(&member, WHAT, &request.module).await?;
+    let (verb, word) = match request.on {
+        true => (Verb::CheckersOn, "on"),
+        false => (Verb::CheckersOff, "off"),
+    };
+    let asked = record.hosts().map(|server| {
+        let control = ControlRequest {
+            verb: verb.into(),
+            module: request.module.clone(),
+            author: request.author.clone(),
+            wait_s: 0,
+            dry_run: request.dry_run,
+            errand: dedup::new_number(),
+            ..ControlRequest::default()
+        };
+        at(daemon, &member, server, control)
+    });
+    let answers = futures_util::future::join_all(asked).await;
+    let mut lines = Vec::new();
+    let mut refused = None;
+    for answer in answers {
+        match answer {
+            Ok(reply) => lines.extend(reply.lines),
+            Err(refusal) => refused = Some(refusal),
+        }
+    }
+    if !request.dry_run && !lines.is_empty() {
+        let note = Note::new(
+            &format!("checkers_{word}"),
+            &[],
+            format!("the failover rules were switched {word}"),
+        );
+        crate::services::access::note_on_module(&member, &record.name, &request.author, note);
+    }
+    if let Some(refusal) = refused {
+        let refusal = lines.iter().fold(refusal, |all, line| all.also(line));
+        return Err(refusal.next(format!("skcli module checkers {word} -m {}", record.name)));
+    }
+    if request.dry_run {
+        lines.push(risk(request.on).to_owned());
+    }
+    Ok(ChangeReply {
+        lines,
+        epoch: record.epoch.0,
+    })
+}
+
+fn risk(on: bool) -> &'static str {
+    match on {
+        true => "risk: a rule whose condition holds acts: skcli module rules",
+        false => "risk: a failure that only a checker sees has no consequence",
+    }
+}
+
+async fn at(
+    daemon: &Arc<Daemon>,
+    member: &Arc<Member>,
+    server: ServerId,
+    asked: ControlRequest,
+) -> Result<ChangeReply, Refusal> {
+    if server == member.id() {
+        return here(daemon, &asked).await;
+    }
+    match forward::ask(member, server, Call::Control(asked), WHAT).await? {
+        Outcome::Changed(reply) => Ok(reply),
+        Outcome::NotReached(_)
+        | Outcome::Refused(_)
+        | Outcome::Checked(_)
+        | Outcome::Report(_)
+        | Outcome::Diverged(_)
+        | Outcome::Usage(_)
+        | Outcome::Verified(_) => Err(forward::nonsense(WHAT, &member.name_of(server))),
+    }
+}
+
+/// Switches the rules on this server. Durable on return.
+pub(crate) async fn here(
+    daemon: &Arc<Daemon>,
+    request: &ControlRequest,
+) -> Result<ChangeReply, Refusal> {
+    let member = require_member(daemon, WHAT)?;
+    let record = require_module(&member, WHAT, &request.module).await?;
+    let is_off = request.verb() == Verb::CheckersOff;
+    let word = if is_off {
+        "off, no failover rule acts"
+    } else {
+        "on"
+    };
+    let said = format!("checkers of {} on {}: {word}", record.name, member.name());
+    let reply = |line: String| ChangeReply {
+        lines: vec![line],
+        epoch: record.epoch.0,
+    };
+    if request.dry_run {
+        return Ok(reply(format!("would be: {said}")));
+    }
+    let directory = member
+        .module_dir(&record.name)
+        .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
+    tokio::task::spawn_blocking(move || CheckerSwitch::of(&directory).write(is_off))
+        .await
+        .map_err(|error| Refusal::failed(WHAT, chain(error)))?
+        .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
+    tracing::info!(module = %record.name, author = request.author, "{said}");
+    // An agent that begins later reads the file.
+    if let Some(agent) = daemon.agent(&record.name)
+        && !agent.ask(Request::SwitchCheckers { is_off })
+        && !agent.has_ended()
+    {
+        return Err(Refusal::unavailable(
+            WHAT,
+            format!("the agent on {} is busy", member.name()),
+        ));
+    }
+    Ok(reply(said))
+}

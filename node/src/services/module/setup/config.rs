@@ -1,0 +1,431 @@
+//! `skcli module config`: gives an installed module another configuration, or an earlier one again.
+
+use consensus::state::command::ReconfigureModule;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use api::peer::v1::{CheckModuleRequest, CheckedAddress};
+use api::v1::{
+    ChangeReply, ConfigurationReply, ConfigurationRequest, ConfigurationVersion, ConfigureRequest,
+};
+use bytes::Bytes;
+use consensus::state::{
+    AckMode, ClusterState, Command, MirrorRecord, ModuleName, Outline, PackageHash, ServerId,
+};
+use module::{Configuration, Package};
+
+use super::difference::difference;
+use super::{leases, preflight};
+use crate::agent::mirror::primary::pending_add::replace_durably;
+use crate::core::app::checker_change;
+use crate::core::app::checker_change::Launch;
+use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::modules::packages;
+use crate::modules::unfinished;
+use crate::modules::versions;
+use crate::modules::versions::Version;
+use crate::services::farm::commands;
+use crate::services::rpc::change::{NO_RISK, VerbChange};
+use crate::services::rpc::disk_threads::STATE;
+use crate::services::rpc::lookup::{newest_outline, require_member, require_outline};
+use crate::services::rpc::preconditions::check_package;
+use crate::services::rpc::refusal::{Refusal, chain};
+
+/// Returns the package in force, or the earlier one that the caller asked for, and lists the versions that are kept.
+pub(crate) async fn show(
+    daemon: &Daemon,
+    request: &ConfigurationRequest,
+) -> Result<ConfigurationReply, Refusal> {
+    const WHAT: &str = "there is no configuration to show";
+    let member = require_member(daemon, WHAT)?;
+    let (state, record) = require_outline(&member, WHAT, &request.module).await?;
+    let versions = kept(&member, WHAT, &state, &record).await?;
+    let hash = match request.version {
+        0 => record.package,
+        version => package_of(WHAT, &record.name, &versions, version)?,
+    };
+    let package = bytes_of(&member, WHAT, &hash).await?;
+    let versions = versions.into_iter().map(|version| ConfigurationVersion {
+        version: version.entry,
+        at_unix_ms: version.at_unix_ms,
+        author: version.author,
+        package_hash: version.package,
+    });
+    Ok(ConfigurationReply {
+        package,
+        versions: versions.collect(),
+    })
+}
+
+/// Replaces the package of a module, or shows what that would change. The servers of the module fetch the new package before it
+/// is committed.
+pub(crate) async fn change(
+    daemon: &Daemon,
+    request: ConfigureRequest,
+) -> Result<ChangeReply, Refusal> {
+    const WHAT: &str = "the configuration was not changed";
+    let member = require_member(daemon, WHAT)?;
+    let (state, record) = newest_outline(&member, WHAT, &request.module).await?;
+    check_package(&state, WHAT, &record, &request.replaces_hash)?;
+    let bytes = match request.version {
+        0 => request.package,
+        version => {
+            let versions = kept(&member, WHAT, &state, &record).await?;
+            let hash = package_of(WHAT, &record.name, &versions, version)?;
+            bytes_of(&member, WHAT, &hash).await?
+        }
+    };
+    let new = Package::read(&bytes).map_err(|error| Refusal::invalid(WHAT, chain(error)))?;
+    let old = read_package(&member, WHAT, &record.package).await?;
+    refuse_other_mode(WHAT, &record.name, &old, &new)?;
+    if let Some(mirror) = state.modules.get(&record.name) {
+        refuse_other_directories(WHAT, mirror, new.configuration())?;
+    }
+    refuse_other_local_files(WHAT, &record.name, &old, &new)?;
+
+    let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run).awaited();
+    let hash = PackageHash(new.hash());
+    if !change.is_dry_run() {
+        packages::keep(&member, bytes)
+            .await
+            .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
+    }
+    let given = (!change.is_dry_run()).then_some(hash);
+    let (absent, notices) = prepare(&member, WHAT, &state, &record, &new, given).await?;
+    let command = match state.farm(&record.name) {
+        Some(farm) => commands::reconfigure(WHAT, &state, farm, &old, &new)?,
+        None => command(record.name.clone(), hash, new.configuration()),
+    };
+    if !request.replaces_hash.is_empty() {
+        // Somebody may have been faster while the servers fetched the package.
+        let (state, record) = newest_outline(&member, WHAT, &request.module).await?;
+        check_package(&state, WHAT, &record, &request.replaces_hash)?;
+    }
+    change.make(command).await?;
+
+    let mut lines = difference(&old, &new);
+    let stray = unknown_default_primary(&state, record.hosts(), new.configuration());
+    let notices = new.notices().iter().map(ToString::to_string).chain(notices);
+    let notices = notices.chain(stray);
+    lines.extend(notices.map(|notice| format!("notice: {notice}")));
+    let done = if hash == record.package {
+        format!(
+            "module {}: nothing changes, this configuration is already in force",
+            record.name
+        )
+    } else {
+        format!("module {}: the new configuration is in force", record.name)
+    };
+    lines.extend(change.lines_or(vec![done]));
+    if !record.active.is_empty() {
+        if let Some(risk) = risk_of_checkers(&record.name, &old, &new) {
+            lines.retain(|line| line != NO_RISK);
+            lines.push(risk);
+        }
+        let place = state
+            .farm(&record.name)
+            .map_or("", |_| "    # on each server, one after the other");
+        lines.extend(left_to_do(&record.name, &old, &new).map(|advice| advice + place));
+    }
+    lines.extend(
+        absent
+            .into_iter()
+            .map(|name| format!("{name} is down: it takes the new configuration when it is back")),
+    );
+    Ok(ChangeReply {
+        lines,
+        epoch: change.epoch_of(&record.name),
+    })
+}
+
+/// Says that `defaultprim` names none of the module's servers.
+pub(super) fn unknown_default_primary(
+    state: &ClusterState,
+    servers: impl IntoIterator<Item = ServerId>,
+    configuration: &Configuration,
+) -> Option<String> {
+    let named = configuration.service.default_primary.as_ref()?;
+    let names = servers.into_iter().map(|server| state.name_of(server));
+    let names: Vec<String> = names.collect();
+    (!names.contains(named)).then(|| {
+        format!(
+            "defaultprim=\"{named}\" has no effect: the module has its copies on {}",
+            names.join(" and ")
+        )
+    })
+}
+
+fn command(name: ModuleName, package: PackageHash, configuration: &Configuration) -> Command {
+    Command::ReconfigureModule(ReconfigureModule {
+        directories: directories_of(&name, configuration),
+        name,
+        package,
+        ack: ack_of(configuration),
+        addresses: configuration.addresses(),
+        heart_timeout_ms: leases::asked_ms(&configuration.heart),
+    })
+}
+
+/// When the primary acknowledges a write, in the type of the cluster state.
+pub(super) fn ack_of(configuration: &Configuration) -> AckMode {
+    match configuration.rfs.ack {
+        module::AckMode::Disk => AckMode::Disk,
+        module::AckMode::Receipt => AckMode::Receipt,
+    }
+}
+
+/// The replicated directories, in the type of the cluster state.
+pub(super) fn directories_of(name: &ModuleName, configuration: &Configuration) -> Vec<String> {
+    if configuration.rfs.directories.is_empty() {
+        return vec![unfinished::placeholder(name)];
+    }
+    let directories = configuration.rfs.directories.iter();
+    directories.map(|each| each.display().to_string()).collect()
+}
+
+/// Refuses to start a module that names no directory yet.
+pub(crate) fn refuse_unfinished(what: &str, record: &MirrorRecord) -> Result<(), Refusal> {
+    if unfinished::is_unfinished(record) {
+        return Err(Refusal::not_now(what, unfinished::WHY).next(unfinished::next(&record.name)));
+    }
+    Ok(())
+}
+
+fn refuse_other_mode(
+    what: &str,
+    name: &ModuleName,
+    old: &Package,
+    new: &Package,
+) -> Result<(), Refusal> {
+    let mode = old.configuration().mode;
+    if mode == new.configuration().mode {
+        return Ok(());
+    }
+    let why = format!(
+        "{name} stays a {} module while it is installed",
+        mode.word()
+    );
+    Err(Refusal::not_now(what, why).next(installing_anew(name)))
+}
+
+/// Refuses other directories, because they hold other files: a person would have to say whose copy is the good one, as at the
+/// first start.
+fn refuse_other_directories(
+    what: &str,
+    record: &MirrorRecord,
+    configuration: &Configuration,
+) -> Result<(), Refusal> {
+    if unfinished::is_unfinished(record)
+        || directories_of(&record.name, configuration) == record.directories
+    {
+        return Ok(());
+    }
+    let why = format!(
+        "the replicated directory stays {} while the module is installed; with another directory it is a new module, whose first start needs `skcli module prim`; uninstalling it leaves the files in place",
+        record.directories.join(", then ")
+    );
+    Err(Refusal::not_now(what, why).next(installing_anew(&record.name)))
+}
+
+/// Refuses another `<notreplicated>`, because a copy that counts would lack the files that are replicated from then on.
+fn refuse_other_local_files(
+    what: &str,
+    name: &ModuleName,
+    old: &Package,
+    new: &Package,
+) -> Result<(), Refusal> {
+    let old = &old.configuration().rfs;
+    if old.directories.is_empty() || old.not_replicated == new.configuration().rfs.not_replicated {
+        return Ok(());
+    }
+    let why = "<notreplicated> stays as it is while the module is installed, because each server has its own version of those files; uninstalling the module leaves the files in place, and `skcli module prim` then says whose count";
+    Err(Refusal::not_now(what, why).next(installing_anew(name)))
+}
+
+fn installing_anew(name: &ModuleName) -> String {
+    format!(
+        "skcli module stop {name} --all --wait 300 && skcli module uninstall {name} && skcli module install PACKAGE -m {name}"
+    )
+}
+
+/// The versions that this server knows, newest first. The first one is in force.
+async fn kept(
+    member: &Member,
+    what: &str,
+    state: &ClusterState,
+    record: &Outline,
+) -> Result<Vec<Version>, Refusal> {
+    let directory = member.paths.module(&record.name);
+    let loaded = STATE
+        .run(what, move || Ok(versions::load(&directory)))
+        .await?;
+    let mut versions = loaded.unwrap_or_else(|error| {
+        tracing::warn!(module = %record.name, %error, "cannot read the list of earlier configurations");
+        Vec::new()
+    });
+    // The list may lack the version in force: a server without a copy keeps no list, and one with a copy adds it a moment
+    // later.
+    if versions.last().map(|last| &last.package) != Some(&record.package.to_string()) {
+        versions.push(Version::in_force(state, record));
+    }
+    versions.reverse();
+    Ok(versions)
+}
+
+fn package_of(
+    what: &str,
+    module: &ModuleName,
+    versions: &[Version],
+    version: u64,
+) -> Result<PackageHash, Refusal> {
+    let found = versions.iter().find(|each| each.entry == version);
+    found.and_then(Version::hash).ok_or_else(|| {
+        let why = format!("this server knows no version {version} of the configuration");
+        Refusal::unknown(what, why).next(format!("skcli module config {module} --history"))
+    })
+}
+
+/// The package with this hash, from this server or another member.
+pub(crate) async fn read_package(
+    member: &Arc<Member>,
+    what: &str,
+    hash: &PackageHash,
+) -> Result<Package, Refusal> {
+    let bytes = bytes_of(member, what, hash).await?;
+    Package::read(&bytes).map_err(|error| Refusal::failed(what, chain(error)))
+}
+
+async fn bytes_of(member: &Arc<Member>, what: &str, hash: &PackageHash) -> Result<Bytes, Refusal> {
+    let path = member.paths.package(hash);
+    if let Some(bytes) = STATE.run(what, move || packages::read(&path)).await? {
+        return Ok(bytes);
+    }
+    let bytes = packages::fetch(member, hash)
+        .await
+        .map_err(|error| Refusal::unavailable(what, chain(error)).next("skcli cluster state"))?;
+    let path = member.paths.package(hash);
+    STATE
+        .run(what, move || {
+            replace_durably(&path, &bytes)?;
+            Ok(bytes)
+        })
+        .await
+}
+
+/// Makes every server of the module that is up check the new addresses, and fetch the package when it is `given`. Returns the
+/// names of the servers that are down, which fetch it later, and notices about addresses that are in use.
+async fn prepare(
+    member: &Arc<Member>,
+    what: &str,
+    state: &ClusterState,
+    record: &Outline,
+    new: &Package,
+    given: Option<PackageHash>,
+) -> Result<(Vec<String>, BTreeSet<String>), Refusal> {
+    let added = new.configuration().virtual_addresses.iter();
+    let added = added.filter(|each| !record.addresses.contains(&each.addr));
+    let mut needs = preflight::request_of(new.configuration());
+    if !state
+        .modules
+        .get(&record.name)
+        .is_some_and(unfinished::is_unfinished)
+    {
+        needs.directories.clear();
+    }
+    let request = CheckModuleRequest {
+        addresses: added
+            .map(|each| CheckedAddress {
+                ip: each.addr.to_string(),
+                interface: each.interface.clone().unwrap_or_default(),
+            })
+            .collect(),
+        package_hash: given.map_or_else(Bytes::new, |hash| hash.0.to_vec().into()),
+        ..needs
+    };
+    let is_down = |server: &ServerId| state.members.get(server).is_some_and(|each| each.is_down);
+    let (absent, present): (Vec<_>, Vec<_>) = record.hosts().partition(is_down);
+    let mut notices = BTreeSet::new();
+    for server in present {
+        if server == member.id() {
+            notices.extend(preflight::check_here(member, what, &request).await?);
+            continue;
+        }
+        let reply = preflight::check_there(member, what, &request, server).await?;
+        if !reply.reconfigures {
+            return Err(preflight::too_old(
+                what,
+                &state.name_of(server),
+                "change the configuration of an installed module",
+            ));
+        }
+        notices.extend(reply.notices);
+    }
+    let absent = absent.into_iter().map(|server| state.name_of(server));
+    Ok((absent.collect(), notices))
+}
+
+/// Fetches the package that another server is about to put in force.
+pub(crate) async fn fetch(member: &Arc<Member>, what: &str, hash: &[u8]) -> Result<(), Refusal> {
+    if hash.is_empty() {
+        return Ok(());
+    }
+    let hash = <[u8; 32]>::try_from(hash)
+        .map_err(|_| Refusal::invalid(what, "the hash of a package has 32 bytes"))?;
+    bytes_of(member, what, &PackageHash(hash)).await.map(drop)
+}
+
+/// Advises a restart when the application that runs was started with other variables or scripts. All other changes take effect
+/// at once, or when a script runs next.
+fn left_to_do(module: &ModuleName, old: &Package, new: &Package) -> Option<String> {
+    let former = Launch::of(old).lacks(&Launch::of(new))?;
+    Some(format!(
+        "the running application was started with {former}; to restart it: skcli module restart {module}"
+    ))
+}
+
+/// What the checkers of `new` mean for an application that runs.
+fn risk_of_checkers(module: &ModuleName, old: &Package, new: &Package) -> Option<String> {
+    let [before, after] = [old, new].map(|each| &each.configuration().watching.checkers);
+    if Launch::of(old).keeps_checkers(&Launch::of(new), before, after) {
+        return Some(format!(
+            "risk: {module} and its checkers and rules change only when it next starts; a failover can bring that about at any time, whether its clients are ready or not"
+        ));
+    }
+    let names = checker_change::changed(before, after).map(|checker| checker.resource.to_string());
+    let names = names.collect::<Vec<_>>().join(", ");
+    (!names.is_empty()).then(|| {
+        format!("risk: the running application must pass the new {names}, or a rule may restart or move {module}")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::app::checker_change::tests::package;
+
+    /// Goal: an operator is told to restart the application when that is needed, and only then.
+    #[test]
+    fn a_restart_is_asked_for_when_the_application_would_not_notice() {
+        let before = package(&[], &[]);
+        let left = |after: &Package| left_to_do(&"app".parse().unwrap(), &before, after);
+        assert_eq!(left(&package(&[("60s", "90s")], &[])), None);
+        assert_eq!(left(&package(&[], &[("bin/stop_prim", "softly")])), None);
+        let told = left(&package(&[("5432", "5433")], &[])).unwrap();
+        assert!(told.contains("variables") && told.ends_with("skcli module restart app"));
+        let told = left(&package(&[], &[("bin/start_prim", "fast")])).unwrap();
+        assert!(told.contains("scripts"), "{told}");
+    }
+
+    #[test]
+    fn regression_another_port_is_a_risk() {
+        let before = package(&[], &[]);
+        let risk =
+            |edit| risk_of_checkers(&"app".parse().unwrap(), &before, &package(&[edit], &[]));
+        assert_eq!(risk(("60s", "90s")), None);
+        let told = risk(("5432", "5433")).unwrap();
+        assert!(told.contains("only when it next starts"), "{told}");
+        let told = risk(("port=\"%PORT%", "port=\"5433")).unwrap();
+        assert!(told.contains("must pass the new tcp.db"), "{told}");
+    }
+}

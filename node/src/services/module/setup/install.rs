@@ -1,0 +1,205 @@
+//! `skcli module install`, and `skcli module place` for a farm or light module.
+
+use std::sync::Arc;
+
+use api::peer::v1::CheckModuleRequest;
+use api::v1::{ChangeReply, InstallReply, InstallRequest, ModuleRequest};
+use consensus::state::command::InstallModule;
+use consensus::state::{ClusterState, Command, MemberKind, ModuleName, PackageHash, ServerId};
+use module::{Mode, Package};
+
+use super::{config, leases, preflight};
+use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::modules::packages;
+use crate::services::cluster::members;
+use crate::services::farm::commands;
+use crate::services::observer::readiness;
+use crate::services::rpc::arguments::parse;
+use crate::services::rpc::change::VerbChange;
+use crate::services::rpc::lookup::{
+    member_named, newest_outline, newest_state, require_member, require_outline,
+};
+use crate::services::rpc::refusal::{Refusal, chain};
+
+const WHAT: &str = "the module was not installed";
+
+pub(crate) async fn install(
+    daemon: &Daemon,
+    request: InstallRequest,
+) -> Result<InstallReply, Refusal> {
+    let member = require_member(daemon, WHAT)?;
+    let name: ModuleName = parse(WHAT, "module name", &request.module)?;
+    let package =
+        Package::read(&request.package).map_err(|error| Refusal::invalid(WHAT, chain(error)))?;
+    let (state, configuration) = (member.state(), package.configuration());
+    let servers = servers_of(&state, &request.servers)?;
+    let command = match configuration.mode {
+        Mode::Mirror => mirror_command(&state, name, &package, &servers)?,
+        Mode::Farm | Mode::Light => farm_command(&member, name, &package, &servers).await?,
+    };
+    let needs = preflight::request_of(configuration);
+    let in_use = preflight::check_everywhere(&member, WHAT, &needs, &servers).await?;
+    let findings = readiness::notices(&member, &request.module, &package, &servers).await;
+    let notices = package.notices().iter().map(ToString::to_string);
+    let notices = notices
+        .chain(leases::notice(&member, &configuration.heart, &servers))
+        .chain(config::unknown_default_primary(
+            &state,
+            servers,
+            configuration,
+        ))
+        .chain(in_use)
+        .chain(findings)
+        .collect();
+    let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run);
+    if !change.is_dry_run() {
+        packages::keep(&member, request.package)
+            .await
+            .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
+    }
+    change.make(command).await?;
+    Ok(InstallReply {
+        package_hash: PackageHash(package.hash()).to_string(),
+        notices,
+        plan: change.lines(),
+        mode: configuration.mode.word().to_owned(),
+    })
+}
+
+fn mirror_command(
+    state: &ClusterState,
+    name: ModuleName,
+    package: &Package,
+    servers: &[ServerId],
+) -> Result<Command, Refusal> {
+    let pair = <[ServerId; 2]>::try_from(servers).ok();
+    let Some(pair) = pair.filter(|[first, second]| first != second) else {
+        let why = format!(
+            "a mirror module has two servers, here are {}",
+            servers.len()
+        );
+        return Err(Refusal::invalid(WHAT, why).next(hint(state)));
+    };
+    let configuration = package.configuration();
+    Ok(Command::InstallModule(InstallModule {
+        directories: config::directories_of(&name, configuration),
+        name,
+        servers: pair,
+        package: PackageHash(package.hash()),
+        ack: config::ack_of(configuration),
+        addresses: configuration.addresses(),
+        heart_timeout_ms: leases::asked_ms(&configuration.heart),
+    }))
+}
+
+async fn farm_command(
+    member: &Arc<Member>,
+    name: ModuleName,
+    package: &Package,
+    servers: &[ServerId],
+) -> Result<Command, Refusal> {
+    let state = newest_state(member, WHAT).await?;
+    let command = commands::install(WHAT, &state, name, package, servers)?;
+    // The cluster names the module that has the name or the address; the LAN would name only a hardware address.
+    VerbChange::new(member, WHAT, "", true)
+        .make(command.clone())
+        .await?;
+    if !state.farms.were_used {
+        preflight::check_releases(member, WHAT, "farm or light module", |reply| {
+            reply.knows_farms
+        })
+        .await?;
+    }
+    Ok(command)
+}
+
+/// Gives a module one more server.
+pub(crate) async fn place(
+    daemon: &Arc<Daemon>,
+    request: ModuleRequest,
+) -> Result<ChangeReply, Refusal> {
+    const WHAT: &str = "no copy was placed";
+    let member = require_member(daemon, WHAT)?;
+    crate::services::rpc::preconditions::check_newest(
+        &member,
+        WHAT,
+        &request.module,
+        request.expected_epoch,
+    )
+    .await?;
+    let (state, module) = require_outline(&member, WHAT, &request.module).await?;
+    match state.farm(&module.name) {
+        Some(_) => add_to_farm(&member, &request).await,
+        None => members::place(daemon, request).await,
+    }
+}
+
+async fn add_to_farm(
+    member: &Arc<Member>,
+    request: &ModuleRequest,
+) -> Result<ChangeReply, Refusal> {
+    const WHAT: &str = "the server was not added";
+    let (state, module) = newest_outline(member, WHAT, &request.module).await?;
+    let server = match request.server.as_str() {
+        "" => member.id(),
+        name => member_named(&state, WHAT, name)?,
+    };
+    let (name, there) = (&module.name, state.name_of(server));
+    let start = format!("skcli module start {name} --server {there}");
+    let Some(farm) = state.farm(name).filter(|_| !module.is_on(server)) else {
+        return Err(
+            Refusal::not_now(WHAT, format!("{name} is installed on {there} already")).next(start),
+        );
+    };
+    let package = config::read_package(member, WHAT, &module.package).await?;
+    let needs = CheckModuleRequest {
+        has_addresses: true,
+        ..preflight::request_of(package.configuration())
+    };
+    preflight::check_everywhere(member, WHAT, &needs, &[server]).await?;
+    let mut change = VerbChange::new(member, WHAT, &request.author, request.dry_run).awaited();
+    change
+        .make(commands::add_server(&state, farm, &package, server))
+        .await?;
+    Ok(ChangeReply {
+        lines: change.lines_or(vec![format!(
+            "module {name} is installed on {there}; next: {start}"
+        )]),
+        epoch: change.epoch_of(name),
+    })
+}
+
+/// The servers of a new module: the named ones, or else all servers of the cluster.
+fn servers_of(state: &ClusterState, names: &[String]) -> Result<Vec<ServerId>, Refusal> {
+    let known = server_names(state);
+    let find = |name: &String| {
+        let trouble = match state
+            .members
+            .values()
+            .find(|each| each.name.as_str() == name)
+        {
+            Some(found) if found.kind == MemberKind::Server => return Ok(found.id),
+            Some(_) => "is a witness: it holds no files",
+            None => "is no server of this cluster",
+        };
+        let why = format!("\"{name}\" {trouble}; servers: {}", known.join(", "));
+        Err(Refusal::unknown(WHAT, why).next(hint(state)))
+    };
+    let names = if names.is_empty() { &known } else { names };
+    names.iter().map(find).collect()
+}
+
+fn server_names(state: &ClusterState) -> Vec<String> {
+    let servers = state
+        .members
+        .values()
+        .filter(|each| each.kind == MemberKind::Server);
+    servers.map(|each| each.name.to_string()).collect()
+}
+
+fn hint(state: &ClusterState) -> String {
+    let mut names = server_names(state);
+    names.truncate(2);
+    format!("--servers {}", names.join(","))
+}

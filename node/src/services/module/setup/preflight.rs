@@ -1,0 +1,249 @@
+//! Checks before a module is installed or gets a new configuration: FUSE, the directories and the virtual addresses on each of
+//! its servers.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::peer::v1::relay_reply::Outcome;
+use api::peer::v1::relay_request::Call;
+use api::peer::v1::{CheckModuleReply, CheckModuleRequest, CheckedAddress};
+use consensus::state::{MemberName, ServerId};
+use fs_mirror::copy::MountInside;
+use module::{Configuration, Mode};
+
+use crate::member::Member;
+use crate::services::rpc::arguments::parse;
+use crate::services::rpc::forward;
+use crate::services::rpc::refusal::{Refusal, chain};
+use crate::shell::addresses::{
+    AddressError, PROBE_WAIT, VirtualAddress, common_interface, find_interface, probe,
+};
+
+/// Checks all `servers`, this one first. Returns notices, which do not prevent the installation.
+///
+/// # Errors
+/// A server lacks something that the module needs.
+pub(super) async fn check_everywhere(
+    member: &Arc<Member>,
+    what: &str,
+    request: &CheckModuleRequest,
+    servers: &[ServerId],
+) -> Result<BTreeSet<String>, Refusal> {
+    let mut notices = BTreeSet::new();
+    if servers.contains(&member.id()) {
+        notices.extend(check_here(member, what, request).await?);
+    }
+    for server in servers.iter().filter(|server| **server != member.id()) {
+        let reply = check_there(member, what, request, *server).await?;
+        notices.extend(reply.notices);
+        if !reply.reconfigures {
+            let name = member.name_of(*server);
+            notices.insert(format!("{name} runs the first release, which may not know every word of this package; if `skcli module state` says so, the module does not start there until you update {name}"));
+        }
+    }
+    Ok(notices)
+}
+
+/// Makes another member check itself.
+pub(super) async fn check_there(
+    member: &Arc<Member>,
+    what: &str,
+    request: &CheckModuleRequest,
+    server: ServerId,
+) -> Result<CheckModuleReply, Refusal> {
+    match forward::ask(member, server, Call::CheckModule(request.clone()), what).await? {
+        Outcome::Checked(reply) => Ok(reply),
+        Outcome::NotReached(_)
+        | Outcome::Refused(_)
+        | Outcome::Changed(_)
+        | Outcome::Report(_)
+        | Outcome::Diverged(_)
+        | Outcome::Usage(_)
+        | Outcome::Verified(_) => Err(forward::nonsense(what, &member.name_of(server))),
+    }
+}
+
+/// Asks every member before the first entry about a `novelty`, because one that cannot read it would follow the log no further.
+pub(crate) async fn check_releases(
+    member: &Arc<Member>,
+    what: &str,
+    novelty: &str,
+    knows: fn(&CheckModuleReply) -> bool,
+) -> Result<(), Refusal> {
+    let everybody = format!("the first {novelty} needs an answer from every member");
+    let nothing = CheckModuleRequest {
+        is_farm: true,
+        ..CheckModuleRequest::default()
+    };
+    let state = member.state();
+    for other in state.members.values().filter(|each| each.id != member.id()) {
+        let reply = check_there(member, what, &nothing, other.id).await;
+        if !knows(&reply.map_err(|refusal| refusal.also(&everybody))?) {
+            return Err(too_old(
+                what,
+                other.name.as_str(),
+                &format!("be in a cluster with a {novelty}"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The refusal for a member whose release `cannot` do something.
+pub(crate) fn too_old(what: &str, name: &str, cannot: &str) -> Refusal {
+    Refusal::not_now(
+        what,
+        format!("{name} runs an earlier release, which cannot {cannot}"),
+    )
+    .next(format!(
+        "install the new release on {name}, then: systemctl restart sidekick"
+    ))
+}
+
+/// What a module with this configuration needs of a server.
+pub(super) fn request_of(configuration: &Configuration) -> CheckModuleRequest {
+    CheckModuleRequest {
+        directories: configuration
+            .rfs
+            .directories
+            .iter()
+            .map(|directory| directory.display().to_string())
+            .collect(),
+        addresses: configuration
+            .virtual_addresses
+            .iter()
+            .map(|each| CheckedAddress {
+                ip: each.addr.to_string(),
+                interface: each.interface.clone().unwrap_or_default(),
+            })
+            .collect(),
+        package_hash: bytes::Bytes::new(),
+        is_farm: configuration.mode != Mode::Mirror,
+        has_addresses: false,
+        local_paths: configuration
+            .rfs
+            .not_replicated
+            .iter()
+            .flat_map(|(directory, local)| local.paths().map(move |path| directory.join(path)))
+            .map(|path| path.display().to_string())
+            .collect(),
+    }
+}
+
+/// How long the disk of a directory may take to answer.
+const DISK_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Checks this server. An address that another machine has is only a notice, because the service may be moving here from there.
+pub(crate) async fn check_here(
+    member: &Arc<Member>,
+    what: &str,
+    request: &CheckModuleRequest,
+) -> Result<Vec<String>, Refusal> {
+    let name = member.name();
+    if !request.is_farm && !Path::new("/dev/fuse").exists() {
+        let why = "this kernel has no FUSE: /dev/fuse is missing";
+        return Err(Refusal::not_now(what, why).next(format!("modprobe fuse    # on {name}")));
+    }
+    let wanted = request
+        .addresses
+        .iter()
+        .map(|each| {
+            Ok(VirtualAddress {
+                ip: parse::<IpAddr>(what, "virtual address", &each.ip)?,
+                interface: (!each.interface.is_empty()).then(|| each.interface.clone()),
+            })
+        })
+        .collect::<Result<Vec<_>, Refusal>>()?;
+    check_directories(
+        &name,
+        what,
+        directories_to_look_at(member, request),
+        request.local_paths.clone(),
+    )
+    .await?;
+    let (is_farm, has_addresses) = (request.is_farm, request.has_addresses);
+    let probe_all = move || {
+        if is_farm {
+            return check_farm(&wanted, has_addresses).map(|()| Vec::new());
+        }
+        let notices = wanted.iter().filter_map(|each| probe_one(each).transpose());
+        Ok(notices.collect::<Result<Vec<_>, _>>()?)
+    };
+    match tokio::task::spawn_blocking(probe_all).await {
+        Ok(Ok(notices)) => Ok(notices),
+        Ok(Err(error)) => Err(Refusal::not_now(what, chain(error))),
+        Err(error) => Err(Refusal::failed(what, chain(error))),
+    }
+}
+
+/// Looks at the directories on a thread of its own, so that a disk that hangs blocks no other task.
+async fn check_directories(
+    name: &MemberName,
+    what: &str,
+    directories: Vec<PathBuf>,
+    local_paths: Vec<String>,
+) -> Result<(), Refusal> {
+    let look = move || {
+        let mount = directories
+            .iter()
+            .find_map(|each| MountInside::unnamed(each, &local_paths));
+        (directories.into_iter().find(|each| !each.is_dir()), mount)
+    };
+    let look = tokio::task::spawn_blocking(look);
+    match tokio::time::timeout(DISK_DEADLINE, look).await {
+        Ok(Ok((None, None))) => Ok(()),
+        Ok(Ok((None, Some(mount)))) => Err(Refusal::not_now(what, format!("on {name} {mount}"))),
+        Ok(Ok((Some(missing), _))) => {
+            let missing = missing.display();
+            let why = format!("{missing} is not a directory on this server");
+            Err(Refusal::not_now(what, why).next(format!("mkdir -p {missing}    # on {name}")))
+        }
+        Ok(Err(error)) => Err(Refusal::failed(what, chain(error))),
+        Err(_) => {
+            let why = format!("the disk of a directory did not answer on {name} within 5 s");
+            Err(Refusal::not_now(what, why).next(format!("ls -d DIRECTORY    # on {name}")))
+        }
+    }
+}
+
+/// The directories outside our own mounts. A look below such a mount could hang, because it may be waiting for this very
+/// daemon. The cluster state refuses directories that overlap.
+fn directories_to_look_at(member: &Member, request: &CheckModuleRequest) -> Vec<PathBuf> {
+    let state = member.state();
+    let is_ours = |directory: &Path| {
+        let mut ours = state
+            .modules
+            .values()
+            .flat_map(|module| &module.directories);
+        ours.any(|mounted| directory.starts_with(mounted))
+    };
+    let asked = request.directories.iter().map(PathBuf::from);
+    asked.filter(|directory| !is_ours(directory)).collect()
+}
+
+/// Checks that one interface can carry the filter for all addresses, and that nobody answers for them yet.
+fn check_farm(wanted: &[VirtualAddress], has_addresses: bool) -> anyhow::Result<()> {
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    let interface = common_interface(wanted)?;
+    farm_filter::check_support(&interface.name)?;
+    for address in wanted.iter().filter(|_| !has_addresses) {
+        probe(&interface, address.ip, PROBE_WAIT)?;
+    }
+    Ok(())
+}
+
+fn probe_one(wanted: &VirtualAddress) -> Result<Option<String>, AddressError> {
+    let interface = find_interface(wanted)?;
+    match probe(&interface, wanted.ip, PROBE_WAIT) {
+        Ok(()) => Ok(None),
+        Err(in_use @ AddressError::InUse { .. }) => Ok(Some(format!(
+            "{in_use}; the module adds it as soon as nobody else has it"
+        ))),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,344 @@
+//! `skcli module explain`: the latest role changes, each with its causes, the evidence of the servers that saw them, and its
+//! cost.
+
+mod outage;
+
+use std::collections::BTreeSet;
+
+use api::v1::{ExplainStep, ModuleState, ModuleStateReply, Quality, ServerModuleReply};
+use consensus::state::{ClusterState, Event, EventId, EventKind, ModuleName};
+
+use crate::core::troubles::past::is_unplanned;
+
+/// Lines shown: one screen. The newest change is shown even if it needs more.
+const LINES_MAX: usize = 40;
+/// Lines of causes after which no earlier cause is shown.
+const CAUSES_MAX: usize = 8;
+
+/// Lines shown of what a server did without a change of roles.
+pub(crate) const NOTES_MAX: usize = 8;
+
+/// The newest changes of `module` that fit on a screen, newest last. Causes are shown as far back as the state keeps events.
+pub(crate) fn steps(state: &ClusterState, module: &ModuleName) -> Vec<ExplainStep> {
+    let newest_first = state
+        .events
+        .iter()
+        .rev()
+        .filter(|event| event.module.as_ref() == Some(module))
+        // The start of the application is shown as a cost of the change before it.
+        .filter(|event| !matches!(event.kind, EventKind::ApplicationStarted { .. }))
+        .map(|event| step(state, event));
+    let mut lines = 0;
+    let mut shown: Vec<ExplainStep> = Vec::new();
+    for step in newest_first {
+        lines += lines_of(&step);
+        if lines > LINES_MAX && !shown.is_empty() {
+            break;
+        }
+        shown.push(step);
+    }
+    shown.reverse();
+    shown
+}
+
+/// Tells why servers are not ready now. This comes from their own reports, because a short problem may never get into the
+/// cluster state.
+pub(crate) fn now(reply: &ModuleStateReply) -> Vec<String> {
+    let is_in_trouble = |server: &&ServerModuleReply| {
+        server.quality() == Quality::NotReady && server.state() != ModuleState::Stop
+    };
+    let troubled = reply.servers.iter().filter(is_in_trouble);
+    troubled
+        .map(|server| format!("{}: {}", server.server, server.detail))
+        .collect()
+}
+
+/// Lines of a step on a terminal: the event, its author, an empty line, and one for each cause and cost.
+fn lines_of(step: &ExplainStep) -> usize {
+    3 + step.because.len() + step.cost.len()
+}
+
+fn step(state: &ClusterState, event: &Event) -> ExplainStep {
+    let (cost, service_gap_ms) = cost(state, event);
+    ExplainStep {
+        event: event.id.0,
+        at_unix_ms: event.at_unix_ms,
+        epoch: event.epoch.map_or(0, |epoch| epoch.0),
+        what: headline(event),
+        because: because(state, event),
+        service_gap_ms,
+        entry: event.entry,
+        author: event.author.clone(),
+        cost,
+    }
+}
+
+/// What has happened. The log has one command for every switchover, so only the evidence tells whether it was planned.
+pub(crate) fn headline(event: &Event) -> String {
+    if let EventKind::SwitchedOver { from, to } = &event.kind
+        && is_unplanned(event)
+    {
+        return format!("switchover after a failure: {to} is primary, {from} secondary");
+    }
+    event.kind.to_string()
+}
+
+/// The chain of causes with its evidence, without repetition.
+fn because(state: &ClusterState, event: &Event) -> Vec<String> {
+    let mut lines = Vec::new();
+    if event.cause.is_none() || is_unplanned(event) {
+        lines.extend(seen(event));
+    }
+    let mut told = BTreeSet::from([event.id]);
+    let mut next = event.cause;
+    while let Some(cause) = next.filter(|cause| lines.len() < CAUSES_MAX && told.insert(*cause)) {
+        let Some(found) = find(state, cause) else {
+            lines.push(format!("event #{cause} is not kept any more"));
+            break;
+        };
+        lines.push(format!("{} (entry {})", headline(found), found.entry));
+        lines.extend(seen(found));
+        // The text of this event already contains what the voters saw.
+        next = found
+            .cause
+            .filter(|_| !matches!(found.kind, EventKind::ServerDown { .. }));
+    }
+    lines
+}
+
+/// The evidence of an event, one line for each server that saw something.
+fn seen(event: &Event) -> Vec<String> {
+    let is_said = event.evidence.is_empty() || event.evidence == "command";
+    if is_said {
+        return Vec::new();
+    }
+    event.evidence.split(". ").map(str::to_owned).collect()
+}
+
+/// The time without service around a change of the primary, if it is known.
+pub(crate) fn gap_ms(state: &ClusterState, event: &Event) -> Option<u64> {
+    Some(cost(state, event).1).filter(|gap_ms| *gap_ms > 0)
+}
+
+/// The cost of a change of the primary: as sentences, and as milliseconds without service. Zero when unknown.
+fn cost(state: &ClusterState, event: &Event) -> (Vec<String>, u64) {
+    if !event.kind.moves_primary() {
+        return (Vec::new(), 0);
+    }
+    let later = state.events.partition_point(|other| other.id <= event.id);
+    let started = state
+        .events
+        .range(later..)
+        .filter(|other| other.module == event.module)
+        .take_while(|other| !other.kind.moves_primary())
+        .find_map(|other| {
+            let EventKind::ApplicationStarted { server, after_ms } = &other.kind else {
+                return None;
+            };
+            Some((other, server, *after_ms))
+        });
+    let Some((start, server, after_ms)) = started else {
+        return (Vec::new(), 0);
+    };
+    let mut lines = vec![format!(
+        "the application ran on {server} {} after it learned of its role (entry {})",
+        seconds(after_ms),
+        start.entry
+    )];
+    let gap_ms = outage::length_ms(state, event, start, after_ms);
+    match gap_ms {
+        Some(gap_ms) => lines.push(format!("about {} without service in all", seconds(gap_ms))),
+        None if matches!(event.kind, EventKind::PrimaryClaimed { .. }) => {}
+        None => lines.push("for how long the service was lost before that is not known".to_owned()),
+    }
+    (lines, gap_ms.unwrap_or(0))
+}
+
+fn seconds(ms: u64) -> String {
+    format!("{}.{} s", ms / 1000, ms % 1000 / 100)
+}
+
+fn find(state: &ClusterState, id: EventId) -> Option<&Event> {
+    state.events.iter().rev().find(|event| event.id == id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::services::story::{S1, S2, Story};
+    use consensus::state::command::{ApplicationStarted, Declare, Switchover};
+    use consensus::state::{Command, Incarnation, Round, ServerId};
+
+    const W: ServerId = ServerId(3);
+
+    fn declare(voter: ServerId, name: &str) -> Command {
+        Command::Declare(Declare {
+            voter,
+            round: Round {
+                incarnation: Incarnation(1),
+                number: 1,
+            },
+            server: S1,
+            incarnation: Incarnation(1),
+            evidence: format!(
+                "s1 not heard by {name} for 1.9 s on any LAN; last on LAN 1 1.9 s ago"
+            ),
+        })
+    }
+
+    fn start_application(story: &mut Story, server: ServerId) {
+        story.apply(Command::ApplicationStarted(ApplicationStarted {
+            module: story.record().name.clone(),
+            epoch: story.record().epoch,
+            server,
+            after_ms: 840,
+        }));
+    }
+
+    /// Goal: a takeover names the servers that last heard the former primary, the LANs, the deciding entries and the cost.
+    #[test]
+    fn takeover_explains_itself() {
+        let mut story = Story::mirrored();
+        start_application(&mut story, S1);
+        story.apply(declare(W, "w"));
+        story.apply(declare(S2, "s2"));
+        tell_ages(&mut story, "; last on LAN 1 1.9 s ago");
+        let module = story.record().name.clone();
+        let entry = story.index;
+        start_application(&mut story, S2);
+        let steps = steps(&story.state, &module);
+        let last = steps.last().expect("a step");
+        assert_eq!(
+            last.what,
+            "s2 took over: s1, which was primary, counts as down"
+        );
+        assert_eq!(last.entry, entry);
+        assert_eq!(
+            last.because,
+            [
+                format!("s1 counts as down: declared by s2 and w, 2 of 3 votes (entry {entry})"),
+                "s1 not heard by s2 for 1.9 s on any LAN; last on LAN 1 1.9 s ago".to_owned(),
+                "s1 not heard by w for 1.9 s on any LAN; last on LAN 1 1.9 s ago".to_owned(),
+            ]
+        );
+        let started = format!(
+            "the application ran on s2 0.8 s after it learned of its role (entry {})",
+            entry + 1
+        );
+        assert_eq!(last.cost[0], started);
+        // A lease and its grace before the first voice, and the start.
+        assert!(last.service_gap_ms >= 1815, "{}", last.service_gap_ms);
+    }
+
+    /// Gives the declaration of s2 this evidence, and that of the witness none, as after its start.
+    fn tell_ages(story: &mut Story, ages: &str) {
+        for event in &mut story.state.events {
+            if matches!(&event.kind, EventKind::Declared { voter, .. } if voter.id == S2) {
+                event.evidence = format!("s1 not heard by s2 for 1.9 s on any LAN{ages}");
+            }
+        }
+    }
+
+    /// The declarations waited for a quorum, and the outage was counted from their time.
+    #[test]
+    fn regression_an_outage_counts_from_the_loss_of_the_service_or_is_unknown() {
+        let long = "; last on LAN 1 200.0 s ago; last on LAN 2 9000.5 s ago";
+        for (had_started, ages, seconds) in [
+            (true, long, Some(200)),
+            (true, "; never heard since s2 watches it", None),
+            (false, long, None),
+        ] {
+            let mut story = Story::mirrored();
+            if had_started {
+                start_application(&mut story, S1);
+            }
+            story.apply(declare(W, "w"));
+            story.apply(declare(S2, "s2"));
+            tell_ages(&mut story, ages);
+            start_application(&mut story, S2);
+            story
+                .state
+                .events
+                .iter_mut()
+                .for_each(|event| event.at_unix_ms = 1 << 40);
+            let last = steps(&story.state, &story.record().name).pop().unwrap();
+            assert_eq!(last.service_gap_ms / 1000, seconds.unwrap_or(0), "{last:?}");
+            assert_eq!(last.cost[1].ends_with("not known"), seconds.is_none());
+        }
+    }
+
+    /// The time that the start script took was shown as the length of the outage.
+    #[test]
+    fn regression_a_start_after_a_rest_has_no_known_gap() {
+        let mut story = Story::mirrored();
+        story.want(S2, consensus::state::Wanted::Stopped);
+        story.want(S1, consensus::state::Wanted::Stopped);
+        story.want(S1, consensus::state::Wanted::Started);
+        start_application(&mut story, S1);
+        let last = steps(&story.state, &story.record().name).pop().unwrap();
+        assert_eq!((last.service_gap_ms, last.cost.len()), (0, 2), "{last:?}");
+    }
+
+    #[test]
+    fn the_pause_of_a_switchover_has_the_stop_but_no_difference_of_clocks() {
+        let mut story = Story::mirrored();
+        let (module, epoch) = (story.record().name.clone(), story.record().epoch);
+        story.apply(Command::Switchover(Switchover {
+            module: module.clone(),
+            epoch,
+            from: S1,
+            to: S2,
+        }));
+        let mut event = story.state.events.back().unwrap().clone();
+        event.evidence = "application stopped, drained, unmounted in 1500 ms; errand 07".to_owned();
+        assert_eq!(gap_ms(&story.state, &event), None);
+        story.apply(Command::ApplicationStarted(ApplicationStarted {
+            module,
+            epoch: epoch.next(),
+            server: S2,
+            after_ms: 800,
+        }));
+        for (earlier_ms, expected) in [(900, 2400), (0, 2300), (60_000, 2300)] {
+            event.at_unix_ms = story.state.events.back().unwrap().at_unix_ms - earlier_ms;
+            assert_eq!(gap_ms(&story.state, &event), Some(expected));
+        }
+        // The application had died at an unknown time before this stop.
+        event
+            .evidence
+            .insert_str(0, crate::core::mirror::failback::MOVED_BY_FAILURE);
+        assert_eq!(gap_ms(&story.state, &event), None);
+    }
+
+    #[test]
+    fn explanation_fits_on_a_screen() {
+        let mut story = Story::mirrored();
+        let module = story.record().name.clone();
+        for _ in 0..40 {
+            let epoch = story.record().epoch;
+            let (from, to) = match story.record().primary {
+                Some(S1) => (S1, S2),
+                _ => (S2, S1),
+            };
+            story.apply(Command::Switchover(Switchover {
+                module: module.clone(),
+                epoch,
+                from,
+                to,
+            }));
+        }
+        let steps = steps(&story.state, &module);
+        let lines: usize = steps.iter().map(lines_of).sum();
+        assert!(lines <= LINES_MAX && lines > LINES_MAX / 2, "{lines}");
+        let newest = story.state.events.back().map(|event| event.id.0);
+        assert_eq!(steps.last().map(|step| step.event), newest);
+    }
+
+    #[test]
+    fn change_without_a_start_costs_nothing_that_is_known() {
+        let story = Story::mirrored();
+        let steps = steps(&story.state, &story.record().name);
+        let last = steps.last().expect("a step");
+        assert!(last.what.contains("is up to date"), "{}", last.what);
+        assert_eq!((last.service_gap_ms, last.cost.len()), (0, 0));
+    }
+}

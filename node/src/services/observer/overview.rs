@@ -1,0 +1,253 @@
+//! The one task that draws the picture for all watchers. It waits for no disk, no member and no watcher.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::console::v1::{Headline, Overview};
+use api::peer::v1::{ServerSurvey, TiebreakerReport};
+use consensus::state::{ClusterState, ServerId};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::figures::{self, Figures};
+use super::following::Following;
+use super::own::{BEAT, GATHER, TICK, has_majority};
+use super::recorder::Recorder;
+use super::{readiness, views};
+use crate::core::tiebreaker;
+use crate::core::troubles::past::Past;
+use crate::core::troubles::{Sight, Sign, Troubles, sentence};
+use crate::daemon::Daemon;
+use crate::member::{Member, unix_ms};
+use crate::on_demand::Publisher;
+use crate::services::cluster::join::host_name;
+use crate::services::cluster::tiebreaker::checked_everywhere;
+use crate::services::rpc::arguments::millis;
+
+/// The first picture waits this long for the reports, and a member that has just started for a majority.
+const FIRST_WORD_MAX: Duration = Duration::from_millis(800);
+/// The same for a check, in which a late report is a finding.
+const CHECK_WORD_MAX: Duration = Duration::from_secs(5);
+/// After this time the last regular check of the tie-breaker stands in.
+const CHECK_TIEBREAKER_MAX: Duration = Duration::from_secs(30);
+
+/// What the servers have found for one check. It takes the place of what their reports say, which may be older.
+struct Checked {
+    surveys: BTreeMap<ServerId, Arc<ServerSurvey>>,
+    tiebreakers: BTreeMap<ServerId, TiebreakerReport>,
+}
+
+/// The cluster at one moment.
+#[derive(Clone, Default)]
+pub(super) struct Picture {
+    /// Without events.
+    pub(super) overview: Overview,
+    /// Each watcher takes the events that it lacks from here.
+    pub(super) state: Arc<ClusterState>,
+    /// The daemon has just started and applies old entries again, whose events are no news.
+    pub(super) is_catching_up: bool,
+}
+
+pub(super) async fn keep_drawn(
+    daemon: Arc<Daemon>,
+    recorder: Arc<Recorder>,
+    publisher: Publisher<Picture>,
+) {
+    loop {
+        if let Some(member) = daemon.member().filter(|_| daemon.unfit().is_none()) {
+            let painter = Painter::new(&daemon, member, &recorder, Troubles::default());
+            painter.run(&publisher).await;
+        }
+        publisher.send_replace(Some(Arc::new(of_outsider(&daemon))));
+        tokio::select! {
+            _ = daemon.until_member(), if daemon.unfit().is_none() => {}
+            () = sleep(BEAT) => {}
+        }
+    }
+}
+
+/// One picture, with surveys that are made for it.
+pub(super) async fn checked(
+    daemon: &Arc<Daemon>,
+    member: Arc<Member>,
+    recorder: &Recorder,
+) -> Overview {
+    let (surveys, tiebreakers) = tokio::join!(
+        readiness::renewed_everywhere(&member),
+        checked_everywhere(&member, CHECK_TIEBREAKER_MAX)
+    );
+    let mut painter = Painter::new(daemon, member, recorder, Troubles::of_check());
+    painter.wait_for_first_words(CHECK_WORD_MAX).await;
+    painter
+        .draw(Some(&Checked {
+            surveys,
+            tiebreakers,
+        }))
+        .overview
+}
+
+/// The picture of a server that has no cluster, or must not take part in it.
+fn of_outsider(daemon: &Daemon) -> Picture {
+    let member = daemon.member().filter(|_| daemon.unfit().is_some());
+    let name = member
+        .as_ref()
+        .map_or_else(host_name, |member| member.name().to_string());
+    let (sign, said) = match daemon.unfit() {
+        Some(why) => (
+            Sign::Unknown,
+            sentence("unfit", &[("member", &name), ("detail", &why)]),
+        ),
+        None => (Sign::Off, sentence("no_cluster", &[("member", &name)])),
+    };
+    let overview = Overview {
+        cluster: member
+            .map(|member| member.identity.cluster.to_string())
+            .unwrap_or_default(),
+        answered_by: name,
+        at_unix_ms: unix_ms(),
+        headline: Some(Headline {
+            sign: sign.word().to_owned(),
+            sentences: vec![said],
+            module: String::new(),
+        }),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        ..Overview::default()
+    };
+    Picture {
+        overview,
+        ..Picture::default()
+    }
+}
+
+struct Painter<'a> {
+    daemon: &'a Arc<Daemon>,
+    member: Arc<Member>,
+    recorder: &'a Recorder,
+    following: Following,
+    troubles: Troubles,
+    figures: Figures,
+    drawn_at: Instant,
+}
+
+impl<'a> Painter<'a> {
+    fn new(
+        daemon: &'a Arc<Daemon>,
+        member: Arc<Member>,
+        recorder: &'a Recorder,
+        troubles: Troubles,
+    ) -> Self {
+        Painter {
+            daemon,
+            member,
+            recorder,
+            following: Following::new(),
+            troubles,
+            figures: Figures::new(),
+            drawn_at: Instant::now(),
+        }
+    }
+
+    /// Returns when this server takes no part any more.
+    async fn run(mut self, publisher: &Publisher<Picture>) {
+        let mut applied = self.member.consensus.watch();
+        self.wait_for_first_words(FIRST_WORD_MAX).await;
+        let mut beat_at = Instant::now();
+        while self.daemon.unfit().is_none() {
+            applied.mark_unchanged();
+            if Instant::now() >= beat_at {
+                beat_at = Instant::now() + BEAT;
+                self.figures = figures::read(
+                    self.daemon,
+                    &self.member.state(),
+                    std::mem::take(&mut self.figures),
+                );
+            }
+            let picture = self.draw(None);
+            let may_open = picture
+                .overview
+                .troubles
+                .iter()
+                .any(|trouble| !trouble.is_open && trouble.accepted.is_none());
+            publisher.send_replace(Some(Arc::new(picture)));
+            // However many modules change, the picture leaves most of the time to their agents.
+            sleep(GATHER.max(3 * self.drawn_at.elapsed()).min(TICK)).await;
+            tokio::select! {
+                Ok(()) = applied.changed() => {}
+                () = self.following.news() => {}
+                () = sleep(TICK), if may_open => {}
+                () = sleep_until(beat_at) => {}
+            }
+        }
+    }
+
+    /// What has not come by then is drawn as unknown.
+    async fn wait_for_first_words(&mut self, patience: Duration) {
+        if self.member.majority_age().is_none() {
+            self.member.hear_majority(patience).await;
+        }
+        let state = self.member.state();
+        self.following.update(self.daemon, &self.member, &state);
+        let _ = timeout(patience, self.following.first_reports(&state)).await;
+    }
+
+    fn draw(&mut self, checked: Option<&Checked>) -> Picture {
+        let passed = std::mem::replace(&mut self.drawn_at, Instant::now()).elapsed();
+        let member = &self.member;
+        // Read these first: then the state is at least as new as they say.
+        let (has_majority, age_ms) = (has_majority(member), member.majority_age().map(millis));
+        let is_catching_up = !*member.fresh().borrow();
+        let status = member.consensus.status();
+        self.following.update(self.daemon, member, &status.state);
+        if let Some(checked) = checked {
+            for (server, reported) in &mut self.following.reports {
+                let reported = Arc::make_mut(reported);
+                reported.survey = checked.surveys.get(server).cloned();
+                if let Some(found) = checked.tiebreakers.get(server) {
+                    reported.member.tiebreaker = Some(found.clone());
+                }
+            }
+        }
+        let sight = Sight {
+            state: &status.state,
+            past: Past::of(&status.state),
+            me: member.id(),
+            name: member.name().to_string(),
+            has_majority,
+            majority_age_ms: age_ms,
+            reports: &self.following.reports,
+            now_unix_ms: unix_ms(),
+        };
+        let verdict = self.troubles.look(&sight, millis(passed));
+        let modules = verdict.modules.iter().filter_map(|(name, sign)| {
+            let mut view = views::module(
+                &sight,
+                &sight.state.outline(name)?,
+                *sign,
+                self.figures.get(name),
+            );
+            view.role_changes = self.recorder.role_changes(name);
+            Some(view)
+        });
+        let overview = Overview {
+            cluster: member.identity.cluster.to_string(),
+            answered_by: sight.name.clone(),
+            at_unix_ms: sight.now_unix_ms,
+            age_ms,
+            has_majority,
+            members: views::members(&sight, &status, &verdict.troubles),
+            modules: modules.collect(),
+            headline: Some(verdict.headline),
+            troubles: verdict.troubles,
+            events: Vec::new(),
+            tiebreaker: Some(tiebreaker::view(sight.state, has_majority, |server| {
+                sight.live(server)?.member.tiebreaker.as_ref()
+            })),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        Picture {
+            overview,
+            state: Arc::clone(&status.state),
+            is_catching_up,
+        }
+    }
+}
