@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use crate::core::troubles::Reported;
 use crate::listener::MemberDialer;
 use crate::membership::lease_watch::LeaseWatch;
-use crate::modules::exclusive_locks::Seats;
+use crate::modules::exclusive_locks::ExclusiveLocks;
 use crate::modules::start_times::Starts;
 use crate::on_demand::OnDemand;
 use crate::paths::Paths;
@@ -51,7 +51,7 @@ pub struct Member {
     /// When the applications started that run here.
     pub starts: Starts,
     /// What only one module may do here at a time.
-    pub seats: Seats,
+    pub seats: ExclusiveLocks,
     /// What it says of itself while somebody watches.
     pub reported: OnDemand<Reported>,
     /// What it has found of its readiness.
@@ -119,7 +119,7 @@ impl Member {
             watchdog,
             tiebreakers: tiebreaker::Client::default(),
             starts: Starts::default(),
-            seats: Seats::default(),
+            seats: ExclusiveLocks::default(),
             reported: OnDemand::default(),
             survey: watch::Sender::default(),
             surveys_asked: watch::Sender::default(),

@@ -14,7 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::time::timeout;
 
 use super::PROPOSAL_DEADLINE;
-use super::checks::remote::{AskServer, OwnWord};
+use super::checks::remote::{AskServer, RemoteStatus};
 use super::mirror::primary::pending_add::replace_durably;
 use crate::core::troubles::past::BY_BOOT;
 use crate::member::Member;
@@ -118,7 +118,7 @@ async fn decide(
 
 /// The primary that must lead before this server stops. A stopped secondary does not count any more, and its copy may be the only one to
 /// return from a power cut.
-async fn awaited_primary<F: Future<Output = Option<OwnWord>>>(
+async fn awaited_primary<F: Future<Output = Option<RemoteStatus>>>(
     record: &MirrorRecord,
     me: ServerId,
     ask: impl FnOnce(ServerId) -> F,
@@ -263,9 +263,9 @@ mod tests {
         ];
         for (in_sync, leads, expected) in table {
             let record = crate::core::mirror::goal::tests::record(7, Some(peer), in_sync);
-            let word = leads.map(|leads| OwnWord {
+            let word = leads.map(|leads| RemoteStatus {
                 leads,
-                ..OwnWord::default()
+                ..RemoteStatus::default()
             });
             let awaited = awaited_primary(&record, me, |_| std::future::ready(word)).await;
             assert_eq!(awaited, expected, "{in_sync:?} {leads:?}");

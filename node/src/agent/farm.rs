@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use super::app::scripts::Application;
 use super::app::supervisor::Supervisor;
-use super::checks::runner::Watching;
+use super::checks::runner::CheckRunner;
 use super::reconfigure::{Reconfiguring, unpack};
 use super::requests::answer;
 use super::retry::until_ready;
@@ -30,7 +30,7 @@ use super::{
     AskServer, CheckerSwitch, Report, Request, RestartRefused, SCRIPTS_LOOK, boot_policy, uninstall,
 };
 use crate::core::app::script_order::{ScriptState, StopAction};
-use crate::core::farm::plan::{FarmGoal, FarmPlan, FarmStep, FarmView, Liveliness};
+use crate::core::farm::plan::{AppState, FarmGoal, FarmPlan, FarmStep, FarmView};
 use crate::core::farm::reachability::ports_of;
 use crate::core::mirror::wait_rules::WaitRules;
 use crate::member::Member;
@@ -90,8 +90,8 @@ struct FarmAgent {
     configuration: Configuration,
     reconfiguring: Reconfiguring,
     application: Application,
-    liveliness: Liveliness,
-    watching: Watching,
+    liveliness: AppState,
+    watching: CheckRunner,
     supervisor: Supervisor,
     traffic: Traffic,
     ask: AskServer,
@@ -133,7 +133,7 @@ impl FarmAgent {
         let application = Application::new(member, module, &configuration, &unpacked)?;
         application.end_leftovers().await?;
         boot_policy::follow(member, module, record.package, &configuration.service, ask).await?;
-        let mut watching = Watching::new(member, module, &package, &unpacked)?;
+        let mut watching = CheckRunner::new(member, module, &package, &unpacked)?;
         watching.switch(CheckerSwitch::of(&module_dir).is_off(), Duration::ZERO);
         watching.ask_with(Arc::clone(ask));
         Ok(Some(FarmAgent {
@@ -143,7 +143,7 @@ impl FarmAgent {
             configuration,
             reconfiguring: Reconfiguring::default(),
             application,
-            liveliness: Liveliness::Down,
+            liveliness: AppState::Down,
             watching,
             supervisor: Supervisor::load(member, module, report.clone()),
             traffic: Traffic::start(member, module, installation),
@@ -230,7 +230,7 @@ impl FarmAgent {
 
     fn follow_probing(&mut self) {
         let filter = self.traffic.filter().upgrade();
-        let Some(filter) = filter.filter(|_| self.liveliness == Liveliness::Running) else {
+        let Some(filter) = filter.filter(|_| self.liveliness == AppState::Running) else {
             self.probing = None;
             return;
         };
@@ -258,12 +258,12 @@ impl FarmAgent {
     /// Counts a `wait` rule about something that is watched only while the application runs. The stop ends that rule, and the application
     /// must not stop and start for ever.
     fn count_passing_wait(&mut self) {
-        if self.liveliness == Liveliness::Running
+        if self.liveliness == AppState::Running
             && let Some(because) = self.watching.waits_while_running()
         {
             self.supervision()
                 .count_failure(&because, "the application stops");
-            self.liveliness = Liveliness::Doomed;
+            self.liveliness = AppState::MustStop;
         }
     }
 
@@ -290,7 +290,7 @@ impl FarmAgent {
         let is_in_prestart = is_busy && self.watching.moment() == Moment::Stopped;
         if state == ScriptState::Stop || is_in_prestart {
             Moment::Stopped
-        } else if state == ScriptState::Up && self.liveliness == Liveliness::Running {
+        } else if state == ScriptState::Up && self.liveliness == AppState::Running {
             Moment::Prim
         } else {
             Moment::Waiting
@@ -331,7 +331,7 @@ impl FarmAgent {
     fn put_in_force(&mut self, package: &Package, unpacked: &Path) -> anyhow::Result<()> {
         let (member, module, configuration) = (&self.member, &self.module, package.configuration());
         let application = Application::new(member, module, configuration, unpacked)?;
-        let watching = Watching::new(member, module, package, unpacked)?;
+        let watching = CheckRunner::new(member, module, package, unpacked)?;
         self.watching.change_to(watching, &self.application);
         self.application.take_scripts(application);
         // A new `scriptcontrol` must not close a server whose start script has run already.

@@ -34,25 +34,25 @@ use crate::agent::{
     AskServer, CheckerSwitch, CopyReport, Report, Request, RestartRefused, StopLastNote,
     SwapRefused, blocking,
 };
-use crate::core::mirror::failback::{Homecoming, WayHome};
+use crate::core::mirror::failback::{Failback, FailbackRun};
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::plan::{Running, Stage, Step};
-use crate::core::mirror::planner::{ModuleAgent, STEP_RETRY};
+use crate::core::mirror::planner::{Planner, STEP_RETRY};
 use crate::core::mirror::right::{DaemonFacts, Right};
 use crate::core::mirror::wait_rules::WaitingRole;
 use crate::core::vip::lifetime::wait_before_adding;
 use crate::member::Member;
-use crate::modules::exclusive_locks::Seat;
+use crate::modules::exclusive_locks::ExclusiveGuard;
 use copy::cover::Cover;
 use copy::disk_failure::DiskFailure;
-use copy::path_changed::Displaced;
+use copy::path_changed::PathChanged;
 use copy::prestart::PrestartLook;
 use copy::sync_errors::CopyTrouble;
 use installed::Installed;
 use last_primary::LedLast;
-use primary::role::{Leading, LeadingParts};
-use step_down::GivingWay;
-use stray_vips::Configured;
+use primary::role::{PrimaryParts, PrimaryRole};
+use step_down::StepDownCheck;
+use stray_vips::StrayVips;
 
 /// How long draining may wait for the peer; within that time the partnership drops a peer that does not answer.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(10);
@@ -64,7 +64,7 @@ pub(super) async fn run(
     requests: mpsc::Receiver<Request>,
     report: watch::Sender<Report>,
 ) {
-    let mut kept = Displaced {
+    let mut kept = PathChanged {
         requests,
         report,
         led_at: None,
@@ -75,7 +75,7 @@ pub(super) async fn run(
             let Err(error) = prepared else {
                 return prepared.map_err(drop);
             };
-            let way = GivingWay {
+            let way = StepDownCheck {
                 member: &member,
                 module: &module,
                 ask: &ask,
@@ -91,7 +91,7 @@ pub(super) async fn run(
         tracing::info!(module = %module, directories = ?installed.directories(), "module ready on this server");
         let (member, module) = (Arc::clone(&member), module.clone());
         let other = OtherServer::new(Arc::clone(&ask), Arc::clone(&member), module.clone());
-        match Agent::new(member, module, installed, other, kept)
+        match MirrorAgent::new(member, module, installed, other, kept)
             .run()
             .await
         {
@@ -102,30 +102,30 @@ pub(super) async fn run(
 }
 
 /// The part that this server plays for the module.
-pub(crate) enum Local {
+pub(crate) enum Role {
     Nothing,
-    Following(SecondaryGroup),
-    Leading(Leading),
+    Secondary(SecondaryGroup),
+    Primary(PrimaryRole),
 }
 
-impl Local {
+impl Role {
     fn running(&self) -> Running {
         match self {
-            Local::Nothing => Running::Nothing,
-            Local::Following(_) => Running::Following,
-            Local::Leading(leading) => Running::Leading(leading.stage()),
+            Role::Nothing => Running::Nothing,
+            Role::Secondary(_) => Running::Following,
+            Role::Primary(leading) => Running::Leading(leading.stage()),
         }
     }
 }
 
-pub(crate) struct Agent {
+pub(crate) struct MirrorAgent {
     member: Arc<Member>,
     module: ModuleName,
     installed: Installed,
     other: OtherServer,
     requests: mpsc::Receiver<Request>,
     report: watch::Sender<Report>,
-    local: Local,
+    local: Role,
     /// Below the mounts of `local`, and so dropped after them.
     cover: Cover,
     fresh: watch::Receiver<bool>,
@@ -146,7 +146,7 @@ pub(crate) struct Agent {
     /// The module was a secondary here until a moment ago, so its mount covered the directory.
     was_covered: bool,
     /// Decides the next step.
-    brain: ModuleAgent,
+    brain: Planner,
     /// The start of the brain's clock.
     born_at: Instant,
     /// Why this copy cannot be trusted any more (R11), until it is compared with another one. The copy keeps its own note of this for the
@@ -155,7 +155,7 @@ pub(crate) struct Agent {
     /// Why this copy cannot be brought up to date.
     copy_trouble: CopyTrouble,
     /// Addresses of the module that somebody else configured on this server.
-    configured: Configured,
+    configured: StrayVips,
     /// A stream that arrived before this server applied its record.
     early: Option<EarlySession>,
     /// When this server began to become primary; `None` once the cluster has heard that the application runs.
@@ -164,23 +164,23 @@ pub(crate) struct Agent {
     is_displaced: bool,
     reconfiguring: Reconfiguring,
     /// How long the server that `defaultprim` names has been ready to lead.
-    homecoming: Homecoming,
+    homecoming: Failback,
     /// The module is on its way there, and the other modules of this server wait for their turn.
-    way_home: Option<(WayHome, Seat)>,
+    way_home: Option<(FailbackRun, ExclusiveGuard)>,
     /// The seat of the `exclusive` group.
-    seat: Option<Seat>,
+    seat: Option<ExclusiveGuard>,
     /// The last tenure in which that seat was occupied.
     refused_at: Option<Epoch>,
     supervisor: Supervisor,
 }
 
-impl Agent {
+impl MirrorAgent {
     fn new(
         member: Arc<Member>,
         module: ModuleName,
         mut installed: Installed,
         other: OtherServer,
-        kept: Displaced,
+        kept: PathChanged,
     ) -> Self {
         let module_dir = member.paths.module(&module);
         let mut brain = kept.next_brain(member.lease_length_max());
@@ -189,7 +189,7 @@ impl Agent {
             .watching
             .switch(CheckerSwitch::of(&module_dir).is_off(), Duration::ZERO);
         installed.watching.ask_with(Arc::clone(other.ask()));
-        let configured = Configured::watch(Arc::clone(&member), module.clone());
+        let configured = StrayVips::watch(Arc::clone(&member), module.clone());
         Self {
             configured,
             supervisor: Supervisor::load(&member, &module, kept.report.clone()),
@@ -201,7 +201,7 @@ impl Agent {
             other,
             requests: kept.requests,
             report: kept.report,
-            local: Local::Nothing,
+            local: Role::Nothing,
             cover: Cover::default(),
             swap: None,
             hand_over: switchover::HandOverNotes::default(),
@@ -221,7 +221,7 @@ impl Agent {
             becoming_since: None,
             is_displaced: false,
             reconfiguring: Reconfiguring::default(),
-            homecoming: Homecoming::default(),
+            homecoming: Failback::default(),
             way_home: None,
             seat: None,
             refused_at: None,
@@ -229,7 +229,7 @@ impl Agent {
     }
 
     /// Looks, does one step and looks again until the module is uninstalled; waits when there is nothing to do.
-    async fn run(mut self) -> Option<Displaced> {
+    async fn run(mut self) -> Option<PathChanged> {
         let mut applied = self.member.consensus.watch();
         let mut lease = self.member.consensus.lease().changed();
         let mut shortened = self.member.lease_watch.shortened();
@@ -268,7 +268,7 @@ impl Agent {
             if self.brain.has_left(&view) && self.says_that_it_left() {
                 return None;
             }
-            if record.is_none() && matches!(self.local, Local::Nothing) && self.is_at_rest() {
+            if record.is_none() && matches!(self.local, Role::Nothing) && self.is_at_rest() {
                 if let Some(former) = former {
                     super::uninstall::leave_note(&self.installed.copy, former).await;
                 }
@@ -277,7 +277,7 @@ impl Agent {
                 return None;
             }
             if self.is_displaced && self.leaving.is_none() {
-                return Some(Displaced::of(self.requests, self.report, &self.brain));
+                return Some(PathChanged::of(self.requests, self.report, &self.brain));
             }
             let looks_again = self.act(&view, goal).await
                 || self.follow_rules(record.as_ref(), goal)
@@ -325,7 +325,7 @@ impl Agent {
 
     /// Ends a switchover request whose epoch is over, and a restart request whose tenure is over.
     fn end_wishes(&mut self, record: Option<&MirrorRecord>) {
-        if !matches!(self.local, Local::Leading(_)) {
+        if !matches!(self.local, Role::Primary(_)) {
             self.supervision()
                 .answer_restart(Err(RestartRefused::Failed));
         }
@@ -402,7 +402,7 @@ impl Agent {
             SecondaryEvent::MountLost => disk_failure.wake_agent(),
         };
         let secondary = blocking(move || SecondaryGroup::start(&copy, Box::new(report))).await??;
-        self.local = Local::Following(secondary);
+        self.local = Role::Secondary(secondary);
         Ok(())
     }
 
@@ -417,7 +417,7 @@ impl Agent {
     }
 
     async fn stop_following(&mut self) -> anyhow::Result<()> {
-        if let Local::Following(secondary) = std::mem::replace(&mut self.local, Local::Nothing) {
+        if let Role::Secondary(secondary) = std::mem::replace(&mut self.local, Role::Nothing) {
             let was_covered = !secondary.has_lost_mount();
             let is_leaving = self.is_leaving_a_primary();
             blocking(move || {
@@ -440,7 +440,7 @@ impl Agent {
         self.hand_over.stop_began = None;
         let is_first_tenure = self.brain.begin_tenure(epoch) && self.cover.has_held();
         self.arm_watchdog().await;
-        let parts = LeadingParts {
+        let parts = PrimaryParts {
             member: Arc::clone(&self.member),
             module: self.module.clone(),
             copy: Arc::clone(&self.installed.copy),
@@ -452,9 +452,9 @@ impl Agent {
             virtual_addresses: self.installed.configuration.virtual_addresses.clone(),
             address_wait: self.address_wait(),
         };
-        match Leading::mount(parts, epoch, counts_peer).await {
+        match PrimaryRole::mount(parts, epoch, counts_peer).await {
             Ok(leading) => {
-                self.local = Local::Leading(leading);
+                self.local = Role::Primary(leading);
                 Ok(())
             }
             Err(error) => {
@@ -473,7 +473,7 @@ impl Agent {
     }
 
     async fn add_addresses(&mut self) -> anyhow::Result<()> {
-        if let Local::Leading(leading) = &mut self.local {
+        if let Role::Primary(leading) = &mut self.local {
             leading.add_addresses().await;
             leading.set_stage(Stage::Reachable);
         }
@@ -481,7 +481,7 @@ impl Agent {
     }
 
     fn drop_addresses(&mut self) -> anyhow::Result<()> {
-        if let Local::Leading(leading) = &mut self.local {
+        if let Role::Primary(leading) = &mut self.local {
             leading.drop_addresses();
             leading.set_stage(Stage::Mounted);
         }
@@ -492,10 +492,10 @@ impl Agent {
     /// peer that does not answer.
     async fn drain_and_unmount(&mut self) -> anyhow::Result<()> {
         self.becoming_since = None;
-        if let Local::Leading(leading) = &self.local {
+        if let Role::Primary(leading) = &self.local {
             leading.drain(DRAIN_DEADLINE).await?;
         }
-        if let Local::Leading(leading) = std::mem::replace(&mut self.local, Local::Nothing) {
+        if let Role::Primary(leading) = std::mem::replace(&mut self.local, Role::Nothing) {
             let epoch = self.record().map(|record| record.epoch);
             let (unmounted, ending) = leading.unmount().await;
             self.brain.end_tenure(epoch, ending);
@@ -515,12 +515,12 @@ impl Agent {
     fn publish(&self, record: Option<&MirrorRecord>, goal: Goal) {
         let peer_counts = record.is_some_and(|record| record.in_sync.len() > 1);
         let (progress, address_trouble, stats) = match &self.local {
-            Local::Leading(leading) => (
+            Role::Primary(leading) => (
                 leading.progress(peer_counts),
                 leading.address_trouble(),
                 leading.stats(),
             ),
-            Local::Following(_) | Local::Nothing => (None, None, Vec::new()),
+            Role::Secondary(_) | Role::Nothing => (None, None, Vec::new()),
         };
         let running = self.local.running();
         let right_is_lost = self.brain.is_right_lost();

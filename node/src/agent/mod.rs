@@ -17,13 +17,13 @@ mod retry;
 mod uninstall;
 
 pub(crate) use app::scripts::ask_script;
-pub use checks::remote::{AskServer, OwnWord};
+pub use checks::remote::{AskServer, RemoteStatus};
 pub use checks::runner::RuleReport;
 pub(crate) use checks::switch::CheckerSwitch;
 pub use farm::FarmReport;
 pub use handle::AgentHandle;
 pub(crate) use mirror::installed::copy_configs;
-pub use mirror::primary::peer_commands::{Upkeep, UpkeepError};
+pub use mirror::primary::peer_commands::{PeerCommandError, PeerCommands};
 pub use mirror::primary::verify::Verifications;
 pub(crate) use mirror::stop_order::StopLastNote;
 pub use mirror::switchover::Asker;

@@ -11,9 +11,9 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::app::scripts::Application;
-use super::checks::runner::Watching;
+use super::checks::runner::CheckRunner;
 use super::heart::HeartWords;
-use super::mirror::{Agent, Local};
+use super::mirror::{MirrorAgent, Role};
 use crate::member::Member;
 use crate::modules::packages;
 use crate::modules::packages::PackageUnavailable;
@@ -83,7 +83,7 @@ impl Reconfiguring {
     }
 }
 
-impl Agent {
+impl MirrorAgent {
     /// Takes the configuration on record as soon as its package is here; until then the former one counts. New time-outs, variables and
     /// scripts apply from the next run of a script, new addresses at once, and checkers as `core/app/checker_change.rs` says.
     pub(super) fn take_configuration(&mut self, record: Option<&MirrorRecord>) {
@@ -105,13 +105,13 @@ impl Agent {
         let configuration = package.configuration().clone();
         let next = Application::new(&self.member, &self.module, &configuration, unpacked)?;
         self.installed.application.take_scripts(next);
-        let next = Watching::new(&self.member, &self.module, package, unpacked)?;
+        let next = CheckRunner::new(&self.member, &self.module, package, unpacked)?;
         let installed = &mut self.installed;
         installed.watching.change_to(next, &installed.application);
         installed
             .watching
             .follow_application(&installed.application);
-        if let Local::Leading(leading) = &mut self.local {
+        if let Role::Primary(leading) = &mut self.local {
             let lease = self.member.consensus.lease();
             leading.change_addresses(&configuration.virtual_addresses, &lease)?;
         }

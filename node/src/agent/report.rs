@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use api::v1::{ModuleState, Quality};
 
-use super::{FarmReport, RuleReport, Upkeep};
+use super::{FarmReport, PeerCommands, RuleReport};
 use crate::core::mirror::failed_copy::Failures;
 use crate::core::mirror::plan::{Running, Stage};
 use crate::core::replication::resync_progress::ShownProgress;
@@ -90,7 +90,7 @@ pub struct Report {
     /// The next time of `syncat`, on a secondary without a stream.
     pub next_sync: Option<String>,
     /// Takes orders about the peer, on a primary.
-    pub upkeep: Option<Upkeep>,
+    pub upkeep: Option<PeerCommands>,
     /// The state of a farm or light module.
     pub farm: Option<FarmReport>,
     /// The epoch the agent has seen.

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Asker;
-use super::mirror::{Agent, Local};
+use super::mirror::{MirrorAgent, Role};
 use crate::core::mirror::failback::MOVED_BY_FAILURE;
 use crate::core::mirror::plan::Stage;
 
@@ -126,7 +126,7 @@ pub enum RestartRefused {
     Failed,
 }
 
-impl Agent {
+impl MirrorAgent {
     pub(super) fn on_request(&mut self, request: Request) {
         match request {
             Request::Swap { done, asker } => self.on_swap(done, asker),
@@ -136,7 +136,7 @@ impl Agent {
                 tracing::warn!(module = %self.module, "the application did not end in time: ending it by force");
                 self.leaving = Some(done);
                 self.is_leave_overdue = true;
-                if !matches!(self.local, Local::Leading(_)) {
+                if !matches!(self.local, Role::Primary(_)) {
                     self.installed.application.leave_at_once();
                 }
             }
@@ -207,7 +207,7 @@ impl Agent {
             return answer(done, Err(RestartRefused::NotServing));
         }
         match &self.local {
-            Local::Leading(leading)
+            Role::Primary(leading)
                 if leading.stage() == Stage::Serving && !self.installed.application.is_busy() =>
             {
                 self.supervisor.restart = Some(done);
@@ -218,7 +218,7 @@ impl Agent {
                     self.installed.application.stop();
                 }
             }
-            Local::Leading(_) | Local::Following(_) | Local::Nothing => {
+            Role::Primary(_) | Role::Secondary(_) | Role::Nothing => {
                 answer(done, Err(RestartRefused::NotServing));
             }
         }
@@ -231,7 +231,7 @@ impl Agent {
         let applied = record.as_ref().map_or(0, |record| record.epoch.0);
         // A session that resumes over another link was accepted before.
         let begins = !matches!(hello.start, Start::Resume { .. });
-        if begins && hello.epoch.0 > applied && matches!(self.local, Local::Following(_)) {
+        if begins && hello.epoch.0 > applied && matches!(self.local, Role::Secondary(_)) {
             // Wait for the record: only it says whether a force left this copy behind, whose files must then be set aside before they
             // change.
             let until = Instant::now() + RECORD_PATIENCE;
@@ -256,7 +256,7 @@ impl Agent {
             .and_then(|record| record.diverged.get(&me))
             .map(|since| fs_mirror::Epoch(since.0));
         match &self.local {
-            Local::Following(secondary) if is_credible && !is_usurped && !has_no_room => {
+            Role::Secondary(secondary) if is_credible && !is_usurped && !has_no_room => {
                 let accepted =
                     tokio::task::block_in_place(|| secondary.accept(link, &hello, diverged_since));
                 // Once for each session: a failure of the first directory must outlast the greeting of the second.
@@ -271,7 +271,7 @@ impl Agent {
                 }
                 self.told_session(&hello, accepted.map_err(anyhow::Error::new));
             }
-            Local::Following(_) | Local::Nothing | Local::Leading(_) => self.refuse_session(link),
+            Role::Secondary(_) | Role::Nothing | Role::Primary(_) => self.refuse_session(link),
         }
     }
 

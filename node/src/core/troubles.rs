@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::console::v1::{Headline, Sentence, Trouble};
 use consensus::state::ModuleName;
 
-pub use input::{Reported, Sight};
+pub use input::{HealthInput, Reported};
 pub use members::sign_of_member;
 pub use modules::sign_of_server;
 pub use readiness::{
@@ -174,7 +174,7 @@ impl Troubles {
     }
 
     /// Judges `sight`. `passed_ms` is the time since the last look, by a clock that nobody sets.
-    pub fn look(&mut self, sight: &Sight<'_>, passed_ms: u64) -> Verdict {
+    pub fn look(&mut self, sight: &HealthInput<'_>, passed_ms: u64) -> Verdict {
         let open = self.ages.iter().filter(|(_, age)| age.is_open);
         let mut found = Findings {
             open_before: open.map(|(id, _)| id.clone()).collect(),
@@ -213,7 +213,7 @@ impl Troubles {
         }
     }
 
-    fn date(&mut self, sight: &Sight<'_>, passed_ms: u64, findings: &mut [Finding]) {
+    fn date(&mut self, sight: &HealthInput<'_>, passed_ms: u64, findings: &mut [Finding]) {
         let before = std::mem::take(&mut self.ages);
         if !sight.has_majority {
             // The other troubles are out of sight, but not over.

@@ -15,7 +15,7 @@ use super::clones::{CloneGuard, note_run, superseded, way_out_of_clone};
 use super::{Daemon, StartError};
 use crate::agent::mirror::primary::pending_add::replace_durably;
 use crate::member::Member;
-use crate::membership::rejoin_check::{Memories, Recalled, is_enough, recall};
+use crate::membership::rejoin_check::{PeerKnowledge, Recalled, is_enough, recall};
 use crate::security::{Identity, Known};
 
 /// Pause before this member asks the others again what they remember of it.
@@ -276,7 +276,7 @@ fn leads_alone(member: &Member) -> bool {
 }
 
 /// Fails when the other members have already seen this run or a later one.
-pub(super) fn check_run(memories: Memories, next: Incarnation) -> Result<(), StartError> {
+pub(super) fn check_run(memories: PeerKnowledge, next: Incarnation) -> Result<(), StartError> {
     if memories.is_removed {
         return Err(StartError::Removed);
     }
@@ -290,7 +290,7 @@ pub(super) fn check_run(memories: Memories, next: Incarnation) -> Result<(), Sta
 }
 
 /// As `check_run`, for a member whose log is open: the log must reach as far as the others remember.
-fn check_memories(member: &Member, memories: Memories) -> anyhow::Result<()> {
+fn check_memories(member: &Member, memories: PeerKnowledge) -> anyhow::Result<()> {
     check_run(memories, member.incarnation)?;
     let (found, remembered) = (member.consensus.held(), memories.log);
     if found < remembered && !member.consensus.is_rejoining() {

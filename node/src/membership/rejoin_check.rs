@@ -25,7 +25,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// The memories that the others have of this member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Memories {
+pub(crate) struct PeerKnowledge {
     /// The newest run of its daemon that is committed.
     pub(crate) incarnation: Incarnation,
     /// How far its log reached.
@@ -38,7 +38,7 @@ pub(crate) struct Memories {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Recalled {
     /// The newest memories of all members that answered.
-    pub(crate) memories: Memories,
+    pub(crate) memories: PeerKnowledge,
     /// The members that answered, and what each of them hears of a daemon under the number of this member.
     pub(crate) answered: BTreeMap<ServerId, Sighting>,
     /// The addresses at which they look for this member, in the order of the LANs; empty when none says.
@@ -52,7 +52,7 @@ pub(crate) struct Recalled {
 /// The answer of one member.
 #[derive(Default)]
 struct Answer {
-    memories: Memories,
+    memories: PeerKnowledge,
     sighting: Sighting,
     found_at: Vec<SocketAddr>,
     stance: Vec<u8>,
@@ -70,9 +70,9 @@ pub(crate) fn is_enough(
     heard.count() > voters.len() / 2
 }
 
-impl Memories {
-    fn and(self, other: Memories) -> Memories {
-        Memories {
+impl PeerKnowledge {
+    fn and(self, other: PeerKnowledge) -> PeerKnowledge {
+        PeerKnowledge {
             incarnation: self.incarnation.max(other.incarnation),
             log: self.log.max(other.log),
             is_removed: self.is_removed || other.is_removed,
@@ -127,7 +127,7 @@ async fn ask(
     match PeerClient::new(channel).recall(request).await {
         Ok(reply) => {
             let reply = reply.into_inner();
-            let memories = Memories {
+            let memories = PeerKnowledge {
                 incarnation: Incarnation(reply.incarnation),
                 log: LogPosition {
                     term: reply.log_term,
@@ -151,9 +151,9 @@ async fn ask(
             })
         }
         Err(status) if status.code() == Code::NotFound => {
-            let memories = Memories {
+            let memories = PeerKnowledge {
                 is_removed: true,
-                ..Memories::default()
+                ..PeerKnowledge::default()
             };
             Some(Answer {
                 memories,

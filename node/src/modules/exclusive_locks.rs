@@ -14,28 +14,28 @@ pub enum Purpose {
     /// Running an application of this `exclusive` group.
     Group(String),
     /// Handing a role to the server that `defaultprim` names.
-    Homecoming,
+    Failback,
 }
 
 /// The seats of this server, and who has them.
 #[derive(Clone, Default)]
-pub struct Seats(Arc<Mutex<BTreeMap<Purpose, BTreeSet<ModuleName>>>>);
+pub struct ExclusiveLocks(Arc<Mutex<BTreeMap<Purpose, BTreeSet<ModuleName>>>>);
 
 /// Free again when it is dropped.
-pub struct Seat {
-    seats: Seats,
+pub struct ExclusiveGuard {
+    seats: ExclusiveLocks,
     purpose: Purpose,
     module: ModuleName,
 }
 
-impl Seats {
+impl ExclusiveLocks {
     /// Takes a seat; `None`: it is occupied.
-    pub fn take(&self, purpose: Purpose, module: &ModuleName) -> Option<Seat> {
+    pub fn take(&self, purpose: Purpose, module: &ModuleName) -> Option<ExclusiveGuard> {
         self.take_if(purpose, module, BTreeSet::is_empty)
     }
 
     /// Takes a seat even if it is occupied, for an application that already ran when it got its group.
-    pub fn share(&self, purpose: Purpose, module: &ModuleName) -> Option<Seat> {
+    pub fn share(&self, purpose: Purpose, module: &ModuleName) -> Option<ExclusiveGuard> {
         self.take_if(purpose, module, |holders| !holders.contains(module))
     }
 
@@ -44,12 +44,12 @@ impl Seats {
         purpose: Purpose,
         module: &ModuleName,
         is_free: impl Fn(&BTreeSet<ModuleName>) -> bool,
-    ) -> Option<Seat> {
+    ) -> Option<ExclusiveGuard> {
         let mut seats = self.0.lock();
         let holders = seats.entry(purpose.clone()).or_default();
         is_free(holders).then(|| {
             holders.insert(module.clone());
-            Seat {
+            ExclusiveGuard {
                 seats: self.clone(),
                 purpose,
                 module: module.clone(),
@@ -63,14 +63,14 @@ impl Seats {
     }
 }
 
-impl Seat {
+impl ExclusiveGuard {
     /// The thing that it allows.
     pub fn purpose(&self) -> &Purpose {
         &self.purpose
     }
 }
 
-impl Drop for Seat {
+impl Drop for ExclusiveGuard {
     fn drop(&mut self) {
         self.seats.0.lock().retain(|purpose, holders| {
             if *purpose == self.purpose {
@@ -87,11 +87,11 @@ mod tests {
 
     #[test]
     fn a_seat_is_free_when_its_last_holder_has_left() {
-        let seats = Seats::default();
+        let seats = ExclusiveLocks::default();
         let [shop, mail, wiki] = ["shop", "mail", "wiki"].map(|name| name.parse().unwrap());
         let group = || Purpose::Group("big".to_owned());
         let first = seats.take(group(), &shop).unwrap();
-        assert!(seats.take(Purpose::Homecoming, &shop).is_some());
+        assert!(seats.take(Purpose::Failback, &shop).is_some());
         assert!(seats.take(group(), &mail).is_none());
         let second = seats.share(group(), &mail).unwrap();
         drop(first);

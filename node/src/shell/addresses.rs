@@ -42,7 +42,7 @@ pub struct VirtualAddress {
 
 /// What a module wants for its address beside having it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Manners {
+pub struct VipOptions {
     /// TCP connections end with a reset before the address leaves this server.
     pub resets_connections: bool,
     /// The address is announced for longer than usual.

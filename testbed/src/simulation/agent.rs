@@ -1,4 +1,4 @@
-//! The agent of one module on one server: carries out the decisions of `ModuleAgent` in virtual time.
+//! The agent of one module on one server: carries out the decisions of `Planner` in virtual time.
 
 use consensus::state::command::{DropSecondary, StepDown, Switchover, TakeOver};
 use std::time::Duration;
@@ -8,9 +8,7 @@ use consensus::state::{Command, Epoch, MirrorRecord, ServerId, StepDownReason};
 use node::core::mirror::failed_copy::{Failures, is_compared_first};
 use node::core::mirror::hand_over::{HandOver, hand_over};
 use node::core::mirror::plan::{Running, Stage, Step};
-use node::core::mirror::planner::{
-    AgentRequests, ModuleAgent, Next, STEP_RETRY, ScriptActivity, View,
-};
+use node::core::mirror::planner::{AgentRequests, Next, Planner, STEP_RETRY, ScriptActivity, View};
 
 use super::clock::{MS, SECOND};
 use super::desk::Desk;
@@ -59,7 +57,7 @@ pub(super) struct Agent {
     script: Option<Stage>,
     pub(super) asked: AgentRequests,
     rules: Follower,
-    brain: ModuleAgent,
+    brain: Planner,
     failed_disk: bool,
     tenures: u32,
 }
@@ -72,7 +70,7 @@ impl Agent {
             script: None,
             asked: AgentRequests::default(),
             rules: Follower::default(),
-            brain: ModuleAgent::new(age(now), Duration::from_nanos(profile.lease_ns)),
+            brain: Planner::new(age(now), Duration::from_nanos(profile.lease_ns)),
             failed_disk: false,
             tenures: 0,
         }
@@ -537,7 +535,7 @@ impl Agent {
     }
 }
 
-/// The machine's time since boot, which `ModuleAgent` uses as its clock.
+/// The machine's time since boot, which `Planner` uses as its clock.
 fn age(now: BootTime) -> Duration {
     Duration::from_nanos(now.0)
 }

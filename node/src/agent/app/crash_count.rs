@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use crate::agent::mirror::primary::pending_add::replace_durably;
 use crate::core::app::given_up::GivenUp;
-use crate::core::app::restart_limit::{DeathResponse, Deaths, Limit};
+use crate::core::app::restart_limit::{DeathResponse, Limit, RestartLimit};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -31,7 +31,7 @@ struct Notes {
 
 /// The notes of one module on one server.
 #[derive(Debug)]
-pub(crate) struct DeathNotes {
+pub(crate) struct CrashCount {
     path: PathBuf,
     notes: Notes,
     pending: Arc<PendingNotes>,
@@ -45,7 +45,7 @@ struct PendingNotes {
     turn: Mutex<bool>,
 }
 
-impl DeathNotes {
+impl CrashCount {
     /// Reads the notes of an earlier daemon. Unreadable notes count as none: at worst the agent starts an application once too often.
     pub(crate) fn load(module_dir: &Path) -> Self {
         let path = module_dir.join("deaths");
@@ -62,7 +62,7 @@ impl DeathNotes {
 
     /// Notes that the application died just now, and says what follows.
     pub(super) fn on_death(&mut self, limit: Limit) -> DeathResponse {
-        let mut deaths = Deaths(std::mem::take(&mut self.notes.deaths));
+        let mut deaths = RestartLimit(std::mem::take(&mut self.notes.deaths));
         let answer = deaths.on_death(unix_s(), limit);
         self.notes.deaths = deaths.0;
         self.keep();
@@ -82,7 +82,7 @@ impl DeathNotes {
             }
         }
         FailuresReply {
-            failures: Deaths(self.notes.deaths.clone()).count(unix_s(), limit),
+            failures: RestartLimit(self.notes.deaths.clone()).count(unix_s(), limit),
             failures_max: limit.restarts_max,
             within_s: limit.within.as_secs(),
             plan: Vec::new(),
@@ -91,12 +91,12 @@ impl DeathNotes {
 
     /// True when the server has not rebooted too often.
     pub(super) fn may_reboot(&self, limit: Limit) -> bool {
-        Deaths(self.notes.reboots.clone()).on_reboot(unix_s(), limit)
+        RestartLimit(self.notes.reboots.clone()).on_reboot(unix_s(), limit)
     }
 
     /// Notes a reboot. The task answers true when the notes are durable; without them nothing would limit the reboots.
     pub(super) fn on_reboot(&mut self, limit: Limit) -> JoinHandle<bool> {
-        let mut reboots = Deaths(std::mem::take(&mut self.notes.reboots));
+        let mut reboots = RestartLimit(std::mem::take(&mut self.notes.reboots));
         reboots.on_reboot(unix_s(), limit);
         self.notes.reboots = reboots.0;
         self.keep()

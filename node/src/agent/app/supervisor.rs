@@ -15,10 +15,10 @@ use module::Service;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use super::crash_count::DeathNotes;
+use super::crash_count::CrashCount;
 use super::reboot::Reboot;
 use super::scripts::{Application, ScriptEnd};
-use crate::agent::checks::runner::Watching;
+use crate::agent::checks::runner::CheckRunner;
 use crate::agent::requests::{RestartRefused, answer};
 use crate::agent::{PROPOSAL_DEADLINE, Report};
 use crate::core::app::given_up::{Follows, GivenUp};
@@ -45,7 +45,7 @@ pub(crate) struct Supervisor {
     pub(crate) moves_because: Option<(Epoch, String)>,
     start_failures: u32,
     /// How often the application died here, and why it was given up.
-    deaths: DeathNotes,
+    deaths: CrashCount,
     /// The module was there at the last look.
     has_seen_record: bool,
     /// Operators wanted the module to run here at the last look.
@@ -58,7 +58,7 @@ pub(crate) struct Supervisor {
 pub(crate) struct Supervision<'a> {
     pub(crate) kept: &'a mut Supervisor,
     pub(crate) application: &'a mut Application,
-    pub(crate) watching: &'a mut Watching,
+    pub(crate) watching: &'a mut CheckRunner,
     pub(crate) service: &'a Service,
 }
 
@@ -78,7 +78,7 @@ impl Supervisor {
         module: &ModuleName,
         report: watch::Sender<Report>,
     ) -> Supervisor {
-        let deaths = DeathNotes::load(&member.paths.module(module));
+        let deaths = CrashCount::load(&member.paths.module(module));
         Supervisor {
             member: Arc::clone(member),
             module: module.clone(),

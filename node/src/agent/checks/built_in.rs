@@ -5,8 +5,8 @@ use consensus::state::{MirrorRecord, Wanted};
 use module::ResourceState::{self, Down, Unknown, Up};
 use module::{Boot, Configuration, MirrorFact, Mode, OwnFact};
 
-use super::runner::Watching;
-use crate::agent::mirror::Agent;
+use super::runner::CheckRunner;
+use crate::agent::mirror::MirrorAgent;
 
 /// A state and its detail.
 type Shown = (ResourceState, &'static str);
@@ -15,7 +15,7 @@ fn either(is_up: bool, up: &'static str, down: &'static str) -> Shown {
     if is_up { (Up, up) } else { (Down, down) }
 }
 
-impl Watching {
+impl CheckRunner {
     /// Updates the resources that modules of every kind have.
     pub(crate) fn show_own(&self, configuration: &Configuration, moment: Moment) {
         for (name, fact) in &self.built_in.own {
@@ -45,7 +45,7 @@ fn local_state(mode: Mode, moment: Moment) -> Shown {
     }
 }
 
-impl Agent {
+impl MirrorAgent {
     /// Updates all built-in resources of a mirror.
     pub(super) fn show_built_in(&self, record: &MirrorRecord, moment: Moment) {
         let watching = &self.installed.watching;

@@ -19,12 +19,14 @@ const MISSED_MAX: u32 = 2;
 
 /// Asks a server for the state of a module there. `None`: it does not answer.
 pub type AskServer = Arc<
-    dyn Fn(Arc<Member>, ModuleName, ServerId) -> BoxFuture<'static, Option<OwnWord>> + Send + Sync,
+    dyn Fn(Arc<Member>, ModuleName, ServerId) -> BoxFuture<'static, Option<RemoteStatus>>
+        + Send
+        + Sync,
 >;
 
 /// What a server says of a module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OwnWord {
+pub struct RemoteStatus {
     /// The states of its resources there.
     pub states: States,
     /// It is a secondary that could take over, and no failover rule forbids that.
@@ -97,7 +99,7 @@ impl OtherServer {
     }
 
     /// The newest answer; `None`: the other server does not answer, or nobody asks.
-    pub(crate) fn word(&self) -> Option<OwnWord> {
+    pub(crate) fn word(&self) -> Option<RemoteStatus> {
         self.answers.as_ref()?.borrow().word.clone()
     }
 
@@ -129,7 +131,7 @@ fn peer_of(member: &Member, module: &ModuleName) -> Option<ServerId> {
 
 async fn keep_asking<F>(question: impl Fn() -> F, pause: Duration, said: watch::Sender<Heard>)
 where
-    F: Future<Output = Option<OwnWord>>,
+    F: Future<Output = Option<RemoteStatus>>,
 {
     let mut heard = Heard::default();
     loop {
@@ -149,12 +151,12 @@ where
 /// What counts as the word of the other server.
 #[derive(Clone, Debug, Default)]
 struct Heard {
-    word: Option<OwnWord>,
+    word: Option<RemoteStatus>,
     missed: u32,
 }
 
 impl Heard {
-    fn note(&mut self, answer: Option<OwnWord>) {
+    fn note(&mut self, answer: Option<RemoteStatus>) {
         self.missed = if answer.is_some() { 0 } else { self.missed + 1 };
         if self.missed == 0 || self.missed >= MISSED_MAX {
             self.word = answer;
@@ -172,7 +174,7 @@ mod tests {
 
     #[test]
     fn a_server_that_misses_two_questions_is_unknown() {
-        let word = || Some(OwnWord::default());
+        let word = || Some(RemoteStatus::default());
         let mut heard = Heard::default();
         let script = [
             (None, None),

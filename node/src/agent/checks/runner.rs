@@ -19,7 +19,7 @@ use super::programs::ModulePrograms;
 use super::remote::AskServer;
 use super::restarts::Restarts;
 use crate::agent::mirror::script_states::leading_state;
-use crate::agent::mirror::{Agent, Local};
+use crate::agent::mirror::{MirrorAgent, Role};
 use crate::core::app::checker_change::Launch;
 use crate::core::app::script_order::ScriptState;
 use crate::core::mirror::plan::Stage;
@@ -32,7 +32,7 @@ use change::Coming;
 const DECIDES_SOON: Duration = Duration::from_secs(5);
 
 /// The checkers and rules of one module on this server.
-pub(crate) struct Watching {
+pub(crate) struct CheckRunner {
     resources: Resources,
     pub(super) built_in: BuiltIn,
     changed: watch::Receiver<u64>,
@@ -73,7 +73,7 @@ pub struct RuleReport {
     pub waits: bool,
 }
 
-impl Watching {
+impl CheckRunner {
     /// The checkers of a package that is unpacked in `unpacked`. None looks yet.
     ///
     /// # Errors
@@ -83,7 +83,7 @@ impl Watching {
         module: &ModuleName,
         package: &Package,
         unpacked: &Path,
-    ) -> Result<Watching, CgroupError> {
+    ) -> Result<CheckRunner, CgroupError> {
         let configuration = package.configuration();
         let checkers = configuration.watching.checkers.clone();
         let rules = configuration.watching.rules.clone();
@@ -102,7 +102,7 @@ impl Watching {
             resources.clone(),
             Arc::clone(&programs) as Arc<dyn checkers::Programs>,
         );
-        Ok(Watching {
+        Ok(CheckRunner {
             changed: resources.changed(),
             built_in,
             resources,
@@ -345,11 +345,11 @@ impl Watching {
     }
 }
 
-impl Agent {
+impl MirrorAgent {
     /// Lets the checkers look that the state of the module calls for, and compares their results with the rules.
     pub(crate) fn look_at_resources(&mut self, record: Option<&MirrorRecord>) {
         let (now, moment) = (self.now(), self.moment(record));
-        if let Local::Leading(leading) = &self.local {
+        if let Role::Primary(leading) = &self.local {
             self.installed
                 .watching
                 .programs
@@ -359,7 +359,7 @@ impl Agent {
             && (self.installed.watching.needs_other_server()
                 || self.installed.watching.verdict.waits.is_some()
                 || self.waiting_role.is_passing_on()
-                || self.group().is_some() && matches!(self.local, Local::Leading(_))
+                || self.group().is_some() && matches!(self.local, Role::Primary(_))
                 || self.default_primary(record).is_some());
         self.other
             .set_period(self.installed.configuration.watching.period);
@@ -387,8 +387,8 @@ impl Agent {
         match &self.local {
             _ if application.state() == ScriptState::Stop => Moment::Stopped,
             // `prestart` still runs.
-            Local::Nothing if application.is_busy() => Moment::Stopped,
-            Local::Leading(leading) if leading.stage() == Stage::Serving => {
+            Role::Nothing if application.is_busy() => Moment::Stopped,
+            Role::Primary(leading) if leading.stage() == Stage::Serving => {
                 match self.installed.watching.moment {
                     // The application goes on while the scripts of a secondary that came or went run.
                     before @ (Moment::Alone | Moment::Prim)
@@ -401,10 +401,10 @@ impl Agent {
                     _ => Moment::Alone,
                 }
             }
-            Local::Following(_) if application.state() == ScriptState::Second && !is_changing => {
+            Role::Secondary(_) if application.state() == ScriptState::Second && !is_changing => {
                 Moment::Second
             }
-            Local::Leading(_) | Local::Following(_) | Local::Nothing => Moment::Waiting,
+            Role::Primary(_) | Role::Secondary(_) | Role::Nothing => Moment::Waiting,
         }
     }
 }

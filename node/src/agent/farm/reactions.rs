@@ -7,7 +7,7 @@ use super::FarmAgent;
 use crate::agent::app::scripts::ScriptEnd;
 use crate::agent::app::supervisor::{Remedy, Supervision};
 use crate::agent::retry::refuse;
-use crate::core::farm::plan::Liveliness;
+use crate::core::farm::plan::AppState;
 use crate::core::mirror::planner::STEP_RETRY;
 
 const RESTARTS: &str = "the application is started again";
@@ -29,7 +29,7 @@ impl FarmAgent {
             Request::LeaveAtOnce { done } => {
                 tracing::warn!(module = %self.module, "the application did not end in time: ending it by force");
                 self.leaving = Some(done);
-                self.liveliness = Liveliness::Down;
+                self.liveliness = AppState::Down;
                 self.application.leave_at_once();
             }
             Request::Traffic { is_open } => self.is_opened = is_open,
@@ -51,12 +51,12 @@ impl FarmAgent {
         done: oneshot::Sender<Result<(), RestartRefused>>,
         script: Option<String>,
     ) {
-        if self.liveliness != Liveliness::Running || self.application.is_busy() {
+        if self.liveliness != AppState::Running || self.application.is_busy() {
             return answer(done, Err(RestartRefused::NotServing));
         }
         self.supervisor.restart = Some(done);
         self.supervision().counts(script, RESTARTS);
-        self.liveliness = Liveliness::Doomed;
+        self.liveliness = AppState::MustStop;
     }
 
     pub(super) fn on_script_end(&mut self, end: &ScriptEnd) {
@@ -64,9 +64,9 @@ impl FarmAgent {
             self.plan.pause(self.born_at.elapsed(), STEP_RETRY);
         }
         match end {
-            ScriptEnd::Started => self.liveliness = Liveliness::Running,
+            ScriptEnd::Started => self.liveliness = AppState::Running,
             ScriptEnd::Stopped | ScriptEnd::Died | ScriptEnd::StartFailed(_) => {
-                self.liveliness = Liveliness::Down;
+                self.liveliness = AppState::Down;
                 self.is_opened = false;
             }
             ScriptEnd::Changed | ScriptEnd::Elsewhere(_) => {}
@@ -84,7 +84,7 @@ impl FarmAgent {
             Remedy::Swap => return false,
             Remedy::Restart => {
                 self.supervision().count_failure(&because, RESTARTS);
-                self.liveliness = Liveliness::Doomed;
+                self.liveliness = AppState::MustStop;
             }
             Remedy::StopStart => {
                 self.supervision()

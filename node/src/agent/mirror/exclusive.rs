@@ -7,12 +7,12 @@
 use consensus::state::{MirrorRecord, ModuleName};
 use tokio::sync::oneshot;
 
-use super::Agent;
+use super::MirrorAgent;
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::plan::{Running, Stage};
 use crate::modules::exclusive_locks::Purpose;
 
-impl Agent {
+impl MirrorAgent {
     pub(crate) fn group(&self) -> Option<Purpose> {
         self.installed
             .configuration

@@ -5,13 +5,13 @@
 use consensus::state::{Event, MirrorRecord, ServerId};
 use tokio::sync::oneshot;
 
-use super::{Agent, Local};
-use crate::core::mirror::failback::{EVENTS_WITHOUT_PAST, WayHome, last_primary, stays};
+use super::{MirrorAgent, Role};
+use crate::core::mirror::failback::{EVENTS_WITHOUT_PAST, FailbackRun, last_primary, stays};
 use crate::core::mirror::goal::Goal;
 use crate::member::unix_ms;
 use crate::modules::exclusive_locks::Purpose;
 
-impl Agent {
+impl MirrorAgent {
     /// The other server, when `defaultprim` names it and this one leads.
     pub(crate) fn default_primary(&self, record: Option<&MirrorRecord>) -> Option<ServerId> {
         let (service, me) = (&self.installed.configuration.service, self.member.id());
@@ -47,11 +47,11 @@ impl Agent {
         let Some((record, home)) = record.zip(named) else {
             return false;
         };
-        let Some(turn) = self.member.seats.take(Purpose::Homecoming, &self.module) else {
+        let Some(turn) = self.member.seats.take(Purpose::Failback, &self.module) else {
             self.homecoming.put_off();
             return false;
         };
-        let way = WayHome {
+        let way = FailbackRun {
             home,
             epoch: record.epoch,
             began: now,
@@ -76,7 +76,7 @@ impl Agent {
             || self.supervisor.restart.is_some()
             || self.leaving.is_some()
             || self.installed.application.is_busy()
-            || !matches!(self.local, Local::Leading(_));
+            || !matches!(self.local, Role::Primary(_));
         if !is_in_sync || is_busy || !self.other.word().is_some_and(|word| word.is_ready) {
             return false;
         }

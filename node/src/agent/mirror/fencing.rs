@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::{Agent, Local};
+use super::{MirrorAgent, Role};
 use crate::agent::blocking;
-use crate::core::mirror::fencing::{FencingOutcome, Rungs, judge};
+use crate::core::mirror::fencing::{FenceResults, FencingOutcome, judge};
 use crate::core::vip::lifetime::EXPIRY_ALONE;
 use crate::shell::addresses::remove_all;
 
@@ -16,11 +16,11 @@ const ABORT_DEADLINE: Duration = Duration::from_secs(15);
 /// How long processes may take to die after the mount that may have held them is gone.
 const KILL_AGAIN_DEADLINE: Duration = Duration::from_secs(12);
 
-impl Agent {
+impl MirrorAgent {
     /// Stops answering, drops the addresses, runs the stop script, kills the processes and aborts the mount. When none of that is sure to
     /// have worked, the watchdog resets the machine.
     pub(super) async fn fence(&mut self) -> anyhow::Result<()> {
-        let Local::Leading(mut leading) = std::mem::replace(&mut self.local, Local::Nothing) else {
+        let Role::Primary(mut leading) = std::mem::replace(&mut self.local, Role::Nothing) else {
             return Ok(());
         };
         self.becoming_since = None;
@@ -34,7 +34,7 @@ impl Agent {
         self.installed.watching.end_role();
         let aborted = tokio::time::timeout(ABORT_DEADLINE, leading.abort()).await;
         let aborted = aborted.unwrap_or_else(|_| Err(anyhow::anyhow!("aborting the mount hangs")));
-        let rungs = Rungs {
+        let rungs = FenceResults {
             addresses_gone: self.are_addresses_gone().await,
             // Processes that waited for the mount can die now.
             processes_gone: killed.is_ok() || self.kill_again().await,

@@ -7,13 +7,13 @@ use consensus::state::{MirrorRecord, ModuleName, PackageHash};
 use fs_mirror::{CopyConfig, CopyGroup, LocalFiles, state_of_directory};
 use module::Configuration;
 
-use super::primary::pending_add::OpenAddition;
+use super::primary::pending_add::PendingAdd;
 use super::primary::tuning::MirrorTuning;
 use crate::agent::app::scripts::Application;
 use crate::agent::boot_policy;
 use crate::agent::boot_policy::AtBootError;
 use crate::agent::checks::remote::AskServer;
-use crate::agent::checks::runner::Watching;
+use crate::agent::checks::runner::CheckRunner;
 use crate::agent::heart::HeartWords;
 use crate::member::Member;
 use crate::modules::packages;
@@ -51,9 +51,9 @@ pub(crate) struct Installed {
     pub(crate) copy: Arc<CopyGroup>,
     pub(crate) heart: HeartWords,
     pub(crate) tuning: MirrorTuning,
-    pub(super) addition: Arc<OpenAddition>,
+    pub(super) addition: Arc<PendingAdd>,
     pub(crate) application: Application,
-    pub(crate) watching: Watching,
+    pub(crate) watching: CheckRunner,
 }
 
 impl Installed {
@@ -82,7 +82,7 @@ impl Installed {
         let application = Application::new(member, module, &configuration, &unpacked)?;
         application.end_leftovers().await?;
         boot_policy::follow(member, module, record.package, &configuration.service, ask).await?;
-        let watching = Watching::new(member, module, &package, &unpacked)?;
+        let watching = CheckRunner::new(member, module, &package, &unpacked)?;
         let mut configs = copy_configs(member, record)?;
         let tuning = MirrorTuning::default();
         tuning.set(&configuration);
@@ -101,7 +101,7 @@ impl Installed {
             versions::note(&module_dir, version)?;
             crate::shell::addresses::remove_leftovers(&addresses)?;
             let copy = CopyGroup::open(configs)?;
-            let addition = OpenAddition::load(&module_dir)?;
+            let addition = PendingAdd::load(&module_dir)?;
             Ok::<_, NotReady>((copy, Arc::new(addition)))
         });
         let (copy, addition) = opening.await?;

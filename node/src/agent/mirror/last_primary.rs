@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use consensus::state::{MirrorRecord, Wanted};
 
 use super::primary::pending_add::replace_durably;
-use super::{Agent, Local};
+use super::{MirrorAgent, Role};
 use crate::core::mirror::failover_off::is_chosen;
 use crate::core::mirror::planner::MayLead;
 
@@ -38,7 +38,7 @@ impl LedLast {
     }
 }
 
-impl Agent {
+impl MirrorAgent {
     pub(crate) fn has_failover(&self) -> bool {
         self.installed.configuration.service.failover
     }
@@ -51,7 +51,7 @@ impl Agent {
         let state = self.member.state();
         let events = &mut state.events.iter().rev();
         let cause = events.find(|event| event.id == record.last_cause);
-        let is_leading = matches!(self.local, Local::Leading(_));
+        let is_leading = matches!(self.local, Role::Primary(_));
         if is_leading || is_chosen(record, self.member.id(), cause.map(|event| &event.kind)) {
             self.led_last.set(true);
         }

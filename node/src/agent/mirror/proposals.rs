@@ -6,14 +6,14 @@ use std::sync::Arc;
 use consensus::state::{Command, Epoch, MirrorRecord, Proposal, ServerId, StepDownReason};
 use fs_mirror::DrainError;
 
-use super::Agent;
+use super::MirrorAgent;
 use crate::agent::{PROPOSAL_DEADLINE, blocking};
 use crate::core::mirror::failback::{GIVEN_AWAY, MOVED_BY_FAILURE};
 use crate::core::mirror::hand_over::{HandOver, hand_over};
 use crate::core::mirror::planner::MayLead;
 use crate::core::mirror::planner::STEP_RETRY;
 
-impl Agent {
+impl MirrorAgent {
     pub(super) async fn propose_hand_over(
         &mut self,
         epoch: Epoch,

@@ -6,7 +6,7 @@ use consensus::state::MirrorRecord;
 use fs_mirror::tick::until_tick;
 use tokio::time::Instant;
 
-use super::{Agent, Local};
+use super::{MirrorAgent, Role};
 use crate::agent::SCRIPTS_LOOK;
 use crate::core::app::script_order::ScriptState;
 use crate::core::mirror::failed_copy::Failures;
@@ -18,7 +18,7 @@ use crate::core::mirror::stop_order::StopLast;
 /// The agent looks again after this time at the latest.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-impl Agent {
+impl MirrorAgent {
     /// The time, as the brain counts it.
     pub(crate) fn now(&self) -> Duration {
         self.born_at.elapsed()
@@ -54,13 +54,13 @@ impl Agent {
             failures,
             is_prepared: self.is_directory_checked && application.state() != ScriptState::Stop,
             has_lost_mount: match &self.local {
-                Local::Leading(leading) => leading.has_lost_mount(),
-                Local::Following(secondary) => secondary.has_lost_mount(),
-                Local::Nothing => false,
+                Role::Primary(leading) => leading.has_lost_mount(),
+                Role::Secondary(secondary) => secondary.has_lost_mount(),
+                Role::Nothing => false,
             },
             has_tenure_ended: match &self.local {
-                Local::Leading(leading) => leading.has_partnership_ended(),
-                Local::Following(_) | Local::Nothing => false,
+                Role::Primary(leading) => leading.has_partnership_ended(),
+                Role::Secondary(_) | Role::Nothing => false,
             },
         }
     }

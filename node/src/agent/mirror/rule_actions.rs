@@ -5,23 +5,23 @@ use consensus::state::MirrorRecord;
 use module::ResourceState;
 use tokio::sync::oneshot;
 
-use super::{Agent, Local};
+use super::{MirrorAgent, Role};
 use crate::agent::app::supervisor::Remedy;
-use crate::agent::checks::runner::Watching;
+use crate::agent::checks::runner::CheckRunner;
 use crate::core::app::script_order::StopAction;
 use crate::core::mirror::failback::{GIVEN_AWAY, MOVED_BY_FAILURE};
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::planner::View;
 use crate::core::mirror::wait_rules::{Part, Situation, Successor, WaitRules};
 
-impl Agent {
+impl MirrorAgent {
     /// Notes what the `wait` rules mean for the role of this server.
     pub(crate) fn look_at_wait_rules(&mut self, record: Option<&MirrorRecord>) {
         let watching = &self.installed.watching;
         self.was_led &= watching.moment() != Moment::Stopped;
         let part = match &self.local {
-            Local::Leading(_) => Part::Leading,
-            Local::Following(_) | Local::Nothing => {
+            Role::Primary(_) => Part::Leading,
+            Role::Secondary(_) | Role::Nothing => {
                 part_beside_primary(watching.moment(), wait_rules(watching), self.was_led)
             }
         };
@@ -88,7 +88,7 @@ impl Agent {
         remedy: Remedy,
         because: &str,
     ) -> bool {
-        let is_leading = matches!(self.local, Local::Leading(_));
+        let is_leading = matches!(self.local, Role::Primary(_));
         // A server that must wait would give the role back.
         let is_welcome = self
             .other
@@ -134,8 +134,8 @@ impl Agent {
 
     fn restart_scripts(&mut self) {
         match &self.local {
-            Local::Leading(_) => self.installed.application.stop(),
-            Local::Following(_) | Local::Nothing => {
+            Role::Primary(_) => self.installed.application.stop(),
+            Role::Secondary(_) | Role::Nothing => {
                 self.installed.application.leave_second(false);
             }
         }
@@ -143,7 +143,7 @@ impl Agent {
 }
 
 /// What the `wait` rules say. A missing path of `<tocheck>` weighs more than all others.
-fn wait_rules(watching: &Watching) -> WaitRules {
+fn wait_rules(watching: &CheckRunner) -> WaitRules {
     let lacks_path = || {
         let mut states = watching.resources().states().into_iter();
         states.any(|(name, state)| name.class == "tocheck" && state == ResourceState::Down)

@@ -7,7 +7,7 @@ use consensus::state::Command;
 use consensus::state::command::ApplicationStarted;
 
 use super::script_states::leading_state;
-use super::{Agent, Local};
+use super::{MirrorAgent, Role};
 use crate::agent::app::scripts::ScriptEnd;
 use crate::agent::app::supervisor::Supervision;
 use crate::core::mirror::plan::Stage;
@@ -16,7 +16,7 @@ use crate::core::mirror::planner::STEP_RETRY;
 /// Outlasts an election with the widest lease, because applications start just when the cluster has lost a member or has booted.
 const TELLING_DEADLINE: Duration = Duration::from_secs(30);
 
-impl Agent {
+impl MirrorAgent {
     pub(super) fn start_application(&mut self) -> anyhow::Result<()> {
         self.hand_over.stop_began = None;
         let state = leading_state(self.record().as_ref());
@@ -27,8 +27,8 @@ impl Agent {
     /// Ends a start script that is under way, because the module is to stop.
     pub(super) fn end_start(&mut self) {
         match &self.local {
-            Local::Leading(_) => self.installed.application.stop(),
-            Local::Following(_) | Local::Nothing => {
+            Role::Primary(_) => self.installed.application.stop(),
+            Role::Secondary(_) | Role::Nothing => {
                 self.installed.application.poststop();
             }
         }
@@ -67,7 +67,7 @@ impl Agent {
             | ScriptEnd::Died
             | ScriptEnd::Elsewhere(_) => return,
         };
-        if let Local::Leading(leading) = &mut self.local {
+        if let Role::Primary(leading) = &mut self.local {
             leading.set_stage(stage);
         }
     }

@@ -2,13 +2,13 @@
 
 use consensus::state::MirrorRecord;
 
-use super::{Agent, Local};
+use super::{MirrorAgent, Role};
 use crate::core::app::script_order::ScriptState;
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::plan::{Stage, Step};
 use crate::core::mirror::planner::MayLead;
 
-impl Agent {
+impl MirrorAgent {
     /// Runs the scripts for the module's state on this server; true when the next step must wait for them.
     pub(super) fn run_state_scripts(&mut self, record: Option<&MirrorRecord>, goal: Goal) -> bool {
         if self.is_leave_overdue {
@@ -20,7 +20,7 @@ impl Agent {
             .and_then(|record| record.primary)
             .is_some_and(|primary| primary != me && goal == Goal::Follow);
         match &self.local {
-            Local::Nothing => match goal {
+            Role::Nothing => match goal {
                 Goal::Follow | Goal::Lead { .. } => {
                     application.state() == ScriptState::Stop && application.prestart()
                 }
@@ -30,15 +30,15 @@ impl Agent {
                 }
                 Goal::HandOver { .. } | Goal::Fence => false,
             },
-            Local::Following(_) if is_second => {
+            Role::Secondary(_) if is_second => {
                 application.change_beside(ScriptState::Second);
                 false
             }
-            Local::Following(_) => {
+            Role::Secondary(_) => {
                 let is_urgent = goal != Goal::Down;
                 application.state() == ScriptState::Second && application.leave_second(is_urgent)
             }
-            Local::Leading(leading) => {
+            Role::Primary(leading) => {
                 if leading.stage() == Stage::Serving && matches!(goal, Goal::Lead { .. }) {
                     application.change_beside(leading_state(record));
                 }
@@ -57,7 +57,7 @@ impl Agent {
 
     /// Lets the helpers go on if `step` has covered the directory. A script that was asked meanwhile may hold the bare one.
     pub(super) async fn release_helpers_after(&self, step: Step) {
-        if changes_mount(step) && !matches!(self.local, Local::Nothing) {
+        if changes_mount(step) && !matches!(self.local, Role::Nothing) {
             self.end_asked_scripts().await;
             self.installed.application.release_helpers();
         }
@@ -77,9 +77,9 @@ impl Agent {
             return false;
         }
         match self.local {
-            Local::Leading(_) => false,
-            Local::Following(_) => application.revive_helpers(),
-            Local::Nothing if are_needed => {
+            Role::Primary(_) => false,
+            Role::Secondary(_) => application.revive_helpers(),
+            Role::Nothing if are_needed => {
                 self.was_covered = false;
                 // `prestart` is promised a directory that it can write to.
                 if application.must_revive_helpers() {
@@ -88,7 +88,7 @@ impl Agent {
                 application.release_helpers();
                 application.revive_helpers()
             }
-            Local::Nothing => {
+            Role::Nothing => {
                 application.hold_helpers().await;
                 false
             }

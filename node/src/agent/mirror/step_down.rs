@@ -5,9 +5,9 @@ use std::sync::Arc;
 use consensus::state::{Command, Epoch, ModuleName, StepDownReason};
 use tokio::sync::watch;
 
-use super::Agent;
+use super::MirrorAgent;
 use super::installed::NotReady;
-use super::primary::pending_add::OpenAddition;
+use super::primary::pending_add::PendingAdd;
 use crate::agent::PROPOSAL_DEADLINE;
 use crate::agent::checks::remote::AskServer;
 use crate::agent::report::{CopyReport, Report};
@@ -16,16 +16,16 @@ use crate::member::Member;
 use crate::shell::blocking::blocking;
 
 /// The way to the other server of a module.
-pub(crate) struct GivingWay<'a> {
+pub(crate) struct StepDownCheck<'a> {
     pub(crate) member: &'a Arc<Member>,
     pub(crate) module: &'a ModuleName,
     pub(crate) ask: &'a AskServer,
 }
 
-impl Agent {
+impl MirrorAgent {
     /// Lets the other server lead if it can, because of a process that would write past the mirror.
     pub(super) async fn give_way(&self, why: &str) {
-        let way = GivingWay {
+        let way = StepDownCheck {
             member: &self.member,
             module: &self.module,
             ask: self.other.ask(),
@@ -34,7 +34,7 @@ impl Agent {
     }
 }
 
-impl GivingWay<'_> {
+impl StepDownCheck<'_> {
     /// Reports why the module cannot run here, then lets the other server lead.
     pub(crate) async fn on_failure(&self, error: NotReady, report: &watch::Sender<Report>) {
         let lacks_copy = matches!(&error, NotReady::Copy(why) if why.lacks_copy());
@@ -135,6 +135,6 @@ impl GivingWay<'_> {
     /// Notes the addition, because it may be committed without this server's knowledge while its disk comes back (R6).
     async fn note_addition(&self, epoch: Epoch) -> std::io::Result<()> {
         let module_dir = self.member.module_dir(self.module)?;
-        blocking(move || OpenAddition::load(&module_dir)?.open(epoch)).await
+        blocking(move || PendingAdd::load(&module_dir)?.open(epoch)).await
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use consensus::state::{Command, Wanted};
 use tokio::sync::oneshot;
 
-use super::Agent;
+use super::MirrorAgent;
 use super::primary::pending_add::replace_durably;
 use crate::agent::PROPOSAL_DEADLINE;
 use crate::core::mirror::planner::STEP_RETRY;
@@ -53,7 +53,7 @@ fn told_at(now: Duration) -> StopLast {
     }
 }
 
-impl Agent {
+impl MirrorAgent {
     /// Notes that this server is to stop after its primary instead of taking over, or that it may take over after all.
     pub(crate) fn on_stop_last(&mut self, rests: bool, done: oneshot::Sender<()>) {
         if rests {

@@ -26,14 +26,14 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const TOLD_FOR: Duration = Duration::from_secs(600);
 
 /// Looks after such addresses until it is dropped.
-pub(crate) struct Configured {
+pub(crate) struct StrayVips {
     found: watch::Receiver<Option<(Instant, AddressTrouble)>>,
     task: JoinHandle<()>,
 }
 
-impl Configured {
+impl StrayVips {
     /// Begins to look for the addresses that `module` has on record.
-    pub(crate) fn watch(member: Arc<Member>, module: ModuleName) -> Configured {
+    pub(crate) fn watch(member: Arc<Member>, module: ModuleName) -> StrayVips {
         let (tell, found) = watch::channel(None);
         let task = tokio::spawn(async move {
             let mut look_at = Instant::now();
@@ -52,7 +52,7 @@ impl Configured {
                 }
             }
         });
-        Configured { found, task }
+        StrayVips { found, task }
     }
 
     /// The trouble that operators should see.
@@ -63,7 +63,7 @@ impl Configured {
     }
 }
 
-impl Drop for Configured {
+impl Drop for StrayVips {
     fn drop(&mut self) {
         self.task.abort();
     }

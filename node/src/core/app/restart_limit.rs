@@ -41,9 +41,9 @@ pub enum DeathResponse {
 
 /// When the application died on this server, as seconds of Unix time: these times outlive the daemon.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Deaths(pub Vec<u64>);
+pub struct RestartLimit(pub Vec<u64>);
 
-impl Deaths {
+impl RestartLimit {
     /// The deaths that still count at `now`.
     pub fn count(&self, now: u64, limit: Limit) -> u64 {
         let counts = |at: &&u64| now.abs_diff(**at) < limit.within.as_secs();
@@ -91,7 +91,7 @@ mod tests {
 
     /// Plays deaths at the given hours. Each letter is a reaction: the number of the restart, or `S` for a stop.
     fn story(limit: Limit, hours: &[u64]) -> String {
-        let mut deaths = Deaths::default();
+        let mut deaths = RestartLimit::default();
         let letter = |answer| match answer {
             DeathResponse::Restart { number } => number.to_string(),
             DeathResponse::Stop { .. } => "S".to_owned(),
@@ -130,7 +130,7 @@ mod tests {
             restarts_max: 2,
             within: Duration::ZERO,
         };
-        let mut reboots = Deaths::default();
+        let mut reboots = RestartLimit::default();
         let allowed =
             [100, 110, 111, 123, 124, 125].map(|hour| reboots.on_reboot(hour * HOUR, limit));
         assert_eq!(allowed, [true, true, false, false, true, false]);

@@ -35,13 +35,13 @@ pub enum FarmGoal {
 
 /// The life of the application.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Liveliness {
+pub enum AppState {
     /// It has not started, or it has died.
     Down,
     /// Its start script has succeeded.
     Running,
     /// It runs, and must be started anew.
-    Doomed,
+    MustStop,
 }
 
 /// The filter of the module on this server.
@@ -69,7 +69,7 @@ pub struct FarmView {
     /// The scripts under way.
     pub scripts: ScriptActivity,
     /// The application.
-    pub application: Liveliness,
+    pub application: AppState,
     /// The filter.
     pub filter: Attachment,
     /// The record deals buckets to this server, or is about to.
@@ -109,16 +109,16 @@ impl FarmView {
     /// What this server offers to clients.
     pub fn presence(&self) -> Presence {
         match self.application {
-            Liveliness::Down => Presence::Absent,
-            Liveliness::Running if self.stays_up() && self.is_open => Presence::Taking,
-            Liveliness::Running | Liveliness::Doomed => Presence::Finishing,
+            AppState::Down => Presence::Absent,
+            AppState::Running if self.stays_up() && self.is_open => Presence::Taking,
+            AppState::Running | AppState::MustStop => Presence::Finishing,
         }
     }
 
     /// True when the application runs and nothing asks for its stop.
     pub fn stays_up(&self) -> bool {
         (self.goal, self.state, self.application)
-            == (FarmGoal::Up, ScriptState::Up, Liveliness::Running)
+            == (FarmGoal::Up, ScriptState::Up, AppState::Running)
             && self.filter != Attachment::Outdated
     }
 }
@@ -166,7 +166,7 @@ impl FarmPlan {
 
 /// How much longer an application that is to stop may run, at most.
 fn patience(view: &FarmView) -> Duration {
-    if view.application == Liveliness::Down || view.filter != Attachment::Current {
+    if view.application == AppState::Down || view.filter != Attachment::Current {
         Duration::ZERO
     } else if view.has_buckets {
         RELEASE_MAX
@@ -184,7 +184,7 @@ mod tests {
         goal: FarmGoal::Up,
         state: ScriptState::Up,
         scripts: ScriptActivity::Idle,
-        application: Liveliness::Running,
+        application: AppState::Running,
         filter: Attachment::Current,
         has_buckets: true,
         is_configured: true,
@@ -213,7 +213,7 @@ mod tests {
                 goal,
                 state,
                 filter,
-                application: Liveliness::Down,
+                application: AppState::Down,
                 ..UP
             };
             assert_eq!(FarmPlan::default().next(&view), step, "{view:?}");

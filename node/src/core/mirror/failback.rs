@@ -20,13 +20,13 @@ pub const EVENTS_WITHOUT_PAST: usize = 100;
 
 /// The view of a primary on the server that should have its role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Homecoming {
+pub struct Failback {
     ready_since: Option<Duration>,
     /// The last time that it was due. An attempt that fails costs an outage, too.
     was_due: Option<Duration>,
 }
 
-impl Homecoming {
+impl Failback {
     /// True when the role moves now. `is_ready`: the named server could take over at this moment, and nothing speaks against it.
     pub fn is_due(&mut self, now: Duration, is_ready: bool) -> bool {
         if !is_ready {
@@ -53,7 +53,7 @@ const WAY_HOME_MAX: Duration = Duration::from_secs(300);
 
 /// A switchover that `defaultprim` has asked for.
 #[derive(Clone, Copy, Debug)]
-pub struct WayHome {
+pub struct FailbackRun {
     /// The server that gets the role.
     pub home: ServerId,
     /// The epoch at which it was asked for.
@@ -62,7 +62,7 @@ pub struct WayHome {
     pub began: Duration,
 }
 
-impl WayHome {
+impl FailbackRun {
     /// True when the application runs at home, or when there is no point in waiting for that.
     pub fn is_over<'a>(
         &self,
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn the_named_server_must_have_been_ready_without_a_break_and_is_tried_seldom() {
-        let mut homecoming = Homecoming::default();
+        let mut homecoming = Failback::default();
         let looks = [
             (0, true, false),
             (14, true, false),
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn the_next_module_waits_until_this_one_runs_at_home_or_cannot() {
-        let way = WayHome {
+        let way = FailbackRun {
             home: NAMED,
             epoch: Epoch(7),
             began: Duration::ZERO,

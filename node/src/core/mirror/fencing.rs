@@ -5,7 +5,7 @@
 
 /// The results of the rungs that can fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Rungs {
+pub struct FenceResults {
     /// No virtual address of the module is on this server.
     pub addresses_gone: bool,
     /// No process of the module lives.
@@ -26,35 +26,35 @@ pub enum FencingOutcome {
 }
 
 /// Judges a fencing.
-pub fn judge(rungs: Rungs) -> FencingOutcome {
+pub fn judge(rungs: FenceResults) -> FencingOutcome {
     match rungs {
-        Rungs {
+        FenceResults {
             addresses_gone: true,
             processes_gone: true,
             mount_gone: true,
         } => FencingOutcome::Fenced,
-        Rungs {
+        FenceResults {
             addresses_gone: true,
             processes_gone: false,
             mount_gone: true,
         } => FencingOutcome::Harmless(
             "processes of the module survive, without its files and its address",
         ),
-        Rungs {
+        FenceResults {
             addresses_gone: true,
             processes_gone: true,
             mount_gone: false,
         } => FencingOutcome::Harmless(
             "the mount cannot be taken off, but nobody uses it and it answers nothing",
         ),
-        Rungs {
+        FenceResults {
             addresses_gone: true,
             processes_gone: false,
             mount_gone: false,
         } => FencingOutcome::Reset(
             "processes of the module survive, and its mount cannot be aborted",
         ),
-        Rungs {
+        FenceResults {
             addresses_gone: false,
             processes_gone: true | false,
             mount_gone: true | false,
@@ -82,7 +82,7 @@ mod tests {
             ([false, false, false], 'R'),
         ];
         for ([addresses_gone, processes_gone, mount_gone], expected) in table {
-            let rungs = Rungs {
+            let rungs = FenceResults {
                 addresses_gone,
                 processes_gone,
                 mount_gone,

@@ -31,7 +31,7 @@ pub enum Goal {
 
 /// Requests to the agent that are not in the record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Wishes {
+pub struct LocalRequests {
     /// A switchover was asked for, at this epoch.
     pub swap_at: Option<Epoch>,
     /// The daemon is asked to stop: the application ends in order, and another server may lead.
@@ -51,7 +51,7 @@ pub struct Wishes {
 pub fn goal(
     standing: &DaemonFacts,
     record: Option<&MirrorRecord>,
-    wishes: Wishes,
+    wishes: LocalRequests,
     is_leading: bool,
 ) -> Goal {
     let Some(record) = record.filter(|_| !standing.is_out) else {
@@ -80,7 +80,12 @@ pub fn goal(
     }
 }
 
-fn lead(standing: &DaemonFacts, record: &MirrorRecord, wishes: Wishes, wanted: Wanted) -> Goal {
+fn lead(
+    standing: &DaemonFacts,
+    record: &MirrorRecord,
+    wishes: LocalRequests,
+    wanted: Wanted,
+) -> Goal {
     let peer = record
         .in_sync
         .iter()

@@ -8,7 +8,7 @@ use std::time::Duration;
 use consensus::state::{Epoch, MirrorRecord};
 
 use super::failed_copy::Failures;
-use super::goal::{Goal, Wishes, goal, may_take_over};
+use super::goal::{Goal, LocalRequests, goal, may_take_over};
 use super::hand_over::{Ending, is_in_doubt, lacks_word};
 use super::plan::{Running, Step, next_step};
 use super::right::{DaemonFacts, Right};
@@ -119,7 +119,7 @@ pub enum Next {
 
 /// The state that the agent keeps between two looks.
 #[derive(Clone, Debug)]
-pub struct ModuleAgent {
+pub struct Planner {
     /// When this server lost the right to lead although the record names it.
     right_lost_at: Option<Duration>,
     /// Until then the server with the only whole copy looks for a majority before it leads without one.
@@ -133,7 +133,7 @@ pub struct ModuleAgent {
     stop_last: StopLast,
 }
 
-impl ModuleAgent {
+impl Planner {
     /// The brain of a daemon that starts at `now`; `lease_length` is the longest of the cluster.
     pub fn new(now: Duration, lease_length: Duration) -> Self {
         Self {
@@ -157,7 +157,7 @@ impl ModuleAgent {
         self.stop_last = view.record.map_or(StopLast::No, |record| {
             self.stop_last.after(record, me, view.now)
         });
-        let wishes = Wishes {
+        let wishes = LocalRequests {
             is_leaving: view.asked.is_leaving,
             is_leave_overdue: view.asked.is_leave_overdue,
             swap_at: view.asked.swap_at,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use consensus::state::{MirrorRecord, Wanted};
 
 use super::peer_sync::{Facts, Move, StreamState, next_move};
-use super::redial::Readmission;
+use super::redial::RedialBackoff;
 
 /// How long the primary may dial the peer for the first session after a switchover, before it drops and reintegrates it instead. Together
 /// with the greeting (`GREETING_IN_SYNC_MAX`) this limits how long a switchover may keep writers waiting.
@@ -31,7 +31,7 @@ enum PeerSession {
 pub struct PeerStream {
     session: PeerSession,
     is_first_tenure: bool,
-    readmission: Readmission,
+    readmission: RedialBackoff,
     dialled_at: Duration,
     /// The primary does not dial before this time, because streams were lost in a row.
     not_before: Duration,
@@ -45,7 +45,7 @@ impl PeerStream {
                 retry_at: Duration::ZERO,
             },
             is_first_tenure,
-            readmission: Readmission::default(),
+            readmission: RedialBackoff::default(),
             dialled_at: Duration::ZERO,
             not_before: Duration::ZERO,
         }

@@ -12,11 +12,11 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Counts streams that were lost soon after they began.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Readmission {
+pub struct RedialBackoff {
     losses: u32,
 }
 
-impl Readmission {
+impl RedialBackoff {
     /// Notes that a stream was lost after `lived`. Returns the wait before the next attempt: none after a steady stream.
     pub fn on_loss(&mut self, lived: Duration) -> Duration {
         self.losses = if lived < STEADY {
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn a_link_that_comes_and_goes_is_tried_less_and_less_often() {
-        let mut readmission = Readmission::default();
+        let mut readmission = RedialBackoff::default();
         let lived = Duration::from_secs(2);
         let waits: Vec<_> = (0..8)
             .map(|_| readmission.on_loss(lived).as_millis())
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn a_count_without_end_does_no_harm() {
-        let mut readmission = Readmission { losses: u32::MAX };
+        let mut readmission = RedialBackoff { losses: u32::MAX };
         assert_eq!(readmission.on_loss(Duration::ZERO), WAIT_MAX);
     }
 }

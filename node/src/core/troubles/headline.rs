@@ -8,7 +8,7 @@ use consensus::state::{Outline, THIRD_VOTER, Wanted};
 use super::past::{follows_failure, moved};
 use super::readiness::listed;
 use super::sentences::PATTERNS;
-use super::{Finding, Findings, Sight, Sign, sentence};
+use super::{Finding, Findings, HealthInput, Sign, sentence};
 
 /// Sorts the most urgent trouble first, and accepted ones last.
 pub(super) fn rank(finding: &Finding) -> (bool, Reverse<Sign>, Option<usize>) {
@@ -23,7 +23,7 @@ pub(super) fn rank(finding: &Finding) -> (bool, Reverse<Sign>, Option<usize>) {
 }
 
 /// The troubles of `found` are sorted by [`rank`].
-pub(super) fn of(sight: &Sight<'_>, found: &Findings) -> Headline {
+pub(super) fn of(sight: &HealthInput<'_>, found: &Findings) -> Headline {
     let (sign, sentences) = match found.troubles.iter().find(|each| each.sets_signs()) {
         Some(worst) if sight.has_majority => (worst.sign, story(sight, &worst.trouble, found)),
         Some(worst) => without_majority(sight, &worst.trouble, found),
@@ -40,7 +40,7 @@ pub(super) fn of(sight: &Sight<'_>, found: &Findings) -> Headline {
     }
 }
 
-fn story(sight: &Sight<'_>, worst: &Trouble, found: &Findings) -> Vec<Sentence> {
+fn story(sight: &HealthInput<'_>, worst: &Trouble, found: &Findings) -> Vec<Sentence> {
     // A finding of the readiness check may stand for months, and must not hide what is wrong just now.
     let remark = found.remarks.iter().find(|(sign, _)| *sign == Sign::AtRisk);
     if let Some((_, said)) = remark.filter(|_| !worst.accept_command.is_empty()) {
@@ -74,7 +74,11 @@ fn more(found: &Findings, told: usize) -> Option<Sentence> {
 }
 
 /// This server knows nothing of the others, but it knows what it does not serve itself, and whom it needs.
-fn without_majority(sight: &Sight<'_>, worst: &Trouble, found: &Findings) -> (Sign, Vec<Sentence>) {
+fn without_majority(
+    sight: &HealthInput<'_>,
+    worst: &Trouble,
+    found: &Findings,
+) -> (Sign, Vec<Sentence>) {
     let is_idle = |record: &Outline| {
         let report = sight.report(&record.name, sight.me);
         report.is_some_and(|report| !report.takes_clients)
@@ -104,7 +108,7 @@ fn without_majority(sight: &Sight<'_>, worst: &Trouble, found: &Findings) -> (Si
 }
 
 /// The takeover from the server that has this trouble.
-fn takeover(sight: &Sight<'_>, trouble: &Trouble) -> Option<Sentence> {
+fn takeover(sight: &HealthInput<'_>, trouble: &Trouble) -> Option<Sentence> {
     let module = trouble.module.parse().ok()?;
     let last = sight
         .past

@@ -28,7 +28,7 @@ pub struct Reported {
 }
 
 /// The input of a look.
-pub struct Sight<'a> {
+pub struct HealthInput<'a> {
     /// The applied state.
     pub state: &'a ClusterState,
     /// Its events.
@@ -47,7 +47,7 @@ pub struct Sight<'a> {
     pub now_unix_ms: u64,
 }
 
-impl Sight<'_> {
+impl HealthInput<'_> {
     pub(super) fn lease_ms(&self) -> u64 {
         self.state
             .cluster

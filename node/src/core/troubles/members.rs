@@ -7,7 +7,7 @@ use api::peer::v1::{MemberReport, Room};
 use consensus::state::{Member, ServerId};
 
 use super::tiebreaker::step_by_hand;
-use super::{Finding, Findings, Sight, Sign, sentence};
+use super::{Finding, Findings, HealthInput, Sign, sentence};
 
 const NO_MAJORITY_DELAY_MS: u64 = 10_000;
 const SERVER_DOWN_DELAY_MS: u64 = 10_000;
@@ -19,7 +19,7 @@ const CERTIFICATE_MS_MIN: u64 = 20 * DAY_MS;
 const SET_ASIDE_MS_MAX: u64 = 7 * DAY_MS;
 const CLUSTER_STATE: &str = "skcli cluster state";
 
-pub(super) fn judge(sight: &Sight<'_>, found: &mut Findings) {
+pub(super) fn judge(sight: &HealthInput<'_>, found: &mut Findings) {
     if sight.has_majority {
         found.troubles.extend(silent_lans(sight));
     } else {
@@ -39,7 +39,7 @@ pub(super) fn judge(sight: &Sight<'_>, found: &mut Findings) {
     }
 }
 
-fn judge_member(sight: &Sight<'_>, member: &Member, found: &mut Findings) {
+fn judge_member(sight: &HealthInput<'_>, member: &Member, found: &mut Findings) {
     let name = member.name.as_str();
     if sight.is_down(member.id) {
         let what = sentence("server_down", &[("member", name)]);
@@ -64,7 +64,7 @@ fn judge_member(sight: &Sight<'_>, member: &Member, found: &mut Findings) {
 }
 
 /// The sign of a member, given all troubles.
-pub fn sign_of_member(sight: &Sight<'_>, member: &Member, troubles: &[Trouble]) -> Sign {
+pub fn sign_of_member(sight: &HealthInput<'_>, member: &Member, troubles: &[Trouble]) -> Sign {
     if sight.is_down(member.id) {
         Sign::Down
     } else if sight.live(member.id).is_none() || !sight.has_majority && member.id != sight.me {
@@ -170,7 +170,7 @@ struct Silence<'a> {
     longest_ms: u64,
 }
 
-fn silent_lans(sight: &Sight<'_>) -> Vec<Finding> {
+fn silent_lans(sight: &HealthInput<'_>) -> Vec<Finding> {
     let up = || {
         sight
             .state
@@ -216,7 +216,7 @@ fn silent_lans(sight: &Sight<'_>) -> Vec<Finding> {
         .collect()
 }
 
-fn up_for_ms(sight: &Sight<'_>, server: ServerId) -> Option<u64> {
+fn up_for_ms(sight: &HealthInput<'_>, server: ServerId) -> Option<u64> {
     Some(
         sight
             .now_unix_ms

@@ -6,7 +6,7 @@ use api::v1::{ModuleState, Quality};
 use consensus::state::{MirrorRecord, Outline, ServerId, Wanted};
 
 use super::past::{follows_failure, moved};
-use super::{Course, Finding, Findings, Sight, Sign, sentence};
+use super::{Course, Finding, Findings, HealthInput, Sign, sentence};
 
 /// With long leases the delay is a lease and a half.
 const OUTAGE_DELAY_MS_MIN: u64 = 5_000;
@@ -16,7 +16,7 @@ const ONE_COPY_DELAY_MS: u64 = 60_000;
 const NOT_READY_DELAY_MS: u64 = 60_000;
 
 /// The sign of a module on one of its servers.
-pub fn sign_of_server(sight: &Sight<'_>, record: &Outline, server: ServerId) -> Sign {
+pub fn sign_of_server(sight: &HealthInput<'_>, record: &Outline, server: ServerId) -> Sign {
     let report = sight
         .report(&record.name, server)
         .filter(|_| sight.has_majority || server == sight.me);
@@ -82,13 +82,13 @@ impl Host<'_> {
 }
 
 struct Module<'a> {
-    sight: &'a Sight<'a>,
+    sight: &'a HealthInput<'a>,
     record: &'a Outline,
     mirror: Option<&'a MirrorRecord>,
     hosts: Vec<Host<'a>>,
 }
 
-pub(super) fn judge(sight: &Sight<'_>, record: &Outline, found: &mut Findings) {
+pub(super) fn judge(sight: &HealthInput<'_>, record: &Outline, found: &mut Findings) {
     let mirror = sight.state.modules.get(&record.name);
     let host = |id| Host {
         id,

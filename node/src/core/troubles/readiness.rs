@@ -9,7 +9,7 @@ use api::peer::v1::{CopySurvey, ModuleSurvey, Owner};
 use consensus::state::{ClusterState, MemberKind, ModuleName, Outline, ServerId};
 use prost::Message as _;
 
-use super::{Finding, Findings, Sight, Sign, sentence};
+use super::{Finding, Findings, HealthInput, Sign, sentence};
 
 /// The document with the [`Acceptances`]. It is not sealed, so a witness shows the same status as the servers.
 pub const ACCEPTANCES: &str = "acceptances";
@@ -24,7 +24,7 @@ const NAMES_MAX: usize = 8;
 pub type Surveyed<'a> = (&'a str, &'a ModuleSurvey);
 
 /// With `is_check`, a server that has no survey is a finding; otherwise its survey is about to come, or its release has none.
-pub(super) fn judge(sight: &Sight<'_>, is_check: bool, found: &mut Findings) {
+pub(super) fn judge(sight: &HealthInput<'_>, is_check: bool, found: &mut Findings) {
     let mut findings = Vec::from_iter(single_voter(sight.state));
     findings.extend(clocks(sight));
     findings.extend(console_certificate(sight));
@@ -137,7 +137,7 @@ fn single_server(state: &ClusterState, record: &Outline) -> Option<Finding> {
 }
 
 /// The clock in the middle counts as right, so that every server names the same ones.
-fn clocks(sight: &Sight<'_>) -> Vec<Finding> {
+fn clocks(sight: &HealthInput<'_>) -> Vec<Finding> {
     let read = |id: &ServerId| Some((sight.live(*id)?.clock_ahead_ms?, *id));
     let mut clocks: Vec<(i64, ServerId)> = sight.state.members.keys().filter_map(read).collect();
     clocks.sort_unstable();
@@ -161,7 +161,7 @@ fn clocks(sight: &Sight<'_>) -> Vec<Finding> {
     clocks.into_iter().filter_map(differs).collect()
 }
 
-fn console_certificate(sight: &Sight<'_>) -> Option<Finding> {
+fn console_certificate(sight: &HealthInput<'_>) -> Option<Finding> {
     let surveys = sight.state.members.keys();
     let surveys = surveys.filter_map(|id| sight.live(*id)?.survey.as_ref());
     let until = surveys
@@ -182,7 +182,7 @@ fn console_certificate(sight: &Sight<'_>) -> Option<Finding> {
     })
 }
 
-fn of_module(sight: &Sight<'_>, record: &Outline, is_check: bool) -> Vec<Finding> {
+fn of_module(sight: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<Finding> {
     let module = record.name.as_str();
     let hosts = record.hosts().map(|host| (host, sight.state.name_of(host)));
     let hosts: Vec<(ServerId, String)> = hosts.collect();

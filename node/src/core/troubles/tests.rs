@@ -171,7 +171,7 @@ impl Scene {
     /// "Sign and headline | sign of the module | troubles". An open trouble has a "!", and its cause follows a "<".
     fn look(&mut self, passed_ms: u64) -> String {
         self.now_unix_ms += passed_ms;
-        let sight = Sight {
+        let sight = HealthInput {
             state: &self.story.state,
             past: Past::of(&self.story.state),
             me: S2,

@@ -4,7 +4,7 @@ use api::console::v1::Sentence;
 use api::peer::v1::TiebreakerReport;
 use consensus::state::ServerId;
 
-use super::{Course, Finding, Findings, Sight, Sign, sentence};
+use super::{Course, Finding, Findings, HealthInput, Sign, sentence};
 use crate::core::tiebreaker::{TAKE_OVER, partner};
 
 /// A store that restarts wakes nobody.
@@ -14,7 +14,7 @@ const UNDER_WAY_MS_MAX: u64 = 60_000;
 const STATE: &str = "skcli cluster tiebreaker state";
 const TEST: &str = "skcli cluster tiebreaker test    # after mending it";
 
-pub(super) fn judge(sight: &Sight<'_>, found: &mut Findings) {
+pub(super) fn judge(sight: &HealthInput<'_>, found: &mut Findings) {
     let Some(other) = partner(sight.state, sight.me) else {
         return;
     };
@@ -54,7 +54,7 @@ pub(super) fn judge(sight: &Sight<'_>, found: &mut Findings) {
 }
 
 /// The command for a server of a pair that misses the other one.
-pub(super) fn step_by_hand(sight: &Sight<'_>) -> Option<String> {
+pub(super) fn step_by_hand(sight: &HealthInput<'_>) -> Option<String> {
     let other = partner(sight.state, sight.me).filter(|it| sight.live(it.id).is_none())?;
     Some(format!(
         "{TAKE_OVER}    # only if {} is switched off",
@@ -62,12 +62,12 @@ pub(super) fn step_by_hand(sight: &Sight<'_>) -> Option<String> {
     ))
 }
 
-fn report_of<'a>(sight: &'a Sight<'_>, server: ServerId) -> Option<&'a TiebreakerReport> {
+fn report_of<'a>(sight: &'a HealthInput<'_>, server: ServerId) -> Option<&'a TiebreakerReport> {
     sight.state.tiebreaker()?;
     sight.live(server)?.member.tiebreaker.as_ref()
 }
 
-fn take_failed(sight: &Sight<'_>) -> Option<Finding> {
+fn take_failed(sight: &HealthInput<'_>) -> Option<Finding> {
     let obstacle = report_of(sight, sight.me)?.obstacle.as_ref()?;
     let what = sentence(
         "take_failed",

@@ -16,7 +16,7 @@ use super::recorder::Recorder;
 use super::{readiness, views};
 use crate::core::tiebreaker;
 use crate::core::troubles::past::Past;
-use crate::core::troubles::{Sight, Sign, Troubles, sentence};
+use crate::core::troubles::{HealthInput, Sign, Troubles, sentence};
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
 use crate::on_demand::Publisher;
@@ -55,7 +55,7 @@ pub(super) async fn keep_drawn(
 ) {
     loop {
         if let Some(member) = daemon.member().filter(|_| daemon.unfit().is_none()) {
-            let painter = Painter::new(&daemon, member, &recorder, Troubles::default());
+            let painter = OverviewBuilder::new(&daemon, member, &recorder, Troubles::default());
             painter.run(&publisher).await;
         }
         publisher.send_replace(Some(Arc::new(of_outsider(&daemon))));
@@ -76,7 +76,7 @@ pub(super) async fn checked(
         readiness::renewed_everywhere(&member),
         checked_everywhere(&member, CHECK_TIEBREAKER_MAX)
     );
-    let mut painter = Painter::new(daemon, member, recorder, Troubles::of_check());
+    let mut painter = OverviewBuilder::new(daemon, member, recorder, Troubles::of_check());
     painter.wait_for_first_words(CHECK_WORD_MAX).await;
     painter
         .draw(Some(&Checked {
@@ -119,7 +119,7 @@ fn of_outsider(daemon: &Daemon) -> Picture {
     }
 }
 
-struct Painter<'a> {
+struct OverviewBuilder<'a> {
     daemon: &'a Arc<Daemon>,
     member: Arc<Member>,
     recorder: &'a Recorder,
@@ -129,14 +129,14 @@ struct Painter<'a> {
     drawn_at: Instant,
 }
 
-impl<'a> Painter<'a> {
+impl<'a> OverviewBuilder<'a> {
     fn new(
         daemon: &'a Arc<Daemon>,
         member: Arc<Member>,
         recorder: &'a Recorder,
         troubles: Troubles,
     ) -> Self {
-        Painter {
+        OverviewBuilder {
             daemon,
             member,
             recorder,
@@ -207,7 +207,7 @@ impl<'a> Painter<'a> {
                 }
             }
         }
-        let sight = Sight {
+        let sight = HealthInput {
             state: &status.state,
             past: Past::of(&status.state),
             me: member.id(),

@@ -8,7 +8,7 @@ use consensus::state::{
 
 use crate::core::farm::table::group_of;
 use crate::core::troubles::past::{is_by_daemon, stop_ms};
-use crate::core::troubles::{Sight, Sign, sign_of_member, sign_of_server};
+use crate::core::troubles::{HealthInput, Sign, sign_of_member, sign_of_server};
 use crate::services::module::status::explain::gap_ms;
 use crate::services::module::status::state::word;
 use crate::services::rpc::facts;
@@ -16,7 +16,7 @@ use crate::services::rpc::facts;
 const PAUSES_MAX: usize = 3;
 
 pub(super) fn members(
-    sight: &Sight<'_>,
+    sight: &HealthInput<'_>,
     status: &consensus::Status,
     troubles: &[Trouble],
 ) -> Vec<MemberView> {
@@ -45,7 +45,7 @@ pub(super) fn members(
 }
 
 pub(super) fn module(
-    sight: &Sight<'_>,
+    sight: &HealthInput<'_>,
     record: &Outline,
     sign: Sign,
     figures: Option<&MirrorFigures>,
@@ -82,7 +82,7 @@ pub(super) fn module(
     view
 }
 
-fn server(sight: &Sight<'_>, record: &Outline, host: ServerId) -> ModuleServer {
+fn server(sight: &HealthInput<'_>, record: &Outline, host: ServerId) -> ModuleServer {
     let report = sight.report(&record.name, host);
     let shown = report.and_then(|report| report.shown.as_ref());
     ModuleServer {
@@ -106,7 +106,7 @@ fn server(sight: &Sight<'_>, record: &Outline, host: ServerId) -> ModuleServer {
 }
 
 /// The stop of a module that is stopped everywhere. After `stop --all` the secondary records the last stop, but a person has asked.
-fn stopped<'a>(sight: &Sight<'a>, record: &Outline, sign: Sign) -> Option<&'a Event> {
+fn stopped<'a>(sight: &HealthInput<'a>, record: &Outline, sign: Sign) -> Option<&'a Event> {
     if record
         .hosts()
         .any(|host| record.wanted_on(host) == Wanted::Started)
@@ -119,7 +119,7 @@ fn stopped<'a>(sight: &Sight<'a>, record: &Outline, sign: Sign) -> Option<&'a Ev
         .or_else(|| stops().next())
 }
 
-fn add_roles(sight: &Sight<'_>, mirror: &MirrorRecord, view: &mut ModuleView) {
+fn add_roles(sight: &HealthInput<'_>, mirror: &MirrorRecord, view: &mut ModuleView) {
     let name = |server: &ServerId| sight.state.name_of(*server);
     let last_move = sight.past.last_move(&mirror.name);
     let events = sight.past.of_module(&mirror.name);
@@ -138,7 +138,7 @@ fn add_roles(sight: &Sight<'_>, mirror: &MirrorRecord, view: &mut ModuleView) {
 }
 
 /// The primary knows how far the other copy is.
-fn add_progress(sight: &Sight<'_>, mirror: &MirrorRecord, server: &mut ModuleServer) {
+fn add_progress(sight: &HealthInput<'_>, mirror: &MirrorRecord, server: &mut ModuleServer) {
     let primary = mirror
         .primary
         .and_then(|primary| sight.report(&mirror.name, primary)?.shown.as_ref());

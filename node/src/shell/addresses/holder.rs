@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use super::lan::{Lan, LanMessage};
 use super::routes::RouteKeeper;
 use super::{
-    AddressError, AddressKeeper, Interface, Manners, VirtualAddress, connections, find_interface,
+    AddressError, AddressKeeper, Interface, VipOptions, VirtualAddress, connections, find_interface,
 };
 use crate::core::vip::conflict::{Inquiry, Reaction};
 use crate::core::vip::lifetime::Renewal;
@@ -71,7 +71,7 @@ struct InquiryState {
     /// The last machine that answered.
     other: Option<Mac>,
     keeper: Option<AddressKeeper>,
-    manners: Manners,
+    manners: VipOptions,
     routes: RouteKeeper,
     /// When the address was added, and when it was last announced beyond the first few times.
     added_at: Duration,
@@ -121,7 +121,7 @@ impl AddressHolder {
     }
 
     /// Sets what happens beside holding the address, from now on.
-    pub fn set_manners(&self, manners: Manners) {
+    pub fn set_manners(&self, manners: VipOptions) {
         self.shared.state.lock().manners = manners;
     }
 

@@ -145,7 +145,7 @@ fn missing_network(
 #[cfg(test)]
 mod tests {
     use super::super::tests::{FOUR, PATIENCE, cable, eventually, ip};
-    use super::super::{AddressHolder, Manners, VirtualAddress};
+    use super::super::{AddressHolder, VipOptions, VirtualAddress};
     use super::*;
     use crate::core::vip::lifetime::Renewal;
     use crate::shell::test_network::{in_own_network, output, run};
@@ -160,9 +160,9 @@ mod tests {
             is_source,
             prefix_length: Some(prefix_length),
         };
-        holder.set_manners(Manners {
+        holder.set_manners(VipOptions {
             routes,
-            ..Manners::default()
+            ..VipOptions::default()
         });
         holder.want();
         holder
@@ -188,7 +188,7 @@ mod tests {
             let holder = hold("10.88.0.100", false, 16);
             leaves("10.88.5.7", "dev here src 10.88.0.100");
             leaves("10.77.0.7", "dev here src 10.77.0.1");
-            holder.set_manners(Manners::default());
+            holder.set_manners(VipOptions::default());
             eventually("the former routes", PATIENCE, || {
                 output("ip route") == before
             });

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use module::Configuration;
 
 use super::{KILL_DEADLINE, environment_of};
-use crate::agent::mirror::Agent;
+use crate::agent::mirror::MirrorAgent;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
 use crate::shell::cgroup::Cgroup;
@@ -60,7 +60,7 @@ fn name_of_runs(module: &ModuleName) -> String {
     format!("_asked-{}", &hash[..16])
 }
 
-impl Agent {
+impl MirrorAgent {
     /// Kills the asked scripts of this module, because they could hold up an unmount, or write below the mount.
     pub(crate) async fn end_asked_scripts(&self) {
         let ended = async {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use checkers::{Moment, Runner};
 use module::{Checker, ResourceName, When};
 
-use super::{Watching, names_of};
+use super::{CheckRunner, names_of};
 use crate::agent::app::scripts::Application;
 use crate::core::app::checker_change::{Launch, at_new_hosts};
 use crate::core::app::script_order::ScriptState;
@@ -15,12 +15,12 @@ use crate::core::app::script_order::ScriptState;
 pub(super) enum Coming {
     /// The checkers have changed already.
     Launch(Launch),
-    All(Box<Watching>),
+    All(Box<CheckRunner>),
 }
 
-impl Watching {
+impl CheckRunner {
     /// Follows a new configuration, as far as `application` does.
-    pub(crate) fn change_to(&mut self, next: Watching, application: &Application) {
+    pub(crate) fn change_to(&mut self, next: CheckRunner, application: &Application) {
         if next.launch.is_updated {
             self.launch = next.launch.clone();
         }
@@ -68,7 +68,7 @@ impl Watching {
         }
     }
 
-    fn replace(&mut self, next: Watching) {
+    fn replace(&mut self, next: CheckRunner) {
         (self.programs, self.rules) = (next.programs, next.rules);
         (self.built_in, self.addresses) = (next.built_in, next.addresses);
         let classes = next.resources.classes().into_iter();

@@ -6,7 +6,7 @@ use consensus::state::Wanted;
 use fs_mirror::{CopyGroup, CoverGroup};
 
 use crate::agent::blocking;
-use crate::agent::mirror::{Agent, Local};
+use crate::agent::mirror::{MirrorAgent, Role};
 use crate::core::app::script_order::ScriptState;
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::planner::View;
@@ -56,7 +56,7 @@ impl Cover {
     }
 }
 
-impl Agent {
+impl MirrorAgent {
     /// Uncovers the directories of a module that stops here, before `poststop` runs and before anybody is told that it has stopped.
     pub(crate) async fn uncover_when_stopped(&mut self, view: &View<'_>, goal: Goal) {
         let wanted = view.record.map(|record| record.wanted_on(self.member.id()));
@@ -64,7 +64,7 @@ impl Agent {
             || wanted != Some(Wanted::Started)
             || view.asked.is_leaving
             || self.installed.application.state() == ScriptState::Stop;
-        if is_stopped && matches!(self.local, Local::Nothing) {
+        if is_stopped && matches!(self.local, Role::Nothing) {
             self.cover.take_off().await;
         }
     }

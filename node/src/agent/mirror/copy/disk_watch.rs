@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags, fstat, openat};
 
 use super::sync_errors::CopyTrouble;
-use crate::agent::mirror::Agent;
+use crate::agent::mirror::MirrorAgent;
 use crate::core::replication::hung_calls::CallAges;
 use crate::core::replication::hung_state;
 use crate::member::Member;
@@ -55,7 +55,7 @@ struct DiskWatch {
     trouble: CopyTrouble,
 }
 
-impl Agent {
+impl MirrorAgent {
     /// Watches until the result is dropped.
     pub(crate) fn watch_disks(&self) -> mpsc::Sender<()> {
         let watch = DiskWatch {

@@ -3,15 +3,15 @@
 use consensus::state::command::StepDown;
 use consensus::state::{Command, Epoch, MirrorRecord, StepDownReason};
 
-use crate::agent::mirror::{Agent, Local};
+use crate::agent::mirror::{MirrorAgent, Role};
 use crate::core::mirror::failed_copy::{Failures, is_compared_first, is_shared};
 use crate::core::mirror::planner::STEP_RETRY;
 
-impl Agent {
+impl MirrorAgent {
     /// A copy that is whole again has nothing of its own any more.
     pub(crate) fn end_setting_aside(&self, record: Option<&MirrorRecord>) {
         let me = self.member.id();
-        if let Local::Following(secondary) = &self.local
+        if let Role::Secondary(secondary) = &self.local
             && record.is_some_and(|record| record.in_sync.contains(&me))
         {
             secondary.set_whole();
@@ -26,7 +26,7 @@ impl Agent {
     /// Tells the secondary whether it may acknowledge on receipt (R16), and forgets failures of this copy when no other copy counts.
     pub(crate) fn tell_what_counts(&self, record: Option<&MirrorRecord>) {
         let me = self.member.id();
-        if let Local::Following(secondary) = &self.local {
+        if let Role::Secondary(secondary) = &self.local {
             let through = record.and_then(|record| record.acknowledges_on_receipt(me));
             secondary.acknowledge_on_receipt(through.map(|epoch| fs_mirror::Epoch(epoch.0)));
         }
@@ -41,7 +41,7 @@ impl Agent {
     /// rewritten, the rewriting starts again.
     pub(crate) fn end_failed_session(&self, record: Option<&MirrorRecord>) {
         let me = self.member.id();
-        let (Local::Following(secondary), Some(record)) = (&self.local, record) else {
+        let (Role::Secondary(secondary), Some(record)) = (&self.local, record) else {
             return;
         };
         let has_failed = if record.in_sync.contains(&me) {
@@ -56,7 +56,7 @@ impl Agent {
 
     /// Tells operators when the secondary begins to hold writers up, and when that ends.
     pub(crate) fn report_slow_peer(&self) {
-        let is_slow = matches!(&self.local, Local::Leading(leading) if leading.is_peer_slow());
+        let is_slow = matches!(&self.local, Role::Primary(leading) if leading.is_peer_slow());
         if self.report.borrow().is_peer_slow == is_slow {
             return;
         }
@@ -102,8 +102,8 @@ impl Agent {
     /// server is up. Nothing is mounted here until the log has committed that.
     pub(crate) async fn leave_failed_disk(&mut self, epoch: Epoch, failure: &str) -> bool {
         let left = match &self.local {
-            Local::Following(_) => self.stop_following().await,
-            Local::Leading(_) | Local::Nothing => self.fence().await,
+            Role::Secondary(_) => self.stop_following().await,
+            Role::Primary(_) | Role::Nothing => self.fence().await,
         };
         if let Err(error) = left {
             tracing::error!(module = %self.module, error = format!("{error:#}"), "could not stop using the copy in order after its disk failed");

@@ -16,14 +16,14 @@ use crate::member::Member;
 
 /// The check of a primary's copy for changes by hand, and what came of it.
 #[derive(Debug)]
-pub(crate) struct ByHand {
+pub(crate) struct OfflineChanges {
     /// Begins with the tenure, because the application soon writes the same files.
     look: Option<JoinHandle<io::Result<bool>>>,
     /// The copy was not changed, or the peer sets its own files aside.
     is_settled: bool,
 }
 
-impl ByHand {
+impl OfflineChanges {
     /// Begins to look. `was_covered`: the directory was mounted over until a moment ago. The look goes on when the tenure has
     /// ended, because the next one would not see what the application has changed meanwhile.
     pub(crate) fn of(primary: &PrimaryGroup, was_covered: bool) -> Self {

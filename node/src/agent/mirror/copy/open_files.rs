@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use crate::agent::blocking;
-use crate::agent::mirror::Agent;
+use crate::agent::mirror::MirrorAgent;
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::planner::STEP_RETRY;
 use crate::shell::open_files::{Holder, find_holder};
@@ -15,7 +15,7 @@ use crate::shell::open_files::{Holder, find_holder};
 /// Limit for the search through all processes, because a server with very many of them must still serve.
 const SEARCH_DEADLINE: Duration = Duration::from_secs(2);
 
-impl Agent {
+impl MirrorAgent {
     /// True when no process uses the bare directory. Otherwise the agent names the process and the module waits until it ends. A secondary
     /// that takes over does not search again, because its directory was covered until a moment ago.
     pub(crate) async fn is_directory_free(&mut self, goal: Goal) -> bool {

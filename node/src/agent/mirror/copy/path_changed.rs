@@ -6,24 +6,24 @@ use consensus::state::Epoch;
 use tokio::sync::{mpsc, watch};
 
 use crate::agent::{Report, Request};
-use crate::core::mirror::planner::ModuleAgent;
+use crate::core::mirror::planner::Planner;
 
 /// The state that outlives the agent until the directory can be opened again.
-pub(crate) struct Displaced {
+pub(crate) struct PathChanged {
     pub(crate) requests: mpsc::Receiver<Request>,
     pub(crate) report: watch::Sender<Report>,
     /// The last epoch at which this server led. A later tenure at the same epoch must not call the copies identical.
     pub(crate) led_at: Option<Epoch>,
 }
 
-impl Displaced {
+impl PathChanged {
     /// What an agent with this brain leaves behind.
     pub(crate) fn of(
         requests: mpsc::Receiver<Request>,
         report: watch::Sender<Report>,
-        brain: &ModuleAgent,
-    ) -> Displaced {
-        Displaced {
+        brain: &Planner,
+    ) -> PathChanged {
+        PathChanged {
             requests,
             report,
             led_at: brain.led_at(),
@@ -31,8 +31,8 @@ impl Displaced {
     }
 
     /// The brain of the next agent.
-    pub(crate) fn next_brain(&self, lease_length: Duration) -> ModuleAgent {
-        let mut brain = ModuleAgent::new(Duration::ZERO, lease_length);
+    pub(crate) fn next_brain(&self, lease_length: Duration) -> Planner {
+        let mut brain = Planner::new(Duration::ZERO, lease_length);
         brain.set_led_at(self.led_at);
         brain
     }
@@ -47,14 +47,14 @@ mod tests {
     #[test]
     fn regression_a_disk_that_came_back_begins_no_first_tenure() {
         let (_asks, requests) = mpsc::channel(1);
-        let before = Displaced {
+        let before = PathChanged {
             requests,
             report: watch::Sender::new(Report::default()),
             led_at: None,
         };
         let mut brain = before.next_brain(Duration::from_secs(1));
         assert!(brain.begin_tenure(Epoch(7)));
-        let displaced = Displaced::of(before.requests, before.report, &brain);
+        let displaced = PathChanged::of(before.requests, before.report, &brain);
         let mut brain = displaced.next_brain(Duration::from_secs(1));
         assert!(!brain.begin_tenure(Epoch(7)));
         assert!(brain.begin_tenure(Epoch(8)));

@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 
 use super::open_files::{Occupancy, holder_of};
 use crate::agent::blocking;
-use crate::agent::mirror::Agent;
+use crate::agent::mirror::MirrorAgent;
 use crate::core::app::script_order::ScriptState;
 use crate::core::mirror::goal::Goal;
 
@@ -43,7 +43,7 @@ impl PrestartLook {
     }
 }
 
-impl Agent {
+impl MirrorAgent {
     /// True while `prestart` must wait for the look at the copy.
     pub(crate) async fn looks_before_prestart(
         &mut self,

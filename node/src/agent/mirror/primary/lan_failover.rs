@@ -13,14 +13,14 @@ use crate::member::Member;
 
 /// Moves the sessions of one tenure. This is a task of its own, because the session ends after a second of silence and the partnership may
 /// be waiting for the log.
-pub(crate) struct Moving {
+pub(crate) struct LanFailover {
     pub(crate) member: Arc<Member>,
     pub(crate) module: ModuleName,
     pub(crate) primary: Arc<PrimaryGroup>,
     pub(crate) tuning: MirrorTuning,
 }
 
-impl Moving {
+impl LanFailover {
     /// Works until the tenure ends. `quiet` names the session whose link is silent, again and again as long as it is.
     pub(crate) async fn run(self, mut quiet: watch::Receiver<Option<u64>>) {
         while quiet.changed().await.is_ok() {

@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::freezer::Freezer;
-use super::pending_add::OpenAddition;
+use super::pending_add::PendingAdd;
 use crate::core::mirror::right::{DaemonFacts, Right};
 use crate::membership::lease_watch::LeaseWatch;
 
 /// Opens and closes the gate of one primary.
-pub(crate) struct Warden {
+pub(crate) struct LeaseGate {
     /// Where records are applied.
     pub consensus: Consensus,
     /// Tells of each renewal of the lease.
@@ -31,7 +31,7 @@ pub(crate) struct Warden {
     /// True when this server must not take part in the cluster any more.
     pub out: watch::Receiver<bool>,
     /// The note of a proposed addition.
-    pub addition: Arc<OpenAddition>,
+    pub addition: Arc<PendingAdd>,
     /// The gate that it opens and closes.
     pub gate: Arc<Gate>,
     /// Somebody else than the task has set the gate, so the task looks when it closes now.
@@ -40,7 +40,7 @@ pub(crate) struct Warden {
     pub adjusting: Mutex<u64>,
 }
 
-impl Warden {
+impl LeaseGate {
     /// Follows lease and records until the task is ended; then the gate runs out by itself or is fenced. The application is frozen while
     /// the gate is closed.
     pub(crate) async fn run(self: Arc<Self>, mut freezer: Freezer) {

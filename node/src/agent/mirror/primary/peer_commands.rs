@@ -7,14 +7,14 @@ use fs_mirror::primary::verify::{Verification, VerifyError};
 use tokio::sync::{mpsc, oneshot};
 
 use super::verify::Verifications;
-use crate::agent::mirror::{Agent, Local};
+use crate::agent::mirror::{MirrorAgent, Role};
 
 /// Further callers wait.
 const ORDERS_MAX: usize = 4;
 
 /// Why an order was not carried out.
 #[derive(Debug, thiserror::Error)]
-pub enum UpkeepError {
+pub enum PeerCommandError {
     /// The tenure is over.
     #[error("the primary has stopped leading")]
     NotPrimary,
@@ -35,7 +35,7 @@ pub enum UpkeepError {
     Journal(std::io::Error),
 }
 
-pub(crate) type Done<T> = oneshot::Sender<Result<T, UpkeepError>>;
+pub(crate) type Done<T> = oneshot::Sender<Result<T, PeerCommandError>>;
 
 pub(crate) enum Order {
     Verify(Arc<Verification>, Done<VerificationReply>),
@@ -50,7 +50,7 @@ pub(crate) struct ResyncOrder {
 
 /// How services reach one tenure.
 #[derive(Clone)]
-pub struct Upkeep {
+pub struct PeerCommands {
     orders: mpsc::Sender<Order>,
     /// The running verification, and the last one.
     pub verifications: Arc<Verifications>,
@@ -64,11 +64,11 @@ impl Drop for CancelOnDrop {
     }
 }
 
-impl Upkeep {
-    pub(crate) fn new() -> (Upkeep, mpsc::Receiver<Order>) {
+impl PeerCommands {
+    pub(crate) fn new() -> (PeerCommands, mpsc::Receiver<Order>) {
         let (orders, received) = mpsc::channel(ORDERS_MAX);
         (
-            Upkeep {
+            PeerCommands {
                 orders,
                 verifications: Arc::default(),
             },
@@ -77,14 +77,18 @@ impl Upkeep {
     }
 
     /// Compares the copies, as long as the caller waits.
-    pub async fn verify(&self) -> Result<VerificationReply, UpkeepError> {
+    pub async fn verify(&self) -> Result<VerificationReply, PeerCommandError> {
         let found = CancelOnDrop(Arc::default());
         self.order(|done| Order::Verify(Arc::clone(&found.0), done))
             .await
     }
 
     /// Returns when the secondary does not count any more, and its next reintegration will compare everything.
-    pub async fn resync(&self, author: &str, keeps_differing: bool) -> Result<(), UpkeepError> {
+    pub async fn resync(
+        &self,
+        author: &str,
+        keeps_differing: bool,
+    ) -> Result<(), PeerCommandError> {
         let author = author.to_owned();
         self.order(|done| {
             Order::Resync(ResyncOrder {
@@ -96,28 +100,28 @@ impl Upkeep {
         .await
     }
 
-    async fn order<T>(&self, order: impl FnOnce(Done<T>) -> Order) -> Result<T, UpkeepError> {
+    async fn order<T>(&self, order: impl FnOnce(Done<T>) -> Order) -> Result<T, PeerCommandError> {
         let (done, answer) = oneshot::channel();
         self.orders
             .send(order(done))
             .await
-            .map_err(|_| UpkeepError::NotPrimary)?;
-        answer.await.unwrap_or(Err(UpkeepError::NotPrimary))
+            .map_err(|_| PeerCommandError::NotPrimary)?;
+        answer.await.unwrap_or(Err(PeerCommandError::NotPrimary))
     }
 }
 
-impl Agent {
-    pub(crate) fn upkeep(&self) -> Option<&Upkeep> {
+impl MirrorAgent {
+    pub(crate) fn upkeep(&self) -> Option<&PeerCommands> {
         match &self.local {
-            Local::Leading(leading) => Some(&leading.upkeep),
-            Local::Following(_) | Local::Nothing => None,
+            Role::Primary(leading) => Some(&leading.upkeep),
+            Role::Secondary(_) | Role::Nothing => None,
         }
     }
 
     /// The next time of `syncat`, on a secondary that waits for it.
     pub(crate) fn next_sync(&self) -> Option<String> {
         let schedule = self.installed.tuning.schedules.borrow().sync_at.clone()?;
-        let waits = matches!(&self.local, Local::Following(secondary) if !secondary.has_session());
+        let waits = matches!(&self.local, Role::Secondary(secondary) if !secondary.has_session());
         waits.then(|| schedule.next_text(std::time::SystemTime::now()))
     }
 

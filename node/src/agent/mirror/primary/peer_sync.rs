@@ -20,12 +20,12 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::lease_gate::Warden;
-use super::pending_add::OpenAddition;
+use super::lease_gate::LeaseGate;
+use super::pending_add::PendingAdd;
 use super::tuning::MirrorTuning;
 use crate::agent::PROPOSAL_DEADLINE;
 use crate::agent::mirror::copy::disk_failure::DiskFailure;
-use crate::agent::mirror::copy::offline_changes::ByHand;
+use crate::agent::mirror::copy::offline_changes::OfflineChanges;
 use crate::core::replication::peer_stream::{ATTACH_RETRY, HANDOVER_DIAL_MAX, PeerStream};
 use crate::core::replication::peer_sync::{
     Facts, HOLD_PATIENCE, Move, StreamState, prepares_addition, syncs_before_dropping,
@@ -35,7 +35,7 @@ use crate::member::Member;
 use crate::shell::blocking::blocking;
 
 /// The parts that one tenure's partnership works with.
-pub(crate) struct Partnership {
+pub(crate) struct PeerSync {
     /// The daemon.
     pub member: Arc<Member>,
     /// The module.
@@ -45,9 +45,9 @@ pub(crate) struct Partnership {
     /// Names the LAN of replication.
     pub tuning: MirrorTuning,
     /// The note of a proposed addition.
-    pub addition: Arc<OpenAddition>,
+    pub addition: Arc<PendingAdd>,
     /// Sets the gate.
-    pub warden: Arc<Warden>,
+    pub warden: Arc<LeaseGate>,
     /// Events of the mounted copy.
     pub events: mpsc::UnboundedReceiver<PrimaryEvent>,
     /// Decides when the peer is dialled.
@@ -59,7 +59,7 @@ pub(crate) struct Partnership {
     /// The history of the stream; empty at first.
     pub told: StreamHistory,
     /// Says if the peer has to set its own files aside; not known at first.
-    pub by_hand: ByHand,
+    pub by_hand: OfflineChanges,
     /// The orders of operators, and the schedules.
     pub duties: Duties,
     /// The progress that operators see.
@@ -75,7 +75,7 @@ pub(crate) struct StreamHistory {
     resynced: Option<String>,
 }
 
-impl Partnership {
+impl PeerSync {
     /// Works until this server is not the primary any more, or until the agent ends the task.
     pub(crate) async fn run(mut self) {
         let mut applied = self.member.consensus.watch();

@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 
 /// The note of one module on one server.
 #[derive(Debug)]
-pub(crate) struct OpenAddition {
+pub(crate) struct PendingAdd {
     path: PathBuf,
     epoch: Mutex<Option<Epoch>>,
 }
 
-impl OpenAddition {
+impl PendingAdd {
     /// Reads the note left by an earlier daemon.
     ///
     /// # Errors
@@ -86,12 +86,12 @@ mod tests {
     #[test]
     fn the_note_survives_a_restart_and_damage_is_refused() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let note = OpenAddition::load(dir.path())?;
+        let note = PendingAdd::load(dir.path())?;
         assert_eq!(note.epoch(), None);
         note.open(Epoch(7))?;
-        assert_eq!(OpenAddition::load(dir.path())?.epoch(), Some(Epoch(7)));
+        assert_eq!(PendingAdd::load(dir.path())?.epoch(), Some(Epoch(7)));
         fs::write(dir.path().join("open-addition"), "seven")?;
-        assert!(OpenAddition::load(dir.path()).is_err());
+        assert!(PendingAdd::load(dir.path()).is_err());
         Ok(())
     }
 }

@@ -14,15 +14,15 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::freezer::Freezer;
-use super::lan_failover::Moving;
-use super::lease_gate::Warden;
-use super::peer_commands::Upkeep;
-use super::peer_sync::{Duties, Partnership, StreamHistory};
-use super::pending_add::OpenAddition;
+use super::lan_failover::LanFailover;
+use super::lease_gate::LeaseGate;
+use super::peer_commands::PeerCommands;
+use super::peer_sync::{Duties, PeerSync, StreamHistory};
+use super::pending_add::PendingAdd;
 use super::tuning::MirrorTuning;
 use crate::agent::blocking;
 use crate::agent::mirror::copy::disk_failure::DiskFailure;
-use crate::agent::mirror::copy::offline_changes::ByHand;
+use crate::agent::mirror::copy::offline_changes::OfflineChanges;
 use crate::core::mirror::hand_over::Ending;
 use crate::core::mirror::plan::Stage;
 use crate::core::replication::peer_stream::PeerStream;
@@ -30,7 +30,7 @@ use crate::core::replication::resync_progress::{Reintegration, ShownProgress};
 use crate::core::vip::lifetime::AddressTimes;
 use crate::member::Member;
 use crate::shell::addresses::{
-    AddressError, AddressHolder, AddressTrouble, Manners, Repeats, Urgency, VirtualAddress,
+    AddressError, AddressHolder, AddressTrouble, Repeats, Urgency, VipOptions, VirtualAddress,
 };
 
 /// How long the start of the application waits for the LAN to say whether an address is free. The agent asked when the mount began, so the
@@ -38,7 +38,7 @@ use crate::shell::addresses::{
 const ADDRESS_PATIENCE: Duration = Duration::from_millis(100);
 
 /// The parts of a tenure.
-pub(crate) struct LeadingParts {
+pub(crate) struct PrimaryParts {
     /// The daemon.
     pub member: Arc<Member>,
     /// The module.
@@ -48,7 +48,7 @@ pub(crate) struct LeadingParts {
     /// Names the LAN of replication.
     pub tuning: MirrorTuning,
     /// The note of a proposed addition.
-    pub addition: Arc<OpenAddition>,
+    pub addition: Arc<PendingAdd>,
     /// Where a failure of the disk is noted.
     pub disk_failure: DiskFailure,
     /// This is the first tenure at its epoch, so copies that a switchover left identical are unchanged.
@@ -62,7 +62,7 @@ pub(crate) struct LeadingParts {
 }
 
 /// One tenure as primary.
-pub(crate) struct Leading {
+pub(crate) struct PrimaryRole {
     stage: Stage,
     primary: Arc<PrimaryGroup>,
     gate: Arc<Gate>,
@@ -70,7 +70,7 @@ pub(crate) struct Leading {
     /// No address before this time: the former primary's may still be in its kernel.
     addresses_from: Instant,
     reintegration: Arc<Mutex<Reintegration>>,
-    pub(crate) upkeep: Upkeep,
+    pub(crate) upkeep: PeerCommands,
     tasks: Tasks,
 }
 
@@ -117,16 +117,16 @@ impl Drop for Tasks {
     }
 }
 
-impl Leading {
+impl PrimaryRole {
     /// Mounts the copy read-write behind a gate that opens as far as the right reaches.
     ///
     /// # Errors
     /// The epoch cannot be made durable, or the mount fails: nothing is left behind.
     pub(crate) async fn mount(
-        parts: LeadingParts,
+        parts: PrimaryParts,
         epoch: Epoch,
         counts_peer: bool,
-    ) -> anyhow::Result<Leading> {
+    ) -> anyhow::Result<PrimaryRole> {
         let gate = Arc::new(Gate::closed());
         let freezer = Freezer::new(parts.member.paths.root(), parts.module.clone())?;
         // Ask first, so that the neighbours have answered when the copy is mounted.
@@ -156,7 +156,7 @@ impl Leading {
         })
         .await??;
         let primary = Arc::new(primary);
-        let warden = Arc::new(Warden {
+        let warden = Arc::new(LeaseGate {
             consensus: parts.member.consensus.clone(),
             module: parts.module.clone(),
             lease_watch: parts.member.lease_watch.clone(),
@@ -170,13 +170,13 @@ impl Leading {
         });
         // Set the gate now, because the task below may start after the first request.
         warden.adjust(&lease);
-        let moving = Moving {
+        let moving = LanFailover {
             tuning: parts.tuning.clone(),
             member: Arc::clone(&parts.member),
             module: parts.module.clone(),
             primary: Arc::clone(&primary),
         };
-        let partnership = Partnership {
+        let partnership = PeerSync {
             duties: Duties::new(parts.copy, &parts.tuning),
             tuning: parts.tuning,
             member: parts.member,
@@ -190,9 +190,9 @@ impl Leading {
             disk_failure: parts.disk_failure,
             reintegration: Arc::default(),
             told: StreamHistory::default(),
-            by_hand: ByHand::of(&primary, parts.was_covered),
+            by_hand: OfflineChanges::of(&primary, parts.was_covered),
         };
-        Ok(Leading {
+        Ok(PrimaryRole {
             stage: Stage::Mounted,
             primary,
             gate,
@@ -341,7 +341,7 @@ impl Leading {
     }
 
     async fn end(self, how: Unmount) -> (anyhow::Result<()>, Ending) {
-        let Leading { primary, tasks, .. } = self;
+        let PrimaryRole { primary, tasks, .. } = self;
         let Tasks([warden, moving, partnership]) = &tasks;
         partnership.abort();
         // A clean end serves processes outside the module for some seconds more, and syncs their files, so the gate must follow the lease.
@@ -387,8 +387,8 @@ fn ask_for(
     addresses.iter().map(ask).collect()
 }
 
-fn manners_of(address: &module::VirtualAddress) -> Manners {
-    Manners {
+fn manners_of(address: &module::VirtualAddress) -> VipOptions {
+    VipOptions {
         routes: address.routes,
         resets_connections: address.resets_connections,
         repeats: address.announcements.map(|wanted| Repeats {

@@ -41,7 +41,7 @@ const FRESH: DaemonFacts = DaemonFacts {
     addition_open: None,
     is_out: false,
 };
-const NO_WISH: Wishes = Wishes {
+const NO_WISH: LocalRequests = LocalRequests {
     swap_at: None,
     is_leaving: false,
     is_leave_overdue: false,
@@ -49,7 +49,7 @@ const NO_WISH: Wishes = Wishes {
     must_wait: false,
     has_given_up: false,
 };
-const OVERDUE: Wishes = Wishes {
+const OVERDUE: LocalRequests = LocalRequests {
     is_right_overdue: true,
     ..NO_WISH
 };
@@ -59,23 +59,23 @@ fn goal_follows_record_and_wishes() {
     let both = record(7, Some(ME), &[ME, PEER]);
     let alone = record(7, Some(ME), &[ME]);
     let theirs = record(7, Some(PEER), &[PEER]);
-    let swap = Wishes {
+    let swap = LocalRequests {
         swap_at: Some(Epoch(7)),
         ..NO_WISH
     };
-    let old_swap = Wishes {
+    let old_swap = LocalRequests {
         swap_at: Some(Epoch(6)),
         ..NO_WISH
     };
-    let leaving = Wishes {
+    let leaving = LocalRequests {
         is_leaving: true,
         ..NO_WISH
     };
-    let leaving_overdue = Wishes {
+    let leaving_overdue = LocalRequests {
         is_leaving: true,
         ..OVERDUE
     };
-    let out_of_time = Wishes {
+    let out_of_time = LocalRequests {
         is_leave_overdue: true,
         ..leaving
     };
@@ -87,7 +87,7 @@ fn goal_follows_record_and_wishes() {
         epoch: Epoch(7),
         to,
     };
-    let table: [(Option<&MirrorRecord>, Wishes, bool, Goal); 20] = [
+    let table: [(Option<&MirrorRecord>, LocalRequests, bool, Goal); 20] = [
         (None, NO_WISH, false, Goal::Down),
         (None, NO_WISH, true, Goal::Fence),
         (Some(&both), NO_WISH, false, lead(true)),

@@ -36,11 +36,11 @@ fn view(record: &MirrorRecord, running: Running) -> View<'_> {
     }
 }
 
-fn agent() -> ModuleAgent {
-    ModuleAgent::new(Duration::ZERO, LEASE)
+fn agent() -> Planner {
+    Planner::new(Duration::ZERO, LEASE)
 }
 
-fn next(agent: &mut ModuleAgent, view: &View<'_>) -> Next {
+fn next(agent: &mut Planner, view: &View<'_>) -> Next {
     let goal = agent.look(view);
     agent.next(view, goal)
 }

@@ -9,7 +9,7 @@ use api::peer::v1::relay_request::Call;
 use api::v1::{ChangeReply, VerificationReply, VerifyReply, VerifyRequest};
 use consensus::state::{MirrorRecord, ModuleName, ServerId, Wanted};
 
-use crate::agent::{Upkeep, UpkeepError};
+use crate::agent::{PeerCommandError, PeerCommands};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::rpc::forward;
@@ -121,7 +121,7 @@ struct LedPair {
     record: MirrorRecord,
     peer: ServerId,
     peer_name: String,
-    upkeep: Upkeep,
+    upkeep: PeerCommands,
 }
 
 impl LedPair {
@@ -150,7 +150,7 @@ impl LedPair {
         let record = state.modules.get(&self.record.name);
         let found = match record.is_some_and(|record| record.in_sync.contains(&self.peer)) {
             true => self.upkeep.verify().await,
-            false => Err(UpkeepError::NotInSync),
+            false => Err(PeerCommandError::NotInSync),
         };
         found.map_err(|error| not_now(what, error, &self.record.name))
     }

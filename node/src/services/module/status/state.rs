@@ -11,7 +11,7 @@ use api::v1::{
 };
 use consensus::state::{ClusterState, MirrorRecord, Outline, ServerId};
 
-use crate::agent::{AskServer, CopyReport, OwnWord, Report};
+use crate::agent::{AskServer, CopyReport, RemoteStatus, Report};
 use crate::core::mirror::step_down::OtherCopy;
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -193,7 +193,7 @@ pub(crate) fn ask_server() -> AskServer {
     })
 }
 
-fn word_of(reply: &ServerModuleReply) -> OwnWord {
+fn word_of(reply: &ServerModuleReply) -> RemoteStatus {
     let follows = reply.state() == ModuleState::Second;
     let is_secondary = follows && reply.quality() == Quality::Ready;
     // Its rule may act a moment later than ours, for the same reason.
@@ -206,7 +206,7 @@ fn word_of(reply: &ServerModuleReply) -> OwnWord {
         .resources
         .iter()
         .any(|resource| resource.name.starts_with("tocheck.") && resource.value == "down");
-    OwnWord {
+    RemoteStatus {
         states: resources::states(&reply.resources),
         started_unix_ms: Some(reply.started_unix_ms).filter(|at| *at > 0),
         must_wait: has_wait_rule,

@@ -10,8 +10,10 @@ use fs_mirror::primary::verify::Verification;
 use module::Schedule;
 use tokio::sync::{mpsc, watch};
 
-use super::Partnership;
-use crate::agent::mirror::primary::peer_commands::{Done, Order, ResyncOrder, Upkeep, UpkeepError};
+use super::PeerSync;
+use crate::agent::mirror::primary::peer_commands::{
+    Done, Order, PeerCommandError, PeerCommands, ResyncOrder,
+};
 use crate::agent::mirror::primary::tuning::{MirrorTuning, Schedules};
 use crate::agent::requests::answer;
 use crate::core::replication::peer_sync::{Facts, StreamState};
@@ -24,7 +26,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The orders and schedules of one tenure.
 pub(crate) struct Duties {
-    pub(crate) upkeep: Upkeep,
+    pub(crate) upkeep: PeerCommands,
     orders: mpsc::Receiver<Order>,
     copy: Arc<CopyGroup>,
     schedules: watch::Receiver<Schedules>,
@@ -44,7 +46,7 @@ enum Parting {
 
 impl Duties {
     pub(crate) fn new(copy: Arc<CopyGroup>, tuning: &MirrorTuning) -> Duties {
-        let (upkeep, orders) = Upkeep::new();
+        let (upkeep, orders) = PeerCommands::new();
         Duties {
             upkeep,
             orders,
@@ -77,18 +79,18 @@ impl Duties {
     }
 }
 
-impl Partnership {
+impl PeerSync {
     pub(super) fn on_order(&mut self, order: Order) {
         match order {
             Order::Verify(_, done) if self.duties.is_verifying() => {
-                answer(done, Err(UpkeepError::Busy))
+                answer(done, Err(PeerCommandError::Busy))
             }
             Order::Verify(_, done) if self.stream.state() != StreamState::CaughtUp => {
-                answer(done, Err(UpkeepError::NotInSync))
+                answer(done, Err(PeerCommandError::NotInSync))
             }
             Order::Verify(found, done) => self.verify(found, Some(done)),
             Order::Resync(order) if self.duties.parting.is_some() => {
-                answer(order.done, Err(UpkeepError::Busy))
+                answer(order.done, Err(PeerCommandError::Busy))
             }
             Order::Resync(order) => self.duties.parting = Some(Parting::Ordered(order)),
         }
@@ -114,7 +116,7 @@ impl Partnership {
         };
         let may_count = record.in_sync.contains(&peer) || facts.addition_open == Some(record.epoch);
         if may_count && facts.has_failed_disk {
-            parting.refuse(UpkeepError::FailedDisk);
+            parting.refuse(PeerCommandError::FailedDisk);
             return false;
         }
         if may_count {
@@ -185,7 +187,7 @@ impl Partnership {
         if keeps_differing {
             self.by_hand.keep_differing();
         }
-        answer(order.done, given_up.map_err(UpkeepError::Journal));
+        answer(order.done, given_up.map_err(PeerCommandError::Journal));
     }
 }
 
@@ -197,7 +199,7 @@ impl Parting {
         }
     }
 
-    fn refuse(self, error: UpkeepError) {
+    fn refuse(self, error: PeerCommandError) {
         match self {
             Parting::Ordered(order) => answer(order.done, Err(error)),
             Parting::UntilNextSync => {}
