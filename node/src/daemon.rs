@@ -30,7 +30,6 @@ use tonic::service::Routes;
 
 use self::leftovers::{end_processes, remove_filters, take_lock};
 use self::participation::{Arrival, check_run};
-use crate::agent::mirror::primary::pending_add::replace_durably;
 use crate::agent::{self, AgentHandle, AskServer, Request};
 use crate::listener::{ControlSocket, Listener, ListenerError, MemberDialer, MirrorConnection};
 use crate::member::Member;
@@ -42,6 +41,7 @@ use crate::paths::{self, Paths};
 use crate::security::{Identity, Security};
 use crate::shell::addresses::{pin_neighbours, remove_leftovers};
 use crate::shell::cgroup::Cgroup;
+use crate::shell::durable_file::replace_durably;
 use crate::shell::scripts::write_safekit;
 use crate::shell::watchdog::{Before, Watchdog};
 

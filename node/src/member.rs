@@ -19,7 +19,7 @@ use crate::core::troubles::Reported;
 use crate::listener::MemberDialer;
 use crate::membership::lease_watch::LeaseWatch;
 use crate::modules::exclusive_locks::ExclusiveLocks;
-use crate::modules::start_times::Starts;
+use crate::modules::start_times::StartTimes;
 use crate::on_demand::OnDemand;
 use crate::paths::Paths;
 use crate::security::{Identity, Security};
@@ -49,9 +49,9 @@ pub struct Member {
     /// Passes the renewals of the lease on.
     pub lease_watch: LeaseWatch,
     /// When the applications started that run here.
-    pub starts: Starts,
+    pub start_times: StartTimes,
     /// What only one module may do here at a time.
-    pub seats: ExclusiveLocks,
+    pub exclusive_locks: ExclusiveLocks,
     /// What it says of itself while somebody watches.
     pub reported: OnDemand<Reported>,
     /// What it has found of its readiness.
@@ -60,8 +60,8 @@ pub struct Member {
     pub surveys_asked: watch::Sender<u64>,
     /// What it has found of the tie-breaker.
     pub tiebreaker_check: parking_lot::Mutex<TiebreakerCheck>,
-    fresh: watch::Sender<bool>,
-    out: watch::Sender<bool>,
+    start_is_applied: watch::Sender<bool>,
+    is_excluded: watch::Sender<bool>,
     sessions: AtomicU64,
 }
 
@@ -118,14 +118,14 @@ impl Member {
             incarnation,
             watchdog,
             tiebreakers: tiebreaker::Client::default(),
-            starts: Starts::default(),
-            seats: ExclusiveLocks::default(),
+            start_times: StartTimes::default(),
+            exclusive_locks: ExclusiveLocks::default(),
             reported: OnDemand::default(),
             survey: watch::Sender::default(),
             surveys_asked: watch::Sender::default(),
             tiebreaker_check: parking_lot::Mutex::default(),
-            fresh: watch::Sender::new(false),
-            out: watch::Sender::new(false),
+            start_is_applied: watch::Sender::new(false),
+            is_excluded: watch::Sender::new(false),
             sessions: AtomicU64::new(incarnation.0 << 32),
         }
     }
@@ -151,19 +151,19 @@ impl Member {
     }
 
     /// True once this daemon's start has been applied, so that the state it reads is not from before its restart.
-    pub fn fresh(&self) -> watch::Receiver<bool> {
-        self.fresh.subscribe()
+    pub fn start_is_applied(&self) -> watch::Receiver<bool> {
+        self.start_is_applied.subscribe()
     }
 
     /// True once this member knows that it was removed from the cluster for good, or that it runs on an old copy of its state. From then on
     /// it has no right to serve anything.
-    pub fn out(&self) -> watch::Receiver<bool> {
-        self.out.subscribe()
+    pub fn is_excluded(&self) -> watch::Receiver<bool> {
+        self.is_excluded.subscribe()
     }
 
     /// Ends the participation of this member, which fences every module here.
     pub fn set_out(&self) {
-        self.out.send_replace(true);
+        self.is_excluded.send_replace(true);
     }
 
     /// A number for a mirror session, greater than all earlier ones, even those of earlier runs of this daemon.
@@ -282,7 +282,7 @@ impl Member {
                     incarnation = self.incarnation.0,
                     "the start of this daemon is applied"
                 );
-                self.fresh.send_replace(true);
+                self.start_is_applied.send_replace(true);
                 return Ok(());
             }
             let command = Command::ServerStarted(ServerStarted {

@@ -15,10 +15,10 @@ use tokio::time::timeout;
 
 use super::PROPOSAL_DEADLINE;
 use super::checks::remote::{AskServer, RemoteStatus};
-use super::mirror::primary::pending_add::replace_durably;
 use crate::core::troubles::past::BY_BOOT;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
+use crate::shell::durable_file::replace_durably;
 
 /// Why a module does not start yet after a boot.
 #[derive(Debug, thiserror::Error)]
@@ -78,7 +78,7 @@ async fn decide(
         Boot::Stopped => (Wanted::Stopped, "off"),
     };
     // Without a majority this never comes, and the only whole copy may have to start all the same.
-    let mut fresh = member.fresh();
+    let mut fresh = member.start_is_applied();
     let _ = timeout(PROPOSAL_DEADLINE, fresh.wait_for(|is_fresh| *is_fresh)).await;
     let state = member.state();
     let Some(record) = state.outline(module) else {

@@ -53,7 +53,7 @@ pub(super) async fn run(
     mut requests: mpsc::Receiver<Request>,
     report: watch::Sender<Report>,
 ) {
-    let mut fresh = member.fresh();
+    let mut fresh = member.start_is_applied();
     if tokio::time::timeout(CATCH_UP_MAX, fresh.wait_for(|is_fresh| *is_fresh))
         .await
         .is_err()
@@ -272,7 +272,7 @@ impl FarmAgent {
             || self.stops_first
             || self.supervisor.given_up.is_given_up()
             || self.supervisor.reboot.is_wanted()
-            || *self.member.out().borrow();
+            || *self.member.is_excluded().borrow();
         if must_stop || wanted != Some(Wanted::Started) {
             return FarmGoal::Stop;
         }

@@ -6,7 +6,7 @@ mod failback;
 mod fencing;
 pub(super) mod installed;
 mod last_primary;
-pub(crate) mod primary;
+pub(super) mod primary;
 mod proposals;
 mod reconcile;
 mod rule_actions;
@@ -193,8 +193,8 @@ impl MirrorAgent {
         Self {
             configured,
             supervisor: Supervisor::load(&member, &module, kept.report.clone()),
-            fresh: member.fresh(),
-            out: member.out(),
+            fresh: member.start_is_applied(),
+            out: member.is_excluded(),
             member,
             module,
             installed,

@@ -9,7 +9,7 @@ mod checks;
 mod farm;
 mod handle;
 mod heart;
-pub(crate) mod mirror;
+mod mirror;
 mod reconfigure;
 mod report;
 mod requests;

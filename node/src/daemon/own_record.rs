@@ -109,7 +109,7 @@ impl Daemon {
         security: &Arc<Security>,
         listens_at: &mut BTreeSet<SocketAddr>,
     ) -> bool {
-        let mut fresh = member.fresh();
+        let mut fresh = member.start_is_applied();
         // Dial from any address, because its own may be the wrong one.
         let dialer = MemberDialer::new(Arc::clone(security), Vec::new());
         loop {

@@ -13,10 +13,10 @@ use consensus::state::{ClusterState, Incarnation, MemberKind, ServerId, THIRD_VO
 
 use super::clones::{CloneGuard, note_run, superseded, way_out_of_clone};
 use super::{Daemon, StartError};
-use crate::agent::mirror::primary::pending_add::replace_durably;
 use crate::member::Member;
 use crate::membership::rejoin_check::{PeerKnowledge, Recalled, is_enough, recall};
 use crate::security::{Identity, Known};
+use crate::shell::durable_file::replace_durably;
 
 /// Pause before this member asks the others again what they remember of it.
 const RECALL_AGAIN: Duration = Duration::from_millis(200);
@@ -115,7 +115,7 @@ impl Daemon {
         let mut agents_wait = member.identity.kind == MemberKind::Server;
         let mut told = None;
         let consensus = &member.consensus;
-        while !*member.out().borrow() {
+        while !*member.is_excluded().borrow() {
             answered.extend(recalled.answered.keys());
             let waits_for = match guard.judge(&member, &recalled).await {
                 Err(why) => return self.end_restored(&member, why).await,

@@ -91,10 +91,10 @@ impl Daemon {
 }
 
 async fn record(member: Arc<Member>, addresses: Vec<SocketAddr>, author: String) {
-    while !*member.out().borrow() && member.dialer.own() == addresses {
+    while !*member.is_excluded().borrow() && member.dialer.own() == addresses {
         recall_moved(&member.dialer, &others_known(&member), &addresses).await;
         // The name in an older state may be outdated.
-        if *member.fresh().borrow() {
+        if *member.start_is_applied().borrow() {
             let command = Command::ChangeMember(ChangeMember {
                 server: member.id(),
                 name: member.name(),

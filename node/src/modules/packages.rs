@@ -10,9 +10,9 @@ use bytes::Bytes;
 use consensus::state::{ModuleName, PackageHash};
 use module::Package;
 
-use crate::agent::mirror::primary::pending_add::replace_durably;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
+use crate::shell::durable_file::replace_durably;
 
 /// Largest package, bytes.
 pub const PACKAGE_BYTES_MAX: usize = 16 << 20;

@@ -6,9 +6,9 @@ use parking_lot::Mutex;
 
 /// Unix times in milliseconds, of the applications that run.
 #[derive(Default)]
-pub struct Starts(Mutex<BTreeMap<String, u64>>);
+pub struct StartTimes(Mutex<BTreeMap<String, u64>>);
 
-impl Starts {
+impl StartTimes {
     /// Notes when the application has started; `None`: it has stopped.
     pub fn set(&self, module: String, at_unix_ms: Option<u64>) {
         match at_unix_ms {

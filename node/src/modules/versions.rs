@@ -7,7 +7,7 @@ use std::{fs, io};
 use consensus::state::{ClusterState, EventKind, FarmEvent, Outline, PackageHash};
 use serde::{Deserialize, Serialize};
 
-use crate::agent::mirror::primary::pending_add::replace_durably;
+use crate::shell::durable_file::replace_durably;
 
 /// The number of versions that are kept: the one in force and the five before it.
 const VERSIONS_MAX: usize = 6;

@@ -7,6 +7,7 @@ pub mod addresses;
 pub mod announce;
 pub mod blocking;
 pub mod cgroup;
+pub(crate) mod durable_file;
 mod frames;
 pub mod heap;
 pub mod open_files;

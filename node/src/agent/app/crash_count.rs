@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinHandle;
 
-use crate::agent::mirror::primary::pending_add::replace_durably;
 use crate::core::app::given_up::GivenUp;
 use crate::core::app::restart_limit::{DeathResponse, Limit, RestartLimit};
+use crate::shell::durable_file::replace_durably;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

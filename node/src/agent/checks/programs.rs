@@ -75,7 +75,7 @@ impl ModulePrograms {
     /// Tells the modules that depend on this one that its application has started, or stopped.
     pub(super) fn note_serving(&self, is_serving: bool) {
         self.member
-            .starts
+            .start_times
             .set(self.module(), is_serving.then(member::unix_ms));
     }
 
@@ -87,7 +87,7 @@ impl ModulePrograms {
         ask: Option<&AskServer>,
     ) -> Option<u64> {
         let Some(place) = place else {
-            return self.member.starts.of(module);
+            return self.member.start_times.of(module);
         };
         let (state, me) = (self.member.state(), self.member.id());
         let record = state.modules.get(&module.parse::<ModuleName>().ok()?)?;
@@ -96,7 +96,7 @@ impl ModulePrograms {
             .filter(|leader| is_place(place, &record.outline(), leader, me))?
             .id;
         if leader == me {
-            return self.member.starts.of(module);
+            return self.member.start_times.of(module);
         }
         ask?(Arc::clone(&self.member), record.name.clone(), leader)
             .await?
@@ -191,7 +191,7 @@ impl checkers::Programs for ModulePrograms {
         let (farm, me) = (state.farm(&record.name), self.member.id());
         if farm.is_some() && server.is_none() {
             // A light module runs without a majority too, so the record may not know of it.
-            return Ok(self.member.starts.of(module).is_some());
+            return Ok(self.member.start_times.of(module).is_some());
         }
         let active = record.active.iter().filter_map(|id| state.members.get(id));
         let mut serving = active.filter(|each| {
@@ -272,10 +272,7 @@ mod tests {
     #[test]
     fn regression_runs_of_two_configurations_share_no_cgroup() {
         let folder = tempfile::tempdir().unwrap();
-        let root = match Cgroup::of_root(folder.path()) {
-            Ok(root) => root,
-            Err(error) => return println!("skipped: {error}"),
-        };
+        let root = needs::made(Cgroup::of_root(folder.path()), "cgroups");
         let runs = [(); 2].map(|()| {
             let module = root.child("shop").unwrap();
             cgroup_of_run(&module).unwrap()

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::agent::mirror::primary::pending_add::replace_durably;
+use crate::shell::durable_file::replace_durably;
 
 const OFF: &[u8] = b"off";
 const ON: &[u8] = b"on";

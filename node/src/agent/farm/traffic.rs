@@ -178,7 +178,8 @@ impl Steering {
         let attached = self.attached.lock();
         // The lease is read first: an older lease on a newer record is harmless, a newer lease on an older record is not.
         let until = self.member.consensus.lease().valid_until();
-        let may_act = *self.member.fresh().borrow() && !*self.member.out().borrow();
+        let may_act =
+            *self.member.start_is_applied().borrow() && !*self.member.is_excluded().borrow();
         let record = self.record().filter(|_| may_act);
         if let Some(attached) = &*attached {
             attached.steer(record.as_ref(), until);

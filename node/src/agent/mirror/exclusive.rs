@@ -30,7 +30,8 @@ impl MirrorAgent {
         );
         let group = self.group().filter(|_| may_run);
         if self.seat.as_ref().map(|seat| seat.purpose()) != group.as_ref() {
-            self.seat = group.and_then(|group| self.member.seats.share(group, &self.module));
+            self.seat =
+                group.and_then(|group| self.member.exclusive_locks.share(group, &self.module));
         }
     }
 
@@ -39,7 +40,7 @@ impl MirrorAgent {
         let Some(group) = self.group() else {
             return true;
         };
-        self.seat = self.member.seats.take(group, &self.module);
+        self.seat = self.member.exclusive_locks.take(group, &self.module);
         if self.seat.is_none()
             && self.refused_at != self.brain.led_at()
             && let Some(other) = self.excluded_by()
@@ -59,7 +60,7 @@ impl MirrorAgent {
     /// The module that keeps this one from running here.
     pub(crate) fn excluded_by(&self) -> Option<ModuleName> {
         let group = self.group().filter(|_| self.seat.is_none())?;
-        self.member.seats.holder(&group)
+        self.member.exclusive_locks.holder(&group)
     }
 
     /// Asks for a switchover as soon as the other server can run what this one refuses; true when it has asked.

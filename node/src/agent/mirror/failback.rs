@@ -47,7 +47,11 @@ impl MirrorAgent {
         let Some((record, home)) = record.zip(named) else {
             return false;
         };
-        let Some(turn) = self.member.seats.take(Purpose::Failback, &self.module) else {
+        let Some(turn) = self
+            .member
+            .exclusive_locks
+            .take(Purpose::Failback, &self.module)
+        else {
             self.homecoming.put_off();
             return false;
         };

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use consensus::state::{MirrorRecord, Wanted};
 
-use super::primary::pending_add::replace_durably;
 use super::{MirrorAgent, Role};
 use crate::core::mirror::failover_off::is_chosen;
 use crate::core::mirror::planner::MayLead;
+use crate::shell::durable_file::replace_durably;
 
 /// A file that exists on the server that led last, or that an operator has chosen.
 pub(crate) struct LedLast {

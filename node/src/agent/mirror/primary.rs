@@ -8,7 +8,7 @@ mod lan_failover;
 mod lease_gate;
 pub(crate) mod peer_commands;
 mod peer_sync;
-pub(crate) mod pending_add;
+pub(super) mod pending_add;
 pub(super) mod role;
 pub(super) mod tuning;
 pub(crate) mod verify;

@@ -72,7 +72,7 @@ impl StepDownCheck<'_> {
     }
 
     fn may_propose(&self) -> bool {
-        *self.member.fresh().borrow() && !*self.member.out().borrow()
+        *self.member.start_is_applied().borrow() && !*self.member.is_excluded().borrow()
     }
 
     /// Steps down if the other server can lead at once. Proposes to count its copy again if that copy missed nothing.

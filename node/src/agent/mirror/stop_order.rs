@@ -8,11 +8,11 @@ use consensus::state::{Command, Wanted};
 use tokio::sync::oneshot;
 
 use super::MirrorAgent;
-use super::primary::pending_add::replace_durably;
 use crate::agent::PROPOSAL_DEADLINE;
 use crate::core::mirror::planner::STEP_RETRY;
 use crate::core::mirror::stop_order::StopLast;
 use crate::core::troubles::past::STOPPED_LAST;
+use crate::shell::durable_file::replace_durably;
 
 /// How long the log may take to commit the stop of the primary.
 const ON_RECORD_WITHIN: Duration = Duration::from_secs(30);

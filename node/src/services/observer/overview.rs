@@ -195,7 +195,7 @@ impl<'a> OverviewBuilder<'a> {
         let member = &self.member;
         // Read these first: then the state is at least as new as they say.
         let (has_majority, age_ms) = (has_majority(member), member.majority_age().map(millis));
-        let is_catching_up = !*member.fresh().borrow();
+        let is_catching_up = !*member.start_is_applied().borrow();
         let status = member.consensus.status();
         self.following.update(self.daemon, member, &status.state);
         if let Some(checked) = checked {

@@ -55,7 +55,7 @@ pub(super) fn subscribe(daemon: &Arc<Daemon>, member: &Arc<Member>) -> Subscript
 
 /// True when the state that `member` has applied is current (R13).
 pub(super) fn has_majority(member: &Member) -> bool {
-    member.lease_remaining().is_some() && *member.fresh().borrow()
+    member.lease_remaining().is_some() && *member.start_is_applied().borrow()
 }
 
 struct Own<'a> {

@@ -79,7 +79,7 @@ impl PeerSync {
     /// Works until this server is not the primary any more, or until the agent ends the task.
     pub(crate) async fn run(mut self) {
         let mut applied = self.member.consensus.watch();
-        let mut fresh = self.member.fresh();
+        let mut fresh = self.member.start_is_applied();
         let (mut obeyed, mut partner) = (None, None);
         loop {
             applied.borrow_and_update();

@@ -4,11 +4,13 @@
 //! alone while its peer may be promoted. The note needs no clean-up: it names one epoch, and any outcome of the proposal makes a newer one.
 
 use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use consensus::state::Epoch;
 use parking_lot::Mutex;
+
+use crate::shell::durable_file::replace_durably;
 
 /// The note of one module on one server.
 #[derive(Debug)]
@@ -63,20 +65,6 @@ impl PendingAdd {
         *held = Some(epoch);
         Ok(())
     }
-}
-
-/// Replaces a small file so that after a power cut it holds the old or the new content, whole.
-///
-/// # Errors
-/// The old content stands.
-pub(crate) fn replace_durably(path: &Path, content: &[u8]) -> io::Result<()> {
-    let directory = path.parent().unwrap_or(Path::new("."));
-    let fresh = path.with_extension("new");
-    let mut file = fs::File::create(&fresh)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&fresh, path)?;
-    fs::File::open(directory)?.sync_all()
 }
 
 #[cfg(test)]

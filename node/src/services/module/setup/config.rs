@@ -16,7 +16,6 @@ use module::{Configuration, Package};
 
 use super::difference::difference;
 use super::{leases, preflight};
-use crate::agent::mirror::primary::pending_add::replace_durably;
 use crate::core::app::checker_change;
 use crate::core::app::checker_change::Launch;
 use crate::daemon::Daemon;
@@ -31,6 +30,7 @@ use crate::services::rpc::disk_threads::STATE;
 use crate::services::rpc::lookup::{newest_outline, require_member, require_outline};
 use crate::services::rpc::preconditions::check_package;
 use crate::services::rpc::refusal::{Refusal, chain};
+use crate::shell::durable_file::replace_durably;
 
 /// Returns the package in force, or the earlier one that the caller asked for, and lists the versions that are kept.
 pub(crate) async fn show(

@@ -61,7 +61,7 @@ pub(crate) async fn here(
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, WHAT)?;
     // Until the start of this daemon is applied, its record may be of a time when the former copy still counted.
-    let mut fresh = member.fresh();
+    let mut fresh = member.start_is_applied();
     let is_fresh = fresh.wait_for(|is_fresh| *is_fresh);
     if tokio::time::timeout(START_APPLIED_MAX, is_fresh)
         .await

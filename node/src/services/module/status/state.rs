@@ -298,7 +298,7 @@ pub(crate) fn of_report(
             .flat_map(resources::resources)
             .collect(),
         rules: report.rules.iter().map(resources::rule).collect(),
-        started_unix_ms: member.starts.of(record.name.as_ref()).unwrap_or(0),
+        started_unix_ms: member.start_times.of(record.name.as_ref()).unwrap_or(0),
         checkers_off: report.are_checkers_off,
         follows: report.follows(),
         excluded_by: report.excluded_by.as_ref().map(ToString::to_string),
@@ -333,7 +333,7 @@ fn beside(member: &Member, state: &ClusterState, record: &Outline, report: &Repo
         .filter(|name| **name != record.name)
         .map(ToString::to_string);
     others
-        .filter(|name| member.starts.of(name).is_some())
+        .filter(|name| member.start_times.of(name).is_some())
         .collect()
 }
 

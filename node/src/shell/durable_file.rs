@@ -1,0 +1,19 @@
+//! Small files that must survive a power cut.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::Path;
+
+/// Replaces a small file so that after a power cut it holds the old or the new content, whole.
+///
+/// # Errors
+/// The old content stands.
+pub(crate) fn replace_durably(path: &Path, content: &[u8]) -> io::Result<()> {
+    let directory = path.parent().unwrap_or(Path::new("."));
+    let fresh = path.with_extension("new");
+    let mut file = fs::File::create(&fresh)?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(&fresh, path)?;
+    fs::File::open(directory)?.sync_all()
+}
