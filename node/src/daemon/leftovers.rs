@@ -67,19 +67,14 @@ mod tests {
     /// writes first, as on a full disk.
     #[test]
     fn regression_a_daemon_that_cannot_start_ends_the_application() {
-        if !rustix::process::geteuid().is_root() {
-            eprintln!("skipped: needs root");
-            return;
-        }
+        needs::root();
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::new(root.path());
         make_state_dirs(&paths).unwrap();
         File::create(paths.lock()).unwrap();
         File::create(paths.safekit()).unwrap();
-        let cgroup = match Cgroup::of_root(root.path()) {
-            Err(error) => return eprintln!("skipped: {error}"),
-            Ok(cgroup) => cgroup.child("app").unwrap(),
-        };
+        let top = needs::made(Cgroup::of_root(root.path()), "cgroups");
+        let cgroup = top.child("app").unwrap();
         let mut application = Command::new("sleep")
             .arg("60")
             .stdin(Stdio::null())

@@ -467,10 +467,7 @@ mod tests {
         let directory = place.path().join("app");
         fs::create_dir(&directory).unwrap();
         fs::write(directory.join("file"), "text").unwrap();
-        let Ok(root) = Cgroup::of_root(place.path()) else {
-            println!("skipped: no cgroup");
-            return;
-        };
+        let root = needs::made(Cgroup::of_root(place.path()), "cgroups");
         let group = root.child("service").unwrap();
         let found = |(script, age_max): (&str, Duration)| {
             let service = process(place.path(), script);

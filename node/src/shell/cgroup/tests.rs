@@ -44,10 +44,7 @@ fn cgroup_that_does_not_exist_is_empty_and_removed() {
 #[test]
 fn regression_modules_live_below_a_delegated_unit() {
     let root = tempfile::tempdir().unwrap();
-    let top = match Cgroup::of_root(root.path()) {
-        Ok(top) => top,
-        Err(error) => return println!("skipped: {error}"),
-    };
+    let top = needs::made(Cgroup::of_root(root.path()), "cgroups");
     let unit = top.path.join("sidekick.service");
     make(&unit).unwrap();
     let own = "1:cpu:/\n0::/sidekick.service\n";

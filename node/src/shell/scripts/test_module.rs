@@ -22,23 +22,16 @@ pub(crate) struct Module {
 }
 
 impl Module {
-    /// `None` where cgroups cannot be used; the test is then skipped and says so.
-    pub(crate) fn new(log_bytes_max: u64) -> Option<Module> {
+    pub(crate) fn new(log_bytes_max: u64) -> Module {
         let folder = tempfile::tempdir().unwrap();
-        let root = match Cgroup::of_root(folder.path()) {
-            Ok(root) => root,
-            Err(error) => {
-                println!("skipped: {error}");
-                return None;
-            }
-        };
+        let root = needs::made(Cgroup::of_root(folder.path()), "cgroups");
         fs::create_dir_all(folder.path().join("package/bin")).unwrap();
         let environment = environment_in(folder.path());
         let scripts = Scripts::new(root.child("shop").unwrap(), environment, log_bytes_max);
-        Some(Module {
+        Module {
             folder,
             scripts: Arc::new(scripts),
-        })
+        }
     }
 
     pub(crate) fn folder(&self) -> &Path {

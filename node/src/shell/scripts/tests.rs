@@ -8,9 +8,7 @@ use super::*;
 
 #[tokio::test]
 async fn script_sees_arguments_and_a_clean_environment_and_its_output_is_kept() {
-    let Some(module) = Module::new(LOG_BYTES) else {
-        return;
-    };
+    let module = Module::new(LOG_BYTES);
     module.script(
         "start_prim",
         "echo \"$@\"; pwd; env | sort; echo core $(ulimit -c); echo wrong >&2; exit 3",
@@ -53,9 +51,7 @@ async fn script_sees_arguments_and_a_clean_environment_and_its_output_is_kept() 
 
 #[tokio::test]
 async fn missing_script_is_no_error_and_bad_names_are() {
-    let Some(module) = Module::new(LOG_BYTES) else {
-        return;
-    };
+    let module = Module::new(LOG_BYTES);
     let (outcome, _) = module.run("transition", &[], LONG).await;
     assert_eq!(outcome, ScriptOutcome::Missing);
     assert!(outcome.is_success());
@@ -71,9 +67,7 @@ async fn missing_script_is_no_error_and_bad_names_are() {
 /// Goal: every program that a configuration may name runs, for example `<custom exec="check.sh">`.
 #[tokio::test]
 async fn regression_programs_run_whatever_their_names_are() {
-    let Some(module) = Module::new(LOG_BYTES) else {
-        return;
-    };
+    let module = Module::new(LOG_BYTES);
     fs::create_dir(module.folder().join("package/bin/more")).unwrap();
     let long = "x".repeat(200);
     for name in ["check.sh", "more/check", "two words", "prüfe", &long] {
@@ -89,9 +83,7 @@ async fn regression_programs_run_whatever_their_names_are() {
 /// scripts read.
 #[tokio::test]
 async fn scripts_of_the_primary_see_the_virtual_host_name() {
-    let Some(module) = Module::new(LOG_BYTES) else {
-        return;
-    };
+    let module = Module::new(LOG_BYTES);
     let own = || fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
     let before = own();
     for (name, arguments, expected) in [
@@ -112,9 +104,7 @@ async fn scripts_of_the_primary_see_the_virtual_host_name() {
 
 #[tokio::test]
 async fn script_that_is_not_executable_says_so() {
-    let Some(module) = Module::new(LOG_BYTES) else {
-        return;
-    };
+    let module = Module::new(LOG_BYTES);
     let path = module.folder().join("package/bin/start_prim");
     fs::write(path, "#!/bin/sh\n").unwrap();
     let refused = module.scripts.run("start_prim", &[], LONG).await;
@@ -127,9 +117,7 @@ async fn script_that_is_not_executable_says_so() {
 #[tokio::test]
 async fn background_child_is_not_waited_for_stays_in_the_cgroup_and_dies_with_it() {
     // The child ignores TERM, forks twice, changes its session and closes nothing.
-    let Some(module) = Module::new(LOG_BYTES) else {
-        return;
-    };
+    let module = Module::new(LOG_BYTES);
     module.script(
         "start_prim",
         "trap '' TERM HUP INT\n(setsid sh -c \"trap '' TERM HUP INT; (while :; do sleep 1; done) & wait\" &) &\nexit 0",
@@ -151,9 +139,7 @@ async fn background_child_is_not_waited_for_stays_in_the_cgroup_and_dies_with_it
 
 #[tokio::test]
 async fn deadline_kills_the_run_and_spares_what_ran_before() {
-    let Some(module) = Module::new(LOG_BYTES) else {
-        return;
-    };
+    let module = Module::new(LOG_BYTES);
     module.script("start_prim", "(while :; do sleep 1; done) & exit 0");
     module.script(
         "stop_prim",
@@ -176,9 +162,7 @@ async fn deadline_kills_the_run_and_spares_what_ran_before() {
 
 #[tokio::test]
 async fn dropped_run_is_killed_with_the_module() {
-    let Some(module) = Module::new(LOG_BYTES) else {
-        return;
-    };
+    let module = Module::new(LOG_BYTES);
     module.script("stop_prim", "while :; do sleep 1; done");
     let run = module.scripts.run("stop_prim", &[], LONG);
     assert!(timeout(Duration::from_millis(200), run).await.is_err());
@@ -193,9 +177,7 @@ async fn dropped_run_is_killed_with_the_module() {
 
 #[tokio::test]
 async fn output_is_limited_also_after_the_script_has_ended() {
-    let Some(module) = Module::new(10_000) else {
-        return;
-    };
+    let module = Module::new(10_000);
     module.script(
         "start_prim",
         "echo begin; (i=0; while :; do i=$((i+1)); echo line $i; done) & exit 0",
@@ -221,9 +203,7 @@ async fn output_is_limited_also_after_the_script_has_ended() {
 
 #[tokio::test]
 async fn module_starts_again_after_it_was_killed() {
-    let Some(module) = Module::new(LOG_BYTES) else {
-        return;
-    };
+    let module = Module::new(LOG_BYTES);
     module.script("start_prim", "(while :; do sleep 1; done) & exit 0");
     for _ in 0..3 {
         let cgroup = module.scripts.cgroup();
@@ -236,9 +216,7 @@ async fn module_starts_again_after_it_was_killed() {
 
 #[tokio::test]
 async fn leftovers_of_a_former_daemon_are_killed_with_its_root() {
-    let Some(module) = Module::new(LOG_BYTES) else {
-        return;
-    };
+    let module = Module::new(LOG_BYTES);
     module.script("start_prim", "(while :; do sleep 1; done) & exit 0");
     module.run("start_prim", &[], LONG).await;
     assert!(!module.members().is_empty());

@@ -210,20 +210,14 @@ fn a_disk_that_hangs_puts_no_reset_off() {
 /// Goal: the real interface works. Method: arm and disarm at once, only where the environment asks for it, because a machine must survive
 /// its tests.
 #[test]
+#[ignore = "few machines meet its need; tools/test runs it all the same"]
 fn real_device_is_armed_and_disarmed() {
     let path = Path::new("/dev/watchdog");
-    let Ok(wanted) = std::env::var("SIDEKICK_TEST_WATCHDOG") else {
-        let there = if path.exists() {
-            "is there"
-        } else {
-            "does not exist"
-        };
-        println!(
-            "skipped: /dev/watchdog {there}; set SIDEKICK_TEST_WATCHDOG=1 to arm and disarm it"
-        );
-        return;
-    };
-    assert_eq!(wanted, "1");
+    let is_wanted = std::env::var("SIDEKICK_TEST_WATCHDOG").is_ok_and(|wanted| wanted == "1");
+    needs::that(
+        is_wanted,
+        "a watchdog that may be armed: SIDEKICK_TEST_WATCHDOG=1",
+    );
     let dir = tempfile::tempdir().unwrap();
     let watchdog = Watchdog::new(Some(path.to_owned()), dir.path());
     assert!(watchdog.hold("test").unwrap());

@@ -27,13 +27,12 @@ fn user() -> User {
     }
 }
 
-/// `None` where cgroups cannot be used; the test is then skipped and says so.
-fn application(start: &str, stop: &str) -> Option<(Module, Application)> {
-    let module = Module::new(LOG_BYTES)?;
+fn application(start: &str, stop: &str) -> (Module, Application) {
+    let module = Module::new(LOG_BYTES);
     module.script("start_prim", start);
     module.script("stop_prim", &format!("echo $1 >>$SAFE/stops\n{stop}"));
     let application = Application::with(Arc::clone(&module.scripts), Some(user()));
-    Some((module, application))
+    (module, application)
 }
 
 async fn end_of(application: &mut Application) -> ScriptEnd {
@@ -43,9 +42,7 @@ async fn end_of(application: &mut Application) -> ScriptEnd {
 /// Goal: the agent notices that an application died, whoever killed it.
 #[tokio::test]
 async fn what_the_start_script_left_running_is_missed_when_it_has_ended() {
-    let Some((module, mut application)) = application(APPLICATION, "") else {
-        return;
-    };
+    let (module, mut application) = application(APPLICATION, "");
     application.start(ScriptState::Prim);
     assert_eq!(end_of(&mut application).await, ScriptEnd::Started);
     let early = timeout(Duration::from_millis(200), application.ended()).await;
@@ -60,7 +57,7 @@ async fn what_the_start_script_left_running_is_missed_when_it_has_ended() {
 async fn service_beside(module: &Module) -> (PathBuf, Module) {
     let data = module.folder().join("data");
     fs::create_dir(&data).unwrap();
-    let service = Module::new(LOG_BYTES).unwrap();
+    let service = Module::new(LOG_BYTES);
     let body = format!(
         "exec 3>{}/file; (while :; do sleep 1; done) & exit 0",
         data.display()
@@ -74,9 +71,7 @@ async fn service_beside(module: &Module) -> (PathBuf, Module) {
 /// that runs nowhere does. Method: a process of another control group that has a file of the directory open.
 #[tokio::test]
 async fn regression_the_end_of_a_helper_is_not_the_death_of_a_service() {
-    let Some((module, mut application)) = application(HELPER, "") else {
-        return;
-    };
+    let (module, mut application) = application(HELPER, "");
     let (data, service) = service_beside(&module).await;
     application.directories = vec![data];
     for lives in [true, false] {
@@ -100,9 +95,7 @@ async fn regression_the_end_of_a_helper_is_not_the_death_of_a_service() {
 /// Goal: the death of an application that runs elsewhere is noticed. Method: as above.
 #[tokio::test]
 async fn regression_a_service_that_runs_elsewhere_is_missed_when_it_has_ended() {
-    let Some((module, mut application)) = application(HELPER, "") else {
-        return;
-    };
+    let (module, mut application) = application(HELPER, "");
     let (data, service) = service_beside(&module).await;
     application.directories = vec![data];
     application.start(ScriptState::Prim);
@@ -122,9 +115,7 @@ async fn regression_a_service_that_runs_elsewhere_is_missed_when_it_has_ended() 
 async fn regression_a_program_that_restarts_the_application_is_not_its_death() {
     let start = "sleep 1000 & echo $! >$SAFE/pid";
     for (mend, lives) in [("sleep 1000 & echo $! >$SAFE/pid", true), ("exit 0", false)] {
-        let Some((module, mut application)) = application(start, "") else {
-            return;
-        };
+        let (module, mut application) = application(start, "");
         application.start(ScriptState::Prim);
         assert_eq!(end_of(&mut application).await, ScriptEnd::Started);
         module.script("mend", &format!("kill $(cat $SAFE/pid); sleep 1\n{mend}"));
@@ -144,9 +135,7 @@ async fn regression_a_program_that_restarts_the_application_is_not_its_death() {
 /// Goal: what a program of a rule starts sees the same host name as what `start_prim` starts.
 #[tokio::test]
 async fn regression_a_program_of_a_rule_sees_the_virtual_host_name() {
-    let Some((module, mut application)) = application("exit 0", "") else {
-        return;
-    };
+    let (module, mut application) = application("exit 0", "");
     module.script("mend", "uname -n >$SAFE/host");
     let seen = || fs::read_to_string(module.folder().join("host")).unwrap();
     application.start(ScriptState::Prim);
@@ -165,9 +154,7 @@ async fn a_start_that_leaves_nothing_running_is_not_taken_for_dead() {
         "mkfifo $SAFE/f; sh -c 'read line; >$SAFE/reads; cat' <$SAFE/f >/dev/null &
          exec >$SAFE/f; echo started; until [ -e $SAFE/reads ]; do sleep 0.01; done",
     ] {
-        let Some((_module, mut application)) = application(start, "") else {
-            return;
-        };
+        let (_module, mut application) = application(start, "");
         application.start(ScriptState::Prim);
         assert_eq!(end_of(&mut application).await, ScriptEnd::Started);
         let end = timeout(Duration::from_millis(300), application.ended()).await;
@@ -178,9 +165,7 @@ async fn a_start_that_leaves_nothing_running_is_not_taken_for_dead() {
 /// Goal: an application that dies within its next start is not shown as running.
 #[tokio::test]
 async fn after_a_death_a_start_that_leaves_nothing_is_another_death() {
-    let Some((_module, mut application)) = application("exit 0", "") else {
-        return;
-    };
+    let (_module, mut application) = application("exit 0", "");
     application.expect_life(true);
     application.start(ScriptState::Prim);
     assert_eq!(end_of(&mut application).await, ScriptEnd::Died);
@@ -197,9 +182,7 @@ async fn a_stop_is_judged_by_what_is_left_running() {
     ];
     for (stop, stops) in table {
         let start = "sleep 1000 & echo $! >$SAFE/pid";
-        let Some((module, mut application)) = application(start, stop) else {
-            return;
-        };
+        let (module, mut application) = application(start, stop);
         application.start(ScriptState::Prim);
         assert_eq!(end_of(&mut application).await, ScriptEnd::Started);
         application.stop();
@@ -213,9 +196,7 @@ async fn a_stop_is_judged_by_what_is_left_running() {
 /// Goal: the state names a start script that stays in the foreground, from the tenth second on and only while it runs.
 #[tokio::test]
 async fn a_start_that_does_not_return_is_named() {
-    let Some((_module, mut application)) = application("sleep 1000", "") else {
-        return;
-    };
+    let (_module, mut application) = application("sleep 1000", "");
     let at = |seconds| Instant::now() + Duration::from_secs(seconds);
     assert_eq!(application.slow_start(at(60)), None, "nothing was begun");
     application.start(ScriptState::Prim);
@@ -236,9 +217,7 @@ async fn a_start_that_does_not_return_is_named() {
 /// Goal: a stop does not wait for a start script that stays in the foreground.
 #[tokio::test]
 async fn a_stop_ends_a_start_that_does_not_return() {
-    let Some((module, mut application)) = application("sleep 1000", "") else {
-        return;
-    };
+    let (module, mut application) = application("sleep 1000", "");
     application.start(ScriptState::Prim);
     assert_eq!(application.scripts_under_way(), ScriptActivity::Starting);
     let early = timeout(Duration::from_millis(200), application.ended()).await;
@@ -253,9 +232,7 @@ async fn a_stop_ends_a_start_that_does_not_return() {
 /// Goal: every script of the module's states runs, in order, with its arguments. A module without such scripts waits for nothing.
 #[tokio::test]
 async fn the_scripts_of_each_state_run() {
-    let Some((module, mut application)) = application(APPLICATION, "") else {
-        return;
-    };
+    let (module, mut application) = application(APPLICATION, "");
     assert!(!application.prestart() && !application.poststop());
     for name in [
         "prestart",
@@ -308,9 +285,7 @@ async fn the_scripts_of_each_state_run() {
 /// Goal: `postconfig` prepares a server once for each package, and tries again until it has succeeded.
 #[tokio::test]
 async fn a_server_is_prepared_once() {
-    let Some(module) = Module::new(LOG_BYTES) else {
-        return;
-    };
+    let module = Module::new(LOG_BYTES);
     module.script("start_prim", "");
     module.script(
         "postconfig",
@@ -331,9 +306,7 @@ async fn a_server_is_prepared_once() {
 
 #[tokio::test]
 async fn scripts_hear_of_a_first_a_changed_and_a_removed_configuration() {
-    let Some(module) = Module::new(LOG_BYTES) else {
-        return;
-    };
+    let module = Module::new(LOG_BYTES);
     for name in ["config", "postconfig", "update", "deconfig"] {
         module.script(name, "echo $SK_SCRIPT $1 >>$SAFE/ran");
     }
@@ -356,9 +329,7 @@ async fn scripts_hear_of_a_first_a_changed_and_a_removed_configuration() {
 
 #[tokio::test]
 async fn regression_an_update_waits_for_the_one_before() {
-    let Some((module, mut application)) = application("", "") else {
-        return;
-    };
+    let (module, mut application) = application("", "");
     module.script("update", "echo begins >>$SAFE/ran; until [ -e $SAFE/go ]; do sleep 0.01; done; echo ends >>$SAFE/ran");
     let configured = || Application::with(Arc::clone(&module.scripts), Some(user()));
     let ran = || fs::read_to_string(module.folder().join("ran")).unwrap_or_default();
@@ -375,9 +346,7 @@ async fn regression_an_update_waits_for_the_one_before() {
 
 #[tokio::test]
 async fn regression_what_an_earlier_program_started_stays_watched() {
-    let Some((module, mut application)) = application("sleep 1000 & echo $! >$SAFE/pid", "") else {
-        return;
-    };
+    let (module, mut application) = application("sleep 1000 & echo $! >$SAFE/pid", "");
     application.start(ScriptState::Prim);
     end_of(&mut application).await;
     for (name, body) in [

@@ -117,10 +117,7 @@ mod tests {
     /// Goal: a tree that is too large for one survey is still read to its end. Method: each call has time for one entry.
     #[test]
     fn a_walk_without_time_goes_on_where_it_stopped_and_forgets_a_former_owner() {
-        if !rustix::process::geteuid().is_root() {
-            eprintln!("skipped: only root gives files away");
-            return;
-        }
+        needs::root();
         let top = tempfile::tempdir().unwrap();
         let files = ["a/b/c/deep", "a/near", "z/other", "top"].map(|name| top.path().join(name));
         for (number, file) in (4101..).zip(&files) {
