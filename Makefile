@@ -49,6 +49,7 @@ deb: setup
 lint:
 	@tools/setup lint
 	tools/lint-scripts
+	tools/check-docs
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	cd console && npm run --silent lint
