@@ -1,21 +1,20 @@
-//! `<module>` for a module outside this cluster: its health URL answers with 200.
+//! `<module>` for a module outside this cluster: its health URL answers with 200. No proxy is used.
 
 use super::host::{Host, fault_of};
 use crate::blocking::Place;
 use crate::look::{Fault, Found, Look};
 use async_trait::async_trait;
+use bytes::Bytes;
+use http::Request;
+use http::header::CONNECTION;
+use http_client::{Connection, Origin, Trust, trusting};
 use parking_lot::Mutex;
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
-use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 /// The authorities that the system trusts, on Debian, Red Hat and SUSE.
 const BUNDLES: [&str; 3] = [
@@ -27,8 +26,9 @@ const BUNDLES: [&str; 3] = [
 pub(super) struct HealthUrl {
     host: Host,
     port: u16,
+    origin: Origin,
+    path: String,
     url: String,
-    request: String,
     /// The files of trusted authorities; `None`: plain HTTP.
     bundles: Option<Vec<PathBuf>>,
     place: Place,
@@ -45,17 +45,14 @@ impl HealthUrl {
         module: &str,
         interval: Duration,
     ) -> HealthUrl {
-        let server = match host.name() {
-            name if name.contains(':') => format!("[{name}]:{port}"),
-            name => format!("{name}:{port}"),
-        };
-        let scheme = if is_secure { "https" } else { "http" };
+        let origin = Origin::new(is_secure, host.name(), Some(port));
         let path = format!("/var/modules/{module}/ready.txt");
         HealthUrl {
             host,
             port,
-            url: format!("{scheme}://{server}{path}"),
-            request: format!("GET {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n"),
+            url: format!("{origin}{path}"),
+            origin,
+            path,
             bundles: is_secure.then(|| BUNDLES.map(PathBuf::from).into()),
             place: Place::new(),
             interval,
@@ -63,21 +60,28 @@ impl HealthUrl {
         }
     }
 
-    async fn ask(&self, to: SocketAddr, tls: Option<&TlsConnector>) -> Result<(), Fault> {
-        match self.status_at(to, tls).await {
-            Ok(200) => Ok(()),
-            Ok(status) => Err(Fault::Down(format!("{} answers {status}", self.url))),
-            Err(error) => Err(fault_of(&error, format!("{}: {error}", self.url))),
-        }
-    }
-
-    async fn status_at(&self, to: SocketAddr, tls: Option<&TlsConnector>) -> io::Result<u16> {
-        let stream = TcpStream::connect(to).await?;
-        let Some(tls) = tls else {
-            return status(stream, &self.request).await;
+    /// Reads no further than the head of the answer, whatever the server sends.
+    async fn ask(&self, to: SocketAddr, tls: Option<Trust>) -> Result<(), Fault> {
+        let url = &self.url;
+        let failed = |error: http_client::Error| {
+            if error.is_other_protocol() {
+                return Fault::Down(format!("{url}: the answer is not HTTP"));
+            }
+            let cause = error.innermost();
+            fault_of(cause, format!("{url}: {cause}"))
         };
-        let name = ServerName::try_from(self.host.name().to_owned()).map_err(io::Error::other)?;
-        status(tls.connect(name, stream).await?, &self.request).await
+        let request = Request::get(self.path.as_str())
+            .header(CONNECTION, "close")
+            .body(Bytes::new())
+            .map_err(|error| Fault::Unclear(format!("{url}: {error}")))?;
+        let connection = Connection::direct(&self.origin, &[to], tls)
+            .await
+            .map_err(failed)?;
+        let answer = connection.send(request).await.map_err(failed)?;
+        match answer.status().as_u16() {
+            200 => Ok(()),
+            status => Err(Fault::Down(format!("{url} answers {status}"))),
+        }
     }
 }
 
@@ -90,11 +94,11 @@ impl Look for HealthUrl {
             .is_none_or(|at| at.elapsed() >= self.interval);
         if is_due {
             let tls = match self.bundles.clone() {
-                Some(bundles) => Some(self.place.run(move || connector(&bundles)).await??),
+                Some(bundles) => Some(self.place.run(move || trust(&bundles)).await??),
                 None => None,
             };
             self.host
-                .try_all(self.port, |to| self.ask(to, tls.as_ref()))
+                .try_all(self.port, |to| self.ask(to, tls.clone()))
                 .await?;
             *self.ready_at.lock() = Some(Instant::now());
         }
@@ -107,7 +111,7 @@ impl Look for HealthUrl {
 }
 
 /// Reads the authorities for each question, so that one which an operator adds counts at once.
-fn connector(bundles: &[PathBuf]) -> Result<TlsConnector, Fault> {
+fn trust(bundles: &[PathBuf]) -> Result<Trust, Fault> {
     let mut roots = RootCertStore::empty();
     let files = bundles.iter().filter_map(|file| std::fs::read(file).ok());
     for pem in files {
@@ -118,31 +122,7 @@ fn connector(bundles: &[PathBuf]) -> Result<TlsConnector, Fault> {
             "this server trusts no authority: install ca-certificates".to_owned(),
         ));
     }
-    let config =
-        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| Fault::Unclear(format!("TLS cannot be set up: {error}")))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-    Ok(Arc::new(config).into())
-}
-
-/// Reads no further than the status code, whatever the server sends.
-async fn status(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> io::Result<u16> {
-    stream.write_all(request.as_bytes()).await?;
-    stream.flush().await?;
-    let mut line = [0; "HTTP/1.1 200".len()];
-    stream.read_exact(&mut line).await?;
-    let code = || {
-        std::str::from_utf8(&line)
-            .ok()?
-            .strip_prefix("HTTP/1.")?
-            .split_once(' ')?
-            .1
-            .parse()
-            .ok()
-    };
-    code().ok_or_else(|| io::Error::other("the answer is not HTTP"))
+    Ok(trusting(roots))
 }
 
 #[cfg(test)]
@@ -151,6 +131,9 @@ mod tests {
     use crate::testing::Nobody;
     use rustls::ServerConfig;
     use rustls::pki_types::PrivateKeyDer;
+    use std::io;
+    use std::sync::Arc;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
 
@@ -183,7 +166,9 @@ mod tests {
             std::fs::write(&bundle, trusted.cert.pem()).unwrap();
             let serve = async {
                 let mut stream = acceptor.accept(listener.accept().await?.0).await?;
-                stream.write_all(answer.as_bytes()).await?;
+                stream.read_u8().await?;
+                let head = format!("{answer}\r\n\r\n");
+                stream.write_all(head.as_bytes()).await?;
                 io::Result::Ok(stream)
             };
             match (tokio::join!(url.look(), serve).0, fault) {

@@ -1,6 +1,5 @@
 //! LDAP and Active Directory: finds the person and the groups, then binds with the person's password. Always over TLS.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -145,7 +144,7 @@ impl Connection {
     async fn open(settings: &Ldap) -> anyhow::Result<Connection> {
         // StartTLS is left out by itself for ldaps.
         let options = LdapConnSettings::new()
-            .set_config(Arc::new(outbound::tls(&settings.ca_pem)?))
+            .set_config(outbound::tls(&settings.ca_pem)?)
             .set_starttls(true);
         let (socket, mut ldap) = LdapConnAsync::with_settings(options, &settings.url)
             .await

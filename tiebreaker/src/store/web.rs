@@ -6,51 +6,31 @@
 mod reply;
 
 use std::collections::BTreeMap;
-use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::select_ok;
 use http::Method;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::rt::TokioIo;
+use http_client::{Connection, Origin, Step, system_roots, trusting};
 use parking_lot::Mutex;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
 use time::OffsetDateTime;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 use super::{CONTENT_BYTES_MAX, Key, Request, blob, bucket};
 use crate::secret::SecretFile;
 use crate::{Error, Place, settings};
 use reply::Reply;
 
-/// An address that swallows packets must not use up the time of the others (RFC 8305).
-const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(150);
-const AGENT: &str = concat!("Sidekick/", env!("CARGO_PKG_VERSION"));
-
 /// The authorities of the system. They are read again after a failed handshake, so one that was added needs no restart.
 #[derive(Default)]
-pub(crate) struct Trust(Mutex<Option<Arc<ClientConfig>>>);
+pub(crate) struct Trust(Mutex<Option<http_client::Trust>>);
 
 impl Trust {
-    fn config(&self) -> Arc<ClientConfig> {
+    fn config(&self) -> http_client::Trust {
         if let Some(config) = self.0.lock().clone() {
             return config;
         }
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        let config =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()
-                .expect("ring has the default versions")
-                .with_root_certificates(roots)
-                .with_no_client_auth();
-        self.0.lock().insert(Arc::new(config)).clone()
+        let config = trusting(system_roots());
+        self.0.lock().insert(config).clone()
     }
 }
 
@@ -66,11 +46,12 @@ pub(super) struct Draft {
 
 /// A request that is ready to go.
 pub(super) struct Call {
-    request: http::Request<Full<Bytes>>,
+    request: http::Request<Bytes>,
     /// With the port, if the URL has one.
     host: String,
+    origin: Origin,
     addresses: Vec<SocketAddr>,
-    tls: Option<(ServerName<'static>, Arc<ClientConfig>)>,
+    tls: Option<http_client::Trust>,
     trust: Arc<Trust>,
 }
 
@@ -110,28 +91,17 @@ impl Call {
             secret.error("holds characters that no key has: copy the key into it again")
         })?;
 
-        let is_tls = url.scheme_str() == Some("https");
-        let name = url.host().unwrap_or_default().trim_matches(['[', ']']);
-        let port = url.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
         let unreachable = |cause| Error::Unreachable {
             host: host.clone(),
             cause,
         };
-        let addresses: Vec<_> = (name, port)
-            .to_socket_addrs()
-            .map_err(unreachable)?
-            .collect();
-        if addresses.is_empty() {
-            return Err(unreachable(io::ErrorKind::AddrNotAvailable.into()));
-        }
-        let name = is_tls
-            .then(|| ServerName::try_from(name.to_owned()))
-            .transpose();
-        let name = name.map_err(|cause| unreachable(io::Error::other(cause)))?;
-        let tls = name.map(|name| (name, trust.config()));
+        let origin = Origin::of(&url).map_err(unreachable)?;
+        let addresses = origin.look_up().map_err(unreachable)?;
+        let tls = origin.is_tls().then(|| trust.config());
         Ok(Call {
             request,
             host,
+            origin,
             addresses,
             tls,
             trust,
@@ -139,25 +109,24 @@ impl Call {
     }
 
     pub(super) async fn send(self) -> Result<Reply, Error> {
-        let unreachable = |cause| Error::Unreachable {
-            host: self.host.clone(),
-            cause,
-        };
-        let stream = connect(&self.addresses).await.map_err(unreachable)?;
-        let Some((name, config)) = self.tls else {
-            return exchange(stream, self.request).await.map_err(unreachable);
-        };
-        let stream = TlsConnector::from(config)
-            .connect(name, stream)
-            .await
-            .map_err(|cause| {
+        let failed = |http_client::Error { step, cause }| {
+            let host = self.host.clone();
+            if matches!(step, Step::Tls(_)) {
                 self.trust.0.lock().take();
-                Error::Tls {
-                    host: self.host.clone(),
-                    cause,
-                }
-            })?;
-        exchange(stream, self.request).await.map_err(unreachable)
+                Error::Tls { host, cause }
+            } else {
+                Error::Unreachable { host, cause }
+            }
+        };
+        let connection = Connection::direct(&self.origin, &self.addresses, self.tls)
+            .await
+            .map_err(failed)?;
+        let answer = connection.send(self.request).await.map_err(failed)?;
+        let answer = answer.read(CONTENT_BYTES_MAX).await.map_err(failed)?;
+        Ok(Reply {
+            status: answer.status().as_u16(),
+            body: answer.into_body(),
+        })
     }
 }
 
@@ -181,52 +150,13 @@ impl Draft {
         }
     }
 
-    fn finish(self) -> http::Result<http::Request<Full<Bytes>>> {
+    fn finish(self) -> http::Result<http::Request<Bytes>> {
         let mut request = http::Request::builder()
             .method(self.method)
-            .uri(self.target)
-            .header("user-agent", AGENT);
+            .uri(self.target);
         for (name, value) in self.headers {
             request = request.header(name, value);
         }
-        request.body(Full::new(self.body))
+        request.body(self.body)
     }
-}
-
-async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let tries = (0..)
-        .zip(addresses.to_vec())
-        .map(|(rank, address): (u32, SocketAddr)| {
-            Box::pin(async move {
-                tokio::time::sleep(NEXT_ADDRESS_AFTER * rank).await;
-                TcpStream::connect(address).await
-            })
-        });
-    let (stream, _) = select_ok(tries).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
-}
-
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    request: http::Request<Full<Bytes>>,
-) -> io::Result<Reply> {
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
-    let (mut sender, connection) = handshake.await.map_err(io::Error::other)?;
-    // The set ends the connection when the caller gives up.
-    let mut driver = tokio::task::JoinSet::new();
-    driver.spawn(connection);
-    let (head, body) = sender
-        .send_request(request)
-        .await
-        .map_err(io::Error::other)?
-        .into_parts();
-    let body = Limited::new(body, CONTENT_BYTES_MAX)
-        .collect()
-        .await
-        .map_err(io::Error::other)?;
-    Ok(Reply {
-        status: head.status.as_u16(),
-        body: body.to_bytes(),
-    })
 }

@@ -1,0 +1,20 @@
+//! The HTTP client of Sidekick: one request of HTTP/1.1 on a connection of its own, directly or through a proxy.
+//!
+//! It never repeats a request, because the caller must know how often one may have acted. It follows no redirect, because that would
+//! carry a secret elsewhere. No error names the path of a URL, which is often a secret too. The caller sets the time limit: dropping
+//! a future closes its connection.
+
+mod connection;
+mod error;
+mod origin;
+mod proxy;
+mod tls;
+
+pub use connection::{Answer, Connection};
+pub use error::{Error, Step};
+pub use origin::Origin;
+pub use proxy::Proxies;
+pub use tls::{Trust, system_roots, trusting};
+
+#[cfg(test)]
+mod tests;
