@@ -1,4 +1,4 @@
-//! Turns the cluster state and the reports of the members into troubles, signs and the headline (`docs/troubles.md`).
+//! Turns the cluster state and the reports of the members into troubles, signs and the headline (`docs/reference/status.md`).
 //!
 //! `modules`, `members`, `tiebreaker` and `readiness` find what is wrong at this moment. [`Troubles`] adds for how long it has been so.
 

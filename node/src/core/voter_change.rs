@@ -1,6 +1,6 @@
 //! Advice for operators while a change of the voters is open.
 //!
-//! Until the change is settled, the cluster needs a majority of the former voters and a majority of the present ones (`docs/roles.md`).
+//! Until the change is settled, the cluster needs a majority of the former voters and a majority of the present ones (`docs/internals/roles.md`).
 //! Losing voters in that time stops more than it would before or after.
 
 use std::collections::BTreeSet;

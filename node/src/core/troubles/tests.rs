@@ -518,7 +518,7 @@ fn an_old_trouble_is_open_for_a_new_watcher_and_after_a_time_without_majority() 
 
 #[test]
 fn the_manual_lists_every_sentence() {
-    let manual = std::fs::read_to_string("../docs/troubles.md").unwrap();
+    let manual = std::fs::read_to_string("../docs/reference/status.md").unwrap();
     for (kind, pattern) in sentences::PATTERNS {
         assert!(
             manual.contains(&format!("| `{kind}` | {pattern} |")),
