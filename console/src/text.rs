@@ -1,6 +1,6 @@
 //! Text for files and messages.
 
-use time::OffsetDateTime;
+use chrono::DateTime;
 
 /// One line, in which control characters and those that change the direction of writing stand as escapes.
 pub(crate) fn visible(text: &str) -> String {
@@ -18,8 +18,6 @@ pub(crate) fn visible(text: &str) -> String {
 
 /// Such as `2026-12-03 14:02:07 UTC`.
 pub(crate) fn utc(unix_ms: u64) -> String {
-    let at = OffsetDateTime::from_unix_timestamp((unix_ms / 1000) as i64)
-        .unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let (hour, minute, second) = at.to_hms();
-    format!("{} {hour:02}:{minute:02}:{second:02} UTC", at.date())
+    let at = DateTime::from_timestamp((unix_ms / 1000) as i64, 0).unwrap_or_default();
+    at.format("%F %T UTC").to_string()
 }

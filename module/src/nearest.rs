@@ -1,9 +1,12 @@
 //! "Did you mean": the allowed word nearest to a misspelt one.
 
+use strsim::osa_distance;
+
 /// Longer words are not compared, because the cost is quadratic and no word of the language is that long.
 const WORD_CHARACTERS_MAX: usize = 64;
 
-/// The allowed word within a third of the length of `word`, at least one edit; the first of the nearest ones.
+/// The allowed word within a third of the length of `word`, at least one edit; the first of the nearest ones. A swap of
+/// neighbours is one edit.
 pub(crate) fn nearest<'a>(word: &str, allowed: &[&'a str]) -> Option<&'a str> {
     let length = word.chars().count();
     if length == 0 || length > WORD_CHARACTERS_MAX {
@@ -13,32 +16,10 @@ pub(crate) fn nearest<'a>(word: &str, allowed: &[&'a str]) -> Option<&'a str> {
     let wanted = word.to_lowercase();
     allowed
         .iter()
-        .map(|candidate| (distance(&wanted, &candidate.to_lowercase()), *candidate))
+        .map(|candidate| (osa_distance(&wanted, &candidate.to_lowercase()), *candidate))
         .filter(|(edits, _)| *edits <= reach)
         .min_by_key(|(edits, _)| *edits)
         .map(|(_, candidate)| candidate)
-}
-
-/// Edits (insert, remove, replace, swap of neighbours) that turn `a` into `b`.
-fn distance(a: &str, b: &str) -> usize {
-    let a: Vec<char> = a.chars().collect();
-    let b: Vec<char> = b.chars().collect();
-    let mut before: Vec<usize> = Vec::new();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, left) in a.iter().enumerate() {
-        let mut next = vec![i + 1];
-        for (j, right) in b.iter().enumerate() {
-            let replaced = row[j] + usize::from(left != right);
-            let mut best = replaced.min(row[j + 1] + 1).min(next[j] + 1);
-            let is_swap = i > 0 && j > 0 && a[i - 1] == *right && *left == b[j - 1];
-            if is_swap {
-                best = best.min(before[j - 1] + 1);
-            }
-            next.push(best);
-        }
-        before = std::mem::replace(&mut row, next);
-    }
-    row.last().copied().unwrap_or(0)
 }
 
 #[cfg(test)]

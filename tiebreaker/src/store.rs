@@ -16,8 +16,8 @@ mod web;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chrono::Utc;
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
 
 use crate::settings::is_plain;
 use crate::threads::{Lane, within};
@@ -234,9 +234,8 @@ impl Client {
                         .await
                 }
                 Place::Bucket { secret_file, .. } | Place::Blob { secret_file, .. } => {
-                    let prepare = move || {
-                        web::Call::prepare(&place, &key, &asked, trust, OffsetDateTime::now_utc())
-                    };
+                    let prepare =
+                        move || web::Call::prepare(&place, &key, &asked, trust, Utc::now());
                     let reply = self.threads.run(owner, lane, prepare).await?.send().await?;
                     reply.answer(&request, &store.place, secret_file)
                 }

@@ -1,5 +1,7 @@
 //! Times and numbers of bytes, for people.
 
+use chrono::{DateTime, Utc};
+
 /// "0.3 s", "12 s", "5 min", "3 h", "2 d".
 pub(super) fn duration(ms: u64) -> String {
     match ms {
@@ -31,29 +33,11 @@ pub(super) fn old(ms: u64) -> String {
 
 /// "2026-03-01 12:00:00.250Z". The zone is UTC, because the servers of a cluster may have different ones.
 pub(super) fn moment(unix_ms: u64) -> String {
-    let (days, rest) = (unix_ms / 86_400_000, unix_ms % 86_400_000);
-    let (year, month, day) = date(days);
-    let (hours, minutes) = (rest / 3_600_000, rest / 60_000 % 60);
-    let (seconds, millis) = (rest / 1000 % 60, rest % 1000);
-    format!("{year:04}-{month:02}-{day:02} {hours:02}:{minutes:02}:{seconds:02}.{millis:03}Z")
-}
-
-/// Turns days since 1970 into year, month and day. It counts years from March, so that the leap day is the last day of
-/// a year, and in eras of 400 years, which have 146,097 days each.
-fn date(days: u64) -> (u64, u64, u64) {
-    let days = days + 719_468;
-    let (era, day_of_era) = (days / 146_097, days % 146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * from_march + 2) / 5 + 1;
-    let month = if from_march < 10 {
-        from_march + 3
-    } else {
-        from_march - 9
-    };
-    (era * 400 + year_of_era + u64::from(month <= 2), month, day)
+    let at = i64::try_from(unix_ms)
+        .ok()
+        .and_then(DateTime::from_timestamp_millis)
+        .unwrap_or(DateTime::<Utc>::MAX_UTC);
+    at.format("%F %T%.3fZ").to_string()
 }
 
 /// "512 B", "1.5 MiB".

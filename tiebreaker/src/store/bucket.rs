@@ -3,8 +3,8 @@
 //! `rusty-s3` would sign them, but adds `url` with its tables of Unicode, `jiff` and another SHA-2 to the daemon. It also signs only
 //! URLs, which stores log and which do not cover the content.
 
+use chrono::{DateTime, Utc};
 use ring::{digest, hmac};
-use time::OffsetDateTime;
 
 use super::web::Draft;
 use crate::Error;
@@ -26,7 +26,7 @@ pub(super) fn sign(
     draft: &mut Draft,
     region: &str,
     secret: &SecretFile,
-    now: OffsetDateTime,
+    now: DateTime<Utc>,
 ) -> Result<(), Error> {
     let (Some(id), Some(key)) = (
         secret.value("access_key_id")?,
@@ -36,18 +36,8 @@ pub(super) fn sign(
             "holds no key: write the lines access_key_id=... and secret_access_key=... into it",
         ));
     };
-    let day = format!(
-        "{:04}{:02}{:02}",
-        now.year(),
-        u8::from(now.month()),
-        now.day()
-    );
-    let moment = format!(
-        "{day}T{:02}{:02}{:02}Z",
-        now.hour(),
-        now.minute(),
-        now.second()
-    );
+    let day = now.format("%Y%m%d").to_string();
+    let moment = now.format("%Y%m%dT%H%M%SZ").to_string();
     let content = sha256(&draft.body);
     let headers = &mut draft.headers;
     headers.insert("x-amz-content-sha256", content.clone());

@@ -10,10 +10,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chrono::{DateTime, Utc};
 use http::Method;
 use http_client::{Connection, Origin, Step, system_roots, trusting};
 use parking_lot::Mutex;
-use time::OffsetDateTime;
 
 use super::{CONTENT_BYTES_MAX, Key, Request, blob, bucket};
 use crate::secret::SecretFile;
@@ -62,7 +62,7 @@ impl Call {
         key: &Key,
         request: &Request,
         trust: Arc<Trust>,
-        now: OffsetDateTime,
+        now: DateTime<Utc>,
     ) -> Result<Call, Error> {
         let (base, secret_file, region) = match place {
             Place::Bucket {

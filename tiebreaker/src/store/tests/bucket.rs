@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use time::OffsetDateTime;
+use chrono::{TimeDelta, Utc};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -118,7 +118,7 @@ async fn each_trouble_of_a_bucket_has_its_own_sentence() {
     site.private("key", KEY);
 
     for hours in [-1, 1] {
-        let now = OffsetDateTime::now_utc() + time::Duration::hours(hours);
+        let now = Utc::now() + TimeDelta::hours(hours);
         let call = Call::prepare(
             &shop.place,
             &Key::cluster_mark(),
