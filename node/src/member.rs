@@ -74,8 +74,6 @@ pub struct TiebreakerCheck {
     pub failure: Option<String>,
     /// Since when this server could not take the third vote.
     pub unready_since_unix_ms: Option<u64>,
-    /// The settings of a store whose last race failed, and why. No other check can show that this is over.
-    pub lost_race: Option<(String, String)>,
 }
 
 /// Why the mirror stream to a server could not be opened.

@@ -154,8 +154,13 @@ impl Client {
         if write {
             let name = format!("probe-{:016x}", rand::random::<u64>());
             let create = Request::Create(Bytes::from_static(b"probe\n"));
-            self.ask(store, Lane::Upkeep, Key::record(store, &name)?, create)
-                .await?;
+            let key = Key::record(store, &name)?;
+            if self.ask(store, Lane::Upkeep, key, create).await? != Answer::Created {
+                return Err(Error::invalid(
+                    format!("{} refuses to create a new name", store.place),
+                    "mend the store, or set another one",
+                ));
+            }
             self.remove(store, &name).await?;
         }
         Ok(())

@@ -38,7 +38,8 @@ impl Arbiter for Arbitration {
     }
 }
 
-fn record_name(number: u64) -> String {
+/// The name of a take in a store.
+pub(crate) fn record_name(number: u64) -> String {
     format!("take-{number:08}")
 }
 

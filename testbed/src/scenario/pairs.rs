@@ -5,6 +5,7 @@ mod by_hand;
 mod losses;
 mod setting;
 mod switches;
+mod unfit_stores;
 
 use super::arena::{Arena, CONVERGE_DEADLINE};
 use super::failover::SERVED_DEADLINE;
@@ -56,6 +57,13 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         start: Start::Pair(Some(Bucket)),
         bounds: &[],
         round: bad_stores::misbehaves,
+    },
+    Scenario {
+        name: "store_is_unfit",
+        about: "a store on one of the servers is refused; one that lost a record or a race is a fault until it is set again",
+        start: Start::FormedPair(Some(Share)),
+        bounds: &[],
+        round: unfit_stores::is_unfit,
     },
     Scenario {
         name: "store_holder_lost",

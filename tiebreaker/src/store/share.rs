@@ -3,25 +3,43 @@
 //! A name is created by linking a complete file to it. `O_EXCL` would show it before its content, and over SMB two renames to one
 //! name can both succeed.
 
+mod mounts;
+
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{
-    AtFlags, Dir, Mode, OFlags, fstat, fstatfs, fsync, linkat, major, minor, mkdirat, open, openat,
-    unlinkat,
+    AtFlags, Dir, Mode, OFlags, fstat, fsync, linkat, mkdirat, open, openat, unlinkat,
 };
 use rustix::io::Errno;
 
-use super::{Answer, CONTENT_BYTES_MAX, FOLDER_MARK, Key, Request};
-use crate::Error;
+use super::{Answer, CONTENT_BYTES_MAX, FOLDER_MARK, Key, REQUEST_MAX, Request};
+use crate::threads::{Lane, within};
+use crate::{Client, Error, Place, Store};
 
-/// `f_type` of NFS, CIFS, SMB2 and Ceph (statfs(2)).
-const NETWORK_TYPES: [u32; 4] = [0x6969, 0xff53_4d42, 0xfe53_4d42, 0x00c3_6400];
-const FUSE_TYPE: u32 = 0x6573_5546;
-const MOUNTS: &str = "/proc/thread-self/mountinfo";
 const READING: OFlags = OFlags::RDONLY.union(OFlags::CLOEXEC);
+
+impl Client {
+    /// The name or address of the machine that serves the store, as this server knows it. Not every mount tells.
+    pub async fn host_of(&self, store: &Store) -> Result<Option<String>, Error> {
+        let directory = match &store.place {
+            Place::Share { directory } => directory.clone(),
+            Place::Bucket { endpoint: url, .. } | Place::Blob { url, .. } => {
+                let url = url.parse::<http::Uri>().ok();
+                let host = url.as_ref().and_then(http::Uri::host);
+                return Ok(host.map(|host| host.trim_matches(['[', ']']).to_owned()));
+            }
+        };
+        let look = move || {
+            let share = Directory::of_share(&directory)?;
+            mounts::host(&share.handle).map_err(|cause| failure("examine", &directory, cause))
+        };
+        let looked = self.threads.run(&store.folder, Lane::Upkeep, look);
+        within(REQUEST_MAX, &store.place, looked).await
+    }
+}
 
 pub(super) fn ask(directory: &Path, key: &Key, request: &Request) -> Result<Answer, Error> {
     let place = Directory::of_share(directory)?;
@@ -65,7 +83,7 @@ impl Directory {
             Err(Errno::NOENT) => return Err(Error::NoDirectory { directory }),
             Err(cause) => return Err(failure("open", path, cause)),
         };
-        if !is_share(&handle).map_err(|cause| failure("examine", path, cause))? {
+        if !mounts::is_share(&handle).map_err(|cause| failure("examine", path, cause))? {
             return Err(Error::NoShare { directory });
         }
         Ok(Directory {
@@ -203,28 +221,6 @@ impl Directory {
     }
 }
 
-fn is_share(handle: &OwnedFd) -> io::Result<bool> {
-    let kind = fstatfs(handle)?.f_type as u32;
-    if kind != FUSE_TYPE {
-        return Ok(NETWORK_TYPES.contains(&kind));
-    }
-    let mounts = std::fs::read(MOUNTS)?;
-    Ok(!is_local_fuse(
-        &String::from_utf8_lossy(&mounts),
-        fstat(handle)?.st_dev,
-    ))
-}
-
-/// A disk, such as one with NTFS, or a mirror of Sidekick, which is served by the very servers that ask.
-fn is_local_fuse(mounts: &str, device: u64) -> bool {
-    let device = format!("{}:{}", major(device), minor(device));
-    mounts
-        .lines()
-        .filter(|line| line.split(' ').nth(2) == Some(&device))
-        .filter_map(|line| line.split_once(" - "))
-        .any(|(_, rest)| rest.starts_with("fuseblk") || rest.split(' ').nth(1) == Some("sidekick"))
-}
-
 fn failure(action: &'static str, path: &Path, cause: impl Into<io::Error>) -> Error {
     let cause = cause.into();
     match cause.kind() {
@@ -242,18 +238,6 @@ fn failure(action: &'static str, path: &Path, cause: impl Into<io::Error>) -> Er
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn neither_a_mirror_nor_a_disk_is_a_share() {
-        let mounts = "113 86 0:46 / /data rw shared:7 - fuse sidekick rw\n\
-                      114 86 8:17 / /usb rw - fuseblk /dev/sdb1 rw\n\
-                      115 86 0:47 / /mnt/sidekick rw - fuse.sshfs nas:/sidekick rw\n";
-        let is_local = |major, minor| is_local_fuse(mounts, rustix::fs::makedev(major, minor));
-        assert_eq!(
-            [is_local(0, 46), is_local(8, 17), is_local(0, 47)],
-            [true, true, false]
-        );
-    }
 
     /// What an NFS client reports after it has sent a link twice, with the files as the server then has them.
     #[test]

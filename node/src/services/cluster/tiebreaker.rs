@@ -1,9 +1,10 @@
 //! `skcli cluster tiebreaker`: `state` and `test`, and the questions that the servers of a pair ask each other about it.
 //!
-//! `choice` reads what an operator asks for, `setting` puts it in force after `race` has proved a store, `health` checks it from then on,
-//! and `seizing` is the step by hand. The third vote itself is taken and returned by `consensus`, which waits for nothing here.
+//! `choice` reads what an operator asks for, `set` puts it in force after `race` has proved a store, `health` and `fitness` check it from
+//! then on, and `takeover` is the step by hand. The third vote itself is taken and returned by `consensus`, which waits for nothing here.
 
 mod choice;
+mod fitness;
 pub(crate) mod health;
 pub(crate) mod race;
 pub(super) mod set;
@@ -56,18 +57,23 @@ pub(crate) async fn test(daemon: &Daemon, dry_run: bool) -> Result<TestTiebreake
             plan: vec![would_try(&settings), NO_RISK.to_owned()],
         });
     }
-    let mut reports = reports(&member, &state, ANSWER_MAX, &set.settings).await;
-    let are_both_well = reports.len() == 2 && reports.values().all(|it| it.failure.is_none());
-    if let (Settings::Store(store), true) = (&settings, are_both_well) {
-        let failure = race::run(&member, other.id, store).await.err();
-        member.tiebreaker_check.lock().lost_race =
-            failure.clone().map(|why| (set.settings.clone(), why));
-        for report in reports.values_mut() {
-            report.failure.clone_from(&failure);
+    let check_both = || reports(&member, &state, ANSWER_MAX, &set.settings);
+    let mut found = check_both().await;
+    let are_both_well = found.len() == 2 && found.values().all(|it| it.failure.is_none());
+    if let (Settings::Store(store), true) = (&settings, are_both_well)
+        && let Err(failure) = race::run(&member, other.id, store).await
+    {
+        let why = failure.to_string();
+        if matches!(failure, race::Failure::Lost(_)) {
+            fitness::note_lost_race(&member, store, &why).await;
+            found = check_both().await;
+        }
+        for report in found.values_mut() {
+            report.failure.get_or_insert_with(|| why.clone());
         }
     }
     Ok(TestTiebreakerReply {
-        found: Some(view_of(&member, &state, &reports)),
+        found: Some(view_of(&member, &state, &found)),
         plan: Vec::new(),
     })
 }

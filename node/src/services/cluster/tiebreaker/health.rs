@@ -1,15 +1,15 @@
 //! Checks the tie-breaker from this server: regularly, so that a fault shows before the night on which it is needed, and on request.
 
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::peer::v1::{AskTiebreakerRequest, TiebreakerReport};
 use consensus::state::{ClusterState, TiebreakerKind};
-use tiebreaker::{Place, Settings};
+use tiebreaker::{Settings, Store};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::read_settings;
+use super::{fitness, read_settings};
 use crate::core::tiebreaker::partner;
 use crate::daemon::Daemon;
 use crate::member::{Member, TiebreakerCheck, unix_ms};
@@ -85,6 +85,9 @@ async fn check(member: &Member, settings: &str, writes: bool) -> Option<String> 
     let state = member.state();
     // The tie-breaker rests while the cluster has one server.
     let other = partner(&state, member.id())?;
+    let is_in_force = state
+        .tiebreaker()
+        .is_some_and(|set| set.settings == settings);
     let settings = match Settings::from_json(settings) {
         Ok(settings) => settings,
         Err(error) => return Some(error.to_string()),
@@ -99,7 +102,16 @@ async fn check(member: &Member, settings: &str, writes: bool) -> Option<String> 
         .tiebreakers
         .check(&settings, other, is_thorough)
         .await;
-    checked.err().map(|error| error.to_string())
+    match (checked, &settings) {
+        (Err(error), _) => Some(error.to_string()),
+        // A lost record does harm only while the vote is held.
+        (Ok(()), Settings::Store(store))
+            if is_in_force && (writes || state.vote_holder().is_some()) =>
+        {
+            fitness::check(member, &state, store).await.err()
+        }
+        (Ok(()), _) => None,
+    }
 }
 
 /// Remembers the outcome of a check, if `settings` are in force.
@@ -130,13 +142,11 @@ pub(crate) fn report(member: &Member) -> Option<TiebreakerReport> {
         settings,
         failure,
         unready_since_unix_ms,
-        lost_race,
     } = member.tiebreaker_check.lock().clone();
-    let lost_race = lost_race.and_then(|(of, why)| (of == set.settings).then_some(why));
     let is_checked = settings == set.settings;
     Some(TiebreakerReport {
         is_checked,
-        failure: failure.filter(|_| is_checked).or(lost_race),
+        failure: failure.filter(|_| is_checked),
         is_ready: vote.is_ready,
         obstacle: vote.obstacle,
         unready_since_unix_ms: unready_since_unix_ms.filter(|_| !vote.is_ready),
@@ -159,13 +169,9 @@ pub(crate) async fn answer(
     }
     let mut warnings = Vec::new();
     let failure = match read_settings("nothing was checked", &request.settings)? {
-        Settings::Store(store) if request.is_unclaimed => {
-            let cluster = hex::encode(member.identity.cluster_id);
-            let inspected = member.tiebreakers.inspect(&store, &cluster).await;
-            match inspected {
-                Ok(()) => runs_here(&store.place).await,
-                Err(error) => Some(error.to_string()),
-            }
+        Settings::Store(store) if request.is_new => {
+            let checked = check_new(member, request, &store).await;
+            checked.map(|found| warnings = found).err()
         }
         Settings::Router(router) if request.is_new => match lan_of(member, router.address).await {
             Ok(found) => {
@@ -187,26 +193,21 @@ pub(crate) async fn answer(
     })
 }
 
-/// Says so if the store is this server itself. Loopback may be a tunnel, and the race shows whether it leads to one store.
-async fn runs_here(place: &Place) -> Option<String> {
-    let url: http::Uri = match place {
-        Place::Bucket { endpoint: url, .. } | Place::Blob { url, .. } => url.parse().ok()?,
-        Place::Share { .. } => return None,
-    };
-    let host = url.host()?.trim_matches(['[', ']']);
-    let mut addresses = tokio::net::lookup_host((host, 443)).await.ok()?;
-    // The kernel reaches an address of its own from that address. Connecting sends nothing.
-    let source = |at: SocketAddr| {
-        let any = if at.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-        let socket = UdpSocket::bind(any).ok()?;
-        socket.connect(at).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
-    let own = addresses.find(|at| !at.ip().is_loopback() && source(*at) == Some(at.ip()))?;
-    Some(format!(
-        "the store runs on this server ({}), and would be lost with it; it must lie on a third machine",
-        own.ip()
-    ))
+/// Looks at a store that is not in force yet. Returns warnings.
+async fn check_new(
+    member: &Member,
+    request: &AskTiebreakerRequest,
+    store: &Store,
+) -> Result<Vec<String>, String> {
+    let warning = fitness::check_host(member, store).await?;
+    if request.is_unclaimed {
+        let cluster = hex::encode(member.identity.cluster_id);
+        let inspected = member.tiebreakers.inspect(store, &cluster).await;
+        inspected.map_err(|error| error.to_string())?;
+    } else if let Some(failure) = check(member, &request.settings, true).await {
+        return Err(failure);
+    }
+    Ok(Vec::from_iter(warning))
 }
 
 /// Refuses a router on whose network the servers exchange no heartbeats: there a cut cable between them would always split the pair.

@@ -10,7 +10,7 @@ use tiebreaker::{Settings, Store};
 use tonic::transport::Channel;
 
 use super::{dial, in_time, read_settings};
-use crate::core::tiebreaker::race::{Runner, judge};
+use crate::core::tiebreaker::race::{Foul, Runner, judge};
 use crate::member::Member;
 use crate::services::rpc::refusal::Refusal;
 
@@ -21,12 +21,20 @@ const NAMES_AT_ONCE: u32 = 5;
 const ATTEMPTS_PER_SERVER: usize = 2;
 const WHAT: &str = "there was no race";
 
+/// Why a store is not proved.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    /// The store cannot break ties.
+    #[error(transparent)]
+    Lost(Foul),
+    /// A server or the store did not answer.
+    #[error("{0}")]
+    Unfinished(String),
+}
+
 /// Removes the names, however the race ends.
-///
-/// # Errors
-/// The sentence that says why the store is not proved.
-pub(super) async fn run(member: &Member, other: ServerId, store: &Store) -> Result<(), String> {
-    let mut client = dial(member, other).await?;
+pub(super) async fn run(member: &Member, other: ServerId, store: &Store) -> Result<(), Failure> {
+    let mut client = dial(member, other).await.map_err(Failure::Unfinished)?;
     let mut request = RaceRequest {
         settings: Settings::Store(store.clone()).to_json(),
         race: rand::random(),
@@ -40,7 +48,7 @@ pub(super) async fn run(member: &Member, other: ServerId, store: &Store) -> Resu
         let removed = join_all(Vec::from_iter(removals)).await;
         outcome?;
         let failure = removed.into_iter().find_map(Result::err);
-        failure.map_or(Ok(()), |error| Err(error.to_string()))?;
+        failure.map_or(Ok(()), |error| Err(Failure::Unfinished(error.to_string())))?;
         request.first += NAMES_AT_ONCE;
     }
     Ok(())
@@ -52,7 +60,7 @@ async fn heat(
     client: &mut PeerClient<Channel>,
     store: &Store,
     request: &RaceRequest,
-) -> Result<(), String> {
+) -> Result<(), Failure> {
     let servers = [member.name().to_string(), member.name_of(other)];
     let mut steps = Vec::new();
     for reads in [false, true] {
@@ -62,9 +70,14 @@ async fn heat(
         };
         let there = in_time(client.race(request.clone()));
         let (there, here) = tokio::join!(there, step(member, store, &request));
-        let there = there.map_err(|status| format!("{}: {}", servers[1], status.message()))?;
+        let there = there.map_err(|status| {
+            Failure::Unfinished(format!("{}: {}", servers[1], status.message()))
+        })?;
         if there.names.len() != here.names.len() {
-            return Err(format!("{} raced for other names", servers[1]));
+            return Err(Failure::Unfinished(format!(
+                "{} raced for other names",
+                servers[1]
+            )));
         }
         steps.push([here.names, there.names]);
     }
@@ -74,7 +87,10 @@ async fn heat(
             created: &steps[0][side][index],
             read: &steps[1][side][index],
         };
-        judge([runner(0), runner(1)]).map_err(|foul| foul.to_string())
+        judge([runner(0), runner(1)]).map_err(|foul| match foul {
+            Foul::Failed { .. } => Failure::Unfinished(foul.to_string()),
+            Foul::TwoWinners | Foul::NoWinner | Foul::NotShared { .. } => Failure::Lost(foul),
+        })
     })
 }
 

@@ -69,7 +69,7 @@ async fn set_in_turn(
         author: &request.author,
     };
     let mut risks = match &settings {
-        Settings::Store(_) if !request.dry_run => BTreeSet::new(),
+        Settings::Store(store) if !request.dry_run => setting.put_store(store).await?,
         Settings::Store(_) | Settings::Switch(_) | Settings::Router(_) => {
             setting.check_both(true).await?
         }
@@ -83,12 +83,9 @@ async fn set_in_turn(
         lines.extend(risks);
         return Ok(lines);
     }
-    match &settings {
-        Settings::Store(store) => setting.put_store(store).await?,
-        Settings::Switch(_) | Settings::Router(_) => {
-            let committed = setting.commit().await;
-            committed.map_err(|error| not_proposed(WHAT, &error))?;
-        }
+    if !matches!(settings, Settings::Store(_)) {
+        let committed = setting.commit().await;
+        committed.map_err(|error| not_proposed(WHAT, &error))?;
     }
     in_force(member, "the tie-breaker is set", Some(other)).await?;
     let done = format!(
@@ -180,7 +177,9 @@ impl Setting<'_> {
     }
 
     /// Claims the store, proves it and commits it. The claim is undone unless the store is in the log, or may still get there.
-    async fn put_store(&self, store: &Store) -> Result<(), Refusal> {
+    /// Returns the warnings of the servers.
+    async fn put_store(&self, store: &Store) -> Result<BTreeSet<String>, Refusal> {
+        let warnings = self.check_both(true).await?;
         let (client, identity) = (&self.member.tiebreakers, &self.member.identity);
         let cluster = hex::encode(identity.cluster_id);
         let claimed = client.claim(store, &cluster, identity.cluster.as_str());
@@ -191,7 +190,7 @@ impl Setting<'_> {
         let refusal = match proved {
             Err(refusal) => refusal,
             Ok(()) => match self.commit().await {
-                Ok(()) => return Ok(()),
+                Ok(()) => return Ok(warnings),
                 Err(error @ ProposeError::Rejected(_)) => not_proposed(WHAT, &error),
                 Err(error) => return Err(not_proposed(WHAT, &error)),
             },
@@ -205,7 +204,9 @@ impl Setting<'_> {
     async fn prove(&self, store: &Store) -> Result<(), Refusal> {
         self.check_both(false).await?;
         let raced = race::run(self.member, self.other, store).await;
-        raced.map_err(|why| Refusal::not_now(WHAT, why).next(format!("{SET} ANOTHER-STORE")))
+        raced.map_err(|why| {
+            Refusal::not_now(WHAT, why.to_string()).next(format!("{SET} ANOTHER-STORE"))
+        })
     }
 
     async fn commit(&self) -> Result<(), ProposeError> {
