@@ -9,7 +9,7 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::frames::Mac;
+use host_net::Mac;
 
 mod connections;
 mod holder;

@@ -7,9 +7,9 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use host_net::{PacketSocket, frames};
+
 use super::addresses::Interface;
-use super::frames;
-use super::packet_socket::PacketSocket;
 
 /// When the announcements are sent, counted from the moment the address was added.
 pub const ANNOUNCE_AT: [Duration; 5] = [
@@ -61,7 +61,7 @@ impl Announcer {
         };
         Ok(Some(Announcer {
             socket: PacketSocket::open(interface.index, None)?,
-            frames: frames::announcement(address, mac),
+            frames: frames::announcement(address, mac, mac),
         }))
     }
 

@@ -8,17 +8,13 @@ pub mod announce;
 pub mod blocking;
 pub mod cgroup;
 pub(crate) mod durable_file;
-mod frames;
 pub mod heap;
 pub mod open_files;
-mod packet_socket;
 pub mod process;
 pub mod scripts;
 mod spawn;
 pub mod usage;
 pub mod watchdog;
-
-pub use frames::Mac;
 
 #[cfg(test)]
 mod test_network;

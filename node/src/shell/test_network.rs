@@ -12,12 +12,12 @@ use std::thread::JoinHandle;
 use rustix::thread::{UnshareFlags, gettid, unshare_unsafe};
 
 /// Runs `test` in a thread with an empty network of its own (loopback up), and passes its panic on. Where namespaces cannot be made, the
-/// test is skipped and says so.
+/// test is skipped.
 pub(crate) fn in_own_network(test: impl FnOnce() + Send + 'static) {
+    needs::programs(&["ip", "nsenter"]);
     let body = move || {
-        if enter_new_network() {
-            test();
-        }
+        enter_new_network();
+        test();
     };
     let outcome = std::thread::spawn(body).join();
     if let Err(panic) = outcome {
@@ -37,7 +37,7 @@ impl Host {
         let (leave, left) = channel::<()>();
         let (ready, is_ready) = channel();
         let thread = std::thread::spawn(move || {
-            assert!(enter_new_network());
+            enter_new_network();
             ready.send(gettid().as_raw_nonzero().get()).unwrap();
             // Ends when the other side is dropped.
             let _ = left.recv();
@@ -92,13 +92,10 @@ pub(crate) fn output(command: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn enter_new_network() -> bool {
+fn enter_new_network() {
     // SAFETY: only the network of the calling thread changes; no memory or descriptor is shared
     // differently afterwards.
-    if let Err(error) = unsafe { unshare_unsafe(UnshareFlags::NEWNET) } {
-        println!("skipped: no network namespaces here: {error}");
-        return false;
-    }
+    let entered = unsafe { unshare_unsafe(UnshareFlags::NEWNET) };
+    needs::made(entered, "network namespaces");
     run("ip link set lo up");
-    true
 }

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use host_net::Mac;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -19,7 +20,6 @@ use super::{
 };
 use crate::core::vip::conflict::{Inquiry, Reaction};
 use crate::core::vip::lifetime::Renewal;
-use crate::shell::frames::Mac;
 
 /// Pause before an address that could not be added is tried again.
 const RETRY: Duration = Duration::from_millis(100);
@@ -251,12 +251,12 @@ impl AddressHolding {
         if lan.as_ref().is_none_or(|(of, _)| of != place) {
             *lan = Some((place.clone(), Lan::open(place, self.ip())?));
         }
-        let lan = lan.as_mut().and_then(|(_, lan)| lan.as_mut());
+        let lan = lan.as_ref().and_then(|(_, lan)| lan.as_ref());
         let wake_at = {
             let mut state = self.state.lock();
             state.place = Some(place.clone());
             if self.now() >= state.inquiry.ask_at() {
-                if let Some(lan) = &lan {
+                if let Some(lan) = lan {
                     lan.ask()
                         .map_err(AddressError::during("ask who has an address"))?;
                 }

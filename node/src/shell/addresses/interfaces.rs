@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use host_net::{LocalAddress, Mac, Netlink};
 use netlink_packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
 
-use super::netlink::{LocalAddress, Netlink};
 use super::{AddressError, VirtualAddress};
-use crate::shell::frames::Mac;
 
 /// A network interface of this server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +26,7 @@ pub struct Interface {
 /// # Errors
 /// `NoInterface`, `UnknownInterface`, `InterfaceDown`; `AlreadyPermanent` when this machine has the address permanently; `System`.
 pub fn find_interface(wanted: &VirtualAddress) -> Result<Interface, AddressError> {
-    let mut netlink = Netlink::open().map_err(AddressError::during("open netlink"))?;
+    let netlink = Netlink::open().map_err(AddressError::during("open netlink"))?;
     let interfaces: BTreeMap<u32, Interface> = netlink
         .links()
         .map_err(AddressError::during("list interfaces"))?

@@ -2,15 +2,11 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use super::netlink::Netlink;
+use host_net::{Mac, Netlink, PacketSocket, frames};
+
 use super::{AddressError, Interface, interfaces};
-use crate::shell::frames::{self, Mac};
-use crate::shell::packet_socket::PacketSocket;
-
-/// Longer frames are cut, because only the beginning matters.
-const FRAME_BYTES_MAX: usize = 2048;
 
 /// A message of another machine about an address.
 pub(super) enum LanMessage {
@@ -26,7 +22,6 @@ pub(super) struct Lan {
     socket: PacketSocket,
     question: Vec<u8>,
     probe: Vec<u8>,
-    buffer: Box<[u8; FRAME_BYTES_MAX]>,
 }
 
 impl Lan {
@@ -39,7 +34,7 @@ impl Lan {
             return Ok(None);
         };
         let ether_type = frames::claim_ether_type(address);
-        let socket = PacketSocket::open(interface.index, Some(ether_type.0))
+        let socket = PacketSocket::open(interface.index, Some(ether_type))
             .map_err(AddressError::during("open a packet socket"))?;
         socket
             .filter(&frames::filter(address))
@@ -49,7 +44,6 @@ impl Lan {
             socket,
             question: frames::question(address, own, link_local(interface.index)?),
             probe: frames::probe(address, own),
-            buffer: Box::new([0; FRAME_BYTES_MAX]),
         }))
     }
 
@@ -65,14 +59,14 @@ impl Lan {
 
     /// Returns the next message about the address within `wait`, whether it is an answer or not. Ignores other interfaces of this machine,
     /// because the kernel answers on each of them for all addresses.
-    pub(super) fn hear(&mut self, wait: Duration) -> io::Result<Option<LanMessage>> {
-        let Some(frame) = self.socket.receive(&mut self.buffer[..], wait)? else {
+    pub(super) fn hear(&self, wait: Duration) -> io::Result<Option<LanMessage>> {
+        let Some(frame) = self.socket.receive(Instant::now() + wait)? else {
             return Ok(None);
         };
-        if frames::is_probe(frame, self.address) {
+        if frames::is_probe(&frame, self.address) {
             return Ok(Some(LanMessage::Probe));
         }
-        match frames::claim(frame, self.address) {
+        match frames::claim(&frame, self.address) {
             Some(mac) if !is_own(mac)? => Ok(Some(LanMessage::Claim(mac))),
             Some(_) | None => Ok(None),
         }
@@ -82,7 +76,7 @@ impl Lan {
 /// The link-local address of an interface.
 fn link_local(interface: u32) -> Result<Option<Ipv6Addr>, AddressError> {
     let addresses = Netlink::open()
-        .and_then(|mut netlink| netlink.addresses())
+        .and_then(|netlink| netlink.addresses())
         .map_err(AddressError::during("list addresses"))?;
     let found = addresses.iter().find_map(|local| match local.ip {
         IpAddr::V6(ip) if local.interface == interface && ip.is_unicast_link_local() => Some(ip),

@@ -5,13 +5,12 @@
 use std::io;
 use std::net::IpAddr;
 
+use host_net::{NLM_F_REPLACE, Netlink};
 use netlink_packet_route::RouteNetlinkMessage::{DelNeighbour, GetNeighbour, NewNeighbour};
 use netlink_packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourMessage, NeighbourState,
 };
-use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_REPLACE};
 
-use super::netlink::Netlink;
 use super::routes::PROTOCOL;
 
 const MARK: NeighbourAttribute = NeighbourAttribute::Protocol(PROTOCOL);
@@ -21,8 +20,8 @@ pub(crate) fn pin_neighbours(
     pinned: &[IpAddr],
     is_released: impl Fn(&IpAddr) -> bool,
 ) -> io::Result<()> {
-    let mut netlink = Netlink::open()?;
-    for answer in netlink.request(GetNeighbour(NeighbourMessage::default()), NLM_F_DUMP)? {
+    let netlink = Netlink::open()?;
+    for answer in netlink.dump(GetNeighbour(NeighbourMessage::default()))? {
         let NewNeighbour(mut entry) = answer else {
             continue;
         };
@@ -40,12 +39,12 @@ pub(crate) fn pin_neighbours(
         if pinned.contains(&ip) && entry.header.state == NeighbourState::Reachable {
             entry.header.state = NeighbourState::Permanent;
             entry.attributes.push(MARK);
-            netlink.request(NewNeighbour(entry), NLM_F_ACK | NLM_F_REPLACE)?;
+            netlink.change(NewNeighbour(entry), NLM_F_REPLACE)?;
         } else if is_ours && !pinned.contains(&ip) && is_released(&ip) {
-            match netlink.request(DelNeighbour(entry), NLM_F_ACK) {
+            match netlink.change(DelNeighbour(entry), 0) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 // Another module may have been faster.
-                Ok(_) | Err(_) => {}
+                Ok(()) | Err(_) => {}
             }
         }
     }

@@ -31,7 +31,7 @@ pub fn probe_for_strangers(
     wait: Duration,
     is_stranger: impl Fn([u8; 6]) -> bool,
 ) -> Result<(), AddressError> {
-    let Some(mut lan) = Lan::open(interface, address)? else {
+    let Some(lan) = Lan::open(interface, address)? else {
         return Ok(());
     };
     let end = Instant::now() + wait;

@@ -7,15 +7,13 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
+use host_net::{NLM_F_CREATE, Netlink};
 use module::Routes;
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope,
     RouteType,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
-use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP};
-
-use super::netlink::Netlink;
 
 /// Marks our routes; no routing daemon uses this number.
 pub(super) const PROTOCOL: RouteProtocol = RouteProtocol::Other(83);
@@ -50,8 +48,8 @@ impl RouteKeeper {
 }
 
 fn set_routes(interface: u32, ip: Ipv4Addr, asked: Routes) -> io::Result<()> {
-    let mut netlink = Netlink::open()?;
-    let (mut ours, of_server): (Vec<_>, Vec<_>) = routes_of(&mut netlink, interface)?
+    let netlink = Netlink::open()?;
+    let (mut ours, of_server): (Vec<_>, Vec<_>) = routes_of(&netlink, interface)?
         .into_iter()
         .partition(|route| route.header.protocol == PROTOCOL);
     ours.retain(|route| route.attributes.contains(&source(ip)));
@@ -62,26 +60,23 @@ fn set_routes(interface: u32, ip: Ipv4Addr, asked: Routes) -> io::Result<()> {
     let wanted = of_server.iter().filter(|_| asked.is_source).chain(&network);
     let wanted: Vec<_> = wanted.map(|route| twin(route, ip)).collect();
     for route in ours.iter().filter(|route| !wanted.contains(route)) {
-        netlink.request(RouteNetlinkMessage::DelRoute(route.clone()), NLM_F_ACK)?;
+        netlink.change(RouteNetlinkMessage::DelRoute(route.clone()), 0)?;
     }
     for route in wanted.into_iter().filter(|route| !ours.contains(route)) {
         // Without other flags the kernel puts it before the route with the same destination and metric.
-        match netlink.request(
-            RouteNetlinkMessage::NewRoute(route),
-            NLM_F_ACK | NLM_F_CREATE,
-        ) {
+        match netlink.change(RouteNetlinkMessage::NewRoute(route), NLM_F_CREATE) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-            Ok(_) | Err(_) => {}
+            Ok(()) | Err(_) => {}
         }
     }
     Ok(())
 }
 
 /// The IPv4 routes of the main table that leave by this interface alone.
-fn routes_of(netlink: &mut Netlink, interface: u32) -> io::Result<Vec<RouteMessage>> {
+fn routes_of(netlink: &Netlink, interface: u32) -> io::Result<Vec<RouteMessage>> {
     let mut request = RouteMessage::default();
     request.header.address_family = AddressFamily::Inet;
-    let answers = netlink.request(RouteNetlinkMessage::GetRoute(request), NLM_F_DUMP)?;
+    let answers = netlink.dump(RouteNetlinkMessage::GetRoute(request))?;
     let routes = answers.into_iter().filter_map(|answer| match answer {
         RouteNetlinkMessage::NewRoute(route) => Some(route),
         _ => None,

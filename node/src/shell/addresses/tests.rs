@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
+use host_net::frames::{claim, claim_ether_type};
+use host_net::{Netlink, PacketSocket};
+
 use super::*;
 use crate::core::vip::lifetime::Renewal;
-use crate::shell::frames::{claim, claim_ether_type};
-use crate::shell::packet_socket::PacketSocket;
 use crate::shell::test_network::{Host, in_own_network, output, run};
 
 pub(super) const FOUR: &str = "10.77.0.100";
@@ -187,19 +188,17 @@ fn lan_of(address: &str) -> PacketSocket {
         interface: Some("there".to_owned()),
     })
     .unwrap();
-    PacketSocket::open(lan.index, Some(claim_ether_type(ip(address)).0)).unwrap()
+    PacketSocket::open(lan.index, Some(claim_ether_type(ip(address)))).unwrap()
 }
 
 /// The hardware address in the next frame that claims `address`.
 fn next_claim(lan: &PacketSocket, address: IpAddr) -> Mac {
-    let start = Instant::now();
-    let mut buffer = [0; 2048];
+    let deadline = Instant::now() + PATIENCE;
     loop {
-        assert!(start.elapsed() < PATIENCE, "{address} is not announced");
-        let frame = lan
-            .receive(&mut buffer, Duration::from_millis(100))
-            .unwrap();
-        if let Some(mac) = frame.and_then(|frame| claim(frame, address)) {
+        let frame = lan.receive(deadline).unwrap();
+        let frame = frame.filter(|_| Instant::now() < deadline);
+        let frame = frame.unwrap_or_else(|| panic!("{address} is not announced"));
+        if let Some(mac) = claim(&frame, address) {
             return mac;
         }
     }
@@ -298,9 +297,9 @@ fn leftovers_of_a_killed_daemon_are_removed_and_permanent_addresses_stay() {
     in_own_network(|| {
         cable();
         let interface = place_of(FOUR);
-        let mut former = netlink::Netlink::open().unwrap();
+        let former = Netlink::open().unwrap();
         for address in BOTH {
-            former.hold(interface.index, ip(address), 60).unwrap();
+            netlink::hold(&former, interface.index, ip(address), 60).unwrap();
         }
         let removed =
             remove_leftovers(&[ip(FOUR), ip(SIX), ip("10.77.0.1"), ip("10.1.1.1")]).unwrap();
@@ -316,10 +315,7 @@ fn regression_fencing_takes_an_address_away_whoever_configured_it() {
     in_own_network(|| {
         cable();
         run("ip addr add 10.77.0.100/24 dev here");
-        netlink::Netlink::open()
-            .unwrap()
-            .hold(place_of(SIX).index, ip(SIX), 60)
-            .unwrap();
+        netlink::hold(&Netlink::open().unwrap(), place_of(SIX).index, ip(SIX), 60).unwrap();
         let addresses = BOTH.map(ip);
         assert_eq!(remove_all(&addresses).unwrap().len(), 2);
         assert!(!is_here(FOUR) && !is_here(SIX) && is_here("10.77.0.1"));
