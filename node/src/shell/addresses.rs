@@ -11,24 +11,24 @@ use std::time::Duration;
 
 use host_net::Mac;
 
+mod configure;
 mod connections;
 mod holder;
 mod interfaces;
 mod keeper;
 mod lan;
 mod neighbours;
-mod netlink;
 mod probe;
 mod routes;
 #[cfg(test)]
 mod tests;
 
+pub use configure::{Removed, remove_all, remove_configured, remove_leftovers};
 pub(crate) use connections::reset as reset_connections;
 pub use holder::{AddressHolder, AddressTrouble, Urgency};
 pub use interfaces::{Interface, common_interface, find_interface, on_link};
 pub use keeper::{AddressKeeper, RENEW_EVERY};
 pub(crate) use neighbours::pin_neighbours;
-pub use netlink::{Removed, remove_all, remove_configured, remove_leftovers};
 pub use probe::{PROBE_WAIT, ask_for_announcement, probe, probe_for_strangers};
 
 /// An address to be held, and its interface.

@@ -10,7 +10,7 @@ use host_net::Netlink;
 use parking_lot::{Condvar, Mutex};
 use tracing::{info, warn};
 
-use super::{AddressError, Interface, netlink};
+use super::{AddressError, Interface, configure};
 use crate::core::vip::lifetime::{EXPIRY_ALONE, EXPIRY_MAX, Renewal};
 use crate::shell::announce::{Announcer, Schedule};
 
@@ -159,7 +159,7 @@ impl Drop for AddressKeeper {
 
 impl HeldAddress {
     fn renew(&mut self) -> io::Result<()> {
-        netlink::hold(&self.netlink, self.interface, self.ip, LIFETIME_S)?;
+        configure::hold(&self.netlink, self.interface, self.ip, LIFETIME_S)?;
         self.renewed_at = Instant::now();
         Ok(())
     }
@@ -169,7 +169,7 @@ impl HeldAddress {
             return;
         }
         self.is_wanted = false;
-        if let Err(error) = netlink::remove(&self.netlink, self.interface, self.ip) {
+        if let Err(error) = configure::remove(&self.netlink, self.interface, self.ip) {
             warn!(address = %self.ip, %error, "could not remove the virtual address, it expires within {EXPIRY_MAX:?}");
         }
     }

@@ -299,7 +299,7 @@ fn leftovers_of_a_killed_daemon_are_removed_and_permanent_addresses_stay() {
         let interface = place_of(FOUR);
         let former = Netlink::open().unwrap();
         for address in BOTH {
-            netlink::hold(&former, interface.index, ip(address), 60).unwrap();
+            configure::hold(&former, interface.index, ip(address), 60).unwrap();
         }
         let removed =
             remove_leftovers(&[ip(FOUR), ip(SIX), ip("10.77.0.1"), ip("10.1.1.1")]).unwrap();
@@ -315,7 +315,7 @@ fn regression_fencing_takes_an_address_away_whoever_configured_it() {
     in_own_network(|| {
         cable();
         run("ip addr add 10.77.0.100/24 dev here");
-        netlink::hold(&Netlink::open().unwrap(), place_of(SIX).index, ip(SIX), 60).unwrap();
+        configure::hold(&Netlink::open().unwrap(), place_of(SIX).index, ip(SIX), 60).unwrap();
         let addresses = BOTH.map(ip);
         assert_eq!(remove_all(&addresses).unwrap().len(), 2);
         assert!(!is_here(FOUR) && !is_here(SIX) && is_here("10.77.0.1"));
