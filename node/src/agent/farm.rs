@@ -90,8 +90,8 @@ struct FarmAgent {
     configuration: Configuration,
     reconfiguring: Reconfiguring,
     application: Application,
-    liveliness: AppState,
-    watching: CheckRunner,
+    app_state: AppState,
+    checks: CheckRunner,
     supervisor: Supervisor,
     traffic: Traffic,
     ask: AskServer,
@@ -133,9 +133,9 @@ impl FarmAgent {
         let application = Application::new(member, module, &configuration, &unpacked)?;
         application.end_leftovers().await?;
         boot_policy::follow(member, module, record.package, &configuration.service, ask).await?;
-        let mut watching = CheckRunner::new(member, module, &package, &unpacked)?;
-        watching.switch(CheckerSwitch::of(&module_dir).is_off(), Duration::ZERO);
-        watching.ask_with(Arc::clone(ask));
+        let mut checks = CheckRunner::new(member, module, &package, &unpacked)?;
+        checks.switch(CheckerSwitch::of(&module_dir).is_off(), Duration::ZERO);
+        checks.ask_with(Arc::clone(ask));
         Ok(Some(FarmAgent {
             member: Arc::clone(member),
             module: module.clone(),
@@ -143,8 +143,8 @@ impl FarmAgent {
             configuration,
             reconfiguring: Reconfiguring::default(),
             application,
-            liveliness: AppState::Down,
-            watching,
+            app_state: AppState::Down,
+            checks,
             supervisor: Supervisor::load(member, module, report.clone()),
             traffic: Traffic::start(member, module, installation),
             ask: Arc::clone(ask),
@@ -185,7 +185,7 @@ impl FarmAgent {
                     None => return,
                 },
                 end = self.application.ended() => self.on_script_end(&end),
-                () = self.watching.changed() => {}
+                () = self.checks.changed() => {}
                 () = tokio::time::sleep_until(wake_at) => {}
             }
         }
@@ -196,10 +196,10 @@ impl FarmAgent {
         let wanted = record.and_then(|farm| Some(farm.servers.get(&me)?.wanted));
         self.supervision().watch_wanted(wanted);
         self.take_configuration(record);
-        self.watching.follow_application(&self.application);
+        self.checks.follow_application(&self.application);
         self.follow_probing();
-        self.watching.show_own(&self.configuration, self.moment());
-        self.watching
+        self.checks.show_own(&self.configuration, self.moment());
+        self.checks
             .look_alone(now, self.moment(), self.traffic.strangers());
         self.stops_first &= !self.is_at_rest();
         let goal = self.goal(wanted);
@@ -217,7 +217,7 @@ impl FarmAgent {
             goal,
             state: self.application.state(),
             scripts: self.application.scripts_under_way(),
-            application: self.liveliness,
+            application: self.app_state,
             filter: self.traffic.attachment(record),
             has_buckets: record
                 .is_some_and(|farm| farm.granted.contains_key(&me) || farm.next.contains_key(&me)),
@@ -230,7 +230,7 @@ impl FarmAgent {
 
     fn follow_probing(&mut self) {
         let filter = self.traffic.filter().upgrade();
-        let Some(filter) = filter.filter(|_| self.liveliness == AppState::Running) else {
+        let Some(filter) = filter.filter(|_| self.app_state == AppState::Running) else {
             self.probing = None;
             return;
         };
@@ -239,7 +239,7 @@ impl FarmAgent {
                 member: Arc::clone(&self.member),
                 module: self.module.clone(),
                 ask: Arc::clone(&self.ask),
-                resources: self.watching.resources(),
+                resources: self.checks.resources(),
                 interface: filter.interface(),
                 ports: ports_of(&self.configuration),
             })
@@ -258,12 +258,12 @@ impl FarmAgent {
     /// Counts a `wait` rule about something that is watched only while the application runs. The stop ends that rule, and the application
     /// must not stop and start for ever.
     fn count_passing_wait(&mut self) {
-        if self.liveliness == AppState::Running
-            && let Some(because) = self.watching.waits_while_running()
+        if self.app_state == AppState::Running
+            && let Some(because) = self.checks.waits_while_running()
         {
             self.supervision()
                 .count_failure(&because, "the application stops");
-            self.liveliness = AppState::MustStop;
+            self.app_state = AppState::MustStop;
         }
     }
 
@@ -276,7 +276,7 @@ impl FarmAgent {
         if must_stop || wanted != Some(Wanted::Started) {
             return FarmGoal::Stop;
         }
-        match self.watching.wait_rules() {
+        match self.checks.wait_rules() {
             WaitRules::Free => FarmGoal::Up,
             // A checker of a new configuration has not looked yet; that stops nothing.
             WaitRules::Deciding if self.application.state() == ScriptState::Up => FarmGoal::Up,
@@ -287,10 +287,10 @@ impl FarmAgent {
     /// For checkers, a server whose application runs is a primary: those of `prim` and of `both` look.
     fn moment(&self) -> Moment {
         let (state, is_busy) = (self.application.state(), self.application.is_busy());
-        let is_in_prestart = is_busy && self.watching.moment() == Moment::Stopped;
+        let is_in_prestart = is_busy && self.checks.moment() == Moment::Stopped;
         if state == ScriptState::Stop || is_in_prestart {
             Moment::Stopped
-        } else if state == ScriptState::Up && self.liveliness == AppState::Running {
+        } else if state == ScriptState::Up && self.app_state == AppState::Running {
             Moment::Prim
         } else {
             Moment::Waiting
@@ -331,8 +331,8 @@ impl FarmAgent {
     fn put_in_force(&mut self, package: &Package, unpacked: &Path) -> anyhow::Result<()> {
         let (member, module, configuration) = (&self.member, &self.module, package.configuration());
         let application = Application::new(member, module, configuration, unpacked)?;
-        let watching = CheckRunner::new(member, module, package, unpacked)?;
-        self.watching.change_to(watching, &self.application);
+        let checks = CheckRunner::new(member, module, package, unpacked)?;
+        self.checks.change_to(checks, &self.application);
         self.application.take_scripts(application);
         // A new `scriptcontrol` must not close a server whose start script has run already.
         self.is_opened |=
@@ -364,7 +364,7 @@ impl FarmAgent {
         } else {
             LOOK_EVERY
         };
-        let planned = self.plan.wake_at().chain(self.watching.look_again_at());
+        let planned = self.plan.wake_at().chain(self.checks.look_again_at());
         planned
             .map(|at| self.born_at + at)
             .filter(|at| *at > now)

@@ -49,12 +49,12 @@ use copy::path_changed::PathChanged;
 use copy::prestart::PrestartLook;
 use copy::sync_errors::CopyTrouble;
 use installed::Installed;
-use last_primary::LedLast;
+use last_primary::LastPrimary;
 use primary::role::{PrimaryParts, PrimaryRole};
 use step_down::StepDownCheck;
 use stray_vips::StrayVips;
 
-/// How long draining may wait for the peer; within that time the partnership drops a peer that does not answer.
+/// How long draining may wait for the peer; within that time the peer sync drops a peer that does not answer.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(
@@ -135,7 +135,7 @@ pub(crate) struct MirrorAgent {
     leaving: Option<oneshot::Sender<()>>,
     is_leave_overdue: bool,
     /// Whether this server led last; kept while `failover` is off.
-    led_last: LedLast,
+    last_primary: LastPrimary,
     /// A primary has opened its stream since the module started here, so this copy has what that one had.
     was_led: bool,
     /// What the `wait` rules mean for the role of this server.
@@ -146,8 +146,8 @@ pub(crate) struct MirrorAgent {
     /// The module was a secondary here until a moment ago, so its mount covered the directory.
     was_covered: bool,
     /// Decides the next step.
-    brain: Planner,
-    /// The start of the brain's clock.
+    planner: Planner,
+    /// The start of the planner's clock.
     born_at: Instant,
     /// Why this copy cannot be trusted any more (R11), until it is compared with another one. The copy keeps its own note of this for the
     /// next daemon.
@@ -183,12 +183,12 @@ impl MirrorAgent {
         kept: PathChanged,
     ) -> Self {
         let module_dir = member.paths.module(&module);
-        let mut brain = kept.next_brain(member.lease_length_max());
-        brain.set_stop_last(StopLastNote::of(&module_dir).read());
+        let mut planner = kept.next_planner(member.lease_length_max());
+        planner.set_stop_last(StopLastNote::of(&module_dir).read());
         installed
-            .watching
+            .checks
             .switch(CheckerSwitch::of(&module_dir).is_off(), Duration::ZERO);
-        installed.watching.ask_with(Arc::clone(other.ask()));
+        installed.checks.ask_with(Arc::clone(other.ask()));
         let configured = StrayVips::watch(Arc::clone(&member), module.clone());
         Self {
             configured,
@@ -207,13 +207,13 @@ impl MirrorAgent {
             hand_over: switchover::HandOverNotes::default(),
             leaving: None,
             is_leave_overdue: false,
-            led_last: LedLast::load(&module_dir),
+            last_primary: LastPrimary::load(&module_dir),
             was_led: false,
             waiting_role: WaitingRole::default(),
             is_directory_checked: false,
             prestart_look: PrestartLook::default(),
             was_covered: false,
-            brain,
+            planner,
             born_at: Instant::now(),
             disk_failure: DiskFailure::default(),
             copy_trouble: CopyTrouble::default(),
@@ -265,7 +265,7 @@ impl MirrorAgent {
             self.uncover_when_stopped(&view, goal).await;
             self.publish(record.as_ref(), goal);
             self.log_differences();
-            if self.brain.has_left(&view) && self.says_that_it_left() {
+            if self.planner.has_left(&view) && self.says_that_it_left() {
                 return None;
             }
             if record.is_none() && matches!(self.local, Role::Nothing) && self.is_at_rest() {
@@ -277,7 +277,7 @@ impl MirrorAgent {
                 return None;
             }
             if self.is_displaced && self.leaving.is_none() {
-                return Some(PathChanged::of(self.requests, self.report, &self.brain));
+                return Some(PathChanged::of(self.requests, self.report, &self.planner));
             }
             let looks_again = self.act(&view, goal).await
                 || self.follow_rules(record.as_ref(), goal)
@@ -300,7 +300,7 @@ impl MirrorAgent {
                     None => return None,
                 },
                 end = self.installed.application.ended() => self.on_script_end(end),
-                () = self.installed.watching.changed() => {}
+                () = self.installed.checks.changed() => {}
                 () = self.other.changed() => {}
                 () = tokio::time::sleep_until(wake_at) => {}
             }
@@ -438,7 +438,7 @@ impl MirrorAgent {
         }
         self.becoming_since.get_or_insert_with(Instant::now);
         self.hand_over.stop_began = None;
-        let is_first_tenure = self.brain.begin_tenure(epoch) && self.cover.has_held();
+        let is_first_tenure = self.planner.begin_tenure(epoch) && self.cover.has_held();
         self.arm_watchdog().await;
         let parts = PrimaryParts {
             member: Arc::clone(&self.member),
@@ -488,7 +488,7 @@ impl MirrorAgent {
         Ok(())
     }
 
-    /// Waits until every copy that counts has every acknowledged write, then unmounts. The partnership works until then, because it drops a
+    /// Waits until every copy that counts has every acknowledged write, then unmounts. The peer sync works until then, because it drops a
     /// peer that does not answer.
     async fn drain_and_unmount(&mut self) -> anyhow::Result<()> {
         self.becoming_since = None;
@@ -498,7 +498,7 @@ impl MirrorAgent {
         if let Role::Primary(leading) = std::mem::replace(&mut self.local, Role::Nothing) {
             let epoch = self.record().map(|record| record.epoch);
             let (unmounted, ending) = leading.unmount().await;
-            self.brain.end_tenure(epoch, ending);
+            self.planner.end_tenure(epoch, ending);
             if ending.is_confirmed {
                 self.cover.set_compared();
             }
@@ -523,7 +523,7 @@ impl MirrorAgent {
             Role::Secondary(_) | Role::Nothing => (None, None, Vec::new()),
         };
         let running = self.local.running();
-        let right_is_lost = self.brain.is_right_lost();
+        let right_is_lost = self.planner.is_right_lost();
         let me = self.member.id();
         let waits_for_majority = record.is_some_and(|record| record.primary == Some(me))
             && (right_is_lost
@@ -538,7 +538,7 @@ impl MirrorAgent {
             .slow_start(Instant::now().into_std());
         let is_bystander = self.is_bystander();
         let next_sync = self.next_sync();
-        let watching = &self.installed.watching;
+        let checks = &self.installed.checks;
         self.report.send_modify(|report| {
             report.look(running, wanted);
             report.is_script_running = is_script_running;
@@ -548,12 +548,12 @@ impl MirrorAgent {
             report.addition_open = addition_open;
             report.copy_trouble = copy_trouble;
             report.slow_start = slow_start;
-            report.waits = watching.waits_noticeably();
+            report.waits = checks.waits_noticeably();
             report.is_bystander = is_bystander;
             report.excluded_by = self.excluded_by();
-            report.resources = Some(watching.resources());
-            report.rules = watching.rules(self.now());
-            report.are_checkers_off = watching.is_off();
+            report.resources = Some(checks.resources());
+            report.rules = checks.rules(self.now());
+            report.are_checkers_off = checks.is_off();
             report.failures = failures;
             report.copies = Arc::downgrade(&self.installed.copy);
             report.service = Some(self.installed.configuration.service.clone());
@@ -565,7 +565,7 @@ impl MirrorAgent {
             report.resync = progress;
             report.stats = stats;
             report.next_sync = next_sync;
-            report.upkeep = self.upkeep().cloned();
+            report.peer_commands = self.peer_commands().cloned();
             report.address_trouble = address_trouble.or_else(|| self.configured.trouble());
             report.epoch = record.map(|record| record.epoch);
             report.at = Instant::now();

@@ -88,9 +88,7 @@ impl MirrorAgent {
     /// scripts apply from the next run of a script, new addresses at once, and checkers as `core/app/checker_change.rs` says.
     pub(super) fn take_configuration(&mut self, record: Option<&MirrorRecord>) {
         let installed = &mut self.installed;
-        installed
-            .watching
-            .follow_application(&installed.application);
+        installed.checks.follow_application(&installed.application);
         let Some(record) = record.filter(|record| record.package != self.installed.package) else {
             return;
         };
@@ -107,10 +105,8 @@ impl MirrorAgent {
         self.installed.application.take_scripts(next);
         let next = CheckRunner::new(&self.member, &self.module, package, unpacked)?;
         let installed = &mut self.installed;
-        installed.watching.change_to(next, &installed.application);
-        installed
-            .watching
-            .follow_application(&installed.application);
+        installed.checks.change_to(next, &installed.application);
+        installed.checks.follow_application(&installed.application);
         if let Role::Primary(leading) = &mut self.local {
             let lease = self.member.consensus.lease();
             leading.change_addresses(&configuration.virtual_addresses, &lease)?;

@@ -90,7 +90,7 @@ pub struct Report {
     /// The next time of `syncat`, on a secondary without a stream.
     pub next_sync: Option<String>,
     /// Takes orders about the peer, on a primary.
-    pub upkeep: Option<PeerCommands>,
+    pub peer_commands: Option<PeerCommands>,
     /// The state of a farm or light module.
     pub farm: Option<FarmReport>,
     /// The epoch the agent has seen.
@@ -130,7 +130,7 @@ impl Default for Report {
             resync: None,
             stats: Vec::new(),
             next_sync: None,
-            upkeep: None,
+            peer_commands: None,
             farm: None,
             epoch: None,
             at: Instant::now(),

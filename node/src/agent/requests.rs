@@ -143,7 +143,7 @@ impl MirrorAgent {
             Request::StopLast { rests, done } => self.on_stop_last(rests, done),
             Request::SwitchCheckers { is_off } => {
                 let now = self.now();
-                self.installed.watching.switch(is_off, now);
+                self.installed.checks.switch(is_off, now);
             }
             Request::CountFailures { counting, done } => {
                 answer(done, self.supervision().count(counting))

@@ -58,7 +58,7 @@ pub(crate) struct Supervisor {
 pub(crate) struct Supervision<'a> {
     pub(crate) kept: &'a mut Supervisor,
     pub(crate) application: &'a mut Application,
-    pub(crate) watching: &'a mut CheckRunner,
+    pub(crate) checks: &'a mut CheckRunner,
     pub(crate) service: &'a Service,
 }
 
@@ -110,7 +110,7 @@ impl Supervision<'_> {
                 return true;
             }
             ScriptEnd::Died => return self.on_death(),
-            ScriptEnd::Stopped | ScriptEnd::Changed => self.watching.end_role(),
+            ScriptEnd::Stopped | ScriptEnd::Changed => self.checks.end_role(),
             ScriptEnd::Elsewhere(said) => {
                 tracing::info!(module = %self.kept.module, "{said}");
                 self.application.note(said);

@@ -48,11 +48,11 @@ fn local_state(mode: Mode, moment: Moment) -> Shown {
 impl MirrorAgent {
     /// Updates all built-in resources of a mirror.
     pub(super) fn show_built_in(&self, record: &MirrorRecord, moment: Moment) {
-        let watching = &self.installed.watching;
-        watching.show_own(&self.installed.configuration, moment);
-        for (name, fact) in &watching.built_in.of_mirror {
+        let checks = &self.installed.checks;
+        checks.show_own(&self.installed.configuration, moment);
+        for (name, fact) in &checks.built_in.of_mirror {
             let (state, detail) = self.mirror_fact(*fact, record);
-            watching.resources().show(name, state, detail);
+            checks.resources().show(name, state, detail);
         }
     }
 

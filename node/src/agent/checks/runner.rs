@@ -351,13 +351,13 @@ impl MirrorAgent {
         let (now, moment) = (self.now(), self.moment(record));
         if let Role::Primary(leading) = &self.local {
             self.installed
-                .watching
+                .checks
                 .programs
                 .note_owners(leading.troubled_addresses());
         }
         let is_needed = moment != Moment::Stopped
-            && (self.installed.watching.needs_other_server()
-                || self.installed.watching.verdict.waits.is_some()
+            && (self.installed.checks.needs_other_server()
+                || self.installed.checks.verdict.waits.is_some()
                 || self.waiting_role.is_passing_on()
                 || self.group().is_some() && matches!(self.local, Role::Primary(_))
                 || self.default_primary(record).is_some());
@@ -368,13 +368,13 @@ impl MirrorAgent {
         let remote = word.as_ref().map(|word| &word.states);
         let has_successor = record.is_some_and(|record| record.in_sync.len() >= 2);
         let may_swap = has_successor && self.other.excluded_by().is_none();
-        self.installed.watching.judge.set_may_swap(may_swap);
+        self.installed.checks.judge.set_may_swap(may_swap);
         if let Some(record) = record {
             let right = self.standing().right(record);
-            self.installed.watching.programs.note_right(right);
+            self.installed.checks.programs.note_right(right);
             self.show_built_in(record, moment);
         }
-        self.installed.watching.look(now, moment, remote);
+        self.installed.checks.look(now, moment, remote);
         if let Some(record) = record {
             self.tell_replication(record);
         }
@@ -389,7 +389,7 @@ impl MirrorAgent {
             // `prestart` still runs.
             Role::Nothing if application.is_busy() => Moment::Stopped,
             Role::Primary(leading) if leading.stage() == Stage::Serving => {
-                match self.installed.watching.moment {
+                match self.installed.checks.moment {
                     // The application goes on while the scripts of a secondary that came or went run.
                     before @ (Moment::Alone | Moment::Prim)
                         if !application.is_busy() && is_changing =>

@@ -17,7 +17,7 @@ impl FarmAgent {
         Supervision {
             kept: &mut self.supervisor,
             application: &mut self.application,
-            watching: &mut self.watching,
+            checks: &mut self.checks,
             service: &self.configuration.service,
         }
     }
@@ -29,12 +29,12 @@ impl FarmAgent {
             Request::LeaveAtOnce { done } => {
                 tracing::warn!(module = %self.module, "the application did not end in time: ending it by force");
                 self.leaving = Some(done);
-                self.liveliness = AppState::Down;
+                self.app_state = AppState::Down;
                 self.application.leave_at_once();
             }
             Request::Traffic { is_open } => self.is_opened = is_open,
             Request::SwitchCheckers { is_off } => {
-                self.watching.switch(is_off, self.born_at.elapsed())
+                self.checks.switch(is_off, self.born_at.elapsed())
             }
             Request::CountFailures { counting, done } => {
                 answer(done, self.supervision().count(counting))
@@ -51,12 +51,12 @@ impl FarmAgent {
         done: oneshot::Sender<Result<(), RestartRefused>>,
         script: Option<String>,
     ) {
-        if self.liveliness != AppState::Running || self.application.is_busy() {
+        if self.app_state != AppState::Running || self.application.is_busy() {
             return answer(done, Err(RestartRefused::NotServing));
         }
         self.supervisor.restart = Some(done);
         self.supervision().counts(script, RESTARTS);
-        self.liveliness = AppState::MustStop;
+        self.app_state = AppState::MustStop;
     }
 
     pub(super) fn on_script_end(&mut self, end: &ScriptEnd) {
@@ -64,9 +64,9 @@ impl FarmAgent {
             self.plan.pause(self.born_at.elapsed(), STEP_RETRY);
         }
         match end {
-            ScriptEnd::Started => self.liveliness = AppState::Running,
+            ScriptEnd::Started => self.app_state = AppState::Running,
             ScriptEnd::Stopped | ScriptEnd::Died | ScriptEnd::StartFailed(_) => {
-                self.liveliness = AppState::Down;
+                self.app_state = AppState::Down;
                 self.is_opened = false;
             }
             ScriptEnd::Changed | ScriptEnd::Elsewhere(_) => {}
@@ -84,7 +84,7 @@ impl FarmAgent {
             Remedy::Swap => return false,
             Remedy::Restart => {
                 self.supervision().count_failure(&because, RESTARTS);
-                self.liveliness = AppState::MustStop;
+                self.app_state = AppState::MustStop;
             }
             Remedy::StopStart => {
                 self.supervision()

@@ -54,9 +54,9 @@ impl FarmAgent {
         };
         self.report.send_modify(|report| {
             report.farm = Some(farm);
-            report.resources = Some(self.watching.resources());
-            report.rules = self.watching.rules(view.now);
-            report.are_checkers_off = self.watching.is_off();
+            report.resources = Some(self.checks.resources());
+            report.rules = self.checks.rules(view.now);
+            report.are_checkers_off = self.checks.is_off();
             report.epoch = record.map(|farm| farm.epoch);
             report.at = Instant::now();
         });
@@ -127,7 +127,7 @@ impl FarmAgent {
                 (ModuleState::Stop, (Quality::NotReady, "stopped".to_owned()))
             }
             FarmGoal::Stop => passing("stopping"),
-            FarmGoal::Wait => match self.watching.waits_noticeably() {
+            FarmGoal::Wait => match self.checks.waits_noticeably() {
                 Some(rule) => (
                     state,
                     (Quality::NotReady, format!("waits by the rule {rule}")),

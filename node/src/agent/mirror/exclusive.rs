@@ -42,10 +42,10 @@ impl MirrorAgent {
         };
         self.seat = self.member.exclusive_locks.take(group, &self.module);
         if self.seat.is_none()
-            && self.refused_at != self.brain.led_at()
+            && self.refused_at != self.planner.led_at()
             && let Some(other) = self.excluded_by()
         {
-            self.refused_at = self.brain.led_at();
+            self.refused_at = self.planner.led_at();
             let refusal = format!(
                 "the application does not start, because {other} of the same exclusive group runs here"
             );

@@ -31,7 +31,7 @@ impl MirrorAgent {
         self.installed.application.kill().await;
         let killed = self.installed.application.kill_rest(KILL_DEADLINE).await;
         self.end_asked_scripts().await;
-        self.installed.watching.end_role();
+        self.installed.checks.end_role();
         let aborted = tokio::time::timeout(ABORT_DEADLINE, leading.abort()).await;
         let aborted = aborted.unwrap_or_else(|_| Err(anyhow::anyhow!("aborting the mount hangs")));
         let rungs = FenceResults {

@@ -53,7 +53,7 @@ pub(crate) struct Installed {
     pub(crate) tuning: MirrorTuning,
     pub(super) addition: Arc<PendingAdd>,
     pub(crate) application: Application,
-    pub(crate) watching: CheckRunner,
+    pub(crate) checks: CheckRunner,
 }
 
 impl Installed {
@@ -82,7 +82,7 @@ impl Installed {
         let application = Application::new(member, module, &configuration, &unpacked)?;
         application.end_leftovers().await?;
         boot_policy::follow(member, module, record.package, &configuration.service, ask).await?;
-        let watching = CheckRunner::new(member, module, &package, &unpacked)?;
+        let checks = CheckRunner::new(member, module, &package, &unpacked)?;
         let mut configs = copy_configs(member, record)?;
         let tuning = MirrorTuning::default();
         tuning.set(&configuration);
@@ -119,7 +119,7 @@ impl Installed {
             tuning,
             addition,
             application,
-            watching,
+            checks,
         }))
     }
 }

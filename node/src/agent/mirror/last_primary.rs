@@ -10,12 +10,12 @@ use crate::core::mirror::planner::MayLead;
 use crate::shell::durable_file::replace_durably;
 
 /// A file that exists on the server that led last, or that an operator has chosen.
-pub(crate) struct LedLast {
+pub(crate) struct LastPrimary {
     path: PathBuf,
     is_here: bool,
 }
 
-impl LedLast {
+impl LastPrimary {
     pub(crate) fn load(module_dir: &Path) -> Self {
         let path = module_dir.join("led-last");
         let is_here = path.exists();
@@ -45,7 +45,8 @@ impl MirrorAgent {
 
     /// Notes that this server leads, or that an operator has chosen it.
     pub(super) fn note_choice(&mut self, record: Option<&MirrorRecord>) {
-        let Some(record) = record.filter(|_| !self.has_failover() && !self.led_last.is_here) else {
+        let Some(record) = record.filter(|_| !self.has_failover() && !self.last_primary.is_here)
+        else {
             return;
         };
         let state = self.member.state();
@@ -53,18 +54,18 @@ impl MirrorAgent {
         let cause = events.find(|event| event.id == record.last_cause);
         let is_leading = matches!(self.local, Role::Primary(_));
         if is_leading || is_chosen(record, self.member.id(), cause.map(|event| &event.kind)) {
-            self.led_last.set(true);
+            self.last_primary.set(true);
         }
     }
 
     /// Notes that the other server leads: it has opened its stream.
     pub(crate) fn note_other_leads(&mut self) {
-        self.led_last.set(false);
+        self.last_primary.set(false);
     }
 
     /// True when this server takes no role by itself, because `failover="off"` and another one led last.
     pub(crate) fn is_bystander(&self) -> bool {
-        !self.has_failover() && !self.led_last.is_here && !self.has_last_copy()
+        !self.has_failover() && !self.last_primary.is_here && !self.has_last_copy()
     }
 
     /// True when only this copy is whole although the other server is up: nobody else could ever lead.
@@ -81,7 +82,7 @@ impl MirrorAgent {
 
     /// True when the role stays on record with this server although it does not lead, because no other one would take it.
     pub(crate) fn keeps_role(&self) -> bool {
-        !self.has_failover() && self.led_last.is_here
+        !self.has_failover() && self.last_primary.is_here
     }
 
     /// What `failover` and the failover rules say about leading.
@@ -105,7 +106,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn who_led_last_is_known_after_a_restart() {
         let directory = tempfile::tempdir().unwrap();
-        let load = || LedLast::load(directory.path());
+        let load = || LastPrimary::load(directory.path());
         assert!(!load().is_here);
         for is_here in [true, false, false, true] {
             load().set(is_here);

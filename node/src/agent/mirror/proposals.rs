@@ -30,7 +30,7 @@ impl MirrorAgent {
             return self.give_back(&record).await;
         }
         let (module, me) = (self.module.clone(), self.member.id());
-        let command = match hand_over(&record, me, to, self.brain.ending(epoch)) {
+        let command = match hand_over(&record, me, to, self.planner.ending(epoch)) {
             HandOver::Drop { secondary } => return self.propose_drop(&record, secondary).await,
             HandOver::SwitchOver { to } => Command::Switchover(Switchover {
                 module,
@@ -54,7 +54,7 @@ impl MirrorAgent {
 
     /// The proposal that ends `epoch`, in the name of the person who has asked for that, if one has.
     fn explained(&self, command: Command, epoch: Epoch) -> Proposal {
-        let ending = self.brain.ending(epoch);
+        let ending = self.planner.ending(epoch);
         let ended = if !ending.is_confirmed && !ending.is_clean {
             "nothing of the module runs here any more".to_owned()
         } else {
@@ -76,7 +76,7 @@ impl MirrorAgent {
 
     /// Why the role of `epoch` leaves this server; `None`: it was planned.
     fn cause_of_move(&self, epoch: Epoch) -> Option<String> {
-        if let Some(rule) = self.installed.watching.waits()
+        if let Some(rule) = self.installed.checks.waits()
             && self.may_lead() == MayLead::No
         {
             return Some(format!("{GIVEN_AWAY}{rule}"));
@@ -97,7 +97,7 @@ impl MirrorAgent {
         let Some(record) = self.record().filter(|record| record.epoch == epoch) else {
             return Ok(None);
         };
-        if self.brain.ending(epoch).is_confirmed || record.in_sync.len() < 2 {
+        if self.planner.ending(epoch).is_confirmed || record.in_sync.len() < 2 {
             return Ok(Some(record));
         }
         let state = self.member.consensus.read_index(PROPOSAL_DEADLINE).await?;
@@ -121,7 +121,7 @@ impl MirrorAgent {
         self.propose(command, evidence).await
     }
 
-    /// Syncs this copy, then proposes to drop the other one, so that this copy alone counts (R16). The partnership normally does that, but
+    /// Syncs this copy, then proposes to drop the other one, so that this copy alone counts (R16). The peer sync normally does that, but
     /// it has ended with the tenure.
     async fn propose_drop(
         &mut self,

@@ -1,4 +1,4 @@
-//! The agent looks at the situation, asks its brain for the next step, and does it.
+//! The agent looks at the situation, asks its planner for the next step, and does it.
 
 use std::time::Duration;
 
@@ -19,14 +19,14 @@ use crate::core::mirror::stop_order::StopLast;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 impl MirrorAgent {
-    /// The time, as the brain counts it.
+    /// The time, as the planner counts it.
     pub(crate) fn now(&self) -> Duration {
         self.born_at.elapsed()
     }
 
     /// Nothing but fencing is done before `pause` has passed.
     pub(crate) fn pause(&mut self, pause: Duration) {
-        self.brain.pause(self.now(), pause);
+        self.planner.pause(self.now(), pause);
     }
 
     pub(crate) fn view<'a>(
@@ -59,20 +59,20 @@ impl MirrorAgent {
                 Role::Nothing => false,
             },
             has_tenure_ended: match &self.local {
-                Role::Primary(leading) => leading.has_partnership_ended(),
+                Role::Primary(leading) => leading.has_peer_sync_ended(),
                 Role::Secondary(_) | Role::Nothing => false,
             },
         }
     }
 
     pub(crate) fn look(&mut self, view: &View<'_>) -> Goal {
-        let (had_right, was_told) = (!self.brain.is_right_lost(), self.brain.stop_last());
-        let goal = self.brain.look(view);
+        let (had_right, was_told) = (!self.planner.is_right_lost(), self.planner.stop_last());
+        let goal = self.planner.look(view);
         self.prestart_look.follow(goal);
-        if had_right && self.brain.is_right_lost() {
+        if had_right && self.planner.is_right_lost() {
             tracing::warn!(module = %self.module, "no lease from a majority: nothing is served until it returns");
         }
-        if was_told != StopLast::No && self.brain.stop_last() == StopLast::No {
+        if was_told != StopLast::No && self.planner.stop_last() == StopLast::No {
             self.forget_stop_last();
         }
         goal
@@ -80,7 +80,7 @@ impl MirrorAgent {
 
     /// Does one thing; true when the situation should be looked at again at once.
     pub(super) async fn act(&mut self, view: &View<'_>, goal: Goal) -> bool {
-        match self.brain.next(view, goal) {
+        match self.planner.next(view, goal) {
             Next::Wait => self.tend_helpers(goal).await,
             Next::EndStart => {
                 self.end_start();
@@ -141,9 +141,9 @@ impl MirrorAgent {
             return now;
         }
         let early_ends = self.early.as_ref().map(|early| early.until);
-        let of_brain = self.brain.wake_at(self.member.lease_length());
-        of_brain
-            .chain(self.installed.watching.look_again_at())
+        let of_planner = self.planner.wake_at(self.member.lease_length());
+        of_planner
+            .chain(self.installed.checks.look_again_at())
             .map(|at| self.born_at + at)
             .chain(lease_ends)
             .chain(early_ends)

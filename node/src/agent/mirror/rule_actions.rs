@@ -17,26 +17,26 @@ use crate::core::mirror::wait_rules::{Part, Situation, Successor, WaitRules};
 impl MirrorAgent {
     /// Notes what the `wait` rules mean for the role of this server.
     pub(crate) fn look_at_wait_rules(&mut self, record: Option<&MirrorRecord>) {
-        let watching = &self.installed.watching;
-        self.was_led &= watching.moment() != Moment::Stopped;
+        let checks = &self.installed.checks;
+        self.was_led &= checks.moment() != Moment::Stopped;
         let part = match &self.local {
             Role::Primary(_) => Part::Leading,
             Role::Secondary(_) | Role::Nothing => {
-                part_beside_primary(watching.moment(), wait_rules(watching), self.was_led)
+                part_beside_primary(checks.moment(), wait_rules(checks), self.was_led)
             }
         };
         let begins = self.waiting_role.look(&Situation {
             me: self.member.id(),
             record,
             part,
-            rules: wait_rules(watching),
+            rules: wait_rules(checks),
             successor: self.successor(record),
         });
         if self.swap.is_none() && !self.waiting_role.is_passing_on() {
             // A move that was called off does not explain a later one at the same epoch.
             self.supervisor.moves_because = None;
         }
-        if begins && let Some((record, rule)) = record.zip(watching.waits()) {
+        if begins && let Some((record, rule)) = record.zip(checks.waits()) {
             self.supervisor.moves_because = Some((record.epoch, format!("{GIVEN_AWAY}{rule}")));
             self.installed.application.stop_for(StopAction::StopWait);
             self.installed
@@ -44,7 +44,7 @@ impl MirrorAgent {
                 .note(&format!("warning: {GIVEN_AWAY}{rule}"));
         }
         // The successor may find the same as soon as it leads, and the role must not go to and fro for ever.
-        if begins && let Some(because) = self.installed.watching.waits_as_primary() {
+        if begins && let Some(because) = self.installed.checks.waits_as_primary() {
             self.supervision()
                 .count_failure(&because, "the other server takes over");
         }
@@ -68,10 +68,10 @@ impl MirrorAgent {
 
     /// Does what the first rule says that is due; true when the situation should be looked at again at once.
     pub(crate) fn follow_rules(&mut self, record: Option<&MirrorRecord>, goal: Goal) -> bool {
-        let watching = &self.installed.watching;
+        let checks = &self.installed.checks;
         let is_settled = match goal {
-            Goal::Lead { .. } => matches!(watching.moment(), Moment::Prim | Moment::Alone),
-            Goal::Follow => watching.moment() == Moment::Second,
+            Goal::Lead { .. } => matches!(checks.moment(), Moment::Prim | Moment::Alone),
+            Goal::Follow => checks.moment() == Moment::Second,
             Goal::Down | Goal::HandOver { .. } | Goal::Fence => false,
         };
         if !is_settled || self.swap.is_some() {
@@ -126,7 +126,7 @@ impl MirrorAgent {
     /// Asks for the reboot that a rule wants, once the module has left this server; true when the module starts again instead.
     pub(super) fn reboot_once_left(&mut self, view: &View<'_>) -> bool {
         let has_left =
-            self.supervisor.reboot.is_wanted() && self.brain.has_left(view) && self.is_at_rest();
+            self.supervisor.reboot.is_wanted() && self.planner.has_left(view) && self.is_at_rest();
         let starts_again = has_left && self.supervision().reboot();
         self.is_directory_checked &= !starts_again;
         starts_again
@@ -143,12 +143,12 @@ impl MirrorAgent {
 }
 
 /// What the `wait` rules say. A missing path of `<tocheck>` weighs more than all others.
-fn wait_rules(watching: &CheckRunner) -> WaitRules {
+fn wait_rules(checks: &CheckRunner) -> WaitRules {
     let lacks_path = || {
-        let mut states = watching.resources().states().into_iter();
+        let mut states = checks.resources().states().into_iter();
         states.any(|(name, state)| name.class == "tocheck" && state == ResourceState::Down)
     };
-    match watching.wait_rules() {
+    match checks.wait_rules() {
         WaitRules::Hold if lacks_path() => WaitRules::PathMissing,
         rules => rules,
     }

@@ -47,7 +47,7 @@ impl MirrorAgent {
         Supervision {
             kept: &mut self.supervisor,
             application: &mut self.installed.application,
-            watching: &mut self.installed.watching,
+            checks: &mut self.installed.checks,
             service: &self.installed.configuration.service,
         }
     }
@@ -77,7 +77,7 @@ impl MirrorAgent {
         let Some(since) = self.becoming_since.take() else {
             return;
         };
-        let (Some(epoch), member) = (self.brain.led_at(), Arc::clone(&self.member)) else {
+        let (Some(epoch), member) = (self.planner.led_at(), Arc::clone(&self.member)) else {
             return;
         };
         let command = Command::ApplicationStarted(ApplicationStarted {

@@ -97,11 +97,7 @@ impl MirrorAgent {
 
     /// Runs the script of `<rfs scripts="on">` that is due, once the start scripts of a role have ended.
     pub(crate) fn tell_replication(&mut self, record: &MirrorRecord) {
-        let has_role = self
-            .installed
-            .watching
-            .moment()
-            .calls_for(module::When::Both);
+        let has_role = self.installed.checks.moment().calls_for(module::When::Both);
         if !has_role || !self.installed.configuration.rfs.calls_scripts {
             return;
         }

@@ -57,9 +57,9 @@ impl MirrorAgent {
     /// Notes that this server is to stop after its primary instead of taking over, or that it may take over after all.
     pub(crate) fn on_stop_last(&mut self, rests: bool, done: oneshot::Sender<()>) {
         if rests {
-            self.brain.set_stop_last(told_at(self.now()));
+            self.planner.set_stop_last(told_at(self.now()));
         } else {
-            self.brain.set_stop_last(StopLast::No);
+            self.planner.set_stop_last(StopLast::No);
             self.forget_stop_last();
         }
         if done.send(()).is_err() {

@@ -29,16 +29,16 @@ impl Supervision<'_> {
             return None;
         }
         let handled = self.take_handled();
-        if self.watching.is_off() {
+        if self.checks.is_off() {
             return None;
         }
-        let (action, reason) = handled.or_else(|| self.watching.take_due(now))?;
+        let (action, reason) = handled.or_else(|| self.checks.take_due(now))?;
         let because = format!("{}: {}", reason.label, reason.text);
         if action == Action::StopStart {
             self.application.stop_for(StopAction::StopStart);
         }
         if matches!(action, Action::Restart | Action::StopStart)
-            && self.watching.may_name_helper(&reason)
+            && self.checks.may_name_helper(&reason)
         {
             self.application.renew_helpers();
         }
@@ -60,7 +60,7 @@ impl Supervision<'_> {
                 let task = self
                     .application
                     .handle(&program, resource.unwrap_or_default());
-                self.watching.set_handler(Handler { reason, task });
+                self.checks.set_handler(Handler { reason, task });
             }
             Action::RestartServices(names) => self.restart_services(&names, &reason, &because),
         }
@@ -69,7 +69,7 @@ impl Supervision<'_> {
 
     /// The consequence of a program that has failed to mend something.
     fn take_handled(&mut self) -> Option<(Action, Reason)> {
-        let Handler { reason, task } = self.watching.take_ended_handler()?;
+        let Handler { reason, task } = self.checks.take_ended_handler()?;
         match futures_util::FutureExt::now_or_never(task)? {
             Ok(Ok(())) => {
                 self.say_of_application(None);
@@ -91,7 +91,7 @@ impl Supervision<'_> {
         if self.count_failure(because, &format!("the scripts restart {services}")) {
             let task = self.application.restart_services(services);
             let reason = reason.clone();
-            self.watching.set_handler(Handler { reason, task });
+            self.checks.set_handler(Handler { reason, task });
         }
     }
 
@@ -99,7 +99,7 @@ impl Supervision<'_> {
     pub(super) fn review_reboot(&mut self) {
         if !self.kept.is_started {
             self.kept.reboot.call_off("the module was stopped");
-        } else if self.watching.is_off() {
+        } else if self.checks.is_off() {
             self.kept.reboot.call_off("the checkers were switched off");
         } else if !self.service.reboots {
             self.kept.reboot.call_off("automatic_reboot is off now");

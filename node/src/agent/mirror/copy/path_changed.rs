@@ -17,24 +17,24 @@ pub(crate) struct PathChanged {
 }
 
 impl PathChanged {
-    /// What an agent with this brain leaves behind.
+    /// What an agent with this planner leaves behind.
     pub(crate) fn of(
         requests: mpsc::Receiver<Request>,
         report: watch::Sender<Report>,
-        brain: &Planner,
+        planner: &Planner,
     ) -> PathChanged {
         PathChanged {
             requests,
             report,
-            led_at: brain.led_at(),
+            led_at: planner.led_at(),
         }
     }
 
-    /// The brain of the next agent.
-    pub(crate) fn next_brain(&self, lease_length: Duration) -> Planner {
-        let mut brain = Planner::new(Duration::ZERO, lease_length);
-        brain.set_led_at(self.led_at);
-        brain
+    /// The planner of the next agent.
+    pub(crate) fn next_planner(&self, lease_length: Duration) -> Planner {
+        let mut planner = Planner::new(Duration::ZERO, lease_length);
+        planner.set_led_at(self.led_at);
+        planner
     }
 }
 
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     /// Goal: a primary whose disk was away does not call the copies identical when it leads again at the same epoch, because the other one
-    /// may have been left behind meanwhile. Method: the brains of two agents, one after the other.
+    /// may have been left behind meanwhile. Method: the planners of two agents, one after the other.
     #[test]
     fn regression_a_disk_that_came_back_begins_no_first_tenure() {
         let (_asks, requests) = mpsc::channel(1);
@@ -52,11 +52,11 @@ mod tests {
             report: watch::Sender::new(Report::default()),
             led_at: None,
         };
-        let mut brain = before.next_brain(Duration::from_secs(1));
-        assert!(brain.begin_tenure(Epoch(7)));
-        let displaced = PathChanged::of(before.requests, before.report, &brain);
-        let mut brain = displaced.next_brain(Duration::from_secs(1));
-        assert!(!brain.begin_tenure(Epoch(7)));
-        assert!(brain.begin_tenure(Epoch(8)));
+        let mut planner = before.next_planner(Duration::from_secs(1));
+        assert!(planner.begin_tenure(Epoch(7)));
+        let displaced = PathChanged::of(before.requests, before.report, &planner);
+        let mut planner = displaced.next_planner(Duration::from_secs(1));
+        assert!(!planner.begin_tenure(Epoch(7)));
+        assert!(planner.begin_tenure(Epoch(8)));
     }
 }

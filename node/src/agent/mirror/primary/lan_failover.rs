@@ -11,7 +11,7 @@ use super::peer_sync::greeting;
 use super::tuning::MirrorTuning;
 use crate::member::Member;
 
-/// Moves the sessions of one tenure. This is a task of its own, because the session ends after a second of silence and the partnership may
+/// Moves the sessions of one tenure. This is a task of its own, because the session ends after a second of silence and the peer sync may
 /// be waiting for the log.
 pub(crate) struct LanFailover {
     pub(crate) member: Arc<Member>,

@@ -27,9 +27,9 @@ pub(crate) struct LeaseGate {
     /// This server.
     pub me: ServerId,
     /// True once this daemon's start has been applied. The only whole copy may lead before that, so this can change during a tenure.
-    pub fresh: watch::Receiver<bool>,
+    pub start_is_applied: watch::Receiver<bool>,
     /// True when this server must not take part in the cluster any more.
-    pub out: watch::Receiver<bool>,
+    pub is_excluded: watch::Receiver<bool>,
     /// The note of a proposed addition.
     pub addition: Arc<PendingAdd>,
     /// The gate that it opens and closes.
@@ -47,12 +47,12 @@ impl LeaseGate {
         let lease = self.consensus.lease();
         let mut lease_changed = lease.changed();
         let mut applied = self.consensus.watch();
-        let mut fresh = self.fresh.clone();
-        let mut out = self.out.clone();
-        let (warden, renewed) = (Arc::clone(&self), lease.clone());
+        let mut start_is_applied = self.start_is_applied.clone();
+        let mut is_excluded = self.is_excluded.clone();
+        let (lease_gate, renewed) = (Arc::clone(&self), lease.clone());
         let _renewals = self
             .lease_watch
-            .subscribe(move || warden.on_renewal(&renewed));
+            .subscribe(move || lease_gate.on_renewal(&renewed));
         loop {
             self.adjust(&lease);
             let is_open = self.gate.is_open();
@@ -60,8 +60,8 @@ impl LeaseGate {
             let ended = tokio::select! {
                 changed = lease_changed.changed(), if !is_open || freezer.is_frozen() => changed.is_err(),
                 changed = applied.changed() => changed.is_err(),
-                changed = fresh.changed() => changed.is_err(),
-                changed = out.changed() => changed.is_err(),
+                changed = start_is_applied.changed() => changed.is_err(),
+                changed = is_excluded.changed() => changed.is_err(),
                 () = self.adjusted.notified() => false,
                 () = freezer.is_due(&self.gate) => false,
             };
@@ -79,13 +79,13 @@ impl LeaseGate {
     fn standing_with(&self, addition_open: Option<Epoch>) -> DaemonFacts {
         DaemonFacts {
             me: self.me,
-            is_fresh: *self.fresh.borrow(),
+            is_fresh: *self.start_is_applied.borrow(),
             addition_open,
-            is_out: *self.out.borrow(),
+            is_out: *self.is_excluded.borrow(),
         }
     }
 
-    /// Sets the gate as the right allows now. The partnership calls this before it proposes an addition, too, so that no write is
+    /// Sets the gate as the right allows now. The peer sync calls this before it proposes an addition, too, so that no write is
     /// acknowledged under the former right after that.
     pub(super) fn adjust(&self, lease: &Lease) {
         let mut known = self.adjusting.lock();

@@ -1,4 +1,4 @@
-//! The orders that operators give to a primary about the other copy. `partnership/duties.rs` carries them out.
+//! The orders that operators give to a primary about the other copy. `peer_sync/peer_jobs.rs` carries them out.
 
 use std::sync::Arc;
 
@@ -111,9 +111,9 @@ impl PeerCommands {
 }
 
 impl MirrorAgent {
-    pub(crate) fn upkeep(&self) -> Option<&PeerCommands> {
+    pub(crate) fn peer_commands(&self) -> Option<&PeerCommands> {
         match &self.local {
-            Role::Primary(leading) => Some(&leading.upkeep),
+            Role::Primary(leading) => Some(&leading.peer_commands),
             Role::Secondary(_) | Role::Nothing => None,
         }
     }
@@ -128,8 +128,8 @@ impl MirrorAgent {
     /// Puts the warning of the last verification into the log of the module.
     pub(crate) fn log_differences(&self) {
         if let Some(warning) = self
-            .upkeep()
-            .and_then(|upkeep| upkeep.verifications.take_warning())
+            .peer_commands()
+            .and_then(|peer_commands| peer_commands.verifications.take_warning())
         {
             self.installed.application.note(&warning);
         }

@@ -5,7 +5,7 @@
 
 mod peer_jobs;
 
-pub(crate) use peer_jobs::Duties;
+pub(crate) use peer_jobs::PeerJobs;
 
 use consensus::state::command::{AddSecondary, DropSecondary};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ use crate::core::replication::resync_progress::Reintegration;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
 
-/// The parts that one tenure's partnership works with.
+/// The parts that one tenure's peer sync works with.
 pub(crate) struct PeerSync {
     /// The daemon.
     pub member: Arc<Member>,
@@ -47,7 +47,7 @@ pub(crate) struct PeerSync {
     /// The note of a proposed addition.
     pub addition: Arc<PendingAdd>,
     /// Sets the gate.
-    pub warden: Arc<LeaseGate>,
+    pub lease_gate: Arc<LeaseGate>,
     /// Events of the mounted copy.
     pub events: mpsc::UnboundedReceiver<PrimaryEvent>,
     /// Decides when the peer is dialled.
@@ -59,9 +59,9 @@ pub(crate) struct PeerSync {
     /// The history of the stream; empty at first.
     pub told: StreamHistory,
     /// Says if the peer has to set its own files aside; not known at first.
-    pub by_hand: OfflineChanges,
+    pub offline_changes: OfflineChanges,
     /// The orders of operators, and the schedules.
-    pub duties: Duties,
+    pub jobs: PeerJobs,
     /// The progress that operators see.
     pub reintegration: Arc<Mutex<Reintegration>>,
 }
@@ -87,7 +87,7 @@ impl PeerSync {
                 self.on_event(event);
             }
             // Check for fencing first: a session that ended because of it is no reason to go on alone.
-            if self.warden.gate.is_fenced() {
+            if self.lease_gate.gate.is_fenced() {
                 return;
             }
             let Some(record) = self.record() else { return };
@@ -117,7 +117,7 @@ impl PeerSync {
                     Some(event) => self.on_event(event),
                     None => return,
                 },
-                order = self.duties.next() => if let Some(order) = order { self.on_order(order) },
+                order = self.jobs.next() => if let Some(order) = order { self.on_order(order) },
                 () = retry, if retry_at.is_some() => {}
             }
         }
@@ -140,7 +140,7 @@ impl PeerSync {
     async fn act(&mut self, record: &MirrorRecord, peer: ServerId, facts: Facts) -> bool {
         if facts.stream == StreamState::CaughtUp && record.in_sync.contains(&peer) {
             self.primary.set_equal();
-            self.by_hand.settle();
+            self.offline_changes.settle();
             self.reintegration
                 .lock()
                 .look(self.primary.progress(), true);
@@ -149,7 +149,7 @@ impl PeerSync {
             return true;
         }
         match self.stream.due_move(self.started.elapsed(), record, facts) {
-            Move::Attach { .. } if self.duties.rests() => return false,
+            Move::Attach { .. } if self.jobs.rests() => return false,
             Move::Attach { identical } => self.attach(record, peer, identical).await,
             Move::DropPeer => self.drop_peer(record, peer).await,
             Move::AddPeer => self.add_peer(record, peer).await,
@@ -178,7 +178,7 @@ impl PeerSync {
         if *obeyed == Some(record.epoch) {
             return true;
         }
-        let counts_peer = self.warden.standing().counts_peer(record);
+        let counts_peer = self.lease_gate.standing().counts_peer(record);
         let epoch = fs_mirror::Epoch(record.epoch.0);
         let set = tokio::task::block_in_place(|| self.primary.set_record(epoch, counts_peer));
         match set {
@@ -200,7 +200,7 @@ impl PeerSync {
         match event {
             PrimaryEvent::SessionLost { session, cause } => {
                 if matches!(cause, LossCause::Abandoned(CHANGED_IN_SWITCHOVER)) {
-                    self.by_hand.keep_differing();
+                    self.offline_changes.keep_differing();
                 }
                 if let Some(wait) = self.stream.on_lost(self.started.elapsed(), session) {
                     self.primary.end_session();
@@ -237,12 +237,12 @@ impl PeerSync {
     /// Starts a session. With `in_sync` the peer counts at once, because a switchover left both copies equal. Otherwise the session begins
     /// with a resync.
     async fn attach(&mut self, record: &MirrorRecord, peer: ServerId, in_sync: bool) {
-        if !in_sync && self.by_hand.is_looking() {
+        if !in_sync && self.offline_changes.is_looking() {
             self.reintegration.lock().begin();
         }
         if !in_sync
             && !self
-                .by_hand
+                .offline_changes
                 .peer_keeps_its_own(&self.member, record, peer)
                 .await
         {
@@ -301,7 +301,7 @@ impl PeerSync {
         if syncs_before_dropping(record, self.member.id()) && !self.sync_copy().await {
             return self.wait_for_news(record).await;
         }
-        if self.warden.gate.is_fenced() {
+        if self.lease_gate.gate.is_fenced() {
             return;
         }
         let command = Command::DropSecondary(DropSecondary {
@@ -384,8 +384,8 @@ impl PeerSync {
             self.wait_for_news(record).await;
             return false;
         }
-        self.warden.adjust(&self.member.consensus.lease());
-        self.warden.adjusted.notify_one();
+        self.lease_gate.adjust(&self.member.consensus.lease());
+        self.lease_gate.adjusted.notify_one();
         true
     }
 

@@ -1,4 +1,4 @@
-//! Everything that exists only while this server leads: the mounted copy, its gate, its addresses, its partnership.
+//! Everything that exists only while this server leads: the mounted copy, its gate, its addresses, its peer sync.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,7 +17,7 @@ use super::freezer::Freezer;
 use super::lan_failover::LanFailover;
 use super::lease_gate::LeaseGate;
 use super::peer_commands::PeerCommands;
-use super::peer_sync::{Duties, PeerSync, StreamHistory};
+use super::peer_sync::{PeerJobs, PeerSync, StreamHistory};
 use super::pending_add::PendingAdd;
 use super::tuning::MirrorTuning;
 use crate::agent::blocking;
@@ -70,7 +70,7 @@ pub(crate) struct PrimaryRole {
     /// No address before this time: the former primary's may still be in its kernel.
     addresses_from: Instant,
     reintegration: Arc<Mutex<Reintegration>>,
-    pub(crate) upkeep: PeerCommands,
+    pub(crate) peer_commands: PeerCommands,
     tasks: Tasks,
 }
 
@@ -156,41 +156,41 @@ impl PrimaryRole {
         })
         .await??;
         let primary = Arc::new(primary);
-        let warden = Arc::new(LeaseGate {
+        let lease_gate = Arc::new(LeaseGate {
             consensus: parts.member.consensus.clone(),
             module: parts.module.clone(),
             lease_watch: parts.member.lease_watch.clone(),
             me: parts.member.id(),
-            fresh: parts.member.start_is_applied(),
-            out: parts.member.is_excluded(),
+            start_is_applied: parts.member.start_is_applied(),
+            is_excluded: parts.member.is_excluded(),
             addition: Arc::clone(&parts.addition),
             gate: Arc::clone(&gate),
             adjusted: Notify::new(),
             adjusting: Mutex::default(),
         });
         // Set the gate now, because the task below may start after the first request.
-        warden.adjust(&lease);
-        let moving = LanFailover {
+        lease_gate.adjust(&lease);
+        let lan_failover = LanFailover {
             tuning: parts.tuning.clone(),
             member: Arc::clone(&parts.member),
             module: parts.module.clone(),
             primary: Arc::clone(&primary),
         };
-        let partnership = PeerSync {
-            duties: Duties::new(parts.copy, &parts.tuning),
+        let peer_sync = PeerSync {
+            jobs: PeerJobs::new(parts.copy, &parts.tuning),
             tuning: parts.tuning,
             member: parts.member,
             module: parts.module.clone(),
             primary: Arc::clone(&primary),
             addition: parts.addition,
-            warden: Arc::clone(&warden),
+            lease_gate: Arc::clone(&lease_gate),
             events,
             stream: PeerStream::new(parts.is_first_tenure),
             started: Instant::now(),
             disk_failure: parts.disk_failure,
             reintegration: Arc::default(),
             told: StreamHistory::default(),
-            by_hand: OfflineChanges::of(&primary, parts.was_covered),
+            offline_changes: OfflineChanges::of(&primary, parts.was_covered),
         };
         Ok(PrimaryRole {
             stage: Stage::Mounted,
@@ -198,12 +198,12 @@ impl PrimaryRole {
             gate,
             addresses,
             addresses_from,
-            reintegration: Arc::clone(&partnership.reintegration),
-            upkeep: partnership.duties.upkeep.clone(),
+            reintegration: Arc::clone(&peer_sync.reintegration),
+            peer_commands: peer_sync.jobs.peer_commands.clone(),
             tasks: Tasks([
-                tokio::spawn(warden.run(freezer)),
-                tokio::spawn(moving.run(quiet)),
-                tokio::spawn(partnership.run()),
+                tokio::spawn(lease_gate.run(freezer)),
+                tokio::spawn(lan_failover.run(quiet)),
+                tokio::spawn(peer_sync.run()),
             ]),
         })
     }
@@ -219,9 +219,9 @@ impl PrimaryRole {
     }
 
     /// True when no task looks after the peer any more, because for a moment the record did not name this server.
-    pub(crate) fn has_partnership_ended(&self) -> bool {
-        let Tasks([_, _, partnership]) = &self.tasks;
-        partnership.is_finished()
+    pub(crate) fn has_peer_sync_ended(&self) -> bool {
+        let Tasks([_, _, peer_sync]) = &self.tasks;
+        peer_sync.is_finished()
     }
 
     pub(crate) fn stats(&self) -> Vec<fs_mirror::stream::stats::ReplicationStats> {
@@ -342,12 +342,12 @@ impl PrimaryRole {
 
     async fn end(self, how: Unmount) -> (anyhow::Result<()>, Ending) {
         let PrimaryRole { primary, tasks, .. } = self;
-        let Tasks([warden, moving, partnership]) = &tasks;
-        partnership.abort();
+        let Tasks([lease_gate, lan_failover, peer_sync]) = &tasks;
+        peer_sync.abort();
         // A clean end serves processes outside the module for some seconds more, and syncs their files, so the gate must follow the lease.
         if how == Unmount::Abort {
-            warden.abort();
-            moving.abort();
+            lease_gate.abort();
+            lan_failover.abort();
         }
         let ended = blocking(move || {
             let stopped = primary.stop(how).map_err(anyhow::Error::new);

@@ -25,8 +25,8 @@ use crate::shell::blocking::blocking;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The orders and schedules of one tenure.
-pub(crate) struct Duties {
-    pub(crate) upkeep: PeerCommands,
+pub(crate) struct PeerJobs {
+    pub(crate) peer_commands: PeerCommands,
     orders: mpsc::Receiver<Order>,
     copy: Arc<CopyGroup>,
     schedules: watch::Receiver<Schedules>,
@@ -44,11 +44,11 @@ enum Parting {
     UntilNextSync,
 }
 
-impl Duties {
-    pub(crate) fn new(copy: Arc<CopyGroup>, tuning: &MirrorTuning) -> Duties {
-        let (upkeep, orders) = PeerCommands::new();
-        Duties {
-            upkeep,
+impl PeerJobs {
+    pub(crate) fn new(copy: Arc<CopyGroup>, tuning: &MirrorTuning) -> PeerJobs {
+        let (peer_commands, orders) = PeerCommands::new();
+        PeerJobs {
+            peer_commands,
             orders,
             copy,
             schedules: tuning.schedules.subscribe(),
@@ -75,29 +75,29 @@ impl Duties {
     }
 
     fn is_verifying(&self) -> bool {
-        self.upkeep.verifications.running().is_some()
+        self.peer_commands.verifications.running().is_some()
     }
 }
 
 impl PeerSync {
     pub(super) fn on_order(&mut self, order: Order) {
         match order {
-            Order::Verify(_, done) if self.duties.is_verifying() => {
+            Order::Verify(_, done) if self.jobs.is_verifying() => {
                 answer(done, Err(PeerCommandError::Busy))
             }
             Order::Verify(_, done) if self.stream.state() != StreamState::CaughtUp => {
                 answer(done, Err(PeerCommandError::NotInSync))
             }
             Order::Verify(found, done) => self.verify(found, Some(done)),
-            Order::Resync(order) if self.duties.parting.is_some() => {
+            Order::Resync(order) if self.jobs.parting.is_some() => {
                 answer(order.done, Err(PeerCommandError::Busy))
             }
-            Order::Resync(order) => self.duties.parting = Some(Parting::Ordered(order)),
+            Order::Resync(order) => self.jobs.parting = Some(Parting::Ordered(order)),
         }
     }
 
     fn verify(&self, found: Arc<Verification>, done: Option<Done<VerificationReply>>) {
-        let verifications = &self.duties.upkeep.verifications;
+        let verifications = &self.jobs.peer_commands.verifications;
         verifications.start(self.module.clone(), self.primary.verifiers(), found, done);
     }
 
@@ -108,10 +108,10 @@ impl PeerSync {
         peer: ServerId,
         facts: Facts,
     ) -> bool {
-        if self.duties.parting.is_none() {
+        if self.jobs.parting.is_none() {
             self.follow_schedules(record, peer);
         }
-        let Some(parting) = self.duties.parting.take() else {
+        let Some(parting) = self.jobs.parting.take() else {
             return false;
         };
         let may_count = record.in_sync.contains(&peer) || facts.addition_open == Some(record.epoch);
@@ -123,7 +123,7 @@ impl PeerSync {
             // The stream lives until the peer is dropped, so that no write waits for the log.
             self.drop_peer_because(record, peer, &parting.evidence())
                 .await;
-            self.duties.parting = Some(parting);
+            self.jobs.parting = Some(parting);
             return true;
         }
         self.primary.end_session();
@@ -136,17 +136,17 @@ impl PeerSync {
     }
 
     fn follow_schedules(&mut self, record: &MirrorRecord, peer: ServerId) {
-        let schedules = self.duties.schedules.borrow_and_update().clone();
+        let schedules = self.jobs.schedules.borrow_and_update().clone();
         let now = SystemTime::now();
-        let before = std::mem::replace(&mut self.duties.looked_at, now);
+        let before = std::mem::replace(&mut self.jobs.looked_at, now);
         let has_come = |schedule: &Schedule| schedule.is_between(before, now);
         let counts = record.in_sync.contains(&peer);
         let is_due = schedules
             .verify_at
-            .is_some_and(|at| self.duties.is_verification_due || has_come(&at));
+            .is_some_and(|at| self.jobs.is_verification_due || has_come(&at));
         let can_verify = counts && self.stream.state() == StreamState::CaughtUp;
-        self.duties.is_verification_due = is_due && !can_verify;
-        if is_due && can_verify && !self.duties.is_verifying() {
+        self.jobs.is_verification_due = is_due && !can_verify;
+        if is_due && can_verify && !self.jobs.is_verifying() {
             self.verify(Arc::default(), None);
         }
         match schedules.sync_at {
@@ -156,23 +156,23 @@ impl PeerSync {
                 has_stream: self.stream.state() != StreamState::Down,
                 counts,
             }),
-            None => self.duties.window = None,
+            None => self.jobs.window = None,
         }
     }
 
     fn move_window(&mut self, facts: WindowFacts) {
         let now = self.started.elapsed();
-        let window = self.duties.window.unwrap_or_default().next(now, facts);
-        self.duties.window = Some(window);
+        let window = self.jobs.window.unwrap_or_default().next(now, facts);
+        self.jobs.window = Some(window);
         // The checkpoint makes the next run cost what changes from now on.
-        if window.is_over(now) && !self.primary.is_checkpointing() && !self.duties.is_verifying() {
-            self.duties.parting = Some(Parting::UntilNextSync);
+        if window.is_over(now) && !self.primary.is_checkpointing() && !self.jobs.is_verifying() {
+            self.jobs.parting = Some(Parting::UntilNextSync);
         }
     }
 
     /// No session runs, so no checkpoint can bring the journals back.
     async fn begin_resync(&mut self, order: ResyncOrder) {
-        let copy = Arc::clone(&self.duties.copy);
+        let copy = Arc::clone(&self.jobs.copy);
         let keeps_differing = order.keeps_differing;
         let given_up = blocking(move || {
             // First, because without journals the next daemon replaces the differing files too.
@@ -183,9 +183,9 @@ impl PeerSync {
         })
         .await;
         *self.reintegration.lock() = Reintegration::default();
-        self.duties.window = self.duties.window.and(Some(SyncWindow::Running));
+        self.jobs.window = self.jobs.window.and(Some(SyncWindow::Running));
         if keeps_differing {
-            self.by_hand.keep_differing();
+            self.offline_changes.keep_differing();
         }
         answer(order.done, given_up.map_err(PeerCommandError::Journal));
     }
