@@ -8,6 +8,9 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use procfs_core::FromRead as _;
+use procfs_core::process::Stat;
+
 /// The kernel counts the start of a process in these.
 const TICKS_PER_S: u64 = 100;
 
@@ -292,19 +295,18 @@ fn first_of_group(process: u32) -> u32 {
     first
 }
 
+/// `None`: the process has ended.
+fn stat_of(process: u32) -> Option<Stat> {
+    Stat::from_file(format!("/proc/{process}/stat")).ok()
+}
+
 fn parent_of(process: u32) -> Option<u32> {
-    let status = about(process, "status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
-    line.trim().parse().ok()
+    u32::try_from(stat_of(process)?.ppid).ok()
 }
 
 /// How long ago a process started.
 pub(crate) fn age_of(process: u32) -> Option<Duration> {
-    let status = about(process, "stat")?;
-    // The name may contain anything, so the fields are counted from its closing bracket.
-    let (_, fields) = status.rsplit_once(')')?;
-    let ticks: u64 = fields.split_whitespace().nth(19)?.parse().ok()?;
-    let started = Duration::from_millis(ticks * 1000 / TICKS_PER_S);
+    let started = Duration::from_millis(stat_of(process)?.starttime * 1000 / TICKS_PER_S);
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     let now = Duration::new(
         u64::try_from(now.tv_sec).ok()?,

@@ -2,6 +2,8 @@
 
 use crate::blocking::Place;
 use crate::look::Fault;
+use procfs_core::FromRead as _;
+use procfs_core::process::Stat;
 use std::fs;
 use std::io;
 use std::sync::Arc;
@@ -73,18 +75,13 @@ fn read_all() -> io::Result<Vec<Entry>> {
 
 /// `None`: the process has ended, or it is a zombie.
 fn read_one(id: u32) -> Option<Entry> {
-    let stat = fs::read(format!("/proc/{id}/stat")).ok()?;
-    let (name, state) = name_and_state(&stat)?;
-    let runs = !matches!(state, b'Z' | b'X' | b'x');
-    runs.then_some(Entry { id, name })
-}
-
-/// Reads `12 (name) S ...`. The name may hold brackets and blanks itself, so the last bracket ends it.
-fn name_and_state(stat: &[u8]) -> Option<(String, u8)> {
-    let opening = stat.iter().position(|byte| *byte == b'(')?;
-    let closing = stat.iter().rposition(|byte| *byte == b')')?;
-    let name = name_in_kernel(stat.get(opening + 1..closing)?);
-    Some((name, *stat.get(closing + 2)?))
+    let stat = Stat::from_file(format!("/proc/{id}/stat")).ok()?;
+    // Only threads of the kernel show longer names, in ASCII. Bytes that are not UTF-8 have grown, so characters are counted.
+    let name: String = stat.comm.chars().take(NAME_BYTES_MAX).collect();
+    let name = name
+        .trim_end_matches(char::REPLACEMENT_CHARACTER)
+        .to_owned();
+    (!matches!(stat.state, 'Z' | 'X' | 'x')).then_some(Entry { id, name })
 }
 
 /// The arguments of a process, joined by blanks; `None`: it has ended.
@@ -107,21 +104,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_may_hold_brackets() {
-        for (line, expected) in [
-            ("12 (cat) S 1 2", Some(("cat", b'S'))),
-            ("12 (a) Z (b)) Z 1 2", Some(("a) Z (b)", b'Z'))),
-            ("12 (cat)", None),
-            (")(", None),
-            ("", None),
-        ] {
-            let found = name_and_state(line.as_bytes());
-            assert_eq!(
-                found,
-                expected.map(|(name, state)| (name.to_owned(), state)),
-                "{line}"
-            );
-        }
+    fn a_name_may_hold_brackets_and_any_bytes() {
+        let own = fs::read_link("/proc/thread-self").unwrap();
+        let id: u32 = own.file_name().unwrap().to_str().unwrap().parse().unwrap();
+        fs::write("/proc/thread-self/comm", b"\xff) Z (b) 123456").unwrap();
+        assert_eq!(read_one(id).unwrap().name, "\u{fffd}) Z (b) 123456");
     }
 
     #[test]
