@@ -1,21 +1,22 @@
 //! The state that all requests and tasks share.
 
+use crate::channel_states::ChannelStates;
 use crate::daemon::Daemon;
+use crate::downloads::SupportFiles;
 use crate::login::guessing::Guessing;
 use crate::login::notes::LoginNotes;
-use crate::notify::Notifier;
 use crate::pages::Pages;
 use crate::picture::Picture;
 use crate::quota::Quota;
 use crate::setup::Setups;
-use crate::support::SupportFiles;
-use ring::rand::{SecureRandom as _, SystemRandom};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use utoipa_axum::router::OpenApiRouter;
 
 pub(crate) const STREAMS_MAX: usize = 256;
 pub(crate) const STREAMS_OF_USER_MAX: usize = 16;
+
+pub(crate) type Routes = OpenApiRouter<Arc<App>>;
 
 /// Handlers take it as `State<Arc<App>>`.
 pub(crate) struct App {
@@ -24,13 +25,13 @@ pub(crate) struct App {
     pub(crate) daemon: Daemon,
     pub(crate) picture: Picture,
     pub(crate) setup: Setups,
-    pub(crate) pages: Pages,
+    pub(crate) pages: Arc<Pages>,
     pub(crate) guessing: Guessing,
     pub(crate) logins: LoginNotes,
     /// The open event streams, by user.
     pub(crate) streams: Quota,
-    pub(crate) notifier: Notifier,
-    pub(crate) support: SupportFiles,
+    pub(crate) channels: ChannelStates,
+    pub(crate) support: Arc<SupportFiles>,
 }
 
 impl App {
@@ -42,31 +43,12 @@ impl App {
             setup: Setups::follow(daemon.clone()),
             logins: LoginNotes::start(daemon.clone()),
             guessing: Guessing::default(),
-            notifier: Notifier::default(),
-            support: SupportFiles::default(),
+            channels: ChannelStates::default(),
+            support: Arc::default(),
             streams: Quota::new(STREAMS_OF_USER_MAX, STREAMS_MAX),
             root,
             daemon,
-            pages,
+            pages: Arc::new(pages),
         })
     }
-}
-
-pub(crate) fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.unwrap_or_default().as_millis() as u64
-}
-
-/// Bytes that nobody can guess.
-pub(crate) fn random<const N: usize>() -> [u8; N] {
-    let mut bytes = [0; N];
-    SystemRandom::new()
-        .fill(&mut bytes)
-        .expect("getrandom waits, and does not fail");
-    bytes
-}
-
-/// SHA-256 in hexadecimal digits.
-pub(crate) fn sha256(bytes: &[u8]) -> String {
-    hex::encode(ring::digest::digest(&ring::digest::SHA256, bytes))
 }

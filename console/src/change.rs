@@ -1,6 +1,8 @@
 //! What every change carries: who asks, `dry_run`, `wait`, `If-Match` and `Idempotency-Key`.
 
-use crate::app::{App, sha256, unix_ms};
+use crate::app::App;
+use crate::clock::unix_ms;
+use crate::crypto::sha256;
 use crate::daemon::answer;
 use crate::extract::{attached, flag, number};
 use crate::login::person::Person;

@@ -14,15 +14,15 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::routes;
 
-use crate::app::{App, unix_ms};
+use crate::app::{App, Routes};
 use crate::change::Change;
+use crate::clock::unix_ms;
 use crate::extract::{JsonBody, Peer, own_origin};
-use crate::login::session::Session;
 use crate::login::ticket::Ticket;
 use crate::outcome::Outcome;
 use crate::problem::Problem;
 use crate::quota::{Quota, client_of};
-use crate::routes::Routes;
+use crate::session::Session;
 use crate::setup::people;
 
 const NOT_LOGGED_IN: &str = "you are not logged in";
@@ -202,7 +202,7 @@ fn risk(error: anyhow::Error) -> String {
 }
 
 /// The cause goes to the journal alone, because the caller is a stranger.
-fn unanswered(error: anyhow::Error) -> Problem {
+pub(crate) fn unanswered(error: anyhow::Error) -> Problem {
     tracing::warn!(error = ?format!("{error:#}"), "a directory cannot be asked");
     Problem::unavailable(
         NOT_LOGGED_IN,

@@ -8,8 +8,10 @@ mod rule;
 pub(crate) use rule::Rule;
 
 use crate::answers::holding;
-use crate::app::{App, sha256, unix_ms};
+use crate::app::App;
 use crate::change::Change;
+use crate::clock::unix_ms;
+use crate::crypto::sha256;
 use crate::extract::{Peer, Upload, attached, header, own_origin};
 use crate::headers::PAGE;
 use crate::login::person::Person;

@@ -4,5 +4,4 @@ pub(crate) mod guessing;
 pub(crate) mod notes;
 pub(crate) mod password;
 pub(crate) mod person;
-pub(crate) mod session;
 pub(crate) mod ticket;

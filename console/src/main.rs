@@ -2,12 +2,18 @@
 //!
 //! A request passes `listener` (connections and TLS), `headers` (the policy of every answer) and `gate` (login, role and limits). Then a
 //! handler in `routes` answers it from `picture` or `setup`, or with a call to `daemon`.
+//!
+//! Imports point one way. `app` joins the shared state and knows no handler; nothing that it holds knows `app`.
 
 mod answers;
 mod app;
 mod change;
+mod channel_states;
+mod clock;
+mod crypto;
 mod daemon;
 mod directory;
+mod downloads;
 mod extract;
 mod gate;
 mod headers;
@@ -25,6 +31,7 @@ mod picture;
 mod problem;
 mod quota;
 mod routes;
+mod session;
 mod setup;
 mod stream;
 mod support;
@@ -33,6 +40,7 @@ mod text;
 use anyhow::Context as _;
 use app::App;
 use axum::Router;
+use axum::handler::Handler as _;
 use axum::middleware::from_fn_with_state;
 use clap::Parser;
 use gate::Gate;
@@ -118,11 +126,11 @@ async fn listen(address: SocketAddr, app: Arc<App>) -> anyhow::Result<()> {
 }
 
 fn router(app: &Arc<App>) -> Router {
-    let (routes, described) = routes::all().split_for_parts();
+    let (routes, described) = openapi::routes().split_for_parts();
     let gate = Gate::new(Arc::clone(app), openapi::rules(&described));
     routes
         .route_layer(from_fn_with_state(Arc::new(gate), gate::check))
-        .fallback(pages::serve)
+        .fallback_service(pages::serve.with_state(Arc::clone(&app.pages)))
         .with_state(Arc::clone(app))
 }
 

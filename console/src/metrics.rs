@@ -9,8 +9,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use utoipa_axum::routes;
 
-use crate::app::App;
-use crate::routes::Routes;
+use crate::app::{App, Routes};
 use exposition::Exposition;
 
 const STATES: [&str; 7] = ["STOP", "WAIT", "ALONE", "PRIM", "SECOND", "UP", "UNKNOWN"];
@@ -27,7 +26,7 @@ async fn metrics(State(app): State<Arc<App>>) -> Response {
         has_daemon: seen.silence().is_none(),
         streams: app.streams.taken() as u64,
         logins_refused: app.logins.refused_total(),
-        notifications_failed: app.notifier.failed_totals(),
+        notifications_failed: app.channels.failed_totals(),
     };
     let text = write(&seen.overview.unwrap_or_default(), &console);
     (

@@ -1,12 +1,15 @@
 //! The OpenAPI document: what the handlers say of themselves, and what the gate adds to all of them.
 
+use crate::app::Routes;
 use crate::gate::Rule;
 use crate::outcome::Outcome;
 use crate::problem::{PROBLEM_JSON, Problem};
 use api::console::v1::{Beat, Gone};
+use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 use utoipa::OpenApi;
+use utoipa_axum::routes;
 
 /// Schemas that no handler names.
 #[derive(OpenApi)]
@@ -16,6 +19,18 @@ struct Common;
 /// Messages that have defaults only so that old files stay readable. An answer has all their fields.
 const ALWAYS_WHOLE: [&str; 3] = ["Event", "Sentence", "Trouble"];
 
+/// All routes, with the one that describes them.
+pub(crate) fn routes() -> Routes {
+    crate::routes::all().routes(routes!(openapi))
+}
+
+/// This API as an OpenAPI 3.1 document
+#[utoipa::path(get, path = "/api/v1/openapi.json", security(("bearer" = ["reader"])),
+    responses((status = 200, body = Object)))]
+async fn openapi() -> Response {
+    ([("content-type", "application/json")], text()).into_response()
+}
+
 pub(crate) fn rules(described: &utoipa::openapi::OpenApi) -> Vec<Rule> {
     operations(&mut json!(described.paths))
         .into_iter()
@@ -23,7 +38,7 @@ pub(crate) fn rules(described: &utoipa::openapi::OpenApi) -> Vec<Rule> {
         .collect()
 }
 
-pub(crate) fn text() -> &'static str {
+fn text() -> &'static str {
     static TEXT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document()));
     &TEXT
 }
@@ -39,11 +54,7 @@ fn operations(paths: &mut Value) -> Vec<(Rule, &mut Value)> {
 }
 
 fn document() -> Value {
-    let mut document = json!(
-        crate::routes::all()
-            .into_openapi()
-            .merge_from(Common::openapi())
-    );
+    let mut document = json!(routes().into_openapi().merge_from(Common::openapi()));
     document["info"] = json!({
         "title": "Sidekick",
         "version": "1",

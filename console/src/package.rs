@@ -1,6 +1,6 @@
 //! Packages that people send or edit.
 
-use crate::app::sha256;
+use crate::crypto::sha256;
 use crate::outcome::Outcome;
 use crate::problem::Problem;
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! The files of the page. One hash names them all, so an open tab notices an update.
 
-use crate::app::{App, sha256};
+use crate::crypto::sha256;
 use crate::extract::header;
 use crate::problem::{Problem, REFUSED};
 use arc_swap::ArcSwap;
@@ -136,16 +136,16 @@ fn media_type(path: &Path) -> Option<&'static str> {
 
 /// Answers every path that is no route. The path is only a key in memory, and never reaches a file system.
 pub(crate) async fn serve(
-    State(app): State<Arc<App>>,
+    State(pages): State<Arc<Pages>>,
     method: Method,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let path = match uri.path().trim_start_matches('/') {
-        "" => app.pages.reload().map(|()| Path::new(INDEX))?,
+        "" => pages.reload().map(|()| Path::new(INDEX))?,
         path => Path::new(path),
     };
-    let bundle = app.pages.bundle.load();
+    let bundle = pages.bundle.load();
     let file = bundle
         .files
         .get(path)

@@ -3,7 +3,7 @@
 //! Changes count when the beat ends their batch, so nobody sees half of one. Each batch is encoded once.
 
 use crate::daemon::{Daemon, RETRY_AFTER};
-use crate::stream::frame;
+use crate::text::frame;
 use api::console::v1::update::Change;
 use api::console::v1::{Overview, WatchRequest};
 use bytes::Bytes;

@@ -19,12 +19,9 @@ mod settings;
 mod tiebreaker;
 mod welcome;
 
-use crate::app::App;
-use std::sync::Arc;
-use utoipa_axum::router::OpenApiRouter;
+use crate::app::Routes;
 
-pub(crate) type Routes = OpenApiRouter<Arc<App>>;
-
+/// All but that of the description, which `openapi` adds.
 pub(crate) fn all() -> Routes {
     Routes::default()
         .merge(overview::routes())

@@ -1,15 +1,16 @@
 //! Server-sent events. A stream counts against the limits while it is open, and ends with the right to read it.
 
-use crate::app::{App, STREAMS_MAX, STREAMS_OF_USER_MAX, unix_ms};
+use crate::app::{App, STREAMS_MAX, STREAMS_OF_USER_MAX};
+use crate::clock::unix_ms;
 use crate::login::person::Person;
 use crate::problem::Problem;
 use crate::quota::Full;
+use crate::text::frame;
 use api::rights::{Role, allows};
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use serde::Serialize;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +24,6 @@ const LAST_WORD_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Sending waits while the client does not read.
 pub(crate) type Frames = mpsc::Sender<Bytes>;
-
-/// One event. JSON escapes line ends, so no text can begin another event.
-pub(crate) fn frame(event: &str, data: &impl Serialize) -> String {
-    let data = serde_json::to_string(data).expect("all keys are texts");
-    format!("event: {event}\ndata: {data}\n\n")
-}
 
 /// Answers with what `fill` sends. With `module`, the person must remain a reader of that module.
 pub(crate) fn open(

@@ -6,48 +6,25 @@ mod contents;
 mod learn;
 mod scrub;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use http::{Method, StatusCode};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::routes;
 
-use crate::app::{App, random, sha256};
+use crate::app::{App, Routes};
 use crate::extract::{DryRun, JsonBody};
 use crate::login::person::Person;
 use crate::problem::{Problem, REFUSED};
-use crate::routes::Routes;
 use contents::SupportPart;
 
 const WHAT: &str = "no support file was made";
 const FILE_NAME: &str = "sidekick-support.zip";
-const LINK_LIFE: Duration = Duration::from_secs(60);
-/// A further file ends the oldest link.
-const LINKS_MAX: usize = 2;
-
-#[derive(Default)]
-pub(crate) struct SupportFiles {
-    /// Held while a file is made.
-    making: Arc<tokio::sync::Mutex<()>>,
-    /// Each with the SHA-256 of the secret in its link.
-    ready: Mutex<VecDeque<(String, Vec<u8>)>>,
-}
-
-impl SupportFiles {
-    fn take(&self, secret: &str) -> Option<Vec<u8>> {
-        let (mut ready, wanted) = (self.ready.lock(), sha256(secret.as_bytes()));
-        let place = ready.iter().position(|(hash, _)| *hash == wanted)?;
-        ready.remove(place).map(|(_, file)| file)
-    }
-}
 
 pub(crate) fn routes() -> Routes {
     Routes::default()
@@ -107,7 +84,7 @@ async fn make_support_file(
             .unwrap_or_else(|error| Err(error.into()))
             .map_err(|error| Problem::failed(WHAT, format!("{error:#}")))?;
         bytes = file.len();
-        download = Some(offer(&app, file));
+        download = Some(format!("/api/v1/downloads/{}", app.support.offer(file)));
     }
     let plan = contents.parts.iter().map(SupportPart::line).collect();
     Ok(Json(SupportFile {
@@ -118,21 +95,6 @@ async fn make_support_file(
         name: FILE_NAME,
         bytes,
     }))
-}
-
-/// Returns the link.
-fn offer(app: &Arc<App>, file: Vec<u8>) -> String {
-    let secret = hex::encode(random::<32>());
-    let link = format!("/api/v1/downloads/{secret}");
-    let mut ready = app.support.ready.lock();
-    ready.push_front((sha256(secret.as_bytes()), file));
-    ready.truncate(LINKS_MAX);
-    let app = Arc::clone(app);
-    tokio::spawn(async move {
-        tokio::time::sleep(LINK_LIFE).await;
-        app.support.take(&secret);
-    });
-    link
 }
 
 /// Fetches a support file, once

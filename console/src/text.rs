@@ -1,6 +1,7 @@
 //! Text for files and messages.
 
 use chrono::DateTime;
+use serde::Serialize;
 
 /// One line, in which control characters and those that change the direction of writing stand as escapes.
 pub(crate) fn visible(text: &str) -> String {
@@ -20,4 +21,17 @@ pub(crate) fn visible(text: &str) -> String {
 pub(crate) fn utc(unix_ms: u64) -> String {
     let at = DateTime::from_timestamp((unix_ms / 1000) as i64, 0).unwrap_or_default();
     at.format("%F %T UTC").to_string()
+}
+
+/// Gives an empty setting its default.
+pub(crate) fn fill(field: &mut String, default: &str) {
+    if field.is_empty() {
+        default.clone_into(field);
+    }
+}
+
+/// One server-sent event. JSON escapes line ends, so no text can begin another event.
+pub(crate) fn frame(event: &str, data: &impl Serialize) -> String {
+    let data = serde_json::to_string(data).expect("all keys are texts");
+    format!("event: {event}\ndata: {data}\n\n")
 }

@@ -9,7 +9,6 @@ use tokio::task::JoinSet;
 use url::Url;
 
 use crate::outbound;
-use crate::problem::Problem;
 
 pub(super) const NAME: &str = "ldap";
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -76,14 +75,12 @@ pub(crate) async fn check(
     settings: &Ldap,
     name: &str,
     password: &str,
-) -> Result<Option<Guest>, Problem> {
+) -> anyhow::Result<Option<Guest>> {
     // A bind without a password succeeds as nobody (RFC 4513, 5.1.2).
     if password.is_empty() || name.is_empty() || name.len() > NAME_BYTES_MAX {
         return Ok(None);
     }
-    in_time(vouch(settings, name, password))
-        .await
-        .map_err(super::unanswered)
+    in_time(vouch(settings, name, password)).await
 }
 
 async fn vouch(settings: &Ldap, typed: &str, password: &str) -> anyhow::Result<Option<Guest>> {

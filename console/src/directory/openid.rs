@@ -15,9 +15,11 @@ use serde_json::Value;
 use url::{Url, form_urlencoded};
 use utoipa::ToSchema;
 
-use crate::app::{random, sha256, unix_ms};
+use crate::clock::unix_ms;
+use crate::crypto::{random, sha256};
 use crate::outbound;
 use crate::problem::cut;
+use crate::text::fill;
 
 pub(super) const NAME: &str = "openid";
 const CLOCK_TOLERANCE_S: u64 = 60;
@@ -52,14 +54,8 @@ pub(super) fn complete(settings: &mut OpenId) -> anyhow::Result<()> {
         "issuer must be a URL that begins with https://"
     );
     ensure!(!settings.client_id.is_empty(), "client_id is missing");
-    for (field, usual) in [
-        (&mut settings.groups_claim, "groups"),
-        (&mut settings.scopes, "profile"),
-    ] {
-        if field.is_empty() {
-            usual.clone_into(field);
-        }
-    }
+    fill(&mut settings.groups_claim, "groups");
+    fill(&mut settings.scopes, "profile");
     outbound::tls(&settings.ca_pem).map(drop)
 }
 

@@ -1,6 +1,6 @@
 //! Argon2id with 19 MiB and two passes, the least that OWASP names. The daemon keeps the hashes sealed.
 
-use crate::app::{random, sha256};
+use crate::crypto::{random, sha256};
 use crate::problem::Problem;
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use base64::prelude::{BASE64_STANDARD_NO_PAD as BASE64, Engine as _};

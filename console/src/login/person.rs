@@ -1,7 +1,7 @@
 //! The caller of a request, known by a ticket or a token.
 
 use super::ticket::Ticket;
-use crate::app::sha256;
+use crate::crypto::sha256;
 use crate::daemon::request_of;
 use crate::problem::{Problem, REFUSED, cut};
 use crate::setup::people;

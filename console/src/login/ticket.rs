@@ -1,6 +1,6 @@
 //! A ticket is `JSON.HMAC`, both in Base64. Every server can check it, and none stores it.
 
-use crate::app::random;
+use crate::crypto::random;
 use api::console::v1::{Guest, People, User, caller::Who};
 use api::rights::grants_of;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};

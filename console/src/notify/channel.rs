@@ -11,7 +11,7 @@ use super::sender::Answer;
 use super::words::Letter;
 use super::{command, mail, webhook};
 use crate::outbound;
-use crate::text::visible;
+use crate::text::{fill, visible};
 
 const DELIVERY_MAX: Duration = Duration::from_secs(30);
 
@@ -28,12 +28,6 @@ pub(super) fn complete(channel: &mut Channel, root: &Path) -> anyhow::Result<()>
         "webhook" => webhook::url(channel).map(drop),
         "command" => command::program(channel, root).map(drop),
         _ => bail!("kind must be mail, webhook or command"),
-    }
-}
-
-pub(super) fn fill(field: &mut String, default: &str) {
-    if field.is_empty() {
-        default.clone_into(field);
     }
 }
 

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use api::console::v1::{Channel, Overview, QuietTime, Trouble};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::message::{Fact, Message, Weight};
+use crate::channel_states::ChannelFailure;
 
 /// A message waits this long for the rest of its story, and an end for a relapse.
 pub(super) const GATHER_MS: u64 = 10_000;
@@ -105,16 +105,6 @@ pub(super) struct Ledger {
     /// The server that delivers them unless it fails.
     pub carrier: String,
     pub failure: Option<ChannelFailure>,
-}
-
-/// The first failed delivery since the last good one.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
-pub(super) struct ChannelFailure {
-    pub since_unix_ms: u64,
-    /// What the mail server, the webhook or the command said.
-    pub answer: String,
-    /// The server that tried.
-    pub server: String,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

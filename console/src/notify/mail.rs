@@ -11,8 +11,8 @@ use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsPar
 use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
 
-use super::channel::fill;
 use super::words::Letter;
+use crate::text::fill;
 
 const TO_RULE: &str = "to must be mail addresses with commas between them";
 /// The limit of the daemon for each field. Longer ones are not parsed.

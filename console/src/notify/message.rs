@@ -170,5 +170,5 @@ pub(super) struct Message {
 
 /// A short name for a text, which does not give the text away.
 pub(super) fn digest(text: &str) -> String {
-    crate::app::sha256(text.as_bytes())[..24].to_owned()
+    crate::crypto::sha256(text.as_bytes())[..24].to_owned()
 }

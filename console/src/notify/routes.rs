@@ -10,19 +10,21 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::routes;
 
-use super::ledger::ChannelFailure;
+use super::channel;
 use super::message::{Fact, Message, Occasion};
 use super::words::Writer;
-use super::{Health, channel};
-use crate::app::{App, random, unix_ms};
+use crate::app::{App, Routes};
 use crate::change::Change;
+use crate::channel_states::{ChannelFailure, Health};
+use crate::clock::unix_ms;
+use crate::crypto::random;
 use crate::daemon::answer;
 use crate::extract::{DryRun, JsonBody};
 use crate::login::person::Person;
 use crate::outcome::Outcome;
 use crate::problem::Problem;
-use crate::routes::Routes;
 use crate::setup::people;
+use crate::text::fill;
 
 const USUAL_QUIET_MS: u64 = 2 * 3_600_000;
 
@@ -76,7 +78,7 @@ async fn list_channels(State(app): State<Arc<App>>) -> Json<Vec<ChannelView>> {
         let Health {
             waiting, failure, ..
         } = app
-            .notifier
+            .channels
             .health
             .lock()
             .get(&channel.name)
@@ -104,7 +106,7 @@ async fn put_channel(
     JsonBody(mut channel): JsonBody<Channel>,
 ) -> Result<Outcome, Problem> {
     const WHAT: &str = "the channel was not saved";
-    channel::fill(&mut channel.name, &name);
+    fill(&mut channel.name, &name);
     if channel.name != name {
         return Err(Problem::invalid(
             WHAT,
@@ -145,7 +147,7 @@ async fn test_channel(
     let channel =
         channel.ok_or_else(|| Problem::unknown(WHAT, format!("there is no channel {name:?}")))?;
     let _place = app
-        .notifier
+        .channels
         .tests
         .try_acquire()
         .map_err(|_| Problem::slow_down(WHAT, "other tests are under way"))?;
@@ -153,7 +155,7 @@ async fn test_channel(
     let letter = Writer::of(&overview, &channel).write(&test_message(&person));
     let outcome = channel::deliver(&channel, &letter, &app.root).await;
     let delivered = outcome.is_ok();
-    if delivered && let Some(health) = app.notifier.health.lock().get_mut(&name) {
+    if delivered && let Some(health) = app.channels.health.lock().get_mut(&name) {
         (health.is_tested, health.failure) = (true, None);
     }
     let (Ok(answer) | Err(answer)) = outcome;

@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::console::v1::{Event, Overview, Trouble};
 
 use super::isolation::Isolation;
-use super::ledger::{ChannelFailure, GATHER_MS, Ledger, unlisted};
+use super::ledger::{GATHER_MS, Ledger, unlisted};
 use super::message::{Fact, Message};
 use super::progress::{Progress, World};
+use crate::channel_states::ChannelFailure;
 
 /// Each server gives the one before it this long to commit what is due.
 const COMMIT_PATIENCE_MS: u64 = 20_000;

@@ -12,7 +12,8 @@ use super::message::Message;
 use super::progress::{Progress, World};
 use super::sender::{Answer, Sender};
 use super::words::Writer;
-use crate::app::{App, unix_ms};
+use crate::app::App;
+use crate::clock::unix_ms;
 use crate::daemon::answer_within;
 use crate::history;
 
@@ -170,7 +171,7 @@ impl Task {
                 "a message was not delivered; the page Notifications says why"
             );
             self.app
-                .notifier
+                .channels
                 .health
                 .lock()
                 .entry(channel.to_owned())
@@ -180,7 +181,7 @@ impl Task {
     }
 
     fn share(&mut self, settings: &Notifications) {
-        let mut all = self.app.notifier.health.lock();
+        let mut all = self.app.channels.health.lock();
         all.retain(|name, _| {
             settings
                 .channels

@@ -1,7 +1,7 @@
 //! The members of the cluster.
 
-use super::Routes;
 use super::overview::live;
+use crate::app::Routes;
 use crate::change::Change;
 use crate::daemon::{CHANGE_DEADLINE, answer, answer_within};
 use crate::extract::{JsonBody, flag};

@@ -1,8 +1,7 @@
 //! Who did what, as JSON or for a spreadsheet.
 
-use super::Routes;
 use crate::answers::turn_for;
-use crate::app::App;
+use crate::app::{App, Routes};
 use crate::extract::{header, number, parameter};
 use crate::history;
 use crate::login::person::Person;

@@ -1,6 +1,6 @@
 //! New modules, from a `.safe` file or from a template.
 
-use super::Routes;
+use crate::app::Routes;
 use crate::change::Change;
 use crate::daemon::{CHANGE_DEADLINE, answer_within};
 use crate::extract::{Upload, parameter};

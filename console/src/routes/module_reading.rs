@@ -1,13 +1,13 @@
 //! What a module tells: its reasons, its log, and the files that were set aside.
 
-use super::Routes;
 use crate::answers::turn_for;
-use crate::app::App;
+use crate::app::{App, Routes};
 use crate::daemon::answer;
 use crate::extract::{flag, number, parameter};
 use crate::login::person::Person;
 use crate::problem::Problem;
-use crate::stream::{self, Frames, frame};
+use crate::stream::{self, Frames};
+use crate::text::frame;
 use api::console::v1::ServerLogRequest;
 use api::v1::{DivergedRequest, DivergedServer, ExplainReply, LogLine, ModuleRequest};
 use axum::Json;

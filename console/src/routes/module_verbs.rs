@@ -1,6 +1,6 @@
 //! The verbs of `skcli module`. One request is one call of the daemon.
 
-use super::Routes;
+use crate::app::Routes;
 use crate::change::Change;
 use crate::daemon::{CHANGE_DEADLINE, answer_within};
 use crate::extract::JsonBody;

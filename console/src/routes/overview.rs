@@ -1,11 +1,11 @@
 //! The picture of the cluster. These routes make no call, so the daemon does not notice how many people watch.
 
-use super::Routes;
-use crate::app::App;
+use crate::app::{App, Routes};
 use crate::login::person::Person;
 use crate::problem::Problem;
 use crate::setup::people;
-use crate::stream::{self, Frames, frame};
+use crate::stream::{self, Frames};
+use crate::text::frame;
 use api::console::v1::Overview;
 use axum::Json;
 use axum::extract::{Path, State};
@@ -19,7 +19,6 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(overview))
         .routes(routes!(watch))
         .routes(routes!(ready))
-        .routes(routes!(openapi))
 }
 
 /// The whole picture
@@ -86,15 +85,4 @@ fn takes_clients(overview: &Overview, module: &str) -> bool {
     named
         .flat_map(|module| &module.servers)
         .any(|server| server.name == overview.answered_by && server.takes_clients)
-}
-
-/// This API as an OpenAPI 3.1 document
-#[utoipa::path(get, path = "/api/v1/openapi.json", security(("bearer" = ["reader"])),
-    responses((status = 200, body = Object)))]
-async fn openapi() -> Response {
-    (
-        [("content-type", "application/json")],
-        crate::openapi::text(),
-    )
-        .into_response()
 }

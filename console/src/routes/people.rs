@@ -1,8 +1,9 @@
 //! Users and tokens. The daemon gets only the hashes of their secrets, and no answer shows those.
 
-use super::Routes;
-use crate::app::{App, random, sha256, unix_ms};
+use crate::app::{App, Routes};
 use crate::change::Change;
+use crate::clock::unix_ms;
+use crate::crypto::{random, sha256};
 use crate::extract::JsonBody;
 use crate::login::password;
 use crate::login::person::TOKEN_PREFIX;

@@ -1,16 +1,16 @@
 //! Logging in and out.
 
-use super::Routes;
-use crate::app::{App, unix_ms};
+use crate::app::{App, Routes};
+use crate::clock::unix_ms;
 use crate::daemon::answer;
-use crate::directory::ldap;
+use crate::directory::{ldap, unanswered};
 use crate::extract::{JsonBody, Peer};
 use crate::login::password;
 use crate::login::person::Person;
-use crate::login::session::Session;
 use crate::login::ticket::Ticket;
 use crate::outcome::{Done, Outcome};
 use crate::problem::{Problem, REFUSED};
+use crate::session::Session;
 use crate::setup::people;
 use api::console::v1::{Overview, PasswordRequest, Setup, caller::Who};
 use api::v1::ChangeReply;
@@ -104,7 +104,8 @@ async fn check_password(app: &App, name: &str, typed: &str) -> Result<Ticket, Pr
     let ticket = match (user, &people(&setup).ldap) {
         (Some(user), _) if is_right => Some(Ticket::of_user(user, unix_ms())),
         (None, Some(settings)) => ldap::check(settings, name, typed)
-            .await?
+            .await
+            .map_err(unanswered)?
             .map(|guest| Ticket::of_guest(guest, people(&setup), unix_ms())),
         (Some(_), _) | (None, None) => None,
     };

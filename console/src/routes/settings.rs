@@ -1,7 +1,6 @@
 //! The configuration and the scripts of an installed module, and their earlier versions.
 
-use super::Routes;
-use crate::app::App;
+use crate::app::{App, Routes};
 use crate::change::Change;
 use crate::daemon::{CHANGE_DEADLINE, answer, answer_within};
 use crate::extract::{Upload, header, number, parameter};

@@ -1,7 +1,6 @@
 //! How a pair breaks ties, and the step by hand when the other server is off.
 
-use super::Routes;
-use crate::app::App;
+use crate::app::{App, Routes};
 use crate::change::Change;
 use crate::daemon::{CHANGE_DEADLINE, answer, answer_within};
 use crate::extract::JsonBody;

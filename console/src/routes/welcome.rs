@@ -1,16 +1,15 @@
 //! What the link of `skcli console open` allows: to make or join a cluster, and to become an administrator.
 
-use super::Routes;
 use super::overview::live;
 use super::session::with_new_password;
-use crate::app::App;
+use crate::app::{App, Routes};
 use crate::daemon::{CHANGE_DEADLINE, answer, answer_within, request_of};
 use crate::extract::{DryRun, JsonBody, Peer};
 use crate::login::password;
 use crate::login::person::author_at_console;
-use crate::login::session::Session;
 use crate::outcome::{Outcome, option};
 use crate::problem::{Problem, cut};
+use crate::session::Session;
 use api::console::v1::{PasswordRequest, caller::Who};
 use api::v1::{ChangeReply, InitRequest, JoinRequest, LeaseProfile};
 use axum::Json;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::{Cut, is_whole_word, place, runs};
+use super::cuts::{Cut, is_whole_word, place, runs};
 
 /// A name with dots counts as that of a host when it has one of these ends, or two letters that are not in `FILE_ENDS`.
 const DOMAIN_ENDS: &str = "com net org edu gov mil int info biz app dev cloud arpa local localdomain lan home corp intra internal example test";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Cut, is_whole_word, place, runs};
+use super::cuts::{Cut, is_whole_word, place, runs};
 
 const REMOVED: &str = "[removed]";
 /// A name with one of these in it looks like that of a password.

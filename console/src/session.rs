@@ -1,8 +1,9 @@
 //! What a person gets at the login.
 
-use super::person::{Credential, Person};
-use super::ticket::Ticket;
-use crate::app::{App, unix_ms};
+use crate::app::App;
+use crate::clock::unix_ms;
+use crate::login::person::{Credential, Person};
+use crate::login::ticket::Ticket;
 use crate::problem::Problem;
 use crate::setup::people;
 use api::console::v1::{Grant, Setup, caller::Who};
