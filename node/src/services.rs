@@ -1,7 +1,7 @@
 //! The gRPC services of this daemon: [`ClusterService`] and [`ModuleService`] for people, [`PeerService`] for other servers.
 //!
-//! A call first looks up the members and modules that the caller named (`lookup.rs`). A verb that changes the cluster state makes
-//! its commands in `change.rs`, which also does the dry run. A verb that another server must run gets there through `reach.rs`.
+//! `cluster`, `module` and `farm` have the verbs of `skcli` under their names, and `rpc` what all verbs share. `observer` and `access`
+//! serve the console, and `health` outside balancers.
 
 mod access;
 mod cluster;

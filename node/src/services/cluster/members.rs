@@ -1,47 +1,31 @@
-//! Verbs that change members: leave, remove, new name or addresses, new certificate; and `module place`.
+//! `skcli cluster remove`, `set` and `renew`, and the change of members that `leave` shares with them.
 
-use consensus::state::command::{ChangeMember, ForgetMember, PlaceCopy, RemoveMember};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use api::v1::{
-    ChangeReply, LeaveRequest, ModuleRequest, RemoveRequest, RenewCertificateRequest,
-    SetMemberRequest,
-};
-use consensus::state::{
-    ClusterState, Command, MemberName, MirrorRecord, Proposal, ServerId, TiebreakerKind, Wanted,
-};
+use api::v1::{ChangeReply, RemoveRequest, RenewCertificateRequest, SetMemberRequest};
+use consensus::state::command::{ChangeMember, ForgetMember};
+use consensus::state::{ClusterState, Command, MemberName, Proposal, TiebreakerKind};
 
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::membership::cert_renewal;
-use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
 use crate::services::rpc::arguments::{address_of_member, parse};
 use crate::services::rpc::change::{NO_RISK, VerbChange};
-use crate::services::rpc::lookup::{
-    CHANGE_DEADLINE, member_named, newest_state, require_member, require_mirror,
-};
+use crate::services::rpc::lookup::{CHANGE_DEADLINE, member_named, newest_state, require_member};
 use crate::services::rpc::refusal::{Refusal, chain, not_proposed};
 
-/// How long a member that leaves waits until the others no longer need its vote.
-const VOTE_GOES_DEADLINE: Duration = Duration::from_secs(20);
-const SET_ASIDE: &str = "the keys, the log and the module directories of this server are set aside; replicated files stay where they are";
-
-const STAYS_MEMBER: &str =
-    "the others still count this server as a member, and its vote as missing";
-
 /// A command that changes members.
-struct MemberChange<'a> {
+pub(crate) struct MemberChange<'a> {
     /// The first part of a refusal: what was not done.
-    what: &'a str,
-    command: Command,
-    author: &'a str,
-    verb: &'a str,
+    pub(crate) what: &'a str,
+    pub(crate) command: Command,
+    pub(crate) author: &'a str,
+    pub(crate) verb: &'a str,
 }
 
 /// Commits the command, or shows what it would do to the newest state. Both ways follow the same rules.
-async fn change(
+pub(crate) async fn change(
     member: &Arc<Member>,
     before: &ClusterState,
     asked: MemberChange<'_>,
@@ -87,7 +71,7 @@ fn outcome_on(state: &ClusterState, proposal: &Proposal) -> Result<Vec<String>, 
     })
 }
 
-pub(crate) async fn remove(
+pub(super) async fn remove(
     daemon: &Arc<Daemon>,
     request: RemoveRequest,
 ) -> Result<ChangeReply, Refusal> {
@@ -107,7 +91,7 @@ pub(crate) async fn remove(
     change(&member, &state, asked, request.dry_run).await
 }
 
-pub(crate) async fn set(
+pub(super) async fn set(
     daemon: &Arc<Daemon>,
     request: SetMemberRequest,
 ) -> Result<ChangeReply, Refusal> {
@@ -161,69 +145,9 @@ pub(crate) async fn set(
     change(&member, &state, asked, request.dry_run).await
 }
 
-/// Makes `server` the second place of a module that has a vacant one. If the server has a place already, its directory becomes
-/// a new copy.
-pub(crate) async fn place(
-    daemon: &Arc<Daemon>,
-    request: ModuleRequest,
-) -> Result<ChangeReply, Refusal> {
-    const WHAT: &str = "no copy was placed";
-    let member = require_member(daemon, WHAT)?;
-    let record = require_mirror(&member, WHAT, &request.module).await?;
-    let state = newest_state(&member, WHAT).await?;
-    let server = match request.server.as_str() {
-        "" => member.id(),
-        name => member_named(&state, WHAT, name)?,
-    };
-    let patience = patience_of(&record, server, &request);
-    let mut reply = if record.servers.contains(&server) {
-        crate::services::module::setup::place::anew(daemon, &state, server, request).await?
-    } else {
-        let command = Command::PlaceCopy(PlaceCopy {
-            module: record.name.clone(),
-            server,
-        });
-        let asked = MemberChange {
-            what: WHAT,
-            command,
-            author: &request.author,
-            verb: "skcli module place",
-        };
-        change(&member, &state, asked, request.dry_run).await?
-    };
-    if let Some(deadline) = patience {
-        let goal = WaitGoal {
-            module: &record.name,
-            servers: &[server],
-            until: Until::TakesPart,
-        };
-        let placed = wait_until(daemon, &member, goal, deadline).await?;
-        reply.lines.extend(placed);
-    }
-    Ok(reply)
-}
-
-/// How long the caller of `module place` waits until the copy on `server` takes part; `None`: not at all, or it will not.
-fn patience_of(
-    record: &MirrorRecord,
-    server: ServerId,
-    request: &ModuleRequest,
-) -> Option<Duration> {
-    // A new copy runs only when the module does, and one that was stopped stays so.
-    let runs = if record.servers.contains(&server) {
-        record.wanted_on(server) == Wanted::Started
-    } else {
-        record
-            .hosts()
-            .any(|host| record.wanted_on(host) == Wanted::Started)
-    };
-    let waits = request.wait_s > 0 && !request.dry_run && runs;
-    waits.then(|| Duration::from_secs(request.wait_s))
-}
-
 /// Renews the certificate early, so that an operator can see that renewal works. The key stays the same, and the former
 /// certificate is not revoked. After a key was stolen only `join --replaces` helps.
-pub(crate) async fn renew(
+pub(super) async fn renew(
     daemon: &Arc<Daemon>,
     request: RenewCertificateRequest,
 ) -> Result<ChangeReply, Refusal> {
@@ -247,153 +171,4 @@ pub(crate) async fn renew(
         )]
     };
     Ok(ChangeReply { lines, epoch: 0 })
-}
-
-pub(super) async fn leave(
-    daemon: &Arc<Daemon>,
-    request: LeaveRequest,
-) -> Result<ChangeReply, Refusal> {
-    const WHAT: &str = "this server did not leave the cluster";
-    if let (Some(why), true) = (daemon.unfit(), request.alone) {
-        return Ok(forget_unfit(daemon, &why, request.dry_run));
-    }
-    if request.alone && request.dry_run {
-        return Ok(alone_plan(&*require_member(daemon, WHAT)?));
-    }
-    let member = require_member(daemon, WHAT)?;
-    let command = Command::RemoveMember(RemoveMember {
-        server: member.id(),
-    });
-    let asked = MemberChange {
-        what: WHAT,
-        command,
-        author: &request.author,
-        verb: "skcli cluster leave",
-    };
-    let (name, cluster) = (member.name(), member.identity.cluster.clone());
-    let mut reply = if request.alone {
-        let line = format!(
-            "{name} forgets cluster {cluster} without asking anybody; the others count it as a member until somebody types `skcli cluster remove {name}` there"
-        );
-        ChangeReply {
-            lines: vec![line],
-            epoch: 0,
-        }
-    } else if request.dry_run {
-        let state = newest_state(&member, WHAT).await?;
-        change(&member, &state, asked, true).await?
-    } else {
-        daemon.set_asked_to_leave(true);
-        let left = async {
-            let state = newest_state(&member, WHAT).await?;
-            change(&member, &state, asked, false).await
-        };
-        match left.await {
-            Ok(reply) => reply,
-            // The others reported the removal before this call got its answer.
-            Err(_) if daemon.unfit().is_some() => ChangeReply {
-                lines: vec![format!("{name} is no longer a member of cluster {cluster}")],
-                epoch: 0,
-            },
-            Err(status) => {
-                daemon.set_asked_to_leave(false);
-                return Err(status);
-            }
-        }
-    };
-    if request.dry_run {
-        reply.lines.insert(0, format!("would be: {SET_ASIDE}"));
-        return Ok(reply);
-    }
-    reply.lines.push(SET_ASIDE.to_owned());
-    if !request.alone {
-        wait_vote_gone(&member).await;
-    }
-    daemon.leave_cluster();
-    Ok(reply)
-}
-
-/// The plan of `leave --alone`.
-fn alone_plan(member: &Member) -> ChangeReply {
-    let (name, cluster) = (member.name(), &member.identity.cluster);
-    let mut lines = vec![
-        format!("would be: {name} forgets cluster {cluster} without asking anybody"),
-        format!("would be: {SET_ASIDE}"),
-        format!("risk: {STAYS_MEMBER}, until somebody types `skcli cluster remove {name}` there"),
-    ];
-    let state = member.state();
-    let led = state
-        .modules
-        .values()
-        .filter(|module| module.servers.contains(&member.id()));
-    let farms = state
-        .farms
-        .records
-        .values()
-        .filter(|farm| farm.is_served_by(member.id()));
-    lines.extend(farms.map(|farm| format!("risk: {} stops here", farm.name)));
-    lines.extend(led.map(|module| {
-        format!(
-            "risk: {} stops here, and its files here are no longer a copy",
-            module.name
-        )
-    }));
-    ChangeReply { lines, epoch: 0 }
-}
-
-/// Leaves the cluster without a proposal, because a server that takes part in nothing cannot make one.
-fn forget_unfit(daemon: &Daemon, why: &str, dry_run: bool) -> ChangeReply {
-    let mut lines = vec![format!("this server takes part in nothing: {why}")];
-    if dry_run {
-        lines.push(format!("would be: {SET_ASIDE}"));
-        lines.push(format!("risk: {STAYS_MEMBER}"));
-    } else {
-        lines.push(SET_ASIDE.to_owned());
-        daemon.leave_cluster();
-    }
-    ChangeReply { lines, epoch: 0 }
-}
-
-/// Waits until the others no longer need this member's vote. They may need it for the very change that removes it.
-async fn wait_vote_gone(member: &Member) {
-    if tokio::time::timeout(VOTE_GOES_DEADLINE, member.consensus.vote_gone())
-        .await
-        .is_err()
-    {
-        tracing::warn!(
-            "the others did not confirm within {VOTE_GOES_DEADLINE:?} that they no longer need the vote of this server"
-        );
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::services::story::{S1, S2, Story};
-
-    /// Goal: `module place --wait` waits for a copy on a new server, and for one that a server has anew. It waits for none that will not
-    /// run.
-    #[test]
-    fn regression_a_placed_copy_is_waited_for() {
-        let new = ServerId(4);
-        let mut story = Story::mirrored();
-        let patience = |story: &Story, server, wait_s, dry_run| {
-            let request = ModuleRequest {
-                wait_s,
-                dry_run,
-                ..ModuleRequest::default()
-            };
-            patience_of(story.record(), server, &request).map(|patience| patience.as_secs())
-        };
-        for server in [S2, new] {
-            assert_eq!(patience(&story, server, 60, false), Some(60));
-            assert_eq!(patience(&story, server, 60, true), None);
-            assert_eq!(patience(&story, server, 0, false), None);
-        }
-        story.want(S2, Wanted::Stopped);
-        assert_eq!(patience(&story, S2, 60, false), None);
-        assert_eq!(patience(&story, new, 60, false), Some(60));
-        story.want(S1, Wanted::Stopped);
-        assert_eq!(patience(&story, new, 60, false), None);
-    }
 }

@@ -6,3 +6,4 @@ pub(super) mod install;
 pub(crate) mod leases;
 pub(crate) mod place;
 pub(crate) mod preflight;
+pub(super) mod uninstall;

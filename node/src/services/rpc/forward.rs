@@ -9,7 +9,7 @@ use api::peer::v1::peer_client::PeerClient;
 use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::peer::v1::{NotReached, Refused, RelayRequest};
-use api::v1::Explained;
+use api::v1::{ChangeReply, Explained};
 use consensus::state::ServerId;
 use prost::Message as _;
 use tonic::transport::Channel;
@@ -75,6 +75,19 @@ pub(crate) async fn ask(
         refusal
     };
     Err(refusal.next("skcli cluster state"))
+}
+
+/// As [`ask`], for a call that changes something.
+pub(crate) async fn change(
+    member: &Arc<Member>,
+    to: ServerId,
+    call: Call,
+    what: &str,
+) -> Result<ChangeReply, Refusal> {
+    let Outcome::Changed(reply) = ask(member, to, call, what).await? else {
+        return Err(nonsense(what, &member.name_of(to)));
+    };
+    Ok(reply)
 }
 
 /// The refusal when a member answers with a reply of the wrong kind.

@@ -4,18 +4,16 @@
 
 use std::sync::Arc;
 
-use api::peer::v1::relay_reply::Outcome;
-use api::peer::v1::relay_request::Call;
 use api::peer::v1::{ControlRequest, Verb};
 use api::v1::{ChangeReply, SwitchCheckersRequest};
-use consensus::state::{Note, ServerId};
+use consensus::state::Note;
 
 use crate::agent::{CheckerSwitch, Request};
 use crate::daemon::Daemon;
-use crate::member::Member;
+use crate::services::module::control::{numbered, run_on};
 use crate::services::rpc::lookup::{require_member, require_module};
 use crate::services::rpc::refusal::{Refusal, chain};
-use crate::services::rpc::{dedup, forward};
+use crate::shell::blocking::blocking;
 
 const WHAT: &str = "the checkers were not switched on every server";
 
@@ -31,16 +29,8 @@ pub(crate) async fn everywhere(
         false => (Verb::CheckersOff, "off"),
     };
     let asked = record.hosts().map(|server| {
-        let control = ControlRequest {
-            verb: verb.into(),
-            module: request.module.clone(),
-            author: request.author.clone(),
-            wait_s: 0,
-            dry_run: request.dry_run,
-            errand: dedup::new_number(),
-            ..ControlRequest::default()
-        };
-        at(daemon, &member, server, control)
+        let control = numbered(verb, &request.module, &request.author, request.dry_run);
+        run_on(daemon, &member, server, control, WHAT)
     });
     let answers = futures_util::future::join_all(asked).await;
     let mut lines = Vec::new();
@@ -79,27 +69,6 @@ fn risk(on: bool) -> &'static str {
     }
 }
 
-async fn at(
-    daemon: &Arc<Daemon>,
-    member: &Arc<Member>,
-    server: ServerId,
-    asked: ControlRequest,
-) -> Result<ChangeReply, Refusal> {
-    if server == member.id() {
-        return here(daemon, &asked).await;
-    }
-    match forward::ask(member, server, Call::Control(asked), WHAT).await? {
-        Outcome::Changed(reply) => Ok(reply),
-        Outcome::NotReached(_)
-        | Outcome::Refused(_)
-        | Outcome::Checked(_)
-        | Outcome::Report(_)
-        | Outcome::Diverged(_)
-        | Outcome::Usage(_)
-        | Outcome::Verified(_) => Err(forward::nonsense(WHAT, &member.name_of(server))),
-    }
-}
-
 /// Switches the rules on this server. Durable on return.
 pub(crate) async fn here(
     daemon: &Arc<Daemon>,
@@ -124,9 +93,8 @@ pub(crate) async fn here(
     let directory = member
         .module_dir(&record.name)
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
-    tokio::task::spawn_blocking(move || CheckerSwitch::of(&directory).write(is_off))
+    blocking(move || CheckerSwitch::of(&directory).write(is_off))
         .await
-        .map_err(|error| Refusal::failed(WHAT, chain(error)))?
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
     tracing::info!(module = %record.name, author = request.author, "{said}");
     // An agent that begins later reads the file.

@@ -3,22 +3,17 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use api::v1::{
-    ChangeReply, NoteRequest, ResourceChange, ResourceReply, RuleReply, SetResourceRequest,
-};
+use api::v1::{ChangeReply, ResourceChange, ResourceReply, RuleReply, SetResourceRequest};
 use checkers::{Resource, Resources, States};
 use module::{ResourceName, ResourceState};
 
-use crate::agent::{self, RuleReport};
+use crate::agent::RuleReport;
 use crate::daemon::Daemon;
-use crate::services::rpc::agents::ask_agent;
 use crate::services::rpc::lookup::{require_member, require_module};
 use crate::services::rpc::refusal::Refusal;
 
 /// The longest detail that a program can give.
 const DETAIL_CHARACTERS_MAX: usize = 500;
-/// The longest line that a program can put into the log.
-const NOTE_CHARACTERS_MAX: usize = 2000;
 
 /// The resources as other members and people get them.
 pub(crate) fn resources(resources: &Resources) -> Vec<ResourceReply> {
@@ -150,44 +145,6 @@ pub(crate) async fn set(
         .map_err(|unknown| Refusal::invalid(WHAT, unknown.to_string()).next(list))?;
     Ok(ChangeReply {
         lines: vec![said],
-        epoch: record.epoch.0,
-    })
-}
-
-/// Puts a line of a program or an operator into the log of a module on this server.
-pub(crate) async fn note(
-    daemon: &Arc<Daemon>,
-    request: NoteRequest,
-) -> Result<ChangeReply, Refusal> {
-    const WHAT: &str = "the line was not written";
-    let member = require_member(daemon, WHAT)?;
-    let record = require_module(&member, WHAT, &request.module).await?;
-    let level = match request.level.as_str() {
-        "" | "info" => "",
-        "warning" => "warning: ",
-        "error" => "error: ",
-        other => {
-            let why = format!("{other:?} is no level: use info, warning or error");
-            return Err(Refusal::invalid(WHAT, why));
-        }
-    };
-    let plain = |character: char| {
-        if character.is_control() {
-            ' '
-        } else {
-            character
-        }
-    };
-    let said: String = request
-        .text
-        .chars()
-        .take(NOTE_CHARACTERS_MAX)
-        .map(plain)
-        .collect();
-    let text = format!("{level}{said}");
-    ask_agent(daemon, &record.name, agent::Request::Note { text }, WHAT)?;
-    Ok(ChangeReply {
-        lines: Vec::new(),
         epoch: record.epoch.0,
     })
 }

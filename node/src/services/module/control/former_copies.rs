@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::peer::v1::{ControlRequest, Verb};
 use api::v1::ChangeReply;
@@ -102,11 +101,9 @@ async fn notes_of(
     if state.members.get(&server).is_none_or(|there| there.is_down) {
         return None;
     }
-    let asked = forward::ask(member, server, Call::Control(request), WHAT);
-    match timeout(OPENED_WITHIN, asked).await {
-        Ok(Ok(Outcome::Changed(reply))) => Some(reply.lines),
-        Ok(Ok(_) | Err(_)) | Err(_) => None,
-    }
+    let asked = forward::change(member, server, Call::Control(request), WHAT);
+    let reply = timeout(OPENED_WITHIN, asked).await.ok()?.ok()?;
+    Some(reply.lines)
 }
 
 /// Answers with the note of each directory of this server, once the module of the expected epoch has opened them.

@@ -1,26 +1,39 @@
-//! `skcli module stop --all`: the secondary stops after the primary, so that either server may start alone afterwards.
+//! `skcli module stop`. With `--all` the secondary stops after the primary, so that either server may start alone afterwards.
 
 use std::sync::Arc;
 
-use api::peer::v1::relay_reply::Outcome;
-use api::peer::v1::relay_request::Call;
 use api::peer::v1::{ControlRequest, Verb};
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::{ClusterState, EventKind, MirrorRecord, ModuleName, ServerId, Wanted};
 use tokio::sync::oneshot;
 
+use super::start::set_wanted;
+use super::{numbered, run_on};
 use crate::agent::{self, StopLastNote};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::rpc::agents::ask_agent;
 use crate::services::rpc::lookup::{require_member, require_mirror};
 use crate::services::rpc::refusal::{Refusal, chain};
-use crate::services::rpc::{dedup, forward};
+use crate::shell::blocking::blocking;
 
 const WHAT: &str = "the secondary does not wait for the primary";
 
 /// The evidence of a start or a stop that a script has asked for; the author is that script.
-pub(crate) const BY_SCRIPT: &str = "command of a script";
+pub(super) const BY_SCRIPT: &str = "command of a script";
+
+pub(crate) async fn stop(
+    daemon: &Arc<Daemon>,
+    request: ModuleRequest,
+) -> Result<ChangeReply, Refusal> {
+    set_wanted(
+        daemon,
+        request,
+        Wanted::Stopped,
+        "the module was not stopped",
+    )
+    .await
+}
 
 /// Adds the script that has stopped the module on a server, if one has, to the detail of its state there.
 pub(crate) fn with_script(
@@ -43,7 +56,7 @@ pub(crate) fn with_script(
 }
 
 /// The in-sync secondary that stops after its primary, when all `servers` of a mirrored module are to stop.
-pub(crate) fn stops_last(record: &MirrorRecord, servers: &[ServerId]) -> Option<ServerId> {
+pub(super) fn stops_last(record: &MirrorRecord, servers: &[ServerId]) -> Option<ServerId> {
     let primary = record.primary?;
     let secondary = record.peer_of(primary)?;
     let is_mirrored = record.in_sync.contains(&secondary)
@@ -54,13 +67,13 @@ pub(crate) fn stops_last(record: &MirrorRecord, servers: &[ServerId]) -> Option<
 
 /// Puts `servers` into the order in which they are to stop. `last` stops after the others when it `waits`. A secondary that cannot be
 /// told to wait stops first, because it would take over.
-pub(crate) fn put_in_order(servers: &mut [ServerId], last: ServerId, waits: bool) {
+pub(super) fn put_in_order(servers: &mut [ServerId], last: ServerId, waits: bool) {
     servers.sort_by_key(|server| (*server == last) == waits);
 }
 
 /// Tells `secondary` to stop after the primary, which is about to stop. False when that failed: the secondary must then stop
 /// first, because a server of the first release would take over.
-pub(crate) async fn tell_to_stop_last(
+pub(super) async fn tell_to_stop_last(
     daemon: &Arc<Daemon>,
     member: &Arc<Member>,
     record: &MirrorRecord,
@@ -75,7 +88,7 @@ pub(crate) async fn tell_to_stop_last(
 }
 
 /// Tells `server` not to stop after its primary, when somebody starts the module there and the record wants it started already.
-pub(crate) async fn tell_to_stay_started(
+pub(super) async fn tell_to_stay_started(
     daemon: &Arc<Daemon>,
     member: &Arc<Member>,
     record: &MirrorRecord,
@@ -101,33 +114,13 @@ async fn tell(
     verb: Verb,
     request: &ModuleRequest,
 ) -> Result<(), Refusal> {
-    let asked = ControlRequest {
-        verb: verb.into(),
-        module: request.module.clone(),
-        author: request.author.clone(),
-        wait_s: 0,
-        dry_run: false,
-        errand: dedup::new_number(),
-        ..ControlRequest::default()
-    };
-    if server == member.id() {
-        return here(daemon, &asked).await.map(drop);
-    }
-    match forward::ask(member, server, Call::Control(asked), WHAT).await? {
-        Outcome::Changed(_) => Ok(()),
-        Outcome::NotReached(_)
-        | Outcome::Refused(_)
-        | Outcome::Checked(_)
-        | Outcome::Report(_)
-        | Outcome::Diverged(_)
-        | Outcome::Usage(_)
-        | Outcome::Verified(_) => Err(forward::nonsense(WHAT, &member.name_of(server))),
-    }
+    let asked = numbered(verb, &request.module, &request.author, false);
+    run_on(daemon, member, server, asked, WHAT).await.map(drop)
 }
 
 /// Runs on the secondary: tells the agent of the module to stop after the primary, or to take over after all. Durable on
 /// return.
-pub(crate) async fn here(
+pub(super) async fn here(
     daemon: &Arc<Daemon>,
     request: &ControlRequest,
 ) -> Result<ChangeReply, Refusal> {
@@ -136,9 +129,8 @@ pub(crate) async fn here(
     let rests = request.verb() == Verb::StopLast;
     if rests {
         let note = StopLastNote::of(&member.paths.module(&record.name));
-        tokio::task::spawn_blocking(move || note.write())
+        blocking(move || note.write())
             .await
-            .map_err(|error| Refusal::failed(WHAT, chain(error)))?
             .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
     }
     let (done, answer) = oneshot::channel();

@@ -1,12 +1,11 @@
 //! `skcli module diverged --discard`: removes files that were set aside.
 
-use consensus::state::command::DiscardDiverged;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::v1::{ChangeReply, DiscardDivergedRequest, DivergedServer};
+use consensus::state::command::DiscardDiverged;
 use consensus::state::{Command, Epoch, MirrorRecord, ServerId};
 
 use super::diverged::{aside_of, ask, here};
@@ -16,6 +15,7 @@ use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::forward;
 use crate::services::rpc::lookup::{require_member, require_mirror_in_state, servers_named};
 use crate::services::rpc::refusal::{Refusal, chain};
+use crate::shell::blocking::blocking;
 
 /// How long another server may take to remove a set.
 const DISCARD_DEADLINE: Duration = Duration::from_secs(60);
@@ -97,18 +97,7 @@ async fn discard_at(
     name: &str,
 ) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = "the set is given up, but not removed";
-    let asked = async {
-        match forward::ask(member, server, Call::DiscardDiverged(request), WHAT).await? {
-            Outcome::Changed(reply) => Ok(reply),
-            Outcome::NotReached(_)
-            | Outcome::Refused(_)
-            | Outcome::Checked(_)
-            | Outcome::Report(_)
-            | Outcome::Diverged(_)
-            | Outcome::Usage(_)
-            | Outcome::Verified(_) => Err(forward::nonsense(WHAT, name)),
-        }
-    };
+    let asked = forward::change(member, server, Call::DiscardDiverged(request), WHAT);
     match tokio::time::timeout(DISCARD_DEADLINE, asked).await {
         Ok(outcome) => outcome,
         Err(_) => Err(Refusal::unavailable(
@@ -128,9 +117,8 @@ pub(crate) async fn discard_here(
     const WHAT: &str = "the set is given up, but not removed";
     let was_there = match aside_of(daemon, record) {
         None => return Err(Refusal::not_now(WHAT, "the copy is not open")),
-        Some(aside) => tokio::task::spawn_blocking(move || aside.discard(fs_mirror::Epoch(id)))
+        Some(aside) => blocking(move || aside.discard(fs_mirror::Epoch(id)))
             .await
-            .map_err(|error| Refusal::failed(WHAT, chain(error)))?
             .map_err(|error| Refusal::failed(WHAT, chain(error)))?,
     };
     let line = if was_there {

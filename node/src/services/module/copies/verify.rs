@@ -3,22 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::peer::v1::ControlRequest;
 use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
-use api::v1::{ChangeReply, VerificationReply, VerifyReply, VerifyRequest};
+use api::peer::v1::{ControlRequest, Verb};
+use api::v1::{ChangeReply, ModuleRequest, VerificationReply, VerifyReply, VerifyRequest};
 use consensus::state::{MirrorRecord, ModuleName, ServerId, Wanted};
 
 use crate::agent::{PeerCommandError, PeerCommands};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::module::control::at_primary;
 use crate::services::rpc::forward;
 use crate::services::rpc::lookup::{newest_mirror, newest_mirror_heard_of, require_member};
 use crate::services::rpc::refusal::Refusal;
 
 const NOT_VERIFIED: &str = "the copies were not verified";
 const NOT_REPAIRED: &str = "the copies differ, and are not repaired";
-pub(crate) const NOT_RESYNCED: &str = "the secondary is not reintegrated";
+const NOT_RESYNCED: &str = "the secondary is not reintegrated";
 
 pub(crate) async fn verify(
     daemon: &Arc<Daemon>,
@@ -74,6 +75,13 @@ pub(crate) async fn here(
         after_repair,
         plan,
     })
+}
+
+pub(crate) async fn resync(
+    daemon: &Arc<Daemon>,
+    request: ModuleRequest,
+) -> Result<ChangeReply, Refusal> {
+    at_primary(daemon, request, Verb::Resync, NOT_RESYNCED).await
 }
 
 pub(crate) async fn resync_here(

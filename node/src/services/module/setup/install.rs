@@ -1,9 +1,8 @@
-//! `skcli module install`, and `skcli module place` for a farm or light module.
+//! `skcli module install`.
 
 use std::sync::Arc;
 
-use api::peer::v1::CheckModuleRequest;
-use api::v1::{ChangeReply, InstallReply, InstallRequest, ModuleRequest};
+use api::v1::{InstallReply, InstallRequest};
 use consensus::state::command::InstallModule;
 use consensus::state::{ClusterState, Command, MemberKind, ModuleName, PackageHash, ServerId};
 use module::{Mode, Package};
@@ -12,14 +11,11 @@ use super::{config, leases, preflight};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::modules::packages;
-use crate::services::cluster::members;
 use crate::services::farm::commands;
 use crate::services::observer::readiness;
 use crate::services::rpc::arguments::parse;
 use crate::services::rpc::change::VerbChange;
-use crate::services::rpc::lookup::{
-    member_named, newest_outline, newest_state, require_member, require_outline,
-};
+use crate::services::rpc::lookup::{newest_state, require_member};
 use crate::services::rpc::refusal::{Refusal, chain};
 
 const WHAT: &str = "the module was not installed";
@@ -112,62 +108,6 @@ async fn farm_command(
         .await?;
     }
     Ok(command)
-}
-
-/// Gives a module one more server.
-pub(crate) async fn place(
-    daemon: &Arc<Daemon>,
-    request: ModuleRequest,
-) -> Result<ChangeReply, Refusal> {
-    const WHAT: &str = "no copy was placed";
-    let member = require_member(daemon, WHAT)?;
-    crate::services::rpc::preconditions::check_newest(
-        &member,
-        WHAT,
-        &request.module,
-        request.expected_epoch,
-    )
-    .await?;
-    let (state, module) = require_outline(&member, WHAT, &request.module).await?;
-    match state.farm(&module.name) {
-        Some(_) => add_to_farm(&member, &request).await,
-        None => members::place(daemon, request).await,
-    }
-}
-
-async fn add_to_farm(
-    member: &Arc<Member>,
-    request: &ModuleRequest,
-) -> Result<ChangeReply, Refusal> {
-    const WHAT: &str = "the server was not added";
-    let (state, module) = newest_outline(member, WHAT, &request.module).await?;
-    let server = match request.server.as_str() {
-        "" => member.id(),
-        name => member_named(&state, WHAT, name)?,
-    };
-    let (name, there) = (&module.name, state.name_of(server));
-    let start = format!("skcli module start {name} --server {there}");
-    let Some(farm) = state.farm(name).filter(|_| !module.is_on(server)) else {
-        return Err(
-            Refusal::not_now(WHAT, format!("{name} is installed on {there} already")).next(start),
-        );
-    };
-    let package = config::read_package(member, WHAT, &module.package).await?;
-    let needs = CheckModuleRequest {
-        has_addresses: true,
-        ..preflight::request_of(package.configuration())
-    };
-    preflight::check_everywhere(member, WHAT, &needs, &[server]).await?;
-    let mut change = VerbChange::new(member, WHAT, &request.author, request.dry_run).awaited();
-    change
-        .make(commands::add_server(&state, farm, &package, server))
-        .await?;
-    Ok(ChangeReply {
-        lines: change.lines_or(vec![format!(
-            "module {name} is installed on {there}; next: {start}"
-        )]),
-        epoch: change.epoch_of(name),
-    })
 }
 
 /// The servers of a new module: the named ones, or else all servers of the cluster.

@@ -1,57 +1,152 @@
-//! `skcli module place` on a server that has a place already: an operator says that its directory is new, and the other server
-//! fills it.
+//! `skcli module place`: gives a farm one more server, or a mirror module its second copy.
+//!
+//! On a server that has a place already, an operator says by it that the directory is new, and the other server fills it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::peer::v1::relay_reply::Outcome;
-use api::peer::v1::relay_request::Call;
-use api::peer::v1::{ControlRequest, Verb};
+use api::peer::v1::{CheckModuleRequest, ControlRequest, Verb};
 use api::v1::{ChangeReply, ModuleRequest};
-use consensus::state::{ClusterState, MirrorRecord, ServerId};
+use consensus::state::command::PlaceCopy;
+use consensus::state::{ClusterState, Command, MirrorRecord, ServerId, Wanted};
 use fs_mirror::{Copy, CopyConfig, OpenError};
 
+use super::{config, preflight};
 use crate::agent::copy_configs;
 use crate::daemon::Daemon;
-use crate::services::rpc::change::NO_RISK;
-use crate::services::rpc::lookup::{newest_mirror, require_member};
+use crate::member::Member;
+use crate::services::cluster::members::{self, MemberChange};
+use crate::services::farm::commands;
+use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
+use crate::services::module::control::{numbered, run_on};
+use crate::services::rpc::change::{NO_RISK, VerbChange};
+use crate::services::rpc::lookup::{
+    member_named, newest_mirror, newest_outline, newest_state, require_member, require_mirror,
+    require_outline,
+};
+use crate::services::rpc::preconditions::check_newest;
 use crate::services::rpc::refusal::{Refusal, chain};
-use crate::services::rpc::{dedup, forward};
+use crate::shell::blocking::blocking;
 
 const WHAT: &str = "no copy was placed";
 /// How long to wait until the start of this daemon is applied.
 const START_APPLIED_MAX: Duration = Duration::from_secs(5);
 
-/// Makes `server` use its present directory as its copy.
-pub(crate) async fn anew(
+/// Gives a module one more server.
+pub(crate) async fn place(
     daemon: &Arc<Daemon>,
-    state: &ClusterState,
-    server: ServerId,
     request: ModuleRequest,
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, WHAT)?;
-    let request = ControlRequest {
-        verb: Verb::Place.into(),
-        module: request.module,
-        author: request.author,
-        wait_s: request.wait_s,
-        dry_run: request.dry_run,
-        errand: dedup::new_number(),
-        ..ControlRequest::default()
+    check_newest(&member, WHAT, &request.module, request.expected_epoch).await?;
+    let (state, module) = require_outline(&member, WHAT, &request.module).await?;
+    match state.farm(&module.name) {
+        Some(_) => add_to_farm(&member, &request).await,
+        None => place_copy(daemon, &member, &request).await,
+    }
+}
+
+async fn add_to_farm(
+    member: &Arc<Member>,
+    request: &ModuleRequest,
+) -> Result<ChangeReply, Refusal> {
+    const WHAT: &str = "the server was not added";
+    let (state, module) = newest_outline(member, WHAT, &request.module).await?;
+    let server = match request.server.as_str() {
+        "" => member.id(),
+        name => member_named(&state, WHAT, name)?,
     };
-    if server == member.id() {
-        return here(daemon, &request).await;
+    let (name, there) = (&module.name, state.name_of(server));
+    let start = format!("skcli module start {name} --server {there}");
+    let Some(farm) = state.farm(name).filter(|_| !module.is_on(server)) else {
+        return Err(
+            Refusal::not_now(WHAT, format!("{name} is installed on {there} already")).next(start),
+        );
+    };
+    let package = config::read_package(member, WHAT, &module.package).await?;
+    let needs = CheckModuleRequest {
+        has_addresses: true,
+        ..preflight::request_of(package.configuration())
+    };
+    preflight::check_everywhere(member, WHAT, &needs, &[server]).await?;
+    let mut change = VerbChange::new(member, WHAT, &request.author, request.dry_run).awaited();
+    change
+        .make(commands::add_server(&state, farm, &package, server))
+        .await?;
+    Ok(ChangeReply {
+        lines: change.lines_or(vec![format!(
+            "module {name} is installed on {there}; next: {start}"
+        )]),
+        epoch: change.epoch_of(name),
+    })
+}
+
+/// Makes `server` the second place of a module that has a vacant one. If the server has a place already, its directory becomes
+/// a new copy.
+async fn place_copy(
+    daemon: &Arc<Daemon>,
+    member: &Arc<Member>,
+    request: &ModuleRequest,
+) -> Result<ChangeReply, Refusal> {
+    let record = require_mirror(member, WHAT, &request.module).await?;
+    let state = newest_state(member, WHAT).await?;
+    let server = match request.server.as_str() {
+        "" => member.id(),
+        name => member_named(&state, WHAT, name)?,
+    };
+    let patience = patience_of(&record, server, request);
+    let mut reply = if record.servers.contains(&server) {
+        let asked = ControlRequest {
+            wait_s: request.wait_s,
+            ..numbered(
+                Verb::Place,
+                &request.module,
+                &request.author,
+                request.dry_run,
+            )
+        };
+        run_on(daemon, member, server, asked, WHAT).await?
+    } else {
+        let command = Command::PlaceCopy(PlaceCopy {
+            module: record.name.clone(),
+            server,
+        });
+        let asked = MemberChange {
+            what: WHAT,
+            command,
+            author: &request.author,
+            verb: "skcli module place",
+        };
+        members::change(member, &state, asked, request.dry_run).await?
+    };
+    if let Some(deadline) = patience {
+        let goal = WaitGoal {
+            module: &record.name,
+            servers: &[server],
+            until: Until::TakesPart,
+        };
+        let placed = wait_until(daemon, member, goal, deadline).await?;
+        reply.lines.extend(placed);
     }
-    match forward::ask(&member, server, Call::Control(request), WHAT).await? {
-        Outcome::Changed(reply) => Ok(reply),
-        Outcome::NotReached(_)
-        | Outcome::Refused(_)
-        | Outcome::Checked(_)
-        | Outcome::Report(_)
-        | Outcome::Diverged(_)
-        | Outcome::Usage(_)
-        | Outcome::Verified(_) => Err(forward::nonsense(WHAT, &state.name_of(server))),
-    }
+    Ok(reply)
+}
+
+/// How long the caller of `module place` waits until the copy on `server` takes part; `None`: not at all, or it will not.
+fn patience_of(
+    record: &MirrorRecord,
+    server: ServerId,
+    request: &ModuleRequest,
+) -> Option<Duration> {
+    // A new copy runs only when the module does, and one that was stopped stays so.
+    let runs = if record.servers.contains(&server) {
+        record.wanted_on(server) == Wanted::Started
+    } else {
+        record
+            .hosts()
+            .any(|host| record.wanted_on(host) == Wanted::Started)
+    };
+    let waits = request.wait_s > 0 && !request.dry_run && runs;
+    waits.then(|| Duration::from_secs(request.wait_s))
 }
 
 /// Makes this server use its present directory as its copy, unless it already does.
@@ -74,9 +169,8 @@ pub(crate) async fn here(
         copy_configs(&member, &record).map_err(|error| Refusal::failed(WHAT, chain(error)))?;
     let counted = why_counted(&state, &record, member.id());
     let may_place = counted.is_none() && !request.dry_run;
-    let new = tokio::task::spawn_blocking(move || new_directories(configs, may_place))
+    let new = blocking(move || new_directories(configs, may_place))
         .await
-        .map_err(|error| Refusal::failed(WHAT, chain(error)))?
         .map_err(|error| Refusal::not_now(WHAT, chain(error)))?;
     let (name, is_new) = (member.name(), !new.is_empty());
     let directory = if is_new { &new } else { &record.directories }.join(" with ");
@@ -171,5 +265,31 @@ mod tests {
             reason: StepDownReason::DiskFailed,
         }));
         assert!(!is_counted(&story, S1) && is_counted(&story, S2));
+    }
+
+    /// Goal: `module place --wait` waits for a copy on a new server, and for one that a server has anew. It waits for none that will not
+    /// run.
+    #[test]
+    fn regression_a_placed_copy_is_waited_for() {
+        let new = ServerId(4);
+        let mut story = Story::mirrored();
+        let patience = |story: &Story, server, wait_s, dry_run| {
+            let request = ModuleRequest {
+                wait_s,
+                dry_run,
+                ..ModuleRequest::default()
+            };
+            patience_of(story.record(), server, &request).map(|patience| patience.as_secs())
+        };
+        for server in [S2, new] {
+            assert_eq!(patience(&story, server, 60, false), Some(60));
+            assert_eq!(patience(&story, server, 60, true), None);
+            assert_eq!(patience(&story, server, 0, false), None);
+        }
+        story.want(S2, Wanted::Stopped);
+        assert_eq!(patience(&story, S2, 60, false), None);
+        assert_eq!(patience(&story, new, 60, false), Some(60));
+        story.want(S1, Wanted::Stopped);
+        assert_eq!(patience(&story, new, 60, false), None);
     }
 }

@@ -54,16 +54,11 @@ pub(super) async fn check_there(
     request: &CheckModuleRequest,
     server: ServerId,
 ) -> Result<CheckModuleReply, Refusal> {
-    match forward::ask(member, server, Call::CheckModule(request.clone()), what).await? {
-        Outcome::Checked(reply) => Ok(reply),
-        Outcome::NotReached(_)
-        | Outcome::Refused(_)
-        | Outcome::Changed(_)
-        | Outcome::Report(_)
-        | Outcome::Diverged(_)
-        | Outcome::Usage(_)
-        | Outcome::Verified(_) => Err(forward::nonsense(what, &member.name_of(server))),
-    }
+    let call = Call::CheckModule(request.clone());
+    let Outcome::Checked(reply) = forward::ask(member, server, call, what).await? else {
+        return Err(forward::nonsense(what, &member.name_of(server)));
+    };
+    Ok(reply)
 }
 
 /// Asks every member before the first entry about a `novelty`, because one that cannot read it would follow the log no further.

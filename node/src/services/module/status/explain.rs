@@ -4,11 +4,19 @@
 mod outage;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use api::v1::{ExplainStep, ModuleState, ModuleStateReply, Quality, ServerModuleReply};
+use api::v1::{
+    ExplainReply, ExplainStep, ModuleState, ModuleStateReply, Quality, ServerModuleReply,
+};
 use consensus::state::{ClusterState, Event, EventId, EventKind, ModuleName};
 
+use super::{log, state};
 use crate::core::troubles::past::is_unplanned;
+use crate::daemon::Daemon;
+use crate::services::rpc::disk_threads::STATE;
+use crate::services::rpc::lookup::{require_member, require_outline};
+use crate::services::rpc::refusal::Refusal;
 
 /// Lines shown: one screen. The newest change is shown even if it needs more.
 const LINES_MAX: usize = 40;
@@ -16,7 +24,30 @@ const LINES_MAX: usize = 40;
 const CAUSES_MAX: usize = 8;
 
 /// Lines shown of what a server did without a change of roles.
-pub(crate) const NOTES_MAX: usize = 8;
+const NOTES_MAX: usize = 8;
+
+/// Explains the roles of `module`; with `shows_notes` also by lines from its log.
+pub(crate) async fn explain(
+    daemon: &Arc<Daemon>,
+    module: &str,
+    shows_notes: bool,
+) -> Result<ExplainReply, Refusal> {
+    const WHAT: &str = "there is nothing to explain";
+    let member = require_member(daemon, WHAT)?;
+    let (state, record) = require_outline(&member, WHAT, module).await?;
+    let notes = if shows_notes {
+        let directory = member.paths.scripts(&record.name);
+        let notes = STATE.run(WHAT, move || log::notes(&directory, NOTES_MAX));
+        notes.await.unwrap_or_default()
+    } else {
+        Vec::new()
+    };
+    Ok(ExplainReply {
+        notes,
+        steps: steps(&state, &record.name),
+        now: now(&state::of_module(daemon, &member, &state, &record).await),
+    })
+}
 
 /// The newest changes of `module` that fit on a screen, newest last. Causes are shown as far back as the state keeps events.
 pub(crate) fn steps(state: &ClusterState, module: &ModuleName) -> Vec<ExplainStep> {

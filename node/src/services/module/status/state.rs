@@ -1,4 +1,4 @@
-//! `skcli module state`: the committed record, and the report of each server.
+//! `skcli module state` and `list`: the committed record, and the report of each server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,8 @@ use api::peer::v1::ReportRequest;
 use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::v1::{
-    CopyPlace, FilterReply, ModuleState, ModuleStateReply, Quality, RuleReply, ServerModuleReply,
+    CopyPlace, FilterReply, ModuleListReply, ModuleState, ModuleStateReply, ModuleStateRequest,
+    Quality, RuleReply, ServerModuleReply,
 };
 use consensus::state::{ClusterState, MirrorRecord, Outline, ServerId};
 
@@ -16,12 +17,35 @@ use crate::core::mirror::step_down::OtherCopy;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::checks::resources;
+use crate::services::module::control::stop::with_script;
 use crate::services::rpc::arguments::millis;
 use crate::services::rpc::forward;
+use crate::services::rpc::lookup::{require_member, require_outline};
+use crate::services::rpc::refusal::Refusal;
 use crate::shell::blocking::blocking;
 
 /// How long another server may take to report.
 const REPORT_DEADLINE: Duration = Duration::from_millis(800);
+
+pub(crate) async fn state(
+    daemon: &Arc<Daemon>,
+    request: ModuleStateRequest,
+) -> Result<ModuleStateReply, Refusal> {
+    const WHAT: &str = "there is no state to show";
+    let member = require_member(daemon, WHAT)?;
+    let (state, record) = require_outline(&member, WHAT, &request.module).await?;
+    Ok(of_module(daemon, &member, &state, &record).await)
+}
+
+pub(crate) async fn list(daemon: &Arc<Daemon>) -> Result<ModuleListReply, Refusal> {
+    let member = require_member(daemon, "there are no modules to show")?;
+    let mut modules = Vec::new();
+    let state = member.state();
+    for record in &state.outlines().collect::<Vec<_>>() {
+        modules.push(of_module(daemon, &member, &state, record).await);
+    }
+    Ok(ModuleListReply { modules })
+}
 
 /// The state of a module. All its servers are asked at once.
 pub(crate) async fn of_module(
@@ -280,12 +304,7 @@ pub(crate) fn of_report(
         quality: shown.quality.into(),
         wanted: record.wanted_on(member.id()).to_string(),
         detail: match shown.state {
-            ModuleState::Stop => crate::services::module::control::stop::with_script(
-                shown.detail,
-                state,
-                &record.name,
-                member.id(),
-            ),
+            ModuleState::Stop => with_script(shown.detail, state, &record.name, member.id()),
             _running => shown.detail,
         },
         report_age_ms: millis(report.at.elapsed()),

@@ -1,0 +1,168 @@
+//! `skcli cluster state`: the members, who hears whom, and what a person should know about the votes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use api::v1::{ClusterStateReply, LanReply, MemberReply};
+use consensus::state::{ClusterState, MemberKind, ServerId, THIRD_VOTER};
+
+use crate::core::tiebreaker::{TAKE_OVER, on_record, partner};
+use crate::core::voter_change::{OpenChange, advice, not_voting_yet};
+use crate::daemon::Daemon;
+use crate::daemon::renumbering::lost_addresses;
+use crate::member::Member;
+use crate::services::rpc::arguments::millis;
+use crate::services::rpc::lookup::require_member;
+use crate::services::rpc::refusal::Refusal;
+
+/// How long `state` waits to hear a majority for the first time since this daemon started.
+const FIRST_WORD_MAX: Duration = Duration::from_millis(500);
+
+pub(super) async fn state(daemon: &Arc<Daemon>) -> Result<ClusterStateReply, Refusal> {
+    let member = require_member(daemon, "there is no cluster state to show")?;
+    if member.majority_age().is_none() {
+        member.hear_majority(FIRST_WORD_MAX).await;
+    }
+    Ok(cluster_state(&member))
+}
+
+pub(super) fn cluster_state(member: &Member) -> ClusterStateReply {
+    // Read the age first: then the state is at least as new as the age says.
+    let applied_age = member.majority_age();
+    let lease_left = member.lease_remaining();
+    let status = member.consensus.status();
+    let members = status.state.members.values().map(|each| MemberReply {
+        id: each.id.0,
+        name: each.name.to_string(),
+        is_witness: each.kind == MemberKind::Witness,
+        is_voter: status.voters.contains(&each.id),
+        is_down: each.is_down,
+        lans: each
+            .addresses
+            .iter()
+            .enumerate()
+            .map(|(lan, address)| LanReply {
+                address: address.to_string(),
+                heard_age_ms: match status.heard.get(&(each.id, lan)) {
+                    Some(Some(age)) => millis(*age),
+                    Some(None) | None => u64::MAX,
+                },
+            })
+            .collect(),
+    });
+    ClusterStateReply {
+        cluster: member.identity.cluster.to_string(),
+        answered_by: member.id().0,
+        leader: status.leader.map_or(0, |leader| leader.0),
+        term: status.term,
+        applied_index: status.applied_index,
+        applied_age_ms: applied_age.map_or(u64::MAX, millis),
+        has_quorum: lease_left.is_some(),
+        lease_remaining_ms: lease_left.map_or(0, millis),
+        members: members.collect(),
+        notices: notices(member, &status, lease_left.is_some()),
+        tiebreaker: Some(on_record(&status.state)),
+    }
+}
+
+/// Warnings for a person who asks this server for the state.
+fn notices(member: &Member, status: &consensus::Status, has_quorum: bool) -> Vec<String> {
+    let state = &status.state;
+    let mut notices = Vec::new();
+    if member
+        .security
+        .validity()
+        .over_for(SystemTime::now())
+        .is_some()
+    {
+        let why = "the certificate of this member has expired, so the others refuse it; compare the clocks; if they agree, type `skcli cluster leave --alone` here and let it join again";
+        notices.push(why.to_owned());
+    }
+    notices.extend(lost_addresses(member));
+    notices.extend(open_change(member, status));
+    let voters = state.voters();
+    let voting = &status.voters;
+    notices.extend(not_voting_yet(&voters, voting, &|id| state.name_of(id)));
+    // With a switch a server keeps its lease although it misses the other one.
+    if !has_quorum || member.consensus.check_seize().is_ok() {
+        let obstacle = member.consensus.third_vote().obstacle;
+        notices.extend(lost_partner(state, member.id(), obstacle));
+    }
+    notices
+}
+
+/// The advice of `me` when it has no majority in its pair. `obstacle` says why it has not taken the third vote.
+fn lost_partner(state: &ClusterState, me: ServerId, obstacle: Option<String>) -> Option<String> {
+    let other = &partner(state, me)?.name;
+    let way_out = format!(
+        "bring {other} back; if it is switched off or lost for good, type `{TAKE_OVER}` here"
+    );
+    let voters = state.voters();
+    if voters.contains(&THIRD_VOTER) {
+        let why = obstacle.map(|why| format!(": {why}")).unwrap_or_default();
+        return (state.vote_holder() != Some(me)).then(|| {
+            format!(
+                "{other} is not heard, and this server has not taken the third vote{why}; {way_out}"
+            )
+        });
+    }
+    (!voters.contains(&me)).then(|| format!(
+        "{other} is the only voter of this pair and is not heard: nothing can be decided without it; {way_out}; a tie-breaker or a witness spares you this (`skcli cluster tiebreaker state`)"
+    ))
+}
+
+/// Advice on a change of the voters that is not finished, based on the members that this one hears.
+fn open_change(member: &Member, status: &consensus::Status) -> Option<String> {
+    let state = &status.state;
+    let mut electorates: BTreeSet<_> = state.electorates().collect();
+    if let [_, _, ..] = status.configurations.as_slice() {
+        electorates.extend(status.configurations.iter().cloned());
+    }
+    let heard = status
+        .heard
+        .iter()
+        .filter(|(_, age)| age.is_some_and(|age| age <= member.lease_length_max()))
+        .map(|((server, _), _)| *server);
+    let third = member
+        .consensus
+        .third_vote()
+        .is_held_here
+        .then_some(THIRD_VOTER);
+    advice(&OpenChange {
+        electorates: electorates.into_iter().collect(),
+        heard: heard.chain([member.id()]).chain(third).collect(),
+        name: &|server| {
+            (server == THIRD_VOTER || state.members.contains_key(&server))
+                .then(|| state.name_of(server))
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use consensus::state::TiebreakerKind;
+
+    use super::*;
+    use crate::services::story::{S1, S2, Story};
+
+    /// Straight after `cluster init` the only voter reported that it does not hear itself, and advised to give the cluster up.
+    #[test]
+    fn regression_the_only_voter_does_not_miss_itself() {
+        let story = Story::pair();
+        let told = lost_partner(&story.state, S2, None).expect("the other one needs it");
+        assert!(told.starts_with("s1 is the only voter"), "{told}");
+        assert!(told.contains(TAKE_OVER), "{told}");
+        assert_eq!(lost_partner(&story.state, S1, None), None);
+    }
+
+    #[test]
+    fn either_server_with_a_tiebreaker_says_why_it_waits() {
+        let story = Story::with_tiebreaker(TiebreakerKind::Store);
+        for me in [S1, S2] {
+            let told =
+                lost_partner(&story.state, me, Some("no answer".to_owned())).expect("advice");
+            assert!(told.contains("third vote: no answer; bring s"), "{told}");
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! `skcli module prim` and `second`: at the first start an operator says whose files are the source of the initial sync.
+
+use std::sync::Arc;
+
+use api::v1::{ChangeReply, CopyPlace, ModuleRequest, ServerModuleReply};
+use consensus::state::command::ClaimFirst;
+use consensus::state::{Command, Wanted};
+
+use super::former_copies;
+use super::start::set_wanted;
+use super::wait::{Until, WaitGoal, settled};
+use crate::daemon::Daemon;
+use crate::services::module::setup::config;
+use crate::services::module::status::state;
+use crate::services::rpc::change::{NO_RISK, VerbChange};
+use crate::services::rpc::lookup::{newest_mirror, require_member, servers_named};
+use crate::services::rpc::preconditions::check_epoch;
+use crate::services::rpc::refusal::Refusal;
+
+/// Makes the copy of the named server the first to lead.
+pub(crate) async fn prim(
+    daemon: &Arc<Daemon>,
+    request: ModuleRequest,
+) -> Result<ChangeReply, Refusal> {
+    const WHAT: &str = "no primary was made";
+    let member = require_member(daemon, WHAT)?;
+    let (state, record) = newest_mirror(&member, WHAT, &request.module).await?;
+    check_epoch(&state, WHAT, &record.name, request.expected_epoch)?;
+    config::refuse_unfinished(WHAT, &record)?;
+    let servers = servers_named(
+        member.id(),
+        &state,
+        WHAT,
+        &record.outline(),
+        &request.server,
+    )?;
+    let &[server] = servers.as_slice() else {
+        return Err(
+            Refusal::invalid(WHAT, "only one copy can be the good one: name its server")
+                .next("--server NAME"),
+        );
+    };
+    let name = state.name_of(server);
+    if record.primary.is_none() {
+        let there = state::of_server(daemon, &member, &state, &record.outline(), server).await;
+        check_in_place(&there, WHAT)?;
+    }
+    let objection = former_copies::objection(daemon, &member, &record, server).await;
+    if let Some(former_copies::Objection::Older(why)) = objection {
+        let module = &record.name;
+        return Err(Refusal::not_now(WHAT, why).next(format!(
+            "type this for the other server; to give its writes up instead (this shows what is lost): skcli module prim -m {module} --server {name} --force"
+        )));
+    }
+    let claim = Command::ClaimFirst(ClaimFirst {
+        module: record.name.clone(),
+        epoch: record.epoch,
+        server,
+    });
+    let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run).awaited();
+    let lacks_writes = !record.in_sync.is_empty() && !record.in_sync.contains(&server);
+    change.make(claim).await.map_err(|refusal| {
+        if lacks_writes {
+            refusal.next(format!(
+                "wait for the other copy; to give its writes up instead (this shows what is lost): skcli module prim -m {} --server {name} --force",
+                record.name
+            ))
+        } else {
+            refusal
+        }
+    })?;
+    change.count_losses(daemon, &record.name).await;
+    let mut lines = change.lines_or(vec![format!("module {}: {name} is primary", record.name)]);
+    if let Some(former_copies::Objection::Unknown(why)) = objection {
+        lines.retain(|line| line != NO_RISK);
+        lines.push(format!("risk: {why}"));
+    }
+    let goal = WaitGoal {
+        module: &record.name,
+        servers: &servers,
+        until: Until::Leads,
+    };
+    settled(daemon, &member, &request, &change, goal, lines).await
+}
+
+/// Refuses a copy whose directory is missing, because the copy of the other server would not count any more, and could not lead either.
+fn check_in_place(there: &ServerModuleReply, what: &str) -> Result<(), Refusal> {
+    if there.copy() != CopyPlace::Missing {
+        return Ok(());
+    }
+    let why = format!("the copy of {} is missing: {}", there.server, there.detail);
+    Err(Refusal::not_now(what, why))
+}
+
+/// Starts the module on the named servers, to be brought up to date from its primary.
+pub(crate) async fn second(
+    daemon: &Arc<Daemon>,
+    request: ModuleRequest,
+) -> Result<ChangeReply, Refusal> {
+    const WHAT: &str = "no secondary was made";
+    let member = require_member(daemon, WHAT)?;
+    let (state, record) = newest_mirror(&member, WHAT, &request.module).await?;
+    check_epoch(&state, WHAT, &record.name, request.expected_epoch)?;
+    let servers = servers_named(
+        member.id(),
+        &state,
+        WHAT,
+        &record.outline(),
+        &request.server,
+    )?;
+    if record.primary.is_none() {
+        let why = "the module has no primary to copy from";
+        return Err(
+            Refusal::not_now(WHAT, why).next(format!("skcli module prim -m {}", record.name))
+        );
+    }
+    if servers.iter().any(|server| record.primary == Some(*server)) {
+        let why = "this server is the primary";
+        return Err(
+            Refusal::not_now(WHAT, why).next(format!("skcli module swap -m {}", record.name))
+        );
+    }
+    set_wanted(daemon, request, Wanted::Started, WHAT).await
+}

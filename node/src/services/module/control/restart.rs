@@ -1,0 +1,92 @@
+//! `skcli module restart`: stops and starts the application where it runs, without a failover.
+
+use std::sync::Arc;
+
+use api::peer::v1::{ControlRequest, Verb};
+use api::v1::{ChangeReply, ModuleRequest};
+use consensus::state::Note;
+use tokio::sync::oneshot;
+
+use super::{CONTROL_DEADLINE, asker, at_primary};
+use crate::agent::{self, RestartRefused};
+use crate::daemon::Daemon;
+use crate::services::access::note_on_module;
+use crate::services::rpc::agents::ask_agent;
+use crate::services::rpc::lookup::{require_member, require_module};
+use crate::services::rpc::preconditions::{check_epoch, check_newest};
+use crate::services::rpc::refusal::Refusal;
+
+const WHAT: &str = "the application was not restarted";
+
+pub(crate) async fn restart(
+    daemon: &Arc<Daemon>,
+    request: ModuleRequest,
+) -> Result<ChangeReply, Refusal> {
+    at_primary(daemon, request, Verb::Restart, WHAT).await
+}
+
+/// Runs on the server where the application is.
+pub(super) async fn here(
+    daemon: &Arc<Daemon>,
+    request: &ControlRequest,
+) -> Result<ChangeReply, Refusal> {
+    let member = require_member(daemon, WHAT)?;
+    let record = require_module(&member, WHAT, &request.module).await?;
+    // The epoch of a mirror was checked on the way here, and the only copy needs no majority for a restart (R6).
+    if !member.state().modules.contains_key(&record.name) {
+        check_newest(&member, WHAT, &request.module, request.expected_epoch).await?;
+    }
+    let reply = |line: String| ChangeReply {
+        lines: vec![line],
+        epoch: record.epoch.0,
+    };
+    if request.dry_run {
+        return Ok(ChangeReply {
+            lines: vec![
+                format!(
+                    "would be: {} stopped and started again on {}; no role changes",
+                    record.name,
+                    member.name()
+                ),
+                format!(
+                    "risk: clients of {} wait as long as that takes",
+                    record.name
+                ),
+            ],
+            epoch: record.epoch.0,
+        });
+    }
+    let (done, answer) = oneshot::channel();
+    let asker = asker(request);
+    ask_agent(
+        daemon,
+        &record.name,
+        agent::Request::Restart { done, asker },
+        WHAT,
+    )?;
+    let log_command = format!("skcli module log -m {}", record.name);
+    match tokio::time::timeout(CONTROL_DEADLINE, answer).await {
+        Ok(Ok(Ok(()))) => {
+            let server = member.name();
+            let text = format!("restarted on {server}");
+            note_on_module(
+                &member,
+                &record.name,
+                &request.author,
+                Note::new("restarted", &[("server", server.as_str())], text.clone()),
+            );
+            Ok(reply(format!("module {}: {text}", record.name)))
+        }
+        Ok(Ok(Err(refused @ RestartRefused::NotServing))) => {
+            check_epoch(&member.state(), WHAT, &record.name, request.expected_epoch)?;
+            Err(Refusal::not_now(WHAT, refused.to_string())
+                .next(format!("skcli module start -m {} --wait 60", record.name)))
+        }
+        Ok(Ok(Err(refused @ RestartRefused::Failed))) => {
+            Err(Refusal::not_now(WHAT, refused.to_string()).next(log_command))
+        }
+        Ok(Err(_)) | Err(_) => {
+            Err(Refusal::unavailable(WHAT, "the agent did not finish").next(log_command))
+        }
+    }
+}

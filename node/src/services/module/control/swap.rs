@@ -1,0 +1,216 @@
+//! `skcli module swap`: a switchover. The primary runs it, wherever somebody types it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::peer::v1::{ControlRequest, Verb};
+use api::v1::{ChangeReply, ModuleRequest};
+use consensus::state::command::Switchover;
+use consensus::state::{ClusterState, Command, Epoch, ModuleName, VACANT};
+use tokio::sync::oneshot;
+
+use super::{CONTROL_DEADLINE, asker, at_primary, postscript};
+use crate::agent::{self, SwapRefused};
+use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::services::module::status::state::excluded_on_peer;
+use crate::services::rpc::agents::ask_agent;
+use crate::services::rpc::change::VerbChange;
+use crate::services::rpc::lookup::{newest_mirror_heard_of, require_member};
+use crate::services::rpc::preconditions::{check_epoch, under_way};
+use crate::services::rpc::refusal::Refusal;
+
+/// How long the later of two callers waits for the switchover of the earlier one, so that it can be told the outcome.
+const OTHER_SWAP_WAIT: Duration = Duration::from_secs(5);
+const NOT_SWAPPED: &str = "the roles were not exchanged";
+
+pub(crate) async fn swap(
+    daemon: &Arc<Daemon>,
+    request: ModuleRequest,
+) -> Result<ChangeReply, Refusal> {
+    at_primary(daemon, request, Verb::Swap, NOT_SWAPPED).await
+}
+
+/// Runs on the primary.
+pub(super) async fn here(
+    daemon: &Arc<Daemon>,
+    request: &ControlRequest,
+) -> Result<ChangeReply, Refusal> {
+    const WHAT: &str = NOT_SWAPPED;
+    let member = require_member(daemon, WHAT)?;
+    let (state, record) = newest_mirror_heard_of(&member, WHAT, &request.module).await?;
+    check_epoch(&state, WHAT, &record.name, request.expected_epoch)?;
+    let state_command = format!("skcli module state -m {}", record.name);
+    if record.in_sync.len() < 2 {
+        return Err(Refusal::not_now(WHAT, SwapRefused::NoSecondary.to_string())
+            .kind("no_secondary")
+            .field("module", &record.name)
+            .next(state_command));
+    }
+    if let Some(other) = excluded_on_peer(daemon, &member, &record).await {
+        return Err(
+            Refusal::not_now(WHAT, SwapRefused::Excluded(other).to_string()).next(state_command),
+        );
+    }
+    if request.dry_run {
+        let mut change = VerbChange::new(&member, WHAT, &request.author, true);
+        change
+            .make(Command::Switchover(Switchover {
+                module: record.name.clone(),
+                epoch: record.epoch,
+                from: member.id(),
+                to: record.peer_of(member.id()).unwrap_or(VACANT),
+            }))
+            .await?;
+        return Ok(ChangeReply {
+            lines: change.lines(),
+            epoch: record.epoch.0,
+        });
+    }
+    let epoch = hand_over(daemon, &member, &record.name, request)
+        .await
+        .map_err(|refusal| refusal.next(state_command))?;
+    Ok(ChangeReply {
+        lines: vec![swapped(&member.state(), &record.name, epoch)],
+        epoch: epoch.0,
+    })
+}
+
+/// Asks the agent, which takes one switchover for each epoch. Returns the new epoch.
+async fn hand_over(
+    daemon: &Daemon,
+    member: &Member,
+    module: &ModuleName,
+    request: &ControlRequest,
+) -> Result<Epoch, Refusal> {
+    let (done, answer) = oneshot::channel();
+    let asker = asker(request);
+    ask_agent(
+        daemon,
+        module,
+        agent::Request::Swap { done, asker },
+        NOT_SWAPPED,
+    )?;
+    match tokio::time::timeout(CONTROL_DEADLINE, answer).await {
+        Ok(Ok(Ok(epoch))) => Ok(epoch),
+        Ok(Ok(Err(SwapRefused::UnderWay { at, by }))) => {
+            after_other_swap(member, module, request.expected_epoch, at, &by).await
+        }
+        Ok(Ok(Err(refused))) => {
+            check_epoch(&member.state(), NOT_SWAPPED, module, request.expected_epoch)?;
+            Err(Refusal::not_now(NOT_SWAPPED, refused.to_string()))
+        }
+        Ok(Err(_)) | Err(_) => Err(Refusal::unavailable(
+            NOT_SWAPPED,
+            "the agent did not finish",
+        )),
+    }
+}
+
+/// Waits for the switchover that `author` has asked for `at` this epoch. A caller that has `expected` no epoch shares its outcome.
+async fn after_other_swap(
+    member: &Member,
+    module: &ModuleName,
+    expected: u64,
+    at: Epoch,
+    author: &str,
+) -> Result<Epoch, Refusal> {
+    let patience = if expected == 0 {
+        CONTROL_DEADLINE
+    } else {
+        OTHER_SWAP_WAIT
+    };
+    let mut applied = member.consensus.watch();
+    let ended = applied.wait_for(|applied| {
+        applied
+            .state
+            .modules
+            .get(module)
+            .is_none_or(|record| record.epoch != at)
+    });
+    // The state tells how the wait has ended.
+    drop(tokio::time::timeout(patience, ended).await);
+    let state = member.state();
+    check_epoch(&state, NOT_SWAPPED, module, expected)?;
+    match state.modules.get(module) {
+        Some(record) if record.epoch == at => {
+            Err(under_way(NOT_SWAPPED, &record.outline(), author))
+        }
+        Some(record) if record.primary != Some(member.id()) => Ok(record.epoch),
+        Some(_) | None => Err(Refusal::not_now(
+            NOT_SWAPPED,
+            SwapRefused::Overtaken.to_string(),
+        )),
+    }
+}
+
+/// The answer to a switchover that is on record under the same errand. The new primary would otherwise switch back.
+pub(super) fn done_before(
+    state: &ClusterState,
+    module: &ModuleName,
+    request: &ControlRequest,
+) -> Option<ChangeReply> {
+    let postscript = postscript(request)?;
+    let epoch = state
+        .events
+        .iter()
+        .rfind(|event| event.evidence.ends_with(&postscript))?
+        .epoch?;
+    Some(ChangeReply {
+        lines: vec![swapped(state, module, epoch)],
+        epoch: epoch.0,
+    })
+}
+
+/// Names the primary of `epoch`, which is the epoch of `state` or an earlier one.
+fn swapped(state: &ClusterState, module: &ModuleName, epoch: Epoch) -> String {
+    let record = state.modules.get(module);
+    if let Some(record) = record.filter(|record| record.epoch == epoch) {
+        return match record.primary {
+            Some(primary) => format!("module {module}: {} is primary", state.name_of(primary)),
+            None => format!("module {module}: nobody is primary"),
+        };
+    }
+    // The roles have changed again since.
+    let event = state.events.iter().find(|event| {
+        event.module.as_ref() == Some(module)
+            && event.epoch == Some(epoch)
+            && event.kind.moves_primary()
+    });
+    match event {
+        Some(event) => format!("module {module}: {}", event.kind),
+        None => format!("module {module}: the roles have changed"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::services::story::{S1, S2, Story};
+
+    /// The answer to a switchover named its epoch, but the primary of a later one.
+    #[test]
+    fn regression_a_switchover_names_the_primary_of_its_epoch() {
+        let mut story = Story::mirrored();
+        let (module, asked_at) = (story.record().name.clone(), story.record().epoch);
+        let mut switch = |from, to| {
+            let epoch = story.record().epoch;
+            let module = module.clone();
+            story.apply(Command::Switchover(Switchover {
+                module,
+                epoch,
+                from,
+                to,
+            }));
+            (story.state.clone(), story.record().epoch)
+        };
+        let (state, epoch) = switch(S1, S2);
+        assert!(epoch > asked_at);
+        assert_eq!(swapped(&state, &module, epoch), "module db: s2 is primary");
+        let (later, _) = switch(S2, S1);
+        assert_eq!(
+            swapped(&later, &module, epoch),
+            "module db: planned switchover: s2 is primary, s1 secondary"
+        );
+    }
+}
