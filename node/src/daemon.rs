@@ -53,7 +53,7 @@ const LEFTOVERS_DEADLINE: Duration = Duration::from_secs(10);
 const LAST_KILL_MAX: Duration = Duration::from_millis(200);
 /// How long the applications may take to end when the daemon is asked to stop.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(300);
-/// How long the applications may take after that, when the daemon ends them by force. This is more than a drain and all rungs of fencing,
+/// How long the applications may take after that, when the daemon ends them by force. This is more than a drain and all steps of fencing,
 /// and less than the time that the unit allows beyond the first deadline.
 const LEAVE_AT_ONCE_DEADLINE: Duration = Duration::from_secs(50);
 /// How long answers to operators may take when everything else has ended.
@@ -366,8 +366,8 @@ impl Daemon {
         })?;
         renew_alone(&security, ServerId(identity.server_id), SystemTime::now());
         let recalled = recall(&dialer, &identity.known).await;
-        let memories = recalled.memories;
-        check_run(memories, incarnation)?;
+        let knowledge = recalled.knowledge;
+        check_run(knowledge, incarnation)?;
         let enrolled = self.paths.identity().join("enrolled");
         let is_new = !enrolled.exists();
         let tiebreakers = tiebreaker::Client::default();
@@ -390,7 +390,7 @@ impl Daemon {
                 .map(|known| (ServerId(known.id), known.addresses.clone()))
                 .collect(),
             lease_ms: identity.lease_ms,
-            remembered: memories.log,
+            remembered: knowledge.log,
             stances: recalled.stances.values().cloned().collect(),
             // A new member has no history that it could have forgotten.
             is_admitted: is_new,

@@ -44,7 +44,7 @@ pub struct Member {
     pub tiebreakers: tiebreaker::Client,
     /// Number of this start of the daemon.
     pub incarnation: Incarnation,
-    /// The last rung of fencing.
+    /// The last step of fencing.
     pub watchdog: Watchdog,
     /// Passes the renewals of the lease on.
     pub lease_watch: LeaseWatch,

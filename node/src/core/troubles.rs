@@ -173,22 +173,22 @@ impl Troubles {
         }
     }
 
-    /// Judges `sight`. `passed_ms` is the time since the last look, by a clock that nobody sets.
-    pub fn look(&mut self, sight: &HealthInput<'_>, passed_ms: u64) -> Verdict {
+    /// Judges `input`. `passed_ms` is the time since the last look, by a clock that nobody sets.
+    pub fn look(&mut self, input: &HealthInput<'_>, passed_ms: u64) -> Verdict {
         let open = self.ages.iter().filter(|(_, age)| age.is_open);
         let mut found = Findings {
             open_before: open.map(|(id, _)| id.clone()).collect(),
             ..Findings::default()
         };
-        members::judge(sight, &mut found);
-        for record in sight.state.outlines() {
-            modules::judge(sight, &record, &mut found);
+        members::judge(input, &mut found);
+        for record in input.state.outlines() {
+            modules::judge(input, &record, &mut found);
         }
-        tiebreaker::judge(sight, &mut found);
-        if sight.has_majority {
-            readiness::judge(sight, self.is_check, &mut found);
+        tiebreaker::judge(input, &mut found);
+        if input.has_majority {
+            readiness::judge(input, self.is_check, &mut found);
         }
-        self.date(sight, passed_ms, &mut found.troubles);
+        self.date(input, passed_ms, &mut found.troubles);
         found.troubles.retain(|each| {
             let is_asked_for = self.is_check && each.trouble.kind == "not_ready";
             each.course != Course::Planned || each.trouble.is_open || is_asked_for
@@ -203,7 +203,7 @@ impl Troubles {
             }
         }
         Verdict {
-            headline: headline::of(sight, &found),
+            headline: headline::of(input, &found),
             troubles: found
                 .troubles
                 .into_iter()
@@ -213,9 +213,9 @@ impl Troubles {
         }
     }
 
-    fn date(&mut self, sight: &HealthInput<'_>, passed_ms: u64, findings: &mut [Finding]) {
+    fn date(&mut self, input: &HealthInput<'_>, passed_ms: u64, findings: &mut [Finding]) {
         let before = std::mem::take(&mut self.ages);
-        if !sight.has_majority {
+        if !input.has_majority {
             // The other troubles are out of sight, but not over.
             self.ages.clone_from(&before);
         }
@@ -225,14 +225,14 @@ impl Troubles {
                     lasted_ms: age.lasted_ms + passed_ms,
                     ..*age
                 },
-                None => self.first_age(finding, sight.now_unix_ms),
+                None => self.first_age(finding, input.now_unix_ms),
             };
             age.is_open |= age.lasted_ms >= finding.delay_ms;
             finding.trouble.since_unix_ms = age.since_unix_ms;
             finding.trouble.is_open = age.is_open && finding.trouble.accepted.is_none();
             self.ages.insert(finding.trouble.id.clone(), age);
         }
-        self.has_seen_majority |= sight.has_majority;
+        self.has_seen_majority |= input.has_majority;
     }
 
     fn first_age(&self, finding: &Finding, now_unix_ms: u64) -> Age {

@@ -153,7 +153,7 @@ impl Daemon {
             }
             tokio::time::sleep(RECALL_AGAIN).await;
             recalled = recall(&member.dialer, &others_known(&member)).await;
-            if let Err(error) = check_memories(&member, recalled.memories) {
+            if let Err(error) = check_peer_knowledge(&member, recalled.knowledge) {
                 return self.end_restored(&member, error.to_string()).await;
             }
         }
@@ -276,23 +276,23 @@ fn leads_alone(member: &Member) -> bool {
 }
 
 /// Fails when the other members have already seen this run or a later one.
-pub(super) fn check_run(memories: PeerKnowledge, next: Incarnation) -> Result<(), StartError> {
-    if memories.is_removed {
+pub(super) fn check_run(knowledge: PeerKnowledge, next: Incarnation) -> Result<(), StartError> {
+    if knowledge.is_removed {
         return Err(StartError::Removed);
     }
-    if next <= memories.incarnation {
+    if next <= knowledge.incarnation {
         return Err(StartError::RestoredRun {
             next,
-            known: memories.incarnation,
+            known: knowledge.incarnation,
         });
     }
     Ok(())
 }
 
 /// As `check_run`, for a member whose log is open: the log must reach as far as the others remember.
-fn check_memories(member: &Member, memories: PeerKnowledge) -> anyhow::Result<()> {
-    check_run(memories, member.incarnation)?;
-    let (found, remembered) = (member.consensus.held(), memories.log);
+fn check_peer_knowledge(member: &Member, knowledge: PeerKnowledge) -> anyhow::Result<()> {
+    check_run(knowledge, member.incarnation)?;
+    let (found, remembered) = (member.consensus.held(), knowledge.log);
     if found < remembered && !member.consensus.is_rejoining() {
         return Err(consensus::StartError::Restored { found, remembered }.into());
     }

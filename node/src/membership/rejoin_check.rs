@@ -23,7 +23,7 @@ use crate::security::Known;
 /// How long the others may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// The memories that the others have of this member.
+/// What the others know of this member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct PeerKnowledge {
     /// The newest run of its daemon that is committed.
@@ -37,8 +37,8 @@ pub(crate) struct PeerKnowledge {
 /// The result of asking.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Recalled {
-    /// The newest memories of all members that answered.
-    pub(crate) memories: PeerKnowledge,
+    /// The newest that any member which answered knows.
+    pub(crate) knowledge: PeerKnowledge,
     /// The members that answered, and what each of them hears of a daemon under the number of this member.
     pub(crate) answered: BTreeMap<ServerId, Sighting>,
     /// The addresses at which they look for this member, in the order of the LANs; empty when none says.
@@ -52,7 +52,7 @@ pub(crate) struct Recalled {
 /// The answer of one member.
 #[derive(Default)]
 struct Answer {
-    memories: PeerKnowledge,
+    knowledge: PeerKnowledge,
     sighting: Sighting,
     found_at: Vec<SocketAddr>,
     stance: Vec<u8>,
@@ -107,7 +107,7 @@ pub(crate) async fn recall_moved(
         ..Recalled::default()
     };
     for (server, answer) in join_all(asked).await.into_iter().flatten() {
-        recalled.memories = recalled.memories.and(answer.memories);
+        recalled.knowledge = recalled.knowledge.and(answer.knowledge);
         recalled.answered.insert(server, answer.sighting);
         recalled.stances.insert(server, answer.stance);
         if recalled.found_at.is_empty() {
@@ -127,7 +127,7 @@ async fn ask(
     match PeerClient::new(channel).recall(request).await {
         Ok(reply) => {
             let reply = reply.into_inner();
-            let memories = PeerKnowledge {
+            let knowledge = PeerKnowledge {
                 incarnation: Incarnation(reply.incarnation),
                 log: LogPosition {
                     term: reply.log_term,
@@ -144,19 +144,19 @@ async fn ask(
             };
             let found_at = reply.addresses.iter().filter_map(|at| at.parse().ok());
             Some(Answer {
-                memories,
+                knowledge,
                 sighting,
                 found_at: found_at.collect(),
                 stance: reply.stance.into(),
             })
         }
         Err(status) if status.code() == Code::NotFound => {
-            let memories = PeerKnowledge {
+            let knowledge = PeerKnowledge {
                 is_removed: true,
                 ..PeerKnowledge::default()
             };
             Some(Answer {
-                memories,
+                knowledge,
                 ..Answer::default()
             })
         }

@@ -1,6 +1,6 @@
-//! Things that only one module of this server may do at a time.
+//! Locks on what only one module of this server may do at a time.
 //!
-//! The agents decide under one lock. So two modules that get their roles from the same entry of the log cannot both find a seat free.
+//! The agents decide under one mutex. So two modules that get their roles from the same entry of the log cannot both find a lock free.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use consensus::state::ModuleName;
 use parking_lot::Mutex;
 
-/// The thing that a seat allows.
+/// The thing that a lock allows.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     /// Running an application of this `exclusive` group.
@@ -17,24 +17,24 @@ pub enum Purpose {
     Failback,
 }
 
-/// The seats of this server, and who has them.
+/// The locks of this server, and who has them.
 #[derive(Clone, Default)]
 pub struct ExclusiveLocks(Arc<Mutex<BTreeMap<Purpose, BTreeSet<ModuleName>>>>);
 
 /// Free again when it is dropped.
 pub struct ExclusiveGuard {
-    seats: ExclusiveLocks,
+    locks: ExclusiveLocks,
     purpose: Purpose,
     module: ModuleName,
 }
 
 impl ExclusiveLocks {
-    /// Takes a seat; `None`: it is occupied.
+    /// Takes a lock; `None`: it is held.
     pub fn take(&self, purpose: Purpose, module: &ModuleName) -> Option<ExclusiveGuard> {
         self.take_if(purpose, module, BTreeSet::is_empty)
     }
 
-    /// Takes a seat even if it is occupied, for an application that already ran when it got its group.
+    /// Takes a lock even if it is held, for an application that already ran when it got its group.
     pub fn share(&self, purpose: Purpose, module: &ModuleName) -> Option<ExclusiveGuard> {
         self.take_if(purpose, module, |holders| !holders.contains(module))
     }
@@ -45,19 +45,19 @@ impl ExclusiveLocks {
         module: &ModuleName,
         is_free: impl Fn(&BTreeSet<ModuleName>) -> bool,
     ) -> Option<ExclusiveGuard> {
-        let mut seats = self.0.lock();
-        let holders = seats.entry(purpose.clone()).or_default();
+        let mut locks = self.0.lock();
+        let holders = locks.entry(purpose.clone()).or_default();
         is_free(holders).then(|| {
             holders.insert(module.clone());
             ExclusiveGuard {
-                seats: self.clone(),
+                locks: self.clone(),
                 purpose,
                 module: module.clone(),
             }
         })
     }
 
-    /// A module that has the seat.
+    /// A module that has the lock.
     pub fn holder(&self, purpose: &Purpose) -> Option<ModuleName> {
         self.0.lock().get(purpose)?.first().cloned()
     }
@@ -72,7 +72,7 @@ impl ExclusiveGuard {
 
 impl Drop for ExclusiveGuard {
     fn drop(&mut self) {
-        self.seats.0.lock().retain(|purpose, holders| {
+        self.locks.0.lock().retain(|purpose, holders| {
             if *purpose == self.purpose {
                 holders.remove(&self.module);
             }
@@ -86,18 +86,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seat_is_free_when_its_last_holder_has_left() {
-        let seats = ExclusiveLocks::default();
+    fn a_lock_is_free_when_its_last_holder_has_left() {
+        let locks = ExclusiveLocks::default();
         let [shop, mail, wiki] = ["shop", "mail", "wiki"].map(|name| name.parse().unwrap());
         let group = || Purpose::Group("big".to_owned());
-        let first = seats.take(group(), &shop).unwrap();
-        assert!(seats.take(Purpose::Failback, &shop).is_some());
-        assert!(seats.take(group(), &mail).is_none());
-        let second = seats.share(group(), &mail).unwrap();
+        let first = locks.take(group(), &shop).unwrap();
+        assert!(locks.take(Purpose::Failback, &shop).is_some());
+        assert!(locks.take(group(), &mail).is_none());
+        let second = locks.share(group(), &mail).unwrap();
         drop(first);
-        assert_eq!(seats.holder(&group()), Some(mail));
-        assert!(seats.take(group(), &wiki).is_none());
+        assert_eq!(locks.holder(&group()), Some(mail));
+        assert!(locks.take(group(), &wiki).is_none());
         drop(second);
-        assert!(seats.take(group(), &wiki).is_some());
+        assert!(locks.take(group(), &wiki).is_some());
     }
 }

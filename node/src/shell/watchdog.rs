@@ -1,4 +1,4 @@
-//! The hardware watchdog: the last rung of fencing (R8). It resets the machine when this daemon stops giving signs of life, or when every
+//! The hardware watchdog: the last step of fencing (R8). It resets the machine when this daemon stops giving signs of life, or when every
 //! softer step has failed.
 //!
 //! ```text

@@ -48,8 +48,8 @@ impl Failback {
     }
 }
 
-/// A module that is slower than this on its way home no longer holds up the others.
-const WAY_HOME_MAX: Duration = Duration::from_secs(300);
+/// A module that is slower than this in its failback no longer holds up the others.
+const FAILBACK_MAX: Duration = Duration::from_secs(300);
 
 /// A switchover that `defaultprim` has asked for.
 #[derive(Clone, Copy, Debug)]
@@ -77,7 +77,7 @@ impl FailbackRun {
                 && matches!(event.kind, EventKind::ApplicationStarted { .. })
         };
         has_failed
-            || now.saturating_sub(self.began) >= WAY_HOME_MAX
+            || now.saturating_sub(self.began) >= FAILBACK_MAX
             || events.into_iter().any(is_arrival)
     }
 }
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn the_named_server_must_have_been_ready_without_a_break_and_is_tried_seldom() {
-        let mut homecoming = Failback::default();
+        let mut failback = Failback::default();
         let looks = [
             (0, true, false),
             (14, true, false),
@@ -178,7 +178,7 @@ mod tests {
         ];
         for (second, is_ready, expected) in looks {
             let now = Duration::from_secs(second);
-            assert_eq!(homecoming.is_due(now, is_ready), expected, "at {second} s");
+            assert_eq!(failback.is_due(now, is_ready), expected, "at {second} s");
         }
     }
 

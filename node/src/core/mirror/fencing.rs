@@ -1,9 +1,9 @@
-//! Decides whether fencing has succeeded, from the result of each rung (R8).
+//! Decides whether fencing has succeeded, from the result of each step (R8).
 //!
-//! The first rung cannot fail: a fenced gate answers every request of the module with an error. The agent always tries the next ones. This
+//! The first step cannot fail: a fenced gate answers every request of the module with an error. The agent always tries the next ones. This
 //! file decides whether it needs the last one, the reset.
 
-/// The results of the rungs that can fail.
+/// The results of the steps that can fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FenceResults {
     /// No virtual address of the module is on this server.
@@ -26,8 +26,8 @@ pub enum FencingOutcome {
 }
 
 /// Judges a fencing.
-pub fn judge(rungs: FenceResults) -> FencingOutcome {
-    match rungs {
+pub fn judge(results: FenceResults) -> FencingOutcome {
+    match results {
         FenceResults {
             addresses_gone: true,
             processes_gone: true,
@@ -82,17 +82,17 @@ mod tests {
             ([false, false, false], 'R'),
         ];
         for ([addresses_gone, processes_gone, mount_gone], expected) in table {
-            let rungs = FenceResults {
+            let results = FenceResults {
                 addresses_gone,
                 processes_gone,
                 mount_gone,
             };
-            let letter = match judge(rungs) {
+            let letter = match judge(results) {
                 FencingOutcome::Fenced => 'F',
                 FencingOutcome::Harmless(_) => 'h',
                 FencingOutcome::Reset(_) => 'R',
             };
-            assert_eq!(letter, expected, "{rungs:?}");
+            assert_eq!(letter, expected, "{results:?}");
         }
     }
 }

@@ -51,16 +51,16 @@ pub struct LocalRequests {
 pub fn goal(
     standing: &DaemonFacts,
     record: Option<&MirrorRecord>,
-    wishes: LocalRequests,
+    requests: LocalRequests,
     is_leading: bool,
 ) -> Goal {
     let Some(record) = record.filter(|_| !standing.is_out) else {
         return if is_leading { Goal::Fence } else { Goal::Down };
     };
-    if wishes.is_leave_overdue && is_leading {
+    if requests.is_leave_overdue && is_leading {
         return Goal::Fence;
     }
-    let wanted = if wishes.is_leaving || wishes.has_given_up {
+    let wanted = if requests.is_leaving || requests.has_given_up {
         Wanted::Stopped
     } else {
         record.wanted_on(standing.me)
@@ -71,19 +71,19 @@ pub fn goal(
             Wanted::Started => Goal::Follow,
             Wanted::Stopped => Goal::Down,
         },
-        Right::WhileLeased if wishes.is_right_overdue && is_leading => Goal::Fence,
-        Right::WhileLeased if wishes.is_right_overdue => match wanted {
+        Right::WhileLeased if requests.is_right_overdue && is_leading => Goal::Fence,
+        Right::WhileLeased if requests.is_right_overdue => match wanted {
             Wanted::Started => Goal::Follow,
             Wanted::Stopped => Goal::Down,
         },
-        Right::WhileLeased | Right::Forever => lead(standing, record, wishes, wanted),
+        Right::WhileLeased | Right::Forever => lead(standing, record, requests, wanted),
     }
 }
 
 fn lead(
     standing: &DaemonFacts,
     record: &MirrorRecord,
-    wishes: LocalRequests,
+    requests: LocalRequests,
     wanted: Wanted,
 ) -> Goal {
     let peer = record
@@ -95,8 +95,8 @@ fn lead(
     match wanted {
         Wanted::Stopped => Goal::HandOver { epoch, to: None },
         // The role goes to nobody by name, because the other server may have to wait, too.
-        Wanted::Started if wishes.must_wait => Goal::HandOver { epoch, to: None },
-        Wanted::Started if wishes.swap_at == Some(epoch) && peer.is_some() => {
+        Wanted::Started if requests.must_wait => Goal::HandOver { epoch, to: None },
+        Wanted::Started if requests.swap_at == Some(epoch) && peer.is_some() => {
             Goal::HandOver { epoch, to: peer }
         }
         Wanted::Started => Goal::Lead {

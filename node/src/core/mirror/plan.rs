@@ -66,7 +66,7 @@ pub enum Step {
         /// The secondary that takes over; `None`: step down.
         to: Option<ServerId>,
     },
-    /// Stop answering, remove the addresses, kill the application, abort the mount: the ladder of R8.
+    /// Stop answering, remove the addresses, kill the application, abort the mount: the fencing of R8.
     Fence,
 }
 

@@ -1,4 +1,4 @@
-//! Decides what a server does next for one module. The daemon and the simulation both run this brain of the agent.
+//! Decides what a server does next for one module. The daemon and the simulation both run this planner.
 //!
 //! The caller looks at the situation, asks for the next step, does it, and looks again. It gives the time as the time since a moment of its
 //! choice.
@@ -84,7 +84,7 @@ pub struct View<'a> {
     pub is_prepared: bool,
     /// Somebody else has unmounted the mirror.
     pub has_lost_mount: bool,
-    /// The partnership of this tenure has ended, although this server is to lead.
+    /// The `PeerSync` of this tenure has ended, although this server is to lead.
     pub has_tenure_ended: bool,
 }
 
@@ -134,7 +134,7 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// The brain of a daemon that starts at `now`; `lease_length` is the longest of the cluster.
+    /// The planner of a daemon that starts at `now`; `lease_length` is the longest of the cluster.
     pub fn new(now: Duration, lease_length: Duration) -> Self {
         Self {
             right_lost_at: None,
@@ -157,7 +157,7 @@ impl Planner {
         self.stop_last = view.record.map_or(StopLast::No, |record| {
             self.stop_last.after(record, me, view.now)
         });
-        let wishes = LocalRequests {
+        let requests = LocalRequests {
             is_leaving: view.asked.is_leaving,
             is_leave_overdue: view.asked.is_leave_overdue,
             swap_at: view.asked.swap_at,
@@ -167,7 +167,7 @@ impl Planner {
             must_wait: view.asked.may_lead == MayLead::No,
             has_given_up: view.asked.has_given_up,
         };
-        goal(&view.standing, view.record, wishes, view.is_leading())
+        goal(&view.standing, view.record, requests, view.is_leading())
     }
 
     /// The next thing to do on the way to `goal`.

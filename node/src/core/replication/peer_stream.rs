@@ -31,7 +31,7 @@ enum PeerSession {
 pub struct PeerStream {
     session: PeerSession,
     is_first_tenure: bool,
-    readmission: RedialBackoff,
+    backoff: RedialBackoff,
     dialled_at: Duration,
     /// The primary does not dial before this time, because streams were lost in a row.
     not_before: Duration,
@@ -45,7 +45,7 @@ impl PeerStream {
                 retry_at: Duration::ZERO,
             },
             is_first_tenure,
-            readmission: RedialBackoff::default(),
+            backoff: RedialBackoff::default(),
             dialled_at: Duration::ZERO,
             not_before: Duration::ZERO,
         }
@@ -119,9 +119,7 @@ impl PeerStream {
             return None;
         };
         (id == lost).then(|| {
-            let wait = self
-                .readmission
-                .on_loss(now.saturating_sub(self.dialled_at));
+            let wait = self.backoff.on_loss(now.saturating_sub(self.dialled_at));
             self.not_before = now + wait;
             // Writers wait until the peer is dropped, so that move is due at once.
             self.session = PeerSession::None { retry_at: now };
@@ -138,7 +136,7 @@ impl PeerStream {
 
     /// Streams that were lost in a row, each soon after it began.
     pub fn losses(&self) -> u32 {
-        self.readmission.losses()
+        self.backoff.losses()
     }
 }
 

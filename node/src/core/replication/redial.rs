@@ -42,20 +42,18 @@ mod tests {
 
     #[test]
     fn a_link_that_comes_and_goes_is_tried_less_and_less_often() {
-        let mut readmission = RedialBackoff::default();
+        let mut backoff = RedialBackoff::default();
         let lived = Duration::from_secs(2);
-        let waits: Vec<_> = (0..8)
-            .map(|_| readmission.on_loss(lived).as_millis())
-            .collect();
+        let waits: Vec<_> = (0..8).map(|_| backoff.on_loss(lived).as_millis()).collect();
         assert_eq!(waits, [0, 600, 1200, 2400, 4800, 5000, 5000, 5000]);
-        assert_eq!(readmission.losses(), 8);
-        assert_eq!(readmission.on_loss(STEADY), Duration::ZERO);
-        assert_eq!(readmission.on_loss(lived).as_millis(), 600);
+        assert_eq!(backoff.losses(), 8);
+        assert_eq!(backoff.on_loss(STEADY), Duration::ZERO);
+        assert_eq!(backoff.on_loss(lived).as_millis(), 600);
     }
 
     #[test]
     fn a_count_without_end_does_no_harm() {
-        let mut readmission = RedialBackoff { losses: u32::MAX };
-        assert_eq!(readmission.on_loss(Duration::ZERO), WAIT_MAX);
+        let mut backoff = RedialBackoff { losses: u32::MAX };
+        assert_eq!(backoff.on_loss(Duration::ZERO), WAIT_MAX);
     }
 }

@@ -23,10 +23,10 @@ pub(super) fn rank(finding: &Finding) -> (bool, Reverse<Sign>, Option<usize>) {
 }
 
 /// The troubles of `found` are sorted by [`rank`].
-pub(super) fn of(sight: &HealthInput<'_>, found: &Findings) -> Headline {
+pub(super) fn of(input: &HealthInput<'_>, found: &Findings) -> Headline {
     let (sign, sentences) = match found.troubles.iter().find(|each| each.sets_signs()) {
-        Some(worst) if sight.has_majority => (worst.sign, story(sight, &worst.trouble, found)),
-        Some(worst) => without_majority(sight, &worst.trouble, found),
+        Some(worst) if input.has_majority => (worst.sign, story(input, &worst.trouble, found)),
+        Some(worst) => without_majority(input, &worst.trouble, found),
         None => {
             let (sign, said) = without_trouble(found);
             (sign, vec![said])
@@ -40,7 +40,7 @@ pub(super) fn of(sight: &HealthInput<'_>, found: &Findings) -> Headline {
     }
 }
 
-fn story(sight: &HealthInput<'_>, worst: &Trouble, found: &Findings) -> Vec<Sentence> {
+fn story(input: &HealthInput<'_>, worst: &Trouble, found: &Findings) -> Vec<Sentence> {
     // A finding of the readiness check may stand for months, and must not hide what is wrong just now.
     let remark = found.remarks.iter().find(|(sign, _)| *sign == Sign::AtRisk);
     if let Some((_, said)) = remark.filter(|_| !worst.accept_command.is_empty()) {
@@ -57,7 +57,7 @@ fn story(sight: &HealthInput<'_>, worst: &Trouble, found: &Findings) -> Vec<Sent
         .filter_map(|each| each.what.clone())
         .collect();
     let more = more(found, told.len());
-    takeover(sight, worst)
+    takeover(input, worst)
         .into_iter()
         .chain(told)
         .chain(more)
@@ -75,24 +75,24 @@ fn more(found: &Findings, told: usize) -> Option<Sentence> {
 
 /// This server knows nothing of the others, but it knows what it does not serve itself, and whom it needs.
 fn without_majority(
-    sight: &HealthInput<'_>,
+    input: &HealthInput<'_>,
     worst: &Trouble,
     found: &Findings,
 ) -> (Sign, Vec<Sentence>) {
     let is_idle = |record: &Outline| {
-        let report = sight.report(&record.name, sight.me);
+        let report = input.report(&record.name, input.me);
         report.is_some_and(|report| !report.takes_clients)
             && record
                 .hosts()
                 .any(|host| record.wanted_on(host) == Wanted::Started)
     };
-    let idle = sight.state.outlines().filter(is_idle);
+    let idle = input.state.outlines().filter(is_idle);
     let idle = listed(idle.map(|record| record.name.to_string()))
-        .map(|names| sentence("not_running", &[("member", &sight.name), ("names", &names)]));
-    let voters = sight.state.all_voters().into_iter();
+        .map(|names| sentence("not_running", &[("member", &input.name), ("names", &names)]));
+    let voters = input.state.all_voters().into_iter();
     let silent = voters
-        .filter(|voter| ![sight.me, THIRD_VOTER].contains(voter) && sight.live(*voter).is_none());
-    let remedy = listed(silent.map(|voter| sight.state.name_of(voter)))
+        .filter(|voter| ![input.me, THIRD_VOTER].contains(voter) && input.live(*voter).is_none());
+    let remedy = listed(silent.map(|voter| input.state.name_of(voter)))
         .map(|names| sentence("regain_majority", &[("names", &names)]));
     let sign = if idle.is_some() {
         Sign::Down
@@ -108,9 +108,9 @@ fn without_majority(
 }
 
 /// The takeover from the server that has this trouble.
-fn takeover(sight: &HealthInput<'_>, trouble: &Trouble) -> Option<Sentence> {
+fn takeover(input: &HealthInput<'_>, trouble: &Trouble) -> Option<Sentence> {
     let module = trouble.module.parse().ok()?;
-    let last = sight
+    let last = input
         .past
         .since_mirrored(&module)
         .find(|event| event.kind.moves_primary())?;

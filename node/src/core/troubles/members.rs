@@ -19,55 +19,55 @@ const CERTIFICATE_MS_MIN: u64 = 20 * DAY_MS;
 const SET_ASIDE_MS_MAX: u64 = 7 * DAY_MS;
 const CLUSTER_STATE: &str = "skcli cluster state";
 
-pub(super) fn judge(sight: &HealthInput<'_>, found: &mut Findings) {
-    if sight.has_majority {
-        found.troubles.extend(silent_lans(sight));
+pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
+    if input.has_majority {
+        found.troubles.extend(silent_lans(input));
     } else {
-        let what = sentence("no_majority", &[("member", &sight.name)]);
-        let since = sight
+        let what = sentence("no_majority", &[("member", &input.name)]);
+        let since = input
             .majority_age_ms
-            .map(|age| sight.now_unix_ms.saturating_sub(age));
-        let next = step_by_hand(sight).unwrap_or_else(|| CLUSTER_STATE.to_owned());
-        let finding = Finding::new(Sign::Down, &sight.name, what, &next);
+            .map(|age| input.now_unix_ms.saturating_sub(age));
+        let next = step_by_hand(input).unwrap_or_else(|| CLUSTER_STATE.to_owned());
+        let finding = Finding::new(Sign::Down, &input.name, what, &next);
         found
             .troubles
             .push(finding.after(NO_MAJORITY_DELAY_MS, since));
     }
-    let members = sight.state.members.values();
-    for member in members.filter(|member| sight.has_majority || member.id == sight.me) {
-        judge_member(sight, member, found);
+    let members = input.state.members.values();
+    for member in members.filter(|member| input.has_majority || member.id == input.me) {
+        judge_member(input, member, found);
     }
 }
 
-fn judge_member(sight: &HealthInput<'_>, member: &Member, found: &mut Findings) {
+fn judge_member(input: &HealthInput<'_>, member: &Member, found: &mut Findings) {
     let name = member.name.as_str();
-    if sight.is_down(member.id) {
+    if input.is_down(member.id) {
         let what = sentence("server_down", &[("member", name)]);
         let finding = Finding::new(Sign::AtRisk, name, what, CLUSTER_STATE);
         found
             .troubles
-            .push(finding.after(SERVER_DOWN_DELAY_MS, sight.down_since(member.id)));
-    } else if sight.live(member.id).is_none() {
+            .push(finding.after(SERVER_DOWN_DELAY_MS, input.down_since(member.id)));
+    } else if input.live(member.id).is_none() {
         found
             .remarks
             .push((Sign::Unknown, sentence("not_known", &[("member", name)])));
     }
-    if let Some(last) = sight.reports.get(&member.id) {
+    if let Some(last) = input.reports.get(&member.id) {
         found.troubles.extend(disk_full(name, &last.member));
         found
             .troubles
-            .extend(certificate_late(name, &last.member, sight.now_unix_ms));
+            .extend(certificate_late(name, &last.member, input.now_unix_ms));
         found
             .troubles
-            .extend(set_aside(name, &last.member, sight.now_unix_ms));
+            .extend(set_aside(name, &last.member, input.now_unix_ms));
     }
 }
 
 /// The sign of a member, given all troubles.
-pub fn sign_of_member(sight: &HealthInput<'_>, member: &Member, troubles: &[Trouble]) -> Sign {
-    if sight.is_down(member.id) {
+pub fn sign_of_member(input: &HealthInput<'_>, member: &Member, troubles: &[Trouble]) -> Sign {
+    if input.is_down(member.id) {
         Sign::Down
-    } else if sight.live(member.id).is_none() || !sight.has_majority && member.id != sight.me {
+    } else if input.live(member.id).is_none() || !input.has_majority && member.id != input.me {
         Sign::Unknown
     } else if troubles
         .iter()
@@ -170,18 +170,18 @@ struct Silence<'a> {
     longest_ms: u64,
 }
 
-fn silent_lans(sight: &HealthInput<'_>) -> Vec<Finding> {
+fn silent_lans(input: &HealthInput<'_>) -> Vec<Finding> {
     let up = || {
-        sight
+        input
             .state
             .members
             .values()
             .filter(|member| !member.is_down)
     };
-    let patience_ms = sight.lease_ms() + DECLARED_WITHIN_MS;
+    let patience_ms = input.lease_ms() + DECLARED_WITHIN_MS;
     let mut lans: BTreeMap<u32, Silence<'_>> = BTreeMap::new();
     for listener in up() {
-        let hears = sight
+        let hears = input
             .live(listener.id)
             .into_iter()
             .flat_map(|reported| &reported.member.hears);
@@ -191,8 +191,8 @@ fn silent_lans(sight: &HealthInput<'_>) -> Vec<Finding> {
             };
             let ages = [
                 hearing.age_ms,
-                up_for_ms(sight, listener.id),
-                up_for_ms(sight, other.id),
+                up_for_ms(input, listener.id),
+                up_for_ms(input, other.id),
             ];
             let silent_ms = ages
                 .into_iter()
@@ -212,15 +212,15 @@ fn silent_lans(sight: &HealthInput<'_>) -> Vec<Finding> {
         }
     }
     lans.iter()
-        .filter_map(|(lan, silence)| silent_lan(&lan.to_string(), silence, sight.now_unix_ms))
+        .filter_map(|(lan, silence)| silent_lan(&lan.to_string(), silence, input.now_unix_ms))
         .collect()
 }
 
-fn up_for_ms(sight: &HealthInput<'_>, server: ServerId) -> Option<u64> {
+fn up_for_ms(input: &HealthInput<'_>, server: ServerId) -> Option<u64> {
     Some(
-        sight
+        input
             .now_unix_ms
-            .abs_diff(sight.past.presence_of(server)?.at_unix_ms),
+            .abs_diff(input.past.presence_of(server)?.at_unix_ms),
     )
 }
 

@@ -16,10 +16,10 @@ const ONE_COPY_DELAY_MS: u64 = 60_000;
 const NOT_READY_DELAY_MS: u64 = 60_000;
 
 /// The sign of a module on one of its servers.
-pub fn sign_of_server(sight: &HealthInput<'_>, record: &Outline, server: ServerId) -> Sign {
-    let report = sight
+pub fn sign_of_server(input: &HealthInput<'_>, record: &Outline, server: ServerId) -> Sign {
+    let report = input
         .report(&record.name, server)
-        .filter(|_| sight.has_majority || server == sight.me);
+        .filter(|_| input.has_majority || server == input.me);
     let Some((report, shown)) = report.and_then(|report| Some((report, report.shown.as_ref()?)))
     else {
         return Sign::Unknown;
@@ -32,14 +32,14 @@ pub fn sign_of_server(sight: &HealthInput<'_>, record: &Outline, server: ServerI
     // The record travels faster than the reports that answer it.
     let lags = report.epoch < record.epoch.0 || shown.wanted != wanted.to_string();
     let is_given_up =
-        || report.is_given_up || sight.past.why_given_up(&record.name, server).is_some();
+        || report.is_given_up || input.past.why_given_up(&record.name, server).is_some();
     match (wanted, shown.quality()) {
         (Wanted::Stopped, _) if is_given_up() => Sign::Down,
         (Wanted::Stopped, _) if has_stopped && !is_active => Sign::Off,
         (Wanted::Stopped, _) | (Wanted::Started, Quality::Transient) => Sign::UnderWay,
         (Wanted::Started, _) if lags || has_stopped => Sign::UnderWay,
         (Wanted::Started, _) if report.waits_for_schedule => Sign::Off,
-        (Wanted::Started, Quality::Ready) if !sight.has_majority && !report.takes_clients => {
+        (Wanted::Started, Quality::Ready) if !input.has_majority && !report.takes_clients => {
             Sign::Unknown
         }
         (Wanted::Started, Quality::Ready) => Sign::Ready,
@@ -82,20 +82,20 @@ impl Host<'_> {
 }
 
 struct Module<'a> {
-    sight: &'a HealthInput<'a>,
+    input: &'a HealthInput<'a>,
     record: &'a Outline,
     mirror: Option<&'a MirrorRecord>,
     hosts: Vec<Host<'a>>,
 }
 
-pub(super) fn judge(sight: &HealthInput<'_>, record: &Outline, found: &mut Findings) {
-    let mirror = sight.state.modules.get(&record.name);
+pub(super) fn judge(input: &HealthInput<'_>, record: &Outline, found: &mut Findings) {
+    let mirror = input.state.modules.get(&record.name);
     let host = |id| Host {
         id,
-        name: sight.state.name_of(id),
-        sign: sign_of_server(sight, record, id),
+        name: input.state.name_of(id),
+        sign: sign_of_server(input, record, id),
         is_started: record.wanted_on(id) == Wanted::Started,
-        is_down: sight.is_down(id),
+        is_down: input.is_down(id),
         may_serve: match mirror.and_then(|mirror| mirror.primary) {
             Some(primary) => primary == id,
             None => {
@@ -103,15 +103,15 @@ pub(super) fn judge(sight: &HealthInput<'_>, record: &Outline, found: &mut Findi
                     && mirror.is_none_or(|mirror| mirror.in_sync.contains(&id))
             }
         },
-        report: sight.report(&record.name, id),
-        last: sight.last_report(&record.name, id),
-        why_given_up: sight
+        report: input.report(&record.name, id),
+        last: input.last_report(&record.name, id),
+        why_given_up: input
             .past
             .why_given_up(&record.name, id)
             .filter(|_| record.wanted_on(id) == Wanted::Stopped),
     };
     let module = Module {
-        sight,
+        input,
         record,
         mirror,
         hosts: record.hosts().map(host).collect(),
@@ -119,11 +119,11 @@ pub(super) fn judge(sight: &HealthInput<'_>, record: &Outline, found: &mut Findi
     let in_sight = module
         .hosts
         .iter()
-        .filter(|host| sight.has_majority || host.id == sight.me);
+        .filter(|host| input.has_majority || host.id == input.me);
     found
         .troubles
         .extend(in_sight.filter_map(|host| module.disk_failed(host)));
-    let sign = if sight.has_majority {
+    let sign = if input.has_majority {
         module.judge(found)
     } else {
         Sign::Unknown
@@ -190,7 +190,7 @@ impl Module<'_> {
     /// A server that gives an application up stops the module too, so the last stop decides.
     fn is_stopped_on_purpose(&self) -> bool {
         let stopped_last = |host: &Host<'_>| {
-            self.sight
+            self.input
                 .past
                 .stops(&self.record.name)
                 .next()
@@ -244,8 +244,8 @@ impl Module<'_> {
 
     /// Nobody takes the clients.
     fn outage(&self, found: &mut Findings) {
-        let (past, name) = (&self.sight.past, &self.record.name);
-        let delay_ms = OUTAGE_DELAY_MS_MIN.max(self.sight.lease_ms() * 3 / 2);
+        let (past, name) = (&self.input.past, &self.record.name);
+        let delay_ms = OUTAGE_DELAY_MS_MIN.max(self.input.lease_ms() * 3 / 2);
         let what = sentence("no_primary", &[("module", self.name())]);
         let mut outage = Finding::new(Sign::Down, self.name(), what, &self.state_command())
             .after(delay_ms, None);
@@ -295,7 +295,7 @@ impl Module<'_> {
             "one_copy",
             &[
                 ("module", self.name()),
-                ("holder", &self.sight.state.name_of(holder)),
+                ("holder", &self.input.state.name_of(holder)),
             ],
         );
         let mut finding = Finding::new(Sign::AtRisk, self.name(), what, &self.state_command())
@@ -312,7 +312,7 @@ impl Module<'_> {
             finding.course = Course::Mending;
         }
         finding.since_unix_ms = self
-            .sight
+            .input
             .past
             .outdated(&self.record.name, other.id)
             .map(|event| event.at_unix_ms);
@@ -368,7 +368,7 @@ impl Module<'_> {
     /// The kind of sentence for what is under way on `host`.
     fn change_on(&self, host: &Host<'_>) -> &'static str {
         let arrives = self
-            .sight
+            .input
             .past
             .unfinished_move(&self.record.name)
             .and_then(moved);

@@ -24,17 +24,17 @@ const NAMES_MAX: usize = 8;
 pub type Surveyed<'a> = (&'a str, &'a ModuleSurvey);
 
 /// With `is_check`, a server that has no survey is a finding; otherwise its survey is about to come, or its release has none.
-pub(super) fn judge(sight: &HealthInput<'_>, is_check: bool, found: &mut Findings) {
-    let mut findings = Vec::from_iter(single_voter(sight.state));
-    findings.extend(clocks(sight));
-    findings.extend(console_certificate(sight));
-    for record in sight.state.outlines() {
-        findings.extend(single_server(sight.state, &record));
-        findings.extend(of_module(sight, &record, is_check));
+pub(super) fn judge(input: &HealthInput<'_>, is_check: bool, found: &mut Findings) {
+    let mut findings = Vec::from_iter(single_voter(input.state));
+    findings.extend(clocks(input));
+    findings.extend(console_certificate(input));
+    for record in input.state.outlines() {
+        findings.extend(single_server(input.state, &record));
+        findings.extend(of_module(input, &record, is_check));
     }
-    let accepted = acceptances(sight.state);
-    let is_mixed = sight.state.members.values().any(|member| {
-        let reported = sight.live(member.id);
+    let accepted = acceptances(input.state);
+    let is_mixed = input.state.members.values().any(|member| {
+        let reported = input.live(member.id);
         member.kind == MemberKind::Server && reported.is_some_and(|it| it.clock_ahead_ms.is_none())
     });
     for finding in &mut findings {
@@ -43,7 +43,7 @@ pub(super) fn judge(sight: &HealthInput<'_>, is_check: bool, found: &mut Finding
             finding.delay_ms = u64::MAX;
         }
         let trouble = &mut finding.trouble;
-        let same = acceptance_of(sight.state, trouble);
+        let same = acceptance_of(input.state, trouble);
         trouble.accept_command = format!("skcli cluster accept {} --reason TEXT", trouble.id);
         trouble.accepted = accepted
             .iter()
@@ -137,18 +137,18 @@ fn single_server(state: &ClusterState, record: &Outline) -> Option<Finding> {
 }
 
 /// The clock in the middle counts as right, so that every server names the same ones.
-fn clocks(sight: &HealthInput<'_>) -> Vec<Finding> {
-    let read = |id: &ServerId| Some((sight.live(*id)?.clock_ahead_ms?, *id));
-    let mut clocks: Vec<(i64, ServerId)> = sight.state.members.keys().filter_map(read).collect();
+fn clocks(input: &HealthInput<'_>) -> Vec<Finding> {
+    let read = |id: &ServerId| Some((input.live(*id)?.clock_ahead_ms?, *id));
+    let mut clocks: Vec<(i64, ServerId)> = input.state.members.keys().filter_map(read).collect();
     clocks.sort_unstable();
     let Some(&(middle_ms, middle)) = clocks.get(clocks.len().saturating_sub(1) / 2) else {
         return Vec::new();
     };
-    let other = sight.state.name_of(middle);
+    let other = input.state.name_of(middle);
     let differs = |(ahead_ms, id): (i64, ServerId)| {
         let apart_ms = ahead_ms.abs_diff(middle_ms);
         (apart_ms > CLOCKS_APART_MS_MAX).then(|| {
-            let name = sight.state.name_of(id);
+            let name = input.state.name_of(id);
             let seconds = (apart_ms.saturating_add(500) / 1000).to_string();
             let what = sentence(
                 "clock_differs",
@@ -161,13 +161,13 @@ fn clocks(sight: &HealthInput<'_>) -> Vec<Finding> {
     clocks.into_iter().filter_map(differs).collect()
 }
 
-fn console_certificate(sight: &HealthInput<'_>) -> Option<Finding> {
-    let surveys = sight.state.members.keys();
-    let surveys = surveys.filter_map(|id| sight.live(*id)?.survey.as_ref());
+fn console_certificate(input: &HealthInput<'_>) -> Option<Finding> {
+    let surveys = input.state.members.keys();
+    let surveys = surveys.filter_map(|id| input.live(*id)?.survey.as_ref());
     let until = surveys
         .filter_map(|survey| survey.console_certificate_until_unix_ms)
         .max()?;
-    let left_ms = until.saturating_sub(sight.now_unix_ms);
+    let left_ms = until.saturating_sub(input.now_unix_ms);
     (left_ms <= CONSOLE_CERTIFICATE_MS_MIN).then(|| {
         let (days, until) = ((left_ms / DAY_MS).to_string(), until.to_string());
         let what = sentence(
@@ -182,20 +182,20 @@ fn console_certificate(sight: &HealthInput<'_>) -> Option<Finding> {
     })
 }
 
-fn of_module(sight: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<Finding> {
+fn of_module(input: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<Finding> {
     let module = record.name.as_str();
-    let hosts = record.hosts().map(|host| (host, sight.state.name_of(host)));
+    let hosts = record.hosts().map(|host| (host, input.state.name_of(host)));
     let hosts: Vec<(ServerId, String)> = hosts.collect();
     let (mut surveys, mut findings) = (Vec::new(), Vec::new());
     for (host, name) in &hosts {
-        let whole = sight
+        let whole = input
             .reports
             .get(host)
             .and_then(|last| last.survey.as_ref());
         let survey = whole.and_then(|whole| whole.modules.get(module));
         match survey.filter(|survey| survey.installation == record.installation) {
             Some(survey) => surveys.push((name.as_str(), survey)),
-            None if is_check && sight.live(*host).is_some() => {
+            None if is_check && input.live(*host).is_some() => {
                 let why = match whole {
                     Some(_) => "its package or its directory is not open there",
                     None => "it runs an earlier release, or did not answer in time",

@@ -171,7 +171,7 @@ impl Scene {
     /// "Sign and headline | sign of the module | troubles". An open trouble has a "!", and its cause follows a "<".
     fn look(&mut self, passed_ms: u64) -> String {
         self.now_unix_ms += passed_ms;
-        let sight = HealthInput {
+        let input = HealthInput {
             state: &self.story.state,
             past: Past::of(&self.story.state),
             me: S2,
@@ -185,7 +185,7 @@ impl Scene {
             troubles,
             headline,
             modules,
-        } = self.troubles.look(&sight, passed_ms);
+        } = self.troubles.look(&input, passed_ms);
         let texts: Vec<&str> = headline
             .sentences
             .iter()

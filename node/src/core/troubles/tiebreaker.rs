@@ -14,29 +14,29 @@ const UNDER_WAY_MS_MAX: u64 = 60_000;
 const STATE: &str = "skcli cluster tiebreaker state";
 const TEST: &str = "skcli cluster tiebreaker test    # after mending it";
 
-pub(super) fn judge(sight: &HealthInput<'_>, found: &mut Findings) {
-    let Some(other) = partner(sight.state, sight.me) else {
+pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
+    let Some(other) = partner(input.state, input.me) else {
         return;
     };
     // With a switch a server keeps its lease until it is switched off, also while it cannot take the vote.
-    if !sight.has_majority || !other.is_down && sight.live(other.id).is_none() {
-        found.troubles.extend(take_failed(sight));
+    if !input.has_majority || !other.is_down && input.live(other.id).is_none() {
+        found.troubles.extend(take_failed(input));
     }
-    if !sight.has_majority {
+    if !input.has_majority {
         return;
     }
     // `server_down` says all there is to say about the vote while a server is missing.
-    let is_whole = sight.live(other.id).is_some();
-    let holder = sight.state.vote_holder();
+    let is_whole = input.live(other.id).is_some();
+    let holder = input.state.vote_holder();
     if let Some(holder) = holder.filter(|_| is_whole) {
-        let name = sight.state.name_of(holder);
-        let presences = sight.state.members.keys();
-        let back_at = presences.filter_map(|id| Some(sight.past.presence_of(*id)?.at_unix_ms));
+        let name = input.state.name_of(holder);
+        let presences = input.state.members.keys();
+        let back_at = presences.filter_map(|id| Some(input.past.presence_of(*id)?.at_unix_ms));
         let what = sentence("vote_held", &[("member", &name)]);
         under_way(&name, what, back_at.max(), found);
     }
-    for member in sight.state.members.values() {
-        let (name, Some(report)) = (member.name.as_str(), report_of(sight, member.id)) else {
+    for member in input.state.members.values() {
+        let (name, Some(report)) = (member.name.as_str(), report_of(input, member.id)) else {
             continue;
         };
         if let Some(failure) = &report.failure {
@@ -54,29 +54,29 @@ pub(super) fn judge(sight: &HealthInput<'_>, found: &mut Findings) {
 }
 
 /// The command for a server of a pair that misses the other one.
-pub(super) fn step_by_hand(sight: &HealthInput<'_>) -> Option<String> {
-    let other = partner(sight.state, sight.me).filter(|it| sight.live(it.id).is_none())?;
+pub(super) fn step_by_hand(input: &HealthInput<'_>) -> Option<String> {
+    let other = partner(input.state, input.me).filter(|it| input.live(it.id).is_none())?;
     Some(format!(
         "{TAKE_OVER}    # only if {} is switched off",
         other.name
     ))
 }
 
-fn report_of<'a>(sight: &'a HealthInput<'_>, server: ServerId) -> Option<&'a TiebreakerReport> {
-    sight.state.tiebreaker()?;
-    sight.live(server)?.member.tiebreaker.as_ref()
+fn report_of<'a>(input: &'a HealthInput<'_>, server: ServerId) -> Option<&'a TiebreakerReport> {
+    input.state.tiebreaker()?;
+    input.live(server)?.member.tiebreaker.as_ref()
 }
 
-fn take_failed(sight: &HealthInput<'_>) -> Option<Finding> {
-    let obstacle = report_of(sight, sight.me)?.obstacle.as_ref()?;
+fn take_failed(input: &HealthInput<'_>) -> Option<Finding> {
+    let obstacle = report_of(input, input.me)?.obstacle.as_ref()?;
     let what = sentence(
         "take_failed",
-        &[("member", &sight.name), ("detail", obstacle)],
+        &[("member", &input.name), ("detail", obstacle)],
     );
-    let next = step_by_hand(sight).unwrap_or_else(|| STATE.to_owned());
-    let mut finding = Finding::new(Sign::AtRisk, &sight.name, what, &next);
-    if !sight.has_majority {
-        finding.trouble.cause = format!("no_majority:{}", sight.name);
+    let next = step_by_hand(input).unwrap_or_else(|| STATE.to_owned());
+    let mut finding = Finding::new(Sign::AtRisk, &input.name, what, &next);
+    if !input.has_majority {
+        finding.trouble.cause = format!("no_majority:{}", input.name);
     }
     Some(finding.after(FAILED_DELAY_MS, None))
 }

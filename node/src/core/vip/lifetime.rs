@@ -9,7 +9,7 @@
 //! that is less than 0.25 s away: up to [`EXPIRY_ALONE`]. Each change of any address triggers a check at once, and the next one follows a
 //! full second later, so an address that expires right after it stays until then: up to [`EXPIRY_MAX`]. These times allow for the first
 //! delay only. The second one is rare, would slow down every takeover, and can be seen from outside: the kernel that still has the address
-//! answers for it, and the new primary asks before it adds the address (`address_inquiry.rs`).
+//! answers for it, and the new primary asks before it adds the address (`conflict.rs`).
 //!
 //! The two servers share this time, so both must calculate with the same length of the lease. The former primary uses the length that it
 //! has applied, which may be out of date. So the new primary uses the shortest length that the former one can have known in its whole run

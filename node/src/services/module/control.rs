@@ -23,7 +23,7 @@ use consensus::state::{Epoch, ServerId};
 use crate::agent::Asker;
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::rpc::dedup::OnceOnly;
+use crate::services::rpc::dedup::Dedup;
 use crate::services::rpc::lookup::{newest_mirror_heard_of, require_member, require_outline};
 use crate::services::rpc::preconditions::check_epoch;
 use crate::services::rpc::refusal::Refusal;
@@ -36,7 +36,7 @@ const CONTROL_DEADLINE: Duration = Duration::from_secs(900);
 const START_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// The verbs that this server has run, whichever socket they came through.
-static ERRANDS: LazyLock<OnceOnly> = LazyLock::new(OnceOnly::default);
+static ERRANDS: LazyLock<Dedup> = LazyLock::new(Dedup::default);
 
 /// Makes the primary of the module run `verb`. A farm or light module has none, and restarts on this server.
 pub(super) async fn at_primary(

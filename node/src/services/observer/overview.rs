@@ -55,8 +55,8 @@ pub(super) async fn keep_drawn(
 ) {
     loop {
         if let Some(member) = daemon.member().filter(|_| daemon.unfit().is_none()) {
-            let painter = OverviewBuilder::new(&daemon, member, &recorder, Troubles::default());
-            painter.run(&publisher).await;
+            let builder = OverviewBuilder::new(&daemon, member, &recorder, Troubles::default());
+            builder.run(&publisher).await;
         }
         publisher.send_replace(Some(Arc::new(of_outsider(&daemon))));
         tokio::select! {
@@ -76,9 +76,9 @@ pub(super) async fn checked(
         readiness::renewed_everywhere(&member),
         checked_everywhere(&member, CHECK_TIEBREAKER_MAX)
     );
-    let mut painter = OverviewBuilder::new(daemon, member, recorder, Troubles::of_check());
-    painter.wait_for_first_words(CHECK_WORD_MAX).await;
-    painter
+    let mut builder = OverviewBuilder::new(daemon, member, recorder, Troubles::of_check());
+    builder.wait_for_first_words(CHECK_WORD_MAX).await;
+    builder
         .draw(Some(&Checked {
             surveys,
             tiebreakers,
@@ -207,7 +207,7 @@ impl<'a> OverviewBuilder<'a> {
                 }
             }
         }
-        let sight = HealthInput {
+        let input = HealthInput {
             state: &status.state,
             past: Past::of(&status.state),
             me: member.id(),
@@ -217,11 +217,11 @@ impl<'a> OverviewBuilder<'a> {
             reports: &self.following.reports,
             now_unix_ms: unix_ms(),
         };
-        let verdict = self.troubles.look(&sight, millis(passed));
+        let verdict = self.troubles.look(&input, millis(passed));
         let modules = verdict.modules.iter().filter_map(|(name, sign)| {
             let mut view = views::module(
-                &sight,
-                &sight.state.outline(name)?,
+                &input,
+                &input.state.outline(name)?,
                 *sign,
                 self.figures.get(name),
             );
@@ -230,17 +230,17 @@ impl<'a> OverviewBuilder<'a> {
         });
         let overview = Overview {
             cluster: member.identity.cluster.to_string(),
-            answered_by: sight.name.clone(),
-            at_unix_ms: sight.now_unix_ms,
+            answered_by: input.name.clone(),
+            at_unix_ms: input.now_unix_ms,
             age_ms,
             has_majority,
-            members: views::members(&sight, &status, &verdict.troubles),
+            members: views::members(&input, &status, &verdict.troubles),
             modules: modules.collect(),
             headline: Some(verdict.headline),
             troubles: verdict.troubles,
             events: Vec::new(),
-            tiebreaker: Some(tiebreaker::view(sight.state, has_majority, |server| {
-                sight.live(server)?.member.tiebreaker.as_ref()
+            tiebreaker: Some(tiebreaker::view(input.state, has_majority, |server| {
+                input.live(server)?.member.tiebreaker.as_ref()
             })),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };

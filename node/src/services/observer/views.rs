@@ -16,41 +16,41 @@ use crate::services::rpc::facts;
 const PAUSES_MAX: usize = 3;
 
 pub(super) fn members(
-    sight: &HealthInput<'_>,
+    input: &HealthInput<'_>,
     status: &consensus::Status,
     troubles: &[Trouble],
 ) -> Vec<MemberView> {
     let view = |each: &Member| {
-        let last = sight.reports.get(&each.id).map(|last| &last.member);
+        let last = input.reports.get(&each.id).map(|last| &last.member);
         MemberView {
             id: each.id.0,
             name: each.name.to_string(),
-            sign: sign_of_member(sight, each, troubles).word().to_owned(),
+            sign: sign_of_member(input, each, troubles).word().to_owned(),
             is_witness: each.kind == MemberKind::Witness,
             is_voter: status.voters.contains(&each.id),
-            is_leader: sight.has_majority && status.leader == Some(each.id),
+            is_leader: input.has_majority && status.leader == Some(each.id),
             is_down: each.is_down,
-            is_drained: sight.state.farms.drained.contains(&each.id),
+            is_drained: input.state.farms.drained.contains(&each.id),
             addresses: each.addresses.iter().map(ToString::to_string).collect(),
-            hears: sight
+            hears: input
                 .live(each.id)
                 .map(|live| live.member.hears.clone())
                 .unwrap_or_default(),
-            silent_since_unix_ms: sight.silent_since(each.id),
+            silent_since_unix_ms: input.silent_since(each.id),
             certificate_until_unix_ms: last.and_then(|last| last.certificate_until_unix_ms),
             version: last.map(|last| last.version.clone()).unwrap_or_default(),
         }
     };
-    sight.state.members.values().map(view).collect()
+    input.state.members.values().map(view).collect()
 }
 
 pub(super) fn module(
-    sight: &HealthInput<'_>,
+    input: &HealthInput<'_>,
     record: &Outline,
     sign: Sign,
     figures: Option<&MirrorFigures>,
 ) -> ModuleView {
-    let farm = sight.state.farm(&record.name);
+    let farm = input.state.farm(&record.name);
     let mut view = ModuleView {
         name: record.name.to_string(),
         mode: farm.map_or("mirror", FarmRecord::mode).to_owned(),
@@ -59,20 +59,20 @@ pub(super) fn module(
         addresses: record.addresses.iter().map(ToString::to_string).collect(),
         servers: record
             .hosts()
-            .map(|host| server(sight, record, host))
+            .map(|host| server(input, record, host))
             .collect(),
-        stopped: stopped(sight, record, sign).map(facts::event),
+        stopped: stopped(input, record, sign).map(facts::event),
         package_hash: record.package.to_string(),
         ..ModuleView::default()
     };
-    if let Some(mirror) = sight.state.modules.get(&record.name) {
-        add_roles(sight, mirror, &mut view);
+    if let Some(mirror) = input.state.modules.get(&record.name) {
+        add_roles(input, mirror, &mut view);
         for (host, server) in mirror.hosts().zip(&mut view.servers) {
-            if mirror.primary == Some(host) && host == sight.me {
+            if mirror.primary == Some(host) && host == input.me {
                 server.figures = figures.cloned();
             } else if !mirror.in_sync.contains(&host) {
-                server.outdated = sight.past.outdated(&record.name, host).map(facts::event);
-                add_progress(sight, mirror, server);
+                server.outdated = input.past.outdated(&record.name, host).map(facts::event);
+                add_progress(input, mirror, server);
             }
         }
     }
@@ -82,12 +82,12 @@ pub(super) fn module(
     view
 }
 
-fn server(sight: &HealthInput<'_>, record: &Outline, host: ServerId) -> ModuleServer {
-    let report = sight.report(&record.name, host);
+fn server(input: &HealthInput<'_>, record: &Outline, host: ServerId) -> ModuleServer {
+    let report = input.report(&record.name, host);
     let shown = report.and_then(|report| report.shown.as_ref());
     ModuleServer {
-        name: sight.state.name_of(host),
-        sign: sign_of_server(sight, record, host).word().to_owned(),
+        name: input.state.name_of(host),
+        sign: sign_of_server(input, record, host).word().to_owned(),
         state: word(shown.map_or(ModuleState::Unknown, |shown| shown.state())).to_owned(),
         wanted: record.wanted_on(host).to_string(),
         detail: shown
@@ -96,7 +96,7 @@ fn server(sight: &HealthInput<'_>, record: &Outline, host: ServerId) -> ModuleSe
         takes_clients: report.is_some_and(|report| report.takes_clients),
         unknown_since_unix_ms: shown
             .is_none()
-            .then(|| sight.silent_since(host).unwrap_or(sight.now_unix_ms)),
+            .then(|| input.silent_since(host).unwrap_or(input.now_unix_ms)),
         checkers_off: shown.is_some_and(|shown| shown.checkers_off),
         resources: shown
             .map(|shown| shown.resources.clone())
@@ -106,23 +106,23 @@ fn server(sight: &HealthInput<'_>, record: &Outline, host: ServerId) -> ModuleSe
 }
 
 /// The stop of a module that is stopped everywhere. After `stop --all` the secondary records the last stop, but a person has asked.
-fn stopped<'a>(sight: &HealthInput<'a>, record: &Outline, sign: Sign) -> Option<&'a Event> {
+fn stopped<'a>(input: &HealthInput<'a>, record: &Outline, sign: Sign) -> Option<&'a Event> {
     if record
         .hosts()
         .any(|host| record.wanted_on(host) == Wanted::Started)
     {
         return None;
     }
-    let stops = || sight.past.stops(&record.name).map(|(event, _)| event);
+    let stops = || input.past.stops(&record.name).map(|(event, _)| event);
     stops()
         .find(|event| sign != Sign::Down && !is_by_daemon(event))
         .or_else(|| stops().next())
 }
 
-fn add_roles(sight: &HealthInput<'_>, mirror: &MirrorRecord, view: &mut ModuleView) {
-    let name = |server: &ServerId| sight.state.name_of(*server);
-    let last_move = sight.past.last_move(&mirror.name);
-    let events = sight.past.of_module(&mirror.name);
+fn add_roles(input: &HealthInput<'_>, mirror: &MirrorRecord, view: &mut ModuleView) {
+    let name = |server: &ServerId| input.state.name_of(*server);
+    let last_move = input.past.last_move(&mirror.name);
+    let events = input.past.of_module(&mirror.name);
     let switchovers = events.filter(|event| {
         matches!(event.kind, EventKind::SwitchedOver { .. }) && stop_ms(event).is_some()
     });
@@ -130,18 +130,18 @@ fn add_roles(sight: &HealthInput<'_>, mirror: &MirrorRecord, view: &mut ModuleVi
     view.in_sync = mirror.in_sync.iter().map(name).collect();
     view.directories.clone_from(&mirror.directories);
     view.last_move = last_move.map(facts::event);
-    view.last_gap_ms = last_move.and_then(|event| gap_ms(sight.state, event));
+    view.last_gap_ms = last_move.and_then(|event| gap_ms(input.state, event));
     view.pauses_ms = switchovers
-        .filter_map(|event| gap_ms(sight.state, event))
+        .filter_map(|event| gap_ms(input.state, event))
         .take(PAUSES_MAX)
         .collect();
 }
 
 /// The primary knows how far the other copy is.
-fn add_progress(sight: &HealthInput<'_>, mirror: &MirrorRecord, server: &mut ModuleServer) {
+fn add_progress(input: &HealthInput<'_>, mirror: &MirrorRecord, server: &mut ModuleServer) {
     let primary = mirror
         .primary
-        .and_then(|primary| sight.report(&mirror.name, primary)?.shown.as_ref());
+        .and_then(|primary| input.report(&mirror.name, primary)?.shown.as_ref());
     // One that is done is the one before.
     if let Some(primary) = primary.filter(|_| server.state == word(ModuleState::Second))
         && primary

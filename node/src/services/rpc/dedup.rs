@@ -27,12 +27,12 @@ pub(crate) fn new_number() -> Bytes {
 
 /// The verbs that ran lately on this server.
 #[derive(Default)]
-pub(crate) struct OnceOnly {
+pub(crate) struct Dedup {
     /// Number and result of each verb, the newest last.
     known: Mutex<VecDeque<(Bytes, watch::Receiver<Option<VerbResult>>)>>,
 }
 
-impl OnceOnly {
+impl Dedup {
     /// Runs `work`, unless a verb with this `number` came before, and returns the result. The work goes on when the caller
     /// gives up. Without a number it runs in any case.
     ///
@@ -89,7 +89,7 @@ mod tests {
     #[tokio::test]
     async fn a_verb_runs_once_and_answers_every_caller() {
         let (once_only, times, go) = (
-            Arc::new(OnceOnly::default()),
+            Arc::new(Dedup::default()),
             Arc::new(AtomicU64::new(0)),
             Arc::new(Notify::new()),
         );

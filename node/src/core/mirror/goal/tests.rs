@@ -120,11 +120,11 @@ fn goal_follows_record_and_wishes() {
         (Some(&both), leaving_overdue, false, Goal::Down),
         (Some(&theirs), leaving, false, Goal::Down),
     ];
-    for (record, wishes, is_leading, expected) in table {
-        let found = goal(&FRESH, record, wishes, is_leading);
+    for (record, requests, is_leading, expected) in table {
+        let found = goal(&FRESH, record, requests, is_leading);
         assert_eq!(
             found, expected,
-            "{record:?} {wishes:?} leading={is_leading}"
+            "{record:?} {requests:?} leading={is_leading}"
         );
     }
 }

@@ -129,7 +129,7 @@ struct LedPair {
     record: MirrorRecord,
     peer: ServerId,
     peer_name: String,
-    upkeep: PeerCommands,
+    commands: PeerCommands,
 }
 
 impl LedPair {
@@ -140,16 +140,16 @@ impl LedPair {
         let peer = record
             .peer_of(member.id())
             .ok_or_else(|| refuse("the module has only one copy"))?;
-        let upkeep = daemon
+        let commands = daemon
             .agent(&record.name)
-            .and_then(|agent| agent.report().borrow().upkeep.clone());
-        let upkeep = upkeep.ok_or_else(|| refuse("the primary has not mounted its copy"))?;
+            .and_then(|agent| agent.report().borrow().peer_commands.clone());
+        let commands = commands.ok_or_else(|| refuse("the primary has not mounted its copy"))?;
         Ok(LedPair {
             member,
             record,
             peer,
             peer_name: state.name_of(peer),
-            upkeep,
+            commands,
         })
     }
 
@@ -157,14 +157,14 @@ impl LedPair {
         let state = self.member.state();
         let record = state.modules.get(&self.record.name);
         let found = match record.is_some_and(|record| record.in_sync.contains(&self.peer)) {
-            true => self.upkeep.verify().await,
+            true => self.commands.verify().await,
             false => Err(PeerCommandError::NotInSync),
         };
         found.map_err(|error| not_now(what, error, &self.record.name))
     }
 
     async fn resync(&self, what: &str, author: &str, keeps_differing: bool) -> Result<(), Refusal> {
-        let begun = self.upkeep.resync(author, keeps_differing).await;
+        let begun = self.commands.resync(author, keeps_differing).await;
         begun.map_err(|error| not_now(what, error, &self.record.name))
     }
 

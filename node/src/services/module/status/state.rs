@@ -296,7 +296,10 @@ pub(crate) fn of_report(
         None => report.shown_of_farm(record.wanted_on(member.id())),
         mirror => report.shown(mirror, member.id(), |server| state.name_of(server), is_down),
     };
-    let verifications = report.upkeep.as_ref().map(|upkeep| &upkeep.verifications);
+    let verifications = report
+        .peer_commands
+        .as_ref()
+        .map(|commands| &commands.verifications);
     let resync = report.resync.unwrap_or_default().reached;
     ServerModuleReply {
         server: state.name_of(member.id()),
