@@ -17,3 +17,29 @@ pub mod paths;
 pub mod security;
 pub mod services;
 pub mod shell;
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+    use std::{fs, io};
+
+    /// What a reader takes in at a glance. A folder that outgrows it is sorted by subject.
+    const ENTRIES_MAX: usize = 20;
+
+    #[test]
+    fn no_folder_of_the_source_is_crowded() -> io::Result<()> {
+        let mut folders = vec![PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("src")];
+        while let Some(folder) = folders.pop() {
+            let entries = fs::read_dir(&folder)?.collect::<io::Result<Vec<_>>>()?;
+            let count = entries.len();
+            assert!(
+                count <= ENTRIES_MAX,
+                "{} has {count} entries",
+                folder.display()
+            );
+            let paths = entries.iter().map(fs::DirEntry::path);
+            folders.extend(paths.filter(|path| path.is_dir()));
+        }
+        Ok(())
+    }
+}
