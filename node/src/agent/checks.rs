@@ -3,7 +3,7 @@
 //! [`runner`] runs the checkers and says which rule holds. The states of resources also come from [`built_in`] and, for those of the other
 //! server, from [`remote`]. [`switch`] keeps the rules from acting.
 
-mod built_in;
+pub(super) mod built_in;
 mod handler;
 mod programs;
 pub(super) mod remote;

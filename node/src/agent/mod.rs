@@ -26,9 +26,8 @@ pub(crate) use mirror::installed::copy_configs;
 pub use mirror::primary::peer_commands::{PeerCommandError, PeerCommands};
 pub use mirror::primary::verify::Verifications;
 pub(crate) use mirror::stop_order::StopLastNote;
-pub use mirror::switchover::Asker;
 pub use report::{CopyReport, Report};
-pub use requests::{Request, RestartRefused, SwapRefused};
+pub use requests::{Asker, Request, RestartRefused, SwapRefused};
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,10 +67,4 @@ pub fn start(
         requests,
         report: reported,
     }
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> anyhow::Result<T> {
-    Ok(tokio::task::spawn_blocking(work).await?)
 }

@@ -1,19 +1,15 @@
 //! Takes a new configuration for an installed module while it runs.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::state::{MirrorRecord, ModuleName, Outline, PackageHash};
+use consensus::state::{ModuleName, Outline, PackageHash};
 use futures_util::FutureExt as _;
 use module::Package;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::app::scripts::Application;
-use super::checks::runner::CheckRunner;
-use super::heart::HeartWords;
-use super::mirror::{MirrorAgent, Role};
 use crate::member::Member;
 use crate::modules::packages;
 use crate::modules::packages::PackageUnavailable;
@@ -80,43 +76,6 @@ impl Reconfiguring {
                 self.not_before = Some(Instant::now() + FETCH_AGAIN);
             }
         }
-    }
-}
-
-impl MirrorAgent {
-    /// Takes the configuration on record as soon as its package is here; until then the former one counts. New time-outs, variables and
-    /// scripts apply from the next run of a script, new addresses at once, and checkers as `core/app/checker_change.rs` says.
-    pub(super) fn take_configuration(&mut self, record: Option<&MirrorRecord>) {
-        let installed = &mut self.installed;
-        installed.checks.follow_application(&installed.application);
-        let Some(record) = record.filter(|record| record.package != self.installed.package) else {
-            return;
-        };
-        if let Some(fetched) = self.reconfiguring.fetched(&self.member, &record.outline()) {
-            let outcome =
-                fetched.and_then(|(package, directory)| self.put_in_force(&package, &directory));
-            self.reconfiguring.note(&self.module, outcome);
-        }
-    }
-
-    fn put_in_force(&mut self, package: &Package, unpacked: &Path) -> anyhow::Result<()> {
-        let configuration = package.configuration().clone();
-        let next = Application::new(&self.member, &self.module, &configuration, unpacked)?;
-        self.installed.application.take_scripts(next);
-        let next = CheckRunner::new(&self.member, &self.module, package, unpacked)?;
-        let installed = &mut self.installed;
-        installed.checks.change_to(next, &installed.application);
-        installed.checks.follow_application(&installed.application);
-        if let Role::Primary(leading) = &mut self.local {
-            let lease = self.member.consensus.lease();
-            leading.change_addresses(&configuration.virtual_addresses, &lease)?;
-        }
-        self.installed.heart =
-            HeartWords::follow(&self.member, &self.module, &configuration.heart)?;
-        self.installed.tuning.set(&configuration);
-        self.installed.configuration = configuration;
-        self.installed.package = PackageHash(package.hash());
-        Ok(())
     }
 }
 

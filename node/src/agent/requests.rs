@@ -1,20 +1,9 @@
 //! Requests of the daemon, the services and the peer to an agent, and its answers.
 
-use std::time::Duration;
-
 use api::v1::{Counting, FailuresReply};
-use consensus::state::{Epoch, MirrorRecord, ServerId};
-use fs_mirror::{Hello, Link, RefusalReason, Start, StreamName};
+use consensus::state::Epoch;
+use fs_mirror::{Hello, Link};
 use tokio::sync::oneshot;
-use tokio::time::Instant;
-
-use super::Asker;
-use super::mirror::{MirrorAgent, Role};
-use crate::core::mirror::failback::MOVED_BY_FAILURE;
-use crate::core::mirror::plan::Stage;
-
-/// How long a stream may wait until this server has applied the record that its primary has.
-const RECORD_PATIENCE: Duration = Duration::from_millis(700);
 
 /// A request to an agent.
 pub enum Request {
@@ -80,6 +69,29 @@ pub enum Request {
     },
 }
 
+/// The caller of a switchover or a restart.
+#[derive(Clone, Default)]
+pub struct Asker {
+    /// A person, or a script.
+    pub author: String,
+    /// `maxloop` counts the request of a script of the module, and begins anew when a person asks.
+    pub is_script: bool,
+    /// The request is refused at another epoch.
+    pub expected: Option<Epoch>,
+    /// Ends the evidence of the switchover.
+    pub postscript: String,
+}
+
+impl Asker {
+    pub(super) fn script(&self) -> Option<String> {
+        self.is_script.then(|| self.author.clone())
+    }
+
+    pub(super) fn is_stale_at(&self, epoch: Epoch) -> bool {
+        self.expected.is_some_and(|expected| expected != epoch)
+    }
+}
+
 /// Why a switchover was not done.
 #[derive(Debug, thiserror::Error)]
 pub enum SwapRefused {
@@ -126,214 +138,9 @@ pub enum RestartRefused {
     Failed,
 }
 
-impl MirrorAgent {
-    pub(super) fn on_request(&mut self, request: Request) {
-        match request {
-            Request::Swap { done, asker } => self.on_swap(done, asker),
-            Request::Restart { done, asker } => self.on_restart(done, asker),
-            Request::Leave { done } => self.leaving = Some(done),
-            Request::LeaveAtOnce { done } => {
-                tracing::warn!(module = %self.module, "the application did not end in time: ending it by force");
-                self.leaving = Some(done);
-                self.is_leave_overdue = true;
-                if !matches!(self.local, Role::Primary(_)) {
-                    self.installed.application.leave_at_once();
-                }
-            }
-            Request::StopLast { rests, done } => self.on_stop_last(rests, done),
-            Request::SwitchCheckers { is_off } => {
-                let now = self.now();
-                self.installed.checks.switch(is_off, now);
-            }
-            Request::CountFailures { counting, done } => {
-                answer(done, self.supervision().count(counting))
-            }
-            // The service refuses it for a mirror.
-            Request::Traffic { .. } => {}
-            Request::Note { text } => self.installed.application.note(&text),
-            Request::Session { link, hello } => self.on_session(link, hello),
-        }
-    }
-
-    fn on_swap(&mut self, done: oneshot::Sender<Result<Epoch, SwapRefused>>, asker: Asker) {
-        let me = self.member.id();
-        let refused = match self.record() {
-            Some(record) if asker.is_stale_at(record.epoch) => SwapRefused::Overtaken,
-            Some(record) if record.primary != Some(me) => SwapRefused::NotPrimary,
-            Some(record) if record.in_sync.len() < 2 => SwapRefused::NoSecondary,
-            Some(record)
-                if self
-                    .swap
-                    .as_ref()
-                    .is_some_and(|(at, _)| *at == record.epoch) =>
-            {
-                let person = self.hand_over.person(record.epoch);
-                SwapRefused::UnderWay {
-                    at: record.epoch,
-                    by: person.map_or_else(
-                        || format!("server {}", self.member.name()),
-                        |first| first.author.clone(),
-                    ),
-                }
-            }
-            Some(record) => {
-                let script = asker.script();
-                self.supervisor.moves_because = script.as_ref().map(|script| {
-                    (
-                        record.epoch,
-                        format!("{MOVED_BY_FAILURE}the script {script} asks"),
-                    )
-                });
-                if self
-                    .supervision()
-                    .counts(script, "the other server takes over")
-                {
-                    self.swap = Some((record.epoch, done));
-                    self.hand_over.asked = Some((record.epoch, asker));
-                    return;
-                }
-                SwapRefused::GivenUp
-            }
-            None => SwapRefused::NotPrimary,
-        };
-        answer(done, Err(refused));
-    }
-
-    fn on_restart(&mut self, done: oneshot::Sender<Result<(), RestartRefused>>, asker: Asker) {
-        if self
-            .record()
-            .is_some_and(|record| asker.is_stale_at(record.epoch))
-        {
-            return answer(done, Err(RestartRefused::NotServing));
-        }
-        match &self.local {
-            Role::Primary(leading)
-                if leading.stage() == Stage::Serving && !self.installed.application.is_busy() =>
-            {
-                self.supervisor.restart = Some(done);
-                if self
-                    .supervision()
-                    .counts(asker.script(), "the application is started again")
-                {
-                    self.installed.application.stop();
-                }
-            }
-            Role::Primary(_) | Role::Secondary(_) | Role::Nothing => {
-                answer(done, Err(RestartRefused::NotServing));
-            }
-        }
-    }
-
-    /// Answers the primary's stream. Blocks until the session before has ended and the epoch is persisted.
-    fn on_session(&mut self, link: Link, hello: Hello) {
-        let me = self.member.id();
-        let record = self.record();
-        let applied = record.as_ref().map_or(0, |record| record.epoch.0);
-        // A session that resumes over another link was accepted before.
-        let begins = !matches!(hello.start, Start::Resume { .. });
-        if begins && hello.epoch.0 > applied && matches!(self.local, Role::Secondary(_)) {
-            // Wait for the record: only it says whether a force left this copy behind, whose files must then be set aside before they
-            // change.
-            let until = Instant::now() + RECORD_PATIENCE;
-            if let Some(earlier) = self.early.replace(EarlySession { link, hello, until }) {
-                self.refuse_session(earlier.link);
-            }
-            return;
-        }
-        let is_credible = hello.start != Start::Identical
-            || self.cover.has_held()
-                && record
-                    .as_ref()
-                    .is_some_and(|record| is_in_step(record, &hello, me));
-        // When a record at least as new names another primary, this caller must not even end the running session.
-        let is_usurped = record.as_ref().is_some_and(|record| {
-            let named = record.primary.map(|primary| primary.0);
-            record.epoch.0 >= hello.epoch.0 && named != Some(hello.from)
-        });
-        let has_no_room = self.copy_trouble.is_fresh();
-        let diverged_since = record
-            .as_ref()
-            .and_then(|record| record.diverged.get(&me))
-            .map(|since| fs_mirror::Epoch(since.0));
-        match &self.local {
-            Role::Secondary(secondary) if is_credible && !is_usurped && !has_no_room => {
-                let accepted =
-                    tokio::task::block_in_place(|| secondary.accept(link, &hello, diverged_since));
-                // Once for each session: a failure of the first directory must outlast the greeting of the second.
-                let is_first = StreamName::of(&hello.module).directory == 0;
-                if accepted.is_ok() && is_first && hello.start == Start::Compare {
-                    self.forget_failures();
-                    self.cover.set_compared();
-                }
-                if accepted.is_ok() {
-                    self.was_led = true;
-                    self.note_other_leads();
-                }
-                self.told_session(&hello, accepted.map_err(anyhow::Error::new));
-            }
-            Role::Secondary(_) | Role::Nothing | Role::Primary(_) => self.refuse_session(link),
-        }
-    }
-
-    fn told_session(&self, hello: &Hello, outcome: anyhow::Result<()>) {
-        match outcome {
-            Ok(()) => {
-                tracing::info!(module = %self.module, from = hello.from, "answered the primary's stream")
-            }
-            Err(error) => {
-                let error = format!("{error:#}");
-                tracing::info!(module = %self.module, error, "could not begin a session with the primary");
-                // A session that cannot resume says nothing about this copy, because the primary begins another one.
-                if !matches!(hello.start, Start::Resume { .. }) {
-                    self.copy_trouble.note_refused(&error);
-                }
-            }
-        }
-    }
-
-    fn refuse_session(&self, link: Link) {
-        let refused = tokio::task::block_in_place(|| link.refuse(RefusalReason::NotSecondary));
-        if let Err(error) = refused {
-            tracing::debug!(module = %self.module, %error, "the primary went away");
-        }
-    }
-
-    /// Takes the stream that was ahead of the record, once the record is there; refuses it when that takes too long.
-    pub(super) fn look_at_early_session(&mut self, record: Option<&MirrorRecord>) {
-        let applied = record.map_or(0, |record| record.epoch.0);
-        let is_due = |early: &mut EarlySession| {
-            early.hello.epoch.0 <= applied || Instant::now() >= early.until
-        };
-        if let Some(early) = self.early.take_if(is_due) {
-            if early.hello.epoch.0 <= applied {
-                self.on_session(early.link, early.hello);
-            } else {
-                self.refuse_session(early.link);
-            }
-        }
-    }
-}
-
-/// A stream from a primary that has applied a newer record than this server.
-pub(crate) struct EarlySession {
-    link: Link,
-    hello: Hello,
-    pub(super) until: Instant,
-}
-
 /// Answers a caller that may be gone.
 pub(super) fn answer<T>(done: oneshot::Sender<T>, result: T) {
     if done.send(result).is_err() {
         tracing::debug!("nobody waits for this answer any more");
     }
-}
-
-/// The primary's claim that both copies are identical, checked against what is committed.
-fn is_in_step(record: &MirrorRecord, hello: &Hello, me: ServerId) -> bool {
-    record.epoch.0 == hello.epoch.0
-        && record.identical
-        && record.in_sync.contains(&me)
-        && record
-            .primary
-            .is_some_and(|primary| primary.0 == hello.from)
 }

@@ -25,7 +25,7 @@ use crate::member::Member;
 use crate::paths;
 use crate::shell::cgroup::{Cgroup, CgroupError};
 use crate::shell::scripts::{ScriptEnvironment, ScriptOutcome, Scripts, write_wrappers};
-pub(crate) use asking::ask_script;
+pub(crate) use asking::{ask_script, end_asked_scripts};
 use life::{Elsewhere, Life, Watched};
 use runner::{Runner, left_running};
 use updates::Updates;

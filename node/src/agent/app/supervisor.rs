@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api::v1::{Counting, FailuresReply};
 use consensus::state::command::SetWanted;
-use consensus::state::{Command, Epoch, ModuleName, Wanted};
+use consensus::state::{Command, ModuleName, Wanted};
 use futures_util::FutureExt;
 use module::Service;
 use tokio::sync::{oneshot, watch};
@@ -41,8 +41,6 @@ pub(crate) struct Supervisor {
     pub(crate) restart: Option<oneshot::Sender<Result<(), RestartRefused>>>,
     pub(crate) given_up: GivenUp,
     pub(crate) reboot: Reboot,
-    /// Why this server gives away the role that it has at this epoch, when no person has asked.
-    pub(crate) moves_because: Option<(Epoch, String)>,
     start_failures: u32,
     /// How often the application died here, and why it was given up.
     deaths: CrashCount,
@@ -86,7 +84,6 @@ impl Supervisor {
             restart: None,
             given_up: deaths.state(),
             reboot: Reboot::default(),
-            moves_because: None,
             start_failures: 0,
             deaths,
             has_seen_record: false,

@@ -70,7 +70,7 @@ impl OtherServer {
     }
 
     /// Asks at least once in this time from now on.
-    pub(super) fn set_period(&mut self, period: Duration) {
+    pub(crate) fn set_period(&mut self, period: Duration) {
         let pause = period.clamp(ASK_EVERY_MIN, ASK_EVERY);
         if std::mem::replace(&mut self.pause, pause) != pause {
             self.answers = None;
@@ -78,7 +78,7 @@ impl OtherServer {
     }
 
     /// Begins or ends to ask.
-    pub(super) fn need(&mut self, is_needed: bool) {
+    pub(crate) fn need(&mut self, is_needed: bool) {
         if !is_needed {
             self.answers = None;
         } else if self.answers.is_none() {

@@ -1,4 +1,4 @@
-//! Runs the checkers of a module, and takes the actions that its failover rules name.
+//! Runs the checkers of a module, and says which of its failover rules is due.
 
 mod change;
 
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use checkers::{Judge, Moment, Reason, Resources, RuleState, Runner, States, Verdict};
-use consensus::state::{MirrorRecord, ModuleName};
+use consensus::state::ModuleName;
 use module::{Action, BuiltIn, Checker, Origin, Package, Probe, ResourceName, Rule, When};
 use tokio::sync::watch;
 
@@ -18,11 +18,8 @@ use super::handler::Handling;
 use super::programs::ModulePrograms;
 use super::remote::AskServer;
 use super::restarts::Restarts;
-use crate::agent::mirror::script_states::leading_state;
-use crate::agent::mirror::{MirrorAgent, Role};
 use crate::core::app::checker_change::Launch;
-use crate::core::app::script_order::ScriptState;
-use crate::core::mirror::plan::Stage;
+use crate::core::mirror::right::Right;
 use crate::core::mirror::wait_rules::WaitRules;
 use crate::member::Member;
 use crate::shell::cgroup::CgroupError;
@@ -219,12 +216,31 @@ impl CheckRunner {
             .collect()
     }
 
-    /// True when a rule names a resource of the other server, or when that server may lack a module that this one needs.
-    fn needs_other_server(&self) -> bool {
-        self.restarts.is_watching() || self.rules.iter().any(|rule| rule.condition.names_remote())
+    /// True when a rule names a resource of the other server, when that server may lack a module that this one needs, or when a `wait`
+    /// rule holds, so that it may have to take over.
+    pub(crate) fn needs_other_server(&self) -> bool {
+        self.restarts.is_watching()
+            || self.rules.iter().any(|rule| rule.condition.names_remote())
+            || self.verdict.waits.is_some()
     }
 
-    fn look(&mut self, now: Duration, moment: Moment, remote: Option<&States>) {
+    /// Notes the other machines that have one of the module's addresses.
+    pub(crate) fn note_owners(&self, owners: BTreeMap<IpAddr, String>) {
+        self.programs.note_owners(owners);
+    }
+
+    /// Notes the right of this server to act as primary.
+    pub(crate) fn note_right(&self, right: Right) {
+        self.programs.note_right(right);
+    }
+
+    /// Sets whether a rule can give the role to the other server.
+    pub(crate) fn set_may_swap(&mut self, may_swap: bool) {
+        self.judge.set_may_swap(may_swap);
+    }
+
+    /// Lets the checkers look that `moment` calls for, and compares their results and those of the other server with the rules.
+    pub(crate) fn look(&mut self, now: Duration, moment: Moment, remote: Option<&States>) {
         self.changed.borrow_and_update();
         if moment == Moment::Stopped {
             self.judge = Judge::new().with_checkers(&self.checkers);
@@ -266,8 +282,8 @@ impl CheckRunner {
         moment: Moment,
         owners: BTreeMap<IpAddr, String>,
     ) {
-        self.programs.note_owners(owners);
-        self.judge.set_may_swap(false);
+        self.note_owners(owners);
+        self.set_may_swap(false);
         self.look(now, moment, None);
     }
 
@@ -342,70 +358,6 @@ impl CheckRunner {
             return self.resources.have_news(&polled, self.settled_at);
         }
         self.resources.have_news(&reason.resources, self.settled_at)
-    }
-}
-
-impl MirrorAgent {
-    /// Lets the checkers look that the state of the module calls for, and compares their results with the rules.
-    pub(crate) fn look_at_resources(&mut self, record: Option<&MirrorRecord>) {
-        let (now, moment) = (self.now(), self.moment(record));
-        if let Role::Primary(leading) = &self.local {
-            self.installed
-                .checks
-                .programs
-                .note_owners(leading.troubled_addresses());
-        }
-        let is_needed = moment != Moment::Stopped
-            && (self.installed.checks.needs_other_server()
-                || self.installed.checks.verdict.waits.is_some()
-                || self.waiting_role.is_passing_on()
-                || self.group().is_some() && matches!(self.local, Role::Primary(_))
-                || self.default_primary(record).is_some());
-        self.other
-            .set_period(self.installed.configuration.watching.period);
-        self.other.need(is_needed);
-        let word = self.other.word();
-        let remote = word.as_ref().map(|word| &word.states);
-        let has_successor = record.is_some_and(|record| record.in_sync.len() >= 2);
-        let may_swap = has_successor && self.other.excluded_by().is_none();
-        self.installed.checks.judge.set_may_swap(may_swap);
-        if let Some(record) = record {
-            let right = self.standing().right(record);
-            self.installed.checks.programs.note_right(right);
-            self.show_built_in(record, moment);
-        }
-        self.installed.checks.look(now, moment, remote);
-        if let Some(record) = record {
-            self.tell_replication(record);
-        }
-        self.look_at_wait_rules(record);
-    }
-
-    fn moment(&self, record: Option<&MirrorRecord>) -> Moment {
-        let application = &self.installed.application;
-        let is_changing = application.is_busy() || application.is_changing_beside();
-        match &self.local {
-            _ if application.state() == ScriptState::Stop => Moment::Stopped,
-            // `prestart` still runs.
-            Role::Nothing if application.is_busy() => Moment::Stopped,
-            Role::Primary(leading) if leading.stage() == Stage::Serving => {
-                match self.installed.checks.moment {
-                    // The application goes on while the scripts of a secondary that came or went run.
-                    before @ (Moment::Alone | Moment::Prim)
-                        if !application.is_busy() && is_changing =>
-                    {
-                        before
-                    }
-                    _ if is_changing => Moment::Waiting,
-                    _ if leading_state(record) == ScriptState::Prim => Moment::Prim,
-                    _ => Moment::Alone,
-                }
-            }
-            Role::Secondary(_) if application.state() == ScriptState::Second && !is_changing => {
-                Moment::Second
-            }
-            Role::Primary(_) | Role::Secondary(_) | Role::Nothing => Moment::Waiting,
-        }
     }
 }
 

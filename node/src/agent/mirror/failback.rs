@@ -2,91 +2,99 @@
 //!
 //! The modules of one server go one after the other, so that only one application is out of service at a time.
 
-use consensus::state::{Event, MirrorRecord, ServerId};
-use tokio::sync::oneshot;
+use consensus::state::{Epoch, Event, MirrorRecord, ServerId};
+use module::Service;
 
-use super::{MirrorAgent, Role};
-use crate::core::mirror::failback::{EVENTS_WITHOUT_PAST, FailbackRun, last_primary, stays};
-use crate::core::mirror::goal::Goal;
+use super::context::Context;
+use crate::agent::checks::remote::OtherServer;
+use crate::core::mirror::failback::{
+    EVENTS_WITHOUT_PAST, Failback, FailbackRun, last_primary, stays,
+};
 use crate::member::unix_ms;
-use crate::modules::exclusive_locks::Purpose;
+use crate::modules::exclusive_locks::{ExclusiveGuard, Purpose};
 
-impl MirrorAgent {
-    /// The other server, when `defaultprim` names it and this one leads.
-    pub(crate) fn default_primary(&self, record: Option<&MirrorRecord>) -> Option<ServerId> {
-        let (service, me) = (&self.installed.configuration.service, self.member.id());
-        let peer = record
-            .filter(|record| record.primary == Some(me))?
-            .peer_of(me)?;
-        if service.last_primary_returns {
-            let state = self.member.state();
-            let is_ours = |event: &&Event| event.module.as_ref() == Some(&self.module);
-            let with_past = state
-                .events
-                .iter()
-                .skip(EVENTS_WITHOUT_PAST)
-                .filter(is_ours)
-                .count();
-            let events = state.events.iter().rev().filter(is_ours);
-            return last_primary(events.map(|event| &event.kind), with_past)
-                .filter(|last| *last == peer);
-        }
-        (*service.default_primary.as_ref()? == self.member.name_of(peer)).then_some(peer)
-    }
+/// The failback of one module.
+#[derive(Default)]
+pub(super) struct AutoFailback {
+    /// How long the named server has been ready to lead.
+    readiness: Failback,
+    /// The module is on its way there, and the other modules of this server wait for their turn.
+    under_way: Option<(FailbackRun, ExclusiveGuard)>,
+}
 
-    /// Asks for a switchover when it is time; true when the situation should be looked at again at once.
-    pub(super) fn return_role(&mut self, record: Option<&MirrorRecord>, goal: Goal) -> bool {
-        let named = self.default_primary(record);
-        let is_ready = named.is_some_and(|named| {
-            matches!(goal, Goal::Lead { .. }) && self.could_hand_over(record, named)
-        });
-        let now = self.now();
-        if !self.homecoming.is_due(now, is_ready) {
-            return false;
+impl AutoFailback {
+    /// Begins the failback when it is time, and returns the epoch that its switchover ends. `is_idle`: this server leads, and nothing else
+    /// is under way.
+    pub(super) fn begin_if_due(
+        &mut self,
+        cx: &Context,
+        service: &Service,
+        other: &OtherServer,
+        record: Option<&MirrorRecord>,
+        is_idle: bool,
+    ) -> Option<Epoch> {
+        let named = record.zip(default_primary(cx, service, record));
+        let is_ready =
+            is_idle && named.is_some_and(|(record, id)| could_lead(cx, other, record, id));
+        let now = cx.now();
+        if !self.readiness.is_due(now, is_ready) {
+            return None;
         }
-        let Some((record, home)) = record.zip(named) else {
-            return false;
-        };
-        let Some(turn) = self
+        let (record, home) = named?;
+        let Some(turn) = cx
             .member
             .exclusive_locks
-            .take(Purpose::Failback, &self.module)
+            .take(Purpose::Failback, &cx.module)
         else {
-            self.homecoming.put_off();
-            return false;
+            self.readiness.put_off();
+            return None;
         };
-        let way = FailbackRun {
+        let run = FailbackRun {
             home,
             epoch: record.epoch,
             began: now,
         };
-        self.way_home = Some((way, turn));
-        tracing::info!(module = %self.module, "the server that defaultprim names is ready: it leads from now on");
-        self.swap = Some((record.epoch, oneshot::channel().0));
-        true
+        self.under_way = Some((run, turn));
+        tracing::info!(module = %cx.module, "the server that defaultprim names is ready: it leads from now on");
+        Some(record.epoch)
     }
 
     /// Lets the next module go once this one has arrived, or will not arrive.
-    pub(super) fn look_at_way_home(&mut self, record: Option<&MirrorRecord>) {
-        let (now, state) = (self.now(), self.member.state());
-        self.way_home.take_if(|(way, _)| {
-            record.is_none_or(|record| way.is_over(now, record, &state.events))
+    pub(super) fn follow(&mut self, cx: &Context, record: Option<&MirrorRecord>) {
+        let (now, state) = (cx.now(), cx.member.state());
+        self.under_way.take_if(|(run, _)| {
+            record.is_none_or(|record| run.is_over(now, record, &state.events))
         });
     }
+}
 
-    fn could_hand_over(&mut self, record: Option<&MirrorRecord>, named: ServerId) -> bool {
-        let is_in_sync = record.is_some_and(|record| record.in_sync.contains(&named));
-        let is_busy = self.swap.is_some()
-            || self.supervisor.restart.is_some()
-            || self.leaving.is_some()
-            || self.installed.application.is_busy()
-            || !matches!(self.local, Role::Primary(_));
-        if !is_in_sync || is_busy || !self.other.word().is_some_and(|word| word.is_ready) {
-            return false;
-        }
-        let state = self.member.state();
-        let of_module = |module: &Option<_>| module.as_ref() == Some(&self.module);
-        let events = state.events.iter().filter(|event| of_module(&event.module));
-        !stays(events, named, unix_ms())
+/// The other server, when `defaultprim` names it and this one leads.
+pub(super) fn default_primary(
+    cx: &Context,
+    service: &Service,
+    record: Option<&MirrorRecord>,
+) -> Option<ServerId> {
+    let me = cx.me();
+    let peer = record
+        .filter(|record| record.primary == Some(me))?
+        .peer_of(me)?;
+    if service.last_primary_returns {
+        let state = cx.member.state();
+        let is_ours = |event: &&Event| event.module.as_ref() == Some(&cx.module);
+        let with_past = state.events.iter().skip(EVENTS_WITHOUT_PAST);
+        let with_past = with_past.filter(is_ours).count();
+        let events = state.events.iter().rev().filter(is_ours);
+        return last_primary(events.map(|event| &event.kind), with_past)
+            .filter(|last| *last == peer);
     }
+    (*service.default_primary.as_ref()? == cx.member.name_of(peer)).then_some(peer)
+}
+
+fn could_lead(cx: &Context, other: &OtherServer, record: &MirrorRecord, named: ServerId) -> bool {
+    if !record.in_sync.contains(&named) || !other.word().is_some_and(|word| word.is_ready) {
+        return false;
+    }
+    let state = cx.member.state();
+    let is_ours = |event: &&Event| event.module.as_ref() == Some(&cx.module);
+    !stays(state.events.iter().filter(is_ours), named, unix_ms())
 }

@@ -1,20 +1,27 @@
-//! A module as it is installed on this server, before its agent does anything with it.
+//! A module as it is installed on this server, and the change to a new configuration.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use consensus::state::{MirrorRecord, ModuleName, PackageHash};
 use fs_mirror::{CopyConfig, CopyGroup, LocalFiles, state_of_directory};
-use module::Configuration;
+use module::{Configuration, Package, Service};
+use tokio::sync::watch;
 
+use super::Role;
+use super::context::Context;
 use super::primary::pending_add::PendingAdd;
 use super::primary::tuning::MirrorTuning;
+use super::stray_vips::StrayVips;
+use crate::agent::Report;
 use crate::agent::app::scripts::Application;
+use crate::agent::app::supervisor::{Supervision, Supervisor};
 use crate::agent::boot_policy;
 use crate::agent::boot_policy::AtBootError;
 use crate::agent::checks::remote::AskServer;
 use crate::agent::checks::runner::CheckRunner;
 use crate::agent::heart::HeartWords;
+use crate::agent::reconfigure::Reconfiguring;
 use crate::member::Member;
 use crate::modules::packages;
 use crate::modules::unfinished;
@@ -44,29 +51,28 @@ pub(crate) enum NotReady {
 /// A module as it lies on this server: unpacked, its directory open, nothing left over from an earlier daemon.
 pub(crate) struct Installed {
     /// Which installation of the module this is.
-    pub(crate) installation: u64,
+    pub(super) installation: u64,
     /// The package that `configuration` and the scripts are from.
-    pub(crate) package: PackageHash,
-    pub(crate) configuration: Configuration,
-    pub(crate) copy: Arc<CopyGroup>,
-    pub(crate) heart: HeartWords,
-    pub(crate) tuning: MirrorTuning,
+    package: PackageHash,
+    pub(super) configuration: Configuration,
+    pub(super) copy: Arc<CopyGroup>,
+    heart: HeartWords,
+    pub(super) tuning: MirrorTuning,
     pub(super) addition: Arc<PendingAdd>,
-    pub(crate) application: Application,
-    pub(crate) checks: CheckRunner,
+    pub(super) application: Application,
+    pub(super) checks: CheckRunner,
+    pub(super) supervisor: Supervisor,
+    pub(super) stray_vips: StrayVips,
+    reconfiguring: Reconfiguring,
 }
 
 impl Installed {
-    /// The replicated directories.
-    pub(crate) fn directories(&self) -> &[PathBuf] {
-        &self.configuration.rfs.directories
-    }
-
     /// `None` when the module is not installed any more.
     pub(crate) async fn prepare(
         member: &Arc<Member>,
         module: &ModuleName,
         ask: &AskServer,
+        report: &watch::Sender<Report>,
     ) -> Result<Option<Installed>, NotReady> {
         let state = member.state();
         let Some(record) = state.modules.get(module) else {
@@ -120,7 +126,76 @@ impl Installed {
             addition,
             application,
             checks,
+            supervisor: Supervisor::load(member, module, report.clone()),
+            stray_vips: StrayVips::watch(Arc::clone(member), module.clone()),
+            reconfiguring: Reconfiguring::default(),
         }))
+    }
+
+    /// The replicated directories.
+    pub(super) fn directories(&self) -> &[PathBuf] {
+        &self.configuration.rfs.directories
+    }
+
+    pub(super) fn service(&self) -> &Service {
+        &self.configuration.service
+    }
+
+    pub(super) fn supervision(&mut self) -> Supervision<'_> {
+        Supervision {
+            kept: &mut self.supervisor,
+            application: &mut self.application,
+            checks: &mut self.checks,
+            service: &self.configuration.service,
+        }
+    }
+
+    /// True while the application is about to get new scripts.
+    pub(super) fn awaits_scripts(&self) -> bool {
+        self.reconfiguring.awaits_scripts()
+    }
+
+    /// Takes the configuration on record as soon as its package is here; until then the former one counts. New time-outs, variables and
+    /// scripts apply from the next run of a script, new addresses at once, and checkers as `core/app/checker_change.rs` says.
+    pub(super) fn take_configuration(
+        &mut self,
+        cx: &Context,
+        role: &mut Role,
+        record: Option<&MirrorRecord>,
+    ) {
+        self.checks.follow_application(&self.application);
+        if let Some(record) = record.filter(|record| record.package != self.package)
+            && let Some(fetched) = self.reconfiguring.fetched(&cx.member, &record.outline())
+        {
+            let outcome = fetched
+                .and_then(|(package, unpacked)| self.put_in_force(cx, role, &package, &unpacked));
+            self.reconfiguring.note(&cx.module, outcome);
+        }
+    }
+
+    fn put_in_force(
+        &mut self,
+        cx: &Context,
+        role: &mut Role,
+        package: &Package,
+        unpacked: &Path,
+    ) -> anyhow::Result<()> {
+        let (member, module) = (&cx.member, &cx.module);
+        let configuration = package.configuration().clone();
+        let next = Application::new(member, module, &configuration, unpacked)?;
+        self.application.take_scripts(next);
+        let next = CheckRunner::new(member, module, package, unpacked)?;
+        self.checks.change_to(next, &self.application);
+        self.checks.follow_application(&self.application);
+        if let Role::Primary(primary) = role {
+            let lease = member.consensus.lease();
+            primary.change_addresses(&configuration.virtual_addresses, &lease)?;
+        }
+        self.heart = HeartWords::follow(member, module, &configuration.heart)?;
+        self.tuning.set(&configuration);
+        self.configuration = configuration;
+        self.package = PackageHash(package.hash());
+        Ok(())
     }
 }
 

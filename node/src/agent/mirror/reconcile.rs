@@ -1,152 +1,306 @@
-//! The agent looks at the situation, asks its planner for the next step, and does it.
+//! The agent of a mirror and its loop: wait for an event, bring the parts up to date, ask the planner for the next step, and do it.
 
+mod events;
+mod proposals;
+mod rule_actions;
+mod status;
+mod steps;
+
+use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::state::MirrorRecord;
+use consensus::state::{MirrorRecord, ModuleName, Wanted};
 use fs_mirror::tick::until_tick;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::{MirrorAgent, Role};
-use crate::agent::SCRIPTS_LOOK;
+use super::Role;
+use super::context::Context;
+use super::copy::directories::Directories;
+use super::copy::health::CopyHealth;
+use super::copy::path_changed::PathChanged;
+use super::copy::sessions::Sessions;
+use super::exclusive::ExclusiveGroup;
+use super::failback::AutoFailback;
+use super::installed::Installed;
+use super::last_primary::LastPrimary;
+use super::shutdown::Shutdown;
+use super::stop_order::{self, StopLastNote};
+use super::switchover::Switchover;
+use super::wait_rules::WaitState;
+use crate::agent::checks::remote::OtherServer;
+use crate::agent::{AskServer, CheckerSwitch, Request, RestartRefused, uninstall};
 use crate::core::app::script_order::ScriptState;
 use crate::core::mirror::failed_copy::Failures;
 use crate::core::mirror::goal::Goal;
-use crate::core::mirror::plan::Step;
-use crate::core::mirror::planner::{AgentRequests, Next, View};
+use crate::core::mirror::planner::{AgentRequests, MayLead, Planner, View};
 use crate::core::mirror::stop_order::StopLast;
+use crate::member::Member;
+use events::{Inbox, Wakeup};
 
 /// The agent looks again after this time at the latest.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
+/// The one task that owns everything a mirror module has on this server. [`events::Event`] lists what wakes it, and what follows.
+pub(super) struct MirrorAgent {
+    cx: Context,
+    installed: Installed,
+    other: OtherServer,
+    role: Role,
+    /// Covered below the mounts of `role`, and so dropped after them.
+    directories: Directories,
+    /// Decides the next step.
+    planner: Planner,
+    health: CopyHealth,
+    sessions: Sessions,
+    switchover: Switchover,
+    failback: AutoFailback,
+    exclusive: ExclusiveGroup,
+    last_primary: LastPrimary,
+    wait_state: WaitState,
+    shutdown: Shutdown,
+    /// When this server began to become primary; `None` once the cluster has heard that the application runs.
+    promotion_began: Option<Instant>,
+}
+
+/// What follows one turn of the loop.
+#[derive(Debug)]
+enum Turn {
+    /// Something was done, so the next turn comes at once.
+    Again,
+    /// Nothing is due before the next event.
+    Wait(Wakeup),
+    /// The module is uninstalled, or the daemon stops.
+    End,
+    /// The copy must be opened again, by another agent.
+    PathChanged,
+}
+
 impl MirrorAgent {
-    /// The time, as the planner counts it.
-    pub(crate) fn now(&self) -> Duration {
-        self.born_at.elapsed()
+    pub(super) fn new(
+        member: &Arc<Member>,
+        module: &ModuleName,
+        ask: &AskServer,
+        mut installed: Installed,
+        kept: &PathChanged,
+    ) -> Self {
+        let module_dir = member.paths.module(module);
+        let mut planner = kept.next_planner(member.lease_length_max());
+        planner.set_stop_last(StopLastNote::of(&module_dir).read());
+        let is_off = CheckerSwitch::of(&module_dir).is_off();
+        installed.checks.switch(is_off, Duration::ZERO);
+        installed.checks.ask_with(Arc::clone(ask));
+        Self {
+            cx: Context::new(member, module, &installed, &kept.report),
+            health: CopyHealth::new(member.id(), &installed.copy),
+            installed,
+            other: OtherServer::new(Arc::clone(ask), Arc::clone(member), module.clone()),
+            role: Role::Nothing,
+            directories: Directories::default(),
+            planner,
+            sessions: Sessions::default(),
+            switchover: Switchover::default(),
+            failback: AutoFailback::default(),
+            exclusive: ExclusiveGroup::default(),
+            last_primary: LastPrimary::load(&module_dir),
+            wait_state: WaitState::default(),
+            shutdown: Shutdown::default(),
+            promotion_began: None,
+        }
     }
 
-    /// Nothing but fencing is done before `pause` has passed.
-    pub(crate) fn pause(&mut self, pause: Duration) {
-        self.planner.pause(self.now(), pause);
+    /// Runs until the module is uninstalled or the daemon stops. When the path of the copy has changed, returns what the next agent needs.
+    pub(super) async fn run(mut self, requests: mpsc::Receiver<Request>) -> Option<PathChanged> {
+        let mut inbox = Inbox::new(&self, requests);
+        let disk_watch = self.health.watch_disks(&self.cx, &self.installed);
+        loop {
+            match self.turn(&mut inbox).await {
+                Turn::Again => {}
+                Turn::Wait(wakeup) => {
+                    let event = self.next_event(&mut inbox, wakeup).await;
+                    if self.on_event(event).is_break() {
+                        break;
+                    }
+                }
+                Turn::End => break,
+                Turn::PathChanged => {
+                    let (requests, report) = (inbox.into_requests(), self.cx.report.clone());
+                    return Some(PathChanged::of(requests, report, &self.planner));
+                }
+            }
+        }
+        // Before the inbox, whose end tells the daemon that it may start the next agent.
+        drop((disk_watch, self));
+        None
     }
 
-    pub(crate) fn view<'a>(
-        &self,
-        record: Option<&'a MirrorRecord>,
-        failures: &'a Failures,
-    ) -> View<'a> {
-        let application = &self.installed.application;
+    /// Looks at the situation, and does one step at most. The comment of [`events::Event`] gives the reasons for the order.
+    async fn turn(&mut self, inbox: &mut Inbox) -> Turn {
+        inbox.mark_seen();
+        let record = self.cx.record();
+        let record = record.as_ref();
+        self.upkeep(record);
+        let failures = self.health.failures();
+        let view = self.view(record, &failures);
+        let goal = self.evaluate(&view);
+        if self.is_stopped(&view, goal) {
+            self.directories.uncover().await;
+        }
+        self.publish(record, goal);
+        if self.planner.has_left(&view) && self.shutdown.finish(&mut self.installed.application) {
+            return Turn::End;
+        }
+        if record.is_none() && !self.role.is_mounted() && self.is_at_rest() {
+            let Context { member, module, .. } = &self.cx;
+            self.directories.leave_note(&self.installed.copy).await;
+            uninstall::remove(member, module, &self.installed.application).await;
+            return Turn::End;
+        }
+        if self.directories.has_path_changed() && !self.shutdown.is_asked() {
+            return Turn::PathChanged;
+        }
+        let has_acted = self.act(&view, goal).await
+            || self.follow_rules(record, goal)
+            || self.pass_on_refused(record, goal)
+            || self.fail_back(record, goal)
+            || self.reboot_once_left(&view);
+        if has_acted {
+            return Turn::Again;
+        }
+        Turn::Wait(Wakeup {
+            at: self.wake_at(&view),
+            awaits_lease: !view.has_lease,
+        })
+    }
+
+    /// Brings every part up to date with `record`.
+    fn upkeep(&mut self, record: Option<&MirrorRecord>) {
+        let me = self.cx.me();
+        if let Some(record) = record {
+            self.directories.note_record(record, me);
+        }
+        if let Some((link, hello)) = self.sessions.take_early(&self.cx, record) {
+            self.on_session(link, hello);
+        }
+        self.health.follow(self.role.secondary(), record);
+        self.report_slow_peer();
+
+        let (cx, is_primary) = (&self.cx, self.role.is_primary());
+        let mut supervision = self.installed.supervision();
+        supervision.watch_wanted(record.map(|record| record.wanted_on(me)));
+        if !is_primary {
+            supervision.answer_restart(Err(RestartRefused::Failed));
+        }
+        self.switchover.follow(cx, record);
+
+        self.installed
+            .take_configuration(cx, &mut self.role, record);
+        let service = self.installed.service();
+        self.exclusive.follow(cx, service, self.role.running());
+        self.failback.follow(cx, record);
+        self.last_primary.follow(cx, service, record, is_primary);
+
+        self.run_checks(record);
+        self.follow_wait_rules(record);
+    }
+
+    fn view<'a>(&self, record: Option<&'a MirrorRecord>, failures: &'a Failures) -> View<'a> {
+        let Installed {
+            application,
+            supervisor,
+            ..
+        } = &self.installed;
         View {
-            now: self.now(),
+            now: self.cx.now(),
             record,
-            standing: self.standing(),
-            has_lease: self.member.lease_remaining().is_some(),
-            lease_length: self.member.lease_length(),
-            running: self.local.running(),
+            standing: self.cx.standing(),
+            has_lease: self.cx.member.lease_remaining().is_some(),
+            lease_length: self.cx.member.lease_length(),
+            running: self.role.running(),
             scripts: application.scripts_under_way(),
             asked: AgentRequests {
-                swap_at: self.swap.as_ref().map(|(epoch, _)| *epoch),
-                is_leaving: self.leaving.is_some() || self.supervisor.reboot.is_wanted(),
-                is_leave_overdue: self.is_leave_overdue,
+                swap_at: self.switchover.epoch(),
+                is_leaving: self.shutdown.is_asked() || supervisor.reboot.is_wanted(),
+                is_leave_overdue: self.shutdown.is_overdue(),
                 may_lead: self.may_lead(),
-                keeps_role: self.keeps_role(),
-                has_given_up: self.supervisor.given_up.is_unrecorded(),
+                keeps_role: self.last_primary.keeps_role(self.installed.service()),
+                has_given_up: supervisor.given_up.is_unrecorded(),
             },
             failures,
-            is_prepared: self.is_directory_checked && application.state() != ScriptState::Stop,
-            has_lost_mount: match &self.local {
-                Role::Primary(leading) => leading.has_lost_mount(),
+            is_prepared: self.directories.is_checked() && application.state() != ScriptState::Stop,
+            has_lost_mount: match &self.role {
+                Role::Primary(primary) => primary.has_lost_mount(),
                 Role::Secondary(secondary) => secondary.has_lost_mount(),
                 Role::Nothing => false,
             },
-            has_tenure_ended: match &self.local {
-                Role::Primary(leading) => leading.has_peer_sync_ended(),
-                Role::Secondary(_) | Role::Nothing => false,
-            },
+            has_tenure_ended: self
+                .role
+                .primary()
+                .is_some_and(|it| it.has_peer_sync_ended()),
         }
     }
 
-    pub(crate) fn look(&mut self, view: &View<'_>) -> Goal {
+    /// Asks the planner what should run here.
+    fn evaluate(&mut self, view: &View<'_>) -> Goal {
         let (had_right, was_told) = (!self.planner.is_right_lost(), self.planner.stop_last());
         let goal = self.planner.look(view);
-        self.prestart_look.follow(goal);
+        self.directories.follow_goal(goal);
         if had_right && self.planner.is_right_lost() {
-            tracing::warn!(module = %self.module, "no lease from a majority: nothing is served until it returns");
+            tracing::warn!(module = %self.cx.module, "no lease from a majority: nothing is served until it returns");
         }
         if was_told != StopLast::No && self.planner.stop_last() == StopLast::No {
-            self.forget_stop_last();
+            stop_order::remove_note(&self.cx);
         }
         goal
     }
 
-    /// Does one thing; true when the situation should be looked at again at once.
-    pub(super) async fn act(&mut self, view: &View<'_>, goal: Goal) -> bool {
-        match self.planner.next(view, goal) {
-            Next::Wait => self.tend_helpers(goal).await,
-            Next::EndStart => {
-                self.end_start();
-                true
-            }
-            Next::Rest => {
-                self.rest().await;
-                false
-            }
-            Next::Prepare => {
-                self.was_covered = false;
-                if self.looks_before_prestart(view.record, goal).await {
-                    return false;
-                }
-                self.run_state_scripts(view.record, goal) || self.is_directory_free(goal).await
-            }
-            Next::TakeOver { epoch } => self.propose_take_over(epoch).await,
-            Next::LeaveCopy { epoch, failure } => self.leave_failed_disk(epoch, &failure).await,
-            Next::AtOnce(step) => {
-                self.is_directory_checked &= !view.has_lost_mount;
-                tracing::info!(module = %self.module, ?goal, ?step, "next step, at once");
-                self.perform(step).await
-            }
-            Next::InOrder(_) if self.run_state_scripts(view.record, goal) => true,
-            Next::InOrder(Some(Step::StartApplication)) if self.reconfiguring.awaits_scripts() => {
-                self.pause(SCRIPTS_LOOK);
-                false
-            }
-            Next::InOrder(Some(Step::AddAddresses)) if !self.take_seat() => false,
-            Next::InOrder(Some(step)) => {
-                tracing::info!(module = %self.module, ?goal, ?step, "next step");
-                self.perform(step).await
-            }
-            Next::InOrder(None) => {
-                // The step that failed before is not needed any more.
-                self.report.send_modify(|report| report.trouble = None);
-                self.tend_helpers(goal).await
-            }
+    /// True when nothing is mounted, and no role is to follow.
+    fn is_stopped(&self, view: &View<'_>, goal: Goal) -> bool {
+        let wanted = view.record.map(|record| record.wanted_on(self.cx.me()));
+        let stops = goal == Goal::Down
+            || wanted != Some(Wanted::Started)
+            || view.asked.is_leaving
+            || self.installed.application.state() == ScriptState::Stop;
+        stops && !self.role.is_mounted()
+    }
+
+    /// True when the last script of a module that has stopped here has run; otherwise starts it.
+    fn is_at_rest(&mut self) -> bool {
+        self.shutdown.is_at_rest(&mut self.installed.application)
+    }
+
+    fn is_bystander(&self) -> bool {
+        self.last_primary
+            .is_bystander(&self.cx, self.installed.service())
+    }
+
+    /// What `failover` and the failover rules say about leading.
+    fn may_lead(&self) -> MayLead {
+        match self.is_bystander() {
+            true => MayLead::No,
+            false => self.wait_state.may_lead(),
         }
     }
 
-    /// Answers the caller that asked this server to leave. False while a last script runs, or when nobody waits for the answer any more.
-    pub(super) fn says_that_it_left(&mut self) -> bool {
-        if !self.is_at_rest() {
-            return false;
-        }
-        self.leaving
-            .take()
-            .is_some_and(|done| done.send(()).is_ok())
+    /// Nothing but fencing is done before `pause` has passed.
+    fn pause(&mut self, pause: Duration) {
+        self.planner.pause(self.cx.now(), pause);
     }
 
     /// When to look again although no event came.
-    pub(crate) fn wake_at(&self, view: &View<'_>) -> Instant {
+    fn wake_at(&self, view: &View<'_>) -> Instant {
         let now = Instant::now();
-        let lease_ends = self.member.lease_remaining().map(|left| now + left);
+        let lease_ends = self.cx.member.lease_remaining().map(|left| now + left);
         if view.has_lease && lease_ends.is_none() {
             // The lease has run out during this look.
             return now;
         }
-        let early_ends = self.early.as_ref().map(|early| early.until);
-        let of_planner = self.planner.wake_at(self.member.lease_length());
+        let of_planner = self.planner.wake_at(self.cx.member.lease_length());
         of_planner
             .chain(self.installed.checks.look_again_at())
-            .map(|at| self.born_at + at)
+            .map(|at| self.cx.instant(at))
             .chain(lease_ends)
-            .chain(early_ends)
+            .chain(self.sessions.wake_at())
             .filter(|at| *at > now)
             .fold(now + until_tick(LOOK_EVERY), Instant::min)
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use consensus::state::{Command, Epoch, ModuleName, StepDownReason};
 use tokio::sync::watch;
 
-use super::MirrorAgent;
 use super::installed::NotReady;
 use super::primary::pending_add::PendingAdd;
 use crate::agent::PROPOSAL_DEADLINE;
@@ -22,19 +21,12 @@ pub(crate) struct StepDownCheck<'a> {
     pub(crate) ask: &'a AskServer,
 }
 
-impl MirrorAgent {
-    /// Lets the other server lead if it can, because of a process that would write past the mirror.
-    pub(super) async fn give_way(&self, why: &str) {
-        let way = StepDownCheck {
-            member: &self.member,
-            module: &self.module,
-            ask: self.other.ask(),
-        };
-        way.propose(StepDownReason::DiskFailed, None, why).await;
-    }
-}
-
 impl StepDownCheck<'_> {
+    /// Lets the other server lead if it can, because of a process that would write past the mirror.
+    pub(super) async fn on_directory_in_use(&self, why: &str) {
+        self.propose(StepDownReason::DiskFailed, None, why).await;
+    }
+
     /// Reports why the module cannot run here, then lets the other server lead.
     pub(crate) async fn on_failure(&self, error: NotReady, report: &watch::Sender<Report>) {
         let lacks_copy = matches!(&error, NotReady::Copy(why) if why.lacks_copy());

@@ -1,15 +1,15 @@
 //! A secondary that stops after the primary, when the module is stopped everywhere.
 
-use consensus::state::command::SetWanted;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use consensus::state::command::SetWanted;
 use consensus::state::{Command, Wanted};
 use tokio::sync::oneshot;
 
-use super::MirrorAgent;
+use super::context::Context;
 use crate::agent::PROPOSAL_DEADLINE;
-use crate::core::mirror::planner::STEP_RETRY;
+use crate::core::mirror::planner::Planner;
 use crate::core::mirror::stop_order::StopLast;
 use crate::core::troubles::past::STOPPED_LAST;
 use crate::shell::durable_file::replace_durably;
@@ -53,39 +53,44 @@ fn told_at(now: Duration) -> StopLast {
     }
 }
 
-impl MirrorAgent {
-    /// Notes that this server is to stop after its primary instead of taking over, or that it may take over after all.
-    pub(crate) fn on_stop_last(&mut self, rests: bool, done: oneshot::Sender<()>) {
-        if rests {
-            self.planner.set_stop_last(told_at(self.now()));
-        } else {
-            self.planner.set_stop_last(StopLast::No);
-            self.forget_stop_last();
-        }
-        if done.send(()).is_err() {
-            tracing::debug!(module = %self.module, "nobody waits for the answer any more");
-        }
+/// Notes that this server is to stop after its primary instead of taking over, or that it may take over after all.
+pub(super) fn on_request(
+    cx: &Context,
+    planner: &mut Planner,
+    rests: bool,
+    done: oneshot::Sender<()>,
+) {
+    if rests {
+        planner.set_stop_last(told_at(cx.now()));
+    } else {
+        planner.set_stop_last(StopLast::No);
+        remove_note(cx);
     }
-
-    pub(super) fn forget_stop_last(&self) {
-        let note = StopLastNote::of(&self.member.paths.module(&self.module));
-        // Remove it in the background, because the disk may hang.
-        tokio::task::spawn_blocking(move || note.remove());
+    if done.send(()).is_err() {
+        tracing::debug!(module = %cx.module, "nobody waits for the answer any more");
     }
+}
 
-    /// Proposes that the module is stopped here, too. Both copies are equal, and both stay in the in-sync set.
-    pub(super) async fn rest(&mut self) {
-        let command = Command::SetWanted(SetWanted {
-            module: self.module.clone(),
-            server: self.member.id(),
-            wanted: Wanted::Stopped,
-        });
-        let proposal = self.member.proposal(command, STOPPED_LAST);
-        let proposed = self.member.consensus.propose(proposal, PROPOSAL_DEADLINE);
-        if let Err(error) = proposed.await {
-            tracing::warn!(module = %self.module, %error, "could not record yet that the module is stopped on this server");
-        }
-        // Wait until this server has applied that.
-        self.pause(STEP_RETRY);
+/// Removes the note in the background, because the disk may hang.
+pub(super) fn remove_note(cx: &Context) {
+    let note = StopLastNote::of(&cx.member.paths.module(&cx.module));
+    tokio::task::spawn_blocking(move || note.remove());
+}
+
+/// Proposes that the module is stopped here, too. Both copies are equal, and both stay in the in-sync set.
+pub(super) async fn propose_stop(cx: &Context) {
+    let command = Command::SetWanted(SetWanted {
+        module: cx.module.clone(),
+        server: cx.me(),
+        wanted: Wanted::Stopped,
+    });
+    let proposal = cx.member.proposal(command, STOPPED_LAST);
+    if let Err(error) = cx
+        .member
+        .consensus
+        .propose(proposal, PROPOSAL_DEADLINE)
+        .await
+    {
+        tracing::warn!(module = %cx.module, %error, "could not record yet that the module is stopped on this server");
     }
 }

@@ -14,11 +14,11 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::agent::blocking;
 use crate::member::Member;
 use crate::shell::addresses::{
     AddressError, AddressTrouble, Removed, Urgency, ask_for_announcement, remove_configured,
 };
+use crate::shell::blocking::blocking;
 
 /// Time between two looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -88,17 +88,13 @@ fn removable(state: &ClusterState, module: &ModuleName) -> Vec<IpAddr> {
 
 async fn remove(module: &ModuleName, addresses: Vec<IpAddr>) -> Option<AddressTrouble> {
     let removed = match blocking(move || remove_and_tell(&addresses)).await {
-        Ok(Ok(removed)) => removed,
-        Ok(Err(error)) => {
+        Ok(removed) => removed,
+        Err(error) => {
             let error = format!("{:#}", anyhow::Error::new(error));
             return Some(AddressTrouble {
                 text: format!("an address of the module may be configured here beside it: {error}"),
                 urgency: Urgency::Lasting,
             });
-        }
-        Err(error) => {
-            tracing::error!(%module, %error, "looking for configured addresses failed");
-            return None;
         }
     };
     let Removed { ip, interface } = removed.into_iter().next()?;

@@ -1,53 +1,152 @@
-//! A switchover from its request to its record: who asked for it, and how long the stop took.
+//! A switchover from its request to its record: who asked for it and why, and how long the stop took.
 
-use consensus::state::Epoch;
+use consensus::state::{Command, Epoch, MirrorRecord, Proposal};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::context::Context;
+use crate::agent::app::supervisor::Supervision;
+use crate::agent::requests::{Asker, SwapRefused, answer};
+use crate::core::mirror::failback::MOVED_BY_FAILURE;
+use crate::core::mirror::hand_over::Ending;
 use crate::core::troubles::past::ENDED_IN_ORDER;
 
-/// The caller of a switchover or a restart.
-#[derive(Clone, Default)]
-pub struct Asker {
-    /// A person, or a script.
-    pub author: String,
-    /// `maxloop` counts the request of a script of the module, and begins anew when a person asks.
-    pub is_script: bool,
-    /// The request is refused at another epoch.
-    pub expected: Option<Epoch>,
-    /// Ends the evidence of the switchover.
-    pub postscript: String,
-}
+type Done = oneshot::Sender<Result<Epoch, SwapRefused>>;
 
-impl Asker {
-    pub(crate) fn script(&self) -> Option<String> {
-        self.is_script.then(|| self.author.clone())
-    }
-
-    pub(crate) fn is_stale_at(&self, epoch: Epoch) -> bool {
-        self.expected.is_some_and(|expected| expected != epoch)
-    }
-}
-
-/// What an agent remembers for the record of its next hand-over.
+/// The switchover that is asked for, and what the record of the next hand-over will say.
 #[derive(Default)]
-pub(crate) struct HandOverNotes {
-    pub(crate) asked: Option<(Epoch, Asker)>,
+pub(super) struct Switchover {
+    /// The epoch that it ends, and the caller that waits for that.
+    pending: Option<(Epoch, Done)>,
+    asked: Option<(Epoch, Asker)>,
+    /// Why this server gives away the role that it has at this epoch, when no person has asked.
+    cause: Option<(Epoch, String)>,
     /// When the application was told to stop; `None` once it is started again.
-    pub(super) stop_began: Option<Instant>,
+    stop_began: Option<Instant>,
 }
 
-impl HandOverNotes {
-    /// The person who has asked to end `epoch`.
-    pub(crate) fn person(&self, epoch: Epoch) -> Option<&Asker> {
-        let (at, asker) = self.asked.as_ref()?;
-        (*at == epoch && !asker.is_script && !asker.author.is_empty()).then_some(asker)
+impl Switchover {
+    /// The epoch that the pending switchover ends.
+    pub(super) fn epoch(&self) -> Option<Epoch> {
+        self.pending.as_ref().map(|(epoch, _)| *epoch)
     }
 
-    /// The evidence of an end in order.
-    pub(crate) fn ended(&self) -> String {
-        match self.stop_began {
+    pub(super) fn is_pending(&self) -> bool {
+        self.pending.is_some()
+    }
+
+    /// Asks for a switchover for which no caller waits.
+    pub(super) fn begin(&mut self, epoch: Epoch) {
+        self.pending = Some((epoch, oneshot::channel().0));
+    }
+
+    /// Takes the request of a person or a script, or refuses it.
+    pub(super) fn on_request(
+        &mut self,
+        cx: &Context,
+        mut supervision: Supervision<'_>,
+        done: Done,
+        asker: Asker,
+    ) {
+        let refused = match cx.record() {
+            Some(record) if asker.is_stale_at(record.epoch) => SwapRefused::Overtaken,
+            Some(record) if record.primary != Some(cx.me()) => SwapRefused::NotPrimary,
+            Some(record) if record.in_sync.len() < 2 => SwapRefused::NoSecondary,
+            Some(record) if self.epoch() == Some(record.epoch) => SwapRefused::UnderWay {
+                at: record.epoch,
+                by: self.person(record.epoch).map_or_else(
+                    || format!("server {}", cx.member.name()),
+                    |first| first.author.clone(),
+                ),
+            },
+            Some(record) => {
+                let script = asker.script();
+                let cause = |script: &String| format!("{MOVED_BY_FAILURE}the script {script} asks");
+                self.cause = script.as_ref().map(|script| (record.epoch, cause(script)));
+                if supervision.counts(script, "the other server takes over") {
+                    self.pending = Some((record.epoch, done));
+                    self.asked = Some((record.epoch, asker));
+                    return;
+                }
+                SwapRefused::GivenUp
+            }
+            None => SwapRefused::NotPrimary,
+        };
+        answer(done, Err(refused));
+    }
+
+    /// Ends a switchover whose epoch is over, and answers its caller.
+    pub(super) fn follow(&mut self, cx: &Context, record: Option<&MirrorRecord>) {
+        let epoch = record.map(|record| record.epoch);
+        if let Some((at, done)) = self.pending.take_if(|(at, _)| Some(*at) != epoch) {
+            let result = match record {
+                Some(record) if record.primary != Some(cx.me()) => Ok(record.epoch),
+                Some(record) if record.in_sync.len() < 2 => Err(SwapRefused::Unconfirmed),
+                Some(_) | None => Err(SwapRefused::Overtaken),
+            };
+            tracing::info!(module = %cx.module, "the switchover asked for at epoch {at} has ended");
+            answer(done, result);
+        }
+    }
+
+    pub(super) fn set_cause(&mut self, epoch: Epoch, cause: String) {
+        self.cause = Some((epoch, cause));
+    }
+
+    /// Forgets the cause unless a switchover is pending, because a move that was called off does not explain a later one at the same epoch.
+    pub(super) fn forget_cause(&mut self) {
+        if !self.is_pending() {
+            self.cause = None;
+        }
+    }
+
+    pub(super) fn cause(&self, epoch: Epoch) -> Option<String> {
+        let (at, cause) = self.cause.as_ref()?;
+        (*at == epoch).then(|| cause.clone())
+    }
+
+    /// Notes that the application is told to stop.
+    pub(super) fn note_stop(&mut self) {
+        self.stop_began.get_or_insert_with(Instant::now);
+    }
+
+    /// Notes that the module starts here again.
+    pub(super) fn note_start(&mut self) {
+        self.stop_began = None;
+    }
+
+    /// The proposal that ends `epoch`, in the name of the person who has asked for that, if one has.
+    pub(super) fn proposal(
+        &self,
+        cx: &Context,
+        command: Command,
+        epoch: Epoch,
+        ending: Ending,
+        cause: Option<String>,
+    ) -> Proposal {
+        let ended = match self.stop_began {
+            _ if !ending.is_confirmed && !ending.is_clean => {
+                "nothing of the module runs here any more".to_owned()
+            }
             Some(began) => format!("{ENDED_IN_ORDER} in {} ms", began.elapsed().as_millis()),
             None => ENDED_IN_ORDER.to_owned(),
+        };
+        let evidence = match cause {
+            Some(cause) => format!("{cause}; {ended}"),
+            None => ended,
+        };
+        match self.person(epoch) {
+            Some(asker) => {
+                let evidence = format!("{evidence}{}", asker.postscript);
+                cx.member.proposal_by(command, &asker.author, &evidence)
+            }
+            None => cx.member.proposal(command, &evidence),
         }
+    }
+
+    /// The person who has asked to end `epoch`.
+    fn person(&self, epoch: Epoch) -> Option<&Asker> {
+        let (at, asker) = self.asked.as_ref()?;
+        (*at == epoch && !asker.is_script && !asker.author.is_empty()).then_some(asker)
     }
 }

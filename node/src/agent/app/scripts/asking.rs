@@ -10,7 +10,6 @@ use futures_util::future::try_join_all;
 use module::Configuration;
 
 use super::{KILL_DEADLINE, environment_of};
-use crate::agent::mirror::MirrorAgent;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
 use crate::shell::cgroup::Cgroup;
@@ -60,16 +59,13 @@ fn name_of_runs(module: &ModuleName) -> String {
     format!("_asked-{}", &hash[..16])
 }
 
-impl MirrorAgent {
-    /// Kills the asked scripts of this module, because they could hold up an unmount, or write below the mount.
-    pub(crate) async fn end_asked_scripts(&self) {
-        let ended = async {
-            let runs = Cgroup::of_root(self.member.paths.root())?
-                .children_of(&name_of_runs(&self.module))?;
-            try_join_all(runs.iter().map(|run| run.kill(END_DEADLINE))).await
-        };
-        if let Err(error) = ended.await {
-            tracing::warn!(module = %self.module, %error, "a script of `skcli module ask` survives");
-        }
+/// Kills the asked scripts of a module, because they could hold up an unmount, or write below the mount.
+pub(crate) async fn end_asked_scripts(member: &Member, module: &ModuleName) {
+    let ended = async {
+        let runs = Cgroup::of_root(member.paths.root())?.children_of(&name_of_runs(module))?;
+        try_join_all(runs.iter().map(|run| run.kill(END_DEADLINE))).await
+    };
+    if let Err(error) = ended.await {
+        tracing::warn!(%module, %error, "a script of `skcli module ask` survives");
     }
 }

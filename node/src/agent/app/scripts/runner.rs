@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::helpers::{Helpers, PRESTART};
 use super::{KILL_DEADLINE, ScriptEnd};
-use crate::agent::mirror::copy::open_files::{Occupancy, holder_of};
+use crate::agent::app::open_files::{Occupancy, holder_of};
 use crate::core::app::script_order::{Pair, ScriptState, StopAction, entered, left};
 use crate::shell::cgroup::{Cgroup, CgroupError, Watch};
 use crate::shell::scripts::{Run, ScriptOutcome, Scripts};

@@ -19,7 +19,8 @@ use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags, fstat, openat};
 
 use super::sync_errors::CopyTrouble;
-use crate::agent::mirror::MirrorAgent;
+use crate::agent::mirror::context::Context;
+use crate::agent::mirror::installed::Installed;
 use crate::core::replication::hung_calls::CallAges;
 use crate::core::replication::hung_state;
 use crate::member::Member;
@@ -55,23 +56,21 @@ struct DiskWatch {
     trouble: CopyTrouble,
 }
 
-impl MirrorAgent {
-    /// Watches until the result is dropped.
-    pub(crate) fn watch_disks(&self) -> mpsc::Sender<()> {
-        let watch = DiskWatch {
-            member: Arc::clone(&self.member),
-            module: self.module.clone(),
-            copy: Arc::clone(&self.installed.copy),
-            tuning: Arc::clone(&self.installed.tuning.of_copies),
-            trouble: self.copy_trouble.clone(),
-        };
-        let (alive, ended) = mpsc::channel();
-        let thread = thread::Builder::new().name("disk-watch".into());
-        if let Err(error) = thread.spawn(move || watch.run(&ended)) {
-            tracing::warn!(module = %self.module, %error, "could not start a thread: a disk that hangs goes unnoticed");
-        }
-        alive
+/// Watches until the result is dropped.
+pub(super) fn start(cx: &Context, installed: &Installed, trouble: CopyTrouble) -> mpsc::Sender<()> {
+    let watch = DiskWatch {
+        member: Arc::clone(&cx.member),
+        module: cx.module.clone(),
+        copy: Arc::clone(&installed.copy),
+        tuning: Arc::clone(&installed.tuning.of_copies),
+        trouble,
+    };
+    let (alive, ended) = mpsc::channel();
+    let thread = thread::Builder::new().name("disk-watch".into());
+    if let Err(error) = thread.spawn(move || watch.run(&ended)) {
+        tracing::warn!(module = %cx.module, %error, "could not start a thread: a disk that hangs goes unnoticed");
     }
+    alive
 }
 
 impl DiskWatch {

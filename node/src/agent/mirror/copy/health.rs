@@ -1,124 +1,170 @@
-//! Failures of this server's copy, and what the agent does about them (R11, R16).
+//! Failures of this server's copy, and what follows from them (R11, R16).
 
-use consensus::state::command::StepDown;
-use consensus::state::{Command, Epoch, MirrorRecord, StepDownReason};
+use std::sync::{Arc, mpsc};
 
-use crate::agent::mirror::{MirrorAgent, Role};
+use consensus::state::{MirrorRecord, ModuleName, ServerId};
+use fs_mirror::{CopyGroup, DrainError, SecondaryEvent, SecondaryGroup};
+
+use super::disk_failure::DiskFailure;
+use super::disk_watch;
+use super::sync_errors::CopyTrouble;
+use crate::agent::mirror::context::Context;
+use crate::agent::mirror::installed::Installed;
 use crate::core::mirror::failed_copy::{Failures, is_compared_first, is_shared};
-use crate::core::mirror::planner::STEP_RETRY;
+use crate::shell::blocking::blocking;
 
-impl MirrorAgent {
-    /// A copy that is whole again has nothing of its own any more.
-    pub(crate) fn end_setting_aside(&self, record: Option<&MirrorRecord>) {
-        let me = self.member.id();
-        if let Role::Secondary(secondary) = &self.local
-            && record.is_some_and(|record| record.in_sync.contains(&me))
-        {
-            secondary.set_whole();
-            self.copy_trouble.clear();
-            // A force does not clear the doubt, because it trusts the copy as it is.
-            if record.is_some_and(|record| is_shared(record, me) && record.primary != Some(me)) {
-                self.installed.copy.set_whole();
-            }
+/// Whether this copy can be trusted, and be brought up to date.
+pub(crate) struct CopyHealth {
+    me: ServerId,
+    copy: Arc<CopyGroup>,
+    /// Why this copy cannot be trusted any more (R11), until it is compared with another one. The copy keeps its own note of this for the
+    /// next daemon.
+    disk_failure: DiskFailure,
+    /// Why this copy cannot be brought up to date.
+    trouble: CopyTrouble,
+}
+
+impl CopyHealth {
+    pub(crate) fn new(me: ServerId, copy: &Arc<CopyGroup>) -> CopyHealth {
+        CopyHealth {
+            me,
+            copy: Arc::clone(copy),
+            disk_failure: DiskFailure::default(),
+            trouble: CopyTrouble::default(),
         }
     }
 
-    /// Tells the secondary whether it may acknowledge on receipt (R16), and forgets failures of this copy when no other copy counts.
-    pub(crate) fn tell_what_counts(&self, record: Option<&MirrorRecord>) {
-        let me = self.member.id();
-        if let Role::Secondary(secondary) = &self.local {
+    /// Where a primary notes the failure of its disk.
+    pub(crate) fn disk_failure(&self) -> &DiskFailure {
+        &self.disk_failure
+    }
+
+    /// Looks for disks that hang, until the result is dropped.
+    pub(crate) fn watch_disks(&self, cx: &Context, installed: &Installed) -> mpsc::Sender<()> {
+        disk_watch::start(cx, installed, self.trouble.clone())
+    }
+
+    /// Takes the events of a secondary, in its threads.
+    pub(crate) fn listener(
+        &self,
+        module: ModuleName,
+    ) -> impl Fn(SecondaryEvent) + Send + Sync + use<> {
+        let (trouble, disk_failure) = (self.trouble.clone(), self.disk_failure.clone());
+        move |event: SecondaryEvent| match event {
+            SecondaryEvent::SessionEnded { session, cause } => {
+                tracing::info!(%module, session, ?cause, "the primary's stream ended");
+                trouble.note(&cause);
+            }
+            SecondaryEvent::LocalDiskFailed { operation, errno } => {
+                if disk_failure.note(format!("{operation} failed with errno {errno}")) {
+                    tracing::error!(%module, operation, errno, "the disk of this copy failed");
+                }
+            }
+            SecondaryEvent::MountLost => disk_failure.wake_agent(),
+        }
+    }
+
+    /// Follows what the record says of this copy. A failure ends a session only after the record has had its say on that failure.
+    pub(crate) fn follow(&self, secondary: Option<&SecondaryGroup>, record: Option<&MirrorRecord>) {
+        let me = self.me;
+        if let Some(secondary) = secondary {
+            if let Some(record) = record.filter(|record| record.in_sync.contains(&me)) {
+                self.end_setting_aside(secondary, record);
+            }
+            // Only the record allows that (R16).
             let through = record.and_then(|record| record.acknowledges_on_receipt(me));
             secondary.acknowledge_on_receipt(through.map(|epoch| fs_mirror::Epoch(epoch.0)));
         }
         // No other copy is better. The disk stays doubted, so this copy leads only until another one counts.
         if record.is_none_or(|record| !is_shared(record, me) && !is_compared_first(record, me)) {
-            self.copy_trouble.forget_failure();
-            self.installed.copy.go_on_alone();
+            self.trouble.forget_failure();
+            self.copy.go_on_alone();
         }
-    }
-
-    /// Ends the session of a copy whose disk failed, so that its primary drops it from the in-sync set (R11). When the copy was being
-    /// rewritten, the rewriting starts again.
-    pub(crate) fn end_failed_session(&self, record: Option<&MirrorRecord>) {
-        let me = self.member.id();
-        let (Role::Secondary(secondary), Some(record)) = (&self.local, record) else {
-            return;
-        };
-        let has_failed = if record.in_sync.contains(&me) {
-            is_shared(record, me) && record.primary != Some(me) && self.failures().disk.is_some()
-        } else {
-            self.disk_failure.is_noted() || self.copy_trouble.stall().is_some()
-        };
-        if has_failed {
+        if let Some((secondary, record)) = secondary.zip(record)
+            && self.must_end_session(record)
+        {
             secondary.end_session();
         }
     }
 
-    /// Tells operators when the secondary begins to hold writers up, and when that ends.
-    pub(crate) fn report_slow_peer(&self) {
-        let is_slow = matches!(&self.local, Role::Primary(leading) if leading.is_peer_slow());
-        if self.report.borrow().is_peer_slow == is_slow {
-            return;
+    /// A copy that is whole again has nothing of its own any more.
+    fn end_setting_aside(&self, secondary: &SecondaryGroup, record: &MirrorRecord) {
+        secondary.set_whole();
+        self.trouble.clear();
+        // A force does not clear the doubt, because it trusts the copy as it is.
+        if self.is_secondary_in_sync(record) {
+            self.copy.set_whole();
         }
-        self.report
-            .send_modify(|report| report.is_peer_slow = is_slow);
-        let module = &self.module;
-        if is_slow {
-            tracing::warn!(%module, "the secondary is slow, and writers wait for it: see to its disk and its link, or type `skcli module stop -m {module} --server NAME` with its name");
+    }
+
+    /// The session of a copy whose disk failed ends, so that its primary drops it from the in-sync set (R11). When the copy was being
+    /// rewritten, the rewriting starts again.
+    fn must_end_session(&self, record: &MirrorRecord) -> bool {
+        if record.in_sync.contains(&self.me) {
+            self.is_secondary_in_sync(record) && self.failures().disk.is_some()
         } else {
-            tracing::info!(%module, "writers do not wait for a slow secondary any more");
+            self.disk_failure.is_noted() || self.trouble.stall().is_some()
         }
+    }
+
+    fn is_secondary_in_sync(&self, record: &MirrorRecord) -> bool {
+        is_shared(record, self.me) && record.primary != Some(self.me)
+    }
+
+    /// True while it is too early for another session.
+    pub(super) fn refuses_sessions(&self) -> bool {
+        self.trouble.is_fresh()
+    }
+
+    /// A session did not begin, for a reason of this server.
+    pub(super) fn note_refused(&self, why: &str) {
+        self.trouble.note_refused(why);
     }
 
     /// Called when a session begins to compare the whole copy: failures of earlier sessions do not matter any more, and a new one ends this
     /// session.
-    pub(crate) fn forget_failures(&self) {
+    pub(super) fn forget_failures(&self) {
         self.disk_failure.forget();
-        self.copy_trouble.forget_failure();
+        self.trouble.forget_failure();
     }
 
     pub(crate) fn failures(&self) -> Failures {
+        let disk = self.disk_failure.text().or(self.trouble.stall());
+        let doubt = || "an earlier write or sync failed".to_owned();
         Failures {
-            disk: self
-                .disk_failure
-                .text()
-                .or(self.copy_trouble.stall())
-                .or_else(|| {
-                    let is_doubted = self.installed.copy.is_doubted();
-                    is_doubted.then(|| "an earlier write or sync failed".to_owned())
-                }),
-            not_applied: self.copy_trouble.failure(),
+            disk: disk.or_else(|| self.copy.is_doubted().then(doubt)),
+            not_applied: self.trouble.failure(),
         }
     }
 
-    /// Why this server, which the record names primary, must not lead with its copy while another one counts (R11).
-    pub(crate) fn against_leading(&self, record: Option<&MirrorRecord>) -> Option<String> {
-        let me = self.member.id();
-        let record = record.filter(|record| record.primary == Some(me))?;
-        self.failures().against_leading(record, me)
+    /// Why this copy cannot be brought up to date, for operators.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        self.trouble.text()
     }
 
-    /// Gives up the role after a disk failure, because no retry makes a failed write or sync good. Another copy that counts leads once its
-    /// server is up. Nothing is mounted here until the log has committed that.
-    pub(crate) async fn leave_failed_disk(&mut self, epoch: Epoch, failure: &str) -> bool {
-        let left = match &self.local {
-            Role::Secondary(_) => self.stop_following().await,
-            Role::Primary(_) | Role::Nothing => self.fence().await,
-        };
-        if let Err(error) = left {
-            tracing::error!(module = %self.module, error = format!("{error:#}"), "could not stop using the copy in order after its disk failed");
+    pub(crate) fn is_degraded(&self) -> bool {
+        let failures = self.failures();
+        failures.disk.is_some() || failures.not_applied.is_some()
+    }
+
+    pub(crate) fn has_resync_failed(&self, record: &MirrorRecord) -> bool {
+        !record.in_sync.contains(&self.me) && self.trouble().is_some()
+    }
+
+    /// True when this server, which the record names primary, must not lead with its copy while another one counts (R11).
+    pub(crate) fn must_not_lead(&self, record: &MirrorRecord) -> bool {
+        record.primary == Some(self.me)
+            && self.failures().against_leading(record, self.me).is_some()
+    }
+
+    /// Puts everything that this copy has on its disk; false when the copy cannot be trusted.
+    pub(crate) async fn sync(&self, record: &MirrorRecord) -> anyhow::Result<bool> {
+        let copy = Arc::clone(&self.copy);
+        if let Err(error) = blocking(move || copy.sync().map_err(DrainError::Sync)).await {
+            self.disk_failure.note(error.to_string());
+            return Err(error.into());
         }
-        let command = Command::StepDown(StepDown {
-            module: self.module.clone(),
-            epoch,
-            server: self.member.id(),
-            reason: StepDownReason::DiskFailed,
-        });
-        if let Err(error) = self.propose(command, failure).await {
-            tracing::error!(module = %self.module, error = format!("{error:#}"), "could not step down yet, trying again");
-            self.pause(STEP_RETRY);
-            return false;
-        }
-        true
+        // A sync of the former tenure may have reported its failure late.
+        Ok(!self.must_not_lead(record))
     }
 }

@@ -7,18 +7,19 @@ use std::time::{Duration, SystemTime};
 use consensus::state::MirrorRecord;
 use tokio::task::JoinHandle;
 
-use super::open_files::{Occupancy, holder_of};
-use crate::agent::blocking;
-use crate::agent::mirror::MirrorAgent;
+use crate::agent::app::open_files::{Occupancy, holder_of};
+use crate::agent::mirror::context::Context;
+use crate::agent::mirror::installed::Installed;
 use crate::core::app::script_order::ScriptState;
 use crate::core::mirror::goal::Goal;
+use crate::shell::blocking::blocking;
 
 /// Files get the time of the last tick of the kernel's clock, at most so long ago.
 const CLOCK_TICK: Duration = Duration::from_millis(10);
 
 /// The look at the copy before `prestart`. It reads the whole tree, so only a secondary takes the time.
 #[derive(Default)]
-pub(crate) enum PrestartLook {
+pub(super) enum PrestartLook {
     #[default]
     None,
     UnderWay {
@@ -36,43 +37,43 @@ pub(crate) enum PrestartLook {
 
 impl PrestartLook {
     /// Forgets what was found when the module stops here, because a person may change the copy from then on.
-    pub(crate) fn follow(&mut self, goal: Goal) {
+    pub(super) fn follow(&mut self, goal: Goal) {
         if goal == Goal::Down {
             *self = PrestartLook::None;
         }
     }
-}
 
-impl MirrorAgent {
     /// True while `prestart` must wait for the look at the copy.
-    pub(crate) async fn looks_before_prestart(
+    pub(super) async fn is_awaited(
         &mut self,
+        cx: &Context,
+        installed: &Installed,
         record: Option<&MirrorRecord>,
         goal: Goal,
     ) -> bool {
         let primary = record.and_then(|record| record.primary);
-        let is_led = primary.is_some_and(|primary| primary != self.member.id());
-        let application = &self.installed.application;
+        let is_led = primary.is_some_and(|primary| primary != cx.me());
+        let application = &installed.application;
         if goal != Goal::Follow || !is_led || application.state() != ScriptState::Stop {
             return false;
         }
-        match &mut self.prestart_look {
+        match self {
             PrestartLook::None if application.has_prestart() => {
-                let copy = Arc::clone(&self.installed.copy);
-                let directories = self.installed.directories().to_vec();
+                let copy = Arc::clone(&installed.copy);
+                let directories = installed.directories().to_vec();
                 let began = SystemTime::now() - CLOCK_TICK;
                 let look = tokio::spawn(async move {
                     let is_free = matches!(holder_of(&directories).await, Occupancy::Free);
                     let looked = blocking(move || copy.aside().foreign_exists()).await;
-                    is_free && matches!(looked, Ok(Ok(false)))
+                    is_free && matches!(looked, Ok(false))
                 });
-                self.prestart_look = PrestartLook::UnderWay { began, look };
+                *self = PrestartLook::UnderWay { began, look };
                 true
             }
             PrestartLook::UnderWay { look, .. } if !look.is_finished() => true,
             PrestartLook::UnderWay { began, look } => {
                 let began = *began;
-                self.prestart_look = match look.await {
+                *self = match look.await {
                     Ok(true) => PrestartLook::Clean {
                         began,
                         ended: SystemTime::now(),
@@ -86,11 +87,11 @@ impl MirrorAgent {
     }
 
     /// To be called when `prestart` has ended.
-    pub(super) async fn excuse_prestart(&mut self) {
-        let PrestartLook::Clean { began, ended } = std::mem::take(&mut self.prestart_look) else {
+    pub(super) async fn excuse(&mut self, cx: &Context, installed: &Installed) {
+        let PrestartLook::Clean { began, ended } = std::mem::take(self) else {
             return;
         };
-        let copy = Arc::clone(&self.installed.copy);
+        let copy = Arc::clone(&installed.copy);
         let excused = blocking(move || {
             let is_missed = copy.aside().is_modified_between(began, ended)?;
             if !is_missed {
@@ -98,8 +99,8 @@ impl MirrorAgent {
             }
             Ok::<(), std::io::Error>(())
         });
-        if let Ok(Err(error)) | Err(error) = excused.await.map_err(std::io::Error::other) {
-            tracing::warn!(module = %self.module, %error, "files that prestart changed may be set aside");
+        if let Err(error) = excused.await {
+            tracing::warn!(module = %cx.module, %error, "files that prestart changed may be set aside");
         }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use consensus::state::ModuleName;
 use fs_mirror::Gate;
 
-use crate::agent::blocking;
+use crate::shell::blocking::blocking;
 use crate::shell::cgroup::{Cgroup, CgroupError};
 
 /// The runs of these scripts hold the application. A stop script must go on.
@@ -50,9 +50,7 @@ impl Freezer {
         // Some runs may be frozen although another one failed.
         self.is_frozen = true;
         let cgroup = self.cgroup.clone();
-        let Ok((runs, failure)) = blocking(move || set_frozen(&cgroup, is_frozen)).await else {
-            return;
-        };
+        let (runs, failure) = blocking(move || set_frozen(&cgroup, is_frozen)).await;
         if let Some(error) = failure {
             let error = format!("{:#}", anyhow::Error::new(error));
             tracing::warn!(module = %self.module, error, "could not freeze the application, or let it go on");

@@ -7,7 +7,6 @@ use fs_mirror::primary::verify::{Verification, VerifyError};
 use tokio::sync::{mpsc, oneshot};
 
 use super::verify::Verifications;
-use crate::agent::mirror::{MirrorAgent, Role};
 
 /// Further callers wait.
 const ORDERS_MAX: usize = 4;
@@ -107,31 +106,5 @@ impl PeerCommands {
             .await
             .map_err(|_| PeerCommandError::NotPrimary)?;
         answer.await.unwrap_or(Err(PeerCommandError::NotPrimary))
-    }
-}
-
-impl MirrorAgent {
-    pub(crate) fn peer_commands(&self) -> Option<&PeerCommands> {
-        match &self.local {
-            Role::Primary(leading) => Some(&leading.peer_commands),
-            Role::Secondary(_) | Role::Nothing => None,
-        }
-    }
-
-    /// The next time of `syncat`, on a secondary that waits for it.
-    pub(crate) fn next_sync(&self) -> Option<String> {
-        let schedule = self.installed.tuning.schedules.borrow().sync_at.clone()?;
-        let waits = matches!(&self.local, Role::Secondary(secondary) if !secondary.has_session());
-        waits.then(|| schedule.next_text(std::time::SystemTime::now()))
-    }
-
-    /// Puts the warning of the last verification into the log of the module.
-    pub(crate) fn log_differences(&self) {
-        if let Some(warning) = self
-            .peer_commands()
-            .and_then(|peer_commands| peer_commands.verifications.take_warning())
-        {
-            self.installed.application.note(&warning);
-        }
     }
 }

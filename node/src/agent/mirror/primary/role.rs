@@ -20,7 +20,6 @@ use super::peer_commands::PeerCommands;
 use super::peer_sync::{PeerJobs, PeerSync, StreamHistory};
 use super::pending_add::PendingAdd;
 use super::tuning::MirrorTuning;
-use crate::agent::blocking;
 use crate::agent::mirror::copy::disk_failure::DiskFailure;
 use crate::agent::mirror::copy::offline_changes::OfflineChanges;
 use crate::core::mirror::hand_over::Ending;
@@ -32,6 +31,7 @@ use crate::member::Member;
 use crate::shell::addresses::{
     AddressError, AddressHolder, AddressTrouble, Repeats, Urgency, VipOptions, VirtualAddress,
 };
+use crate::shell::blocking::blocking;
 
 /// How long the start of the application waits for the LAN to say whether an address is free. The agent asked when the mount began, so the
 /// answer is mostly there already.
@@ -154,7 +154,7 @@ impl PrimaryRole {
                 options,
             )
         })
-        .await??;
+        .await?;
         let primary = Arc::new(primary);
         let lease_gate = Arc::new(LeaseGate {
             consensus: parts.member.consensus.clone(),
@@ -315,7 +315,7 @@ impl PrimaryRole {
     /// The deadline passed, or a disk failed.
     pub(crate) async fn drain(&self, deadline: Duration) -> anyhow::Result<()> {
         let primary = Arc::clone(&self.primary);
-        Ok(blocking(move || primary.drain(deadline)).await??)
+        Ok(blocking(move || primary.drain(deadline)).await?)
     }
 
     /// Unmounts in order. The second value says how the tenure has ended.
@@ -349,7 +349,7 @@ impl PrimaryRole {
             lease_gate.abort();
             lan_failover.abort();
         }
-        let ended = blocking(move || {
+        blocking(move || {
             let stopped = primary.stop(how).map_err(anyhow::Error::new);
             let ending = Ending {
                 was_attached: primary.was_attached(),
@@ -358,10 +358,8 @@ impl PrimaryRole {
                 is_clean: stopped.is_ok(),
             };
             (stopped, ending)
-        });
-        ended
-            .await
-            .unwrap_or_else(|error| (Err(error), Ending::default()))
+        })
+        .await
     }
 }
 

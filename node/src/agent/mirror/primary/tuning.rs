@@ -50,6 +50,11 @@ impl MirrorTuning {
             .store(asked.lan(&configuration.heart), Ordering::Relaxed);
     }
 
+    /// The schedule of `syncat`.
+    pub(crate) fn sync_at(&self) -> Option<Schedule> {
+        self.schedules.borrow().sync_at.clone()
+    }
+
     /// The LAN that is dialled first.
     pub(crate) fn lan(&self) -> usize {
         self.lan.load(Ordering::Relaxed)

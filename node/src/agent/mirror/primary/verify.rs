@@ -41,7 +41,7 @@ impl Verifications {
         self.last.lock().clone()
     }
 
-    pub(super) fn take_warning(&self) -> Option<String> {
+    pub(crate) fn take_warning(&self) -> Option<String> {
         self.warning.lock().take()
     }
 
