@@ -5,6 +5,8 @@ mod proposals;
 mod rule_actions;
 mod status;
 mod steps;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;
