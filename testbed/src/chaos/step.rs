@@ -156,13 +156,19 @@ fn freeze(
 ) -> anyhow::Result<u64> {
     let name = cast.name(target);
     let cut = arena.lab().freeze_daemon(name)?;
-    let seen = arena
-        .lab()
-        .verify_frozen(name)
-        .and_then(|()| see(arena, fault, cast, cut));
+    // A frozen primary serves nothing, so to wait for its service would keep it frozen until it has lost its role.
+    let is_brief = name == cast.primary && time < LEASE_SURELY_VALID;
+    let frozen = arena.lab().verify_frozen(name);
+    let seen = frozen.and_then(|()| match is_brief {
+        true => Ok(()),
+        false => see(arena, fault, cast, cut),
+    });
     hold(cut, time);
     arena.lab().continue_daemon(name)?;
     seen?;
+    if is_brief {
+        see(arena, fault, cast, cut)?;
+    }
     Ok(cut)
 }
 
