@@ -62,6 +62,8 @@ impl Consoles {
             .arg("--root")
             .arg(server.root())
             .args(options);
+        // No proxy of this machine is reached from a lab.
+        command.env("no_proxy", "*").env("NO_PROXY", "*");
         let child = command
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
