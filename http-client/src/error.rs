@@ -1,6 +1,5 @@
 //! Why a request has no answer.
 
-use std::error::Error as StdError;
 use std::{fmt, io};
 
 /// A step that failed. Before [`Step::Send`], nothing of the request has left this machine.
@@ -27,23 +26,6 @@ pub enum Step {
     Send,
     /// The body of the answer.
     Read,
-}
-
-impl Error {
-    /// True when the server has answered in another protocol.
-    pub fn is_other_protocol(&self) -> bool {
-        let inner = self.cause.get_ref();
-        inner
-            .and_then(|inner| inner.downcast_ref::<hyper::Error>())
-            .is_some_and(hyper::Error::is_parse)
-    }
-
-    /// The error of the socket if there is one, with its errno. Otherwise `cause`.
-    pub fn innermost(&self) -> &io::Error {
-        StdError::source(&self.cause)
-            .and_then(|source| source.downcast_ref::<io::Error>())
-            .unwrap_or(&self.cause)
-    }
 }
 
 impl Step {

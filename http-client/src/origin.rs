@@ -17,7 +17,7 @@ pub struct Origin {
 
 impl Origin {
     /// `host` is a name or an address.
-    pub fn new(is_tls: bool, host: &str, port: Option<u16>) -> Origin {
+    pub(crate) fn new(is_tls: bool, host: &str, port: Option<u16>) -> Origin {
         let name = host.trim_matches(['[', ']']).to_owned();
         Origin { is_tls, name, port }
     }

@@ -1,20 +1,23 @@
-//! `<module>` for a module outside this cluster: its health URL answers with 200. No proxy is used.
+//! `<module>` for a module outside this cluster: its health URL answers with 200.
+//!
+//! This is no HTTP client on purpose. A script behind xinetd or `nc` answers before it has read the request, often with half a head.
+//! `http_client` would refuse that, and a rule would act on a module that is up. No proxy is used.
 
 use super::host::{Host, fault_of};
 use crate::blocking::Place;
 use crate::look::{Fault, Found, Look};
 use async_trait::async_trait;
-use bytes::Bytes;
-use http::Request;
-use http::header::CONNECTION;
-use http_client::{Connection, Origin, Trust, trusting};
 use parking_lot::Mutex;
 use rustls::RootCertStore;
-use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName};
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 /// The authorities that the system trusts, on Debian, Red Hat and SUSE.
 const BUNDLES: [&str; 3] = [
@@ -26,9 +29,8 @@ const BUNDLES: [&str; 3] = [
 pub(super) struct HealthUrl {
     host: Host,
     port: u16,
-    origin: Origin,
-    path: String,
     url: String,
+    request: String,
     /// The files of trusted authorities; `None`: plain HTTP.
     bundles: Option<Vec<PathBuf>>,
     place: Place,
@@ -45,14 +47,17 @@ impl HealthUrl {
         module: &str,
         interval: Duration,
     ) -> HealthUrl {
-        let origin = Origin::new(is_secure, host.name(), Some(port));
+        let server = match host.name() {
+            name if name.contains(':') => format!("[{name}]:{port}"),
+            name => format!("{name}:{port}"),
+        };
+        let scheme = if is_secure { "https" } else { "http" };
         let path = format!("/var/modules/{module}/ready.txt");
         HealthUrl {
             host,
             port,
-            url: format!("{origin}{path}"),
-            origin,
-            path,
+            url: format!("{scheme}://{server}{path}"),
+            request: format!("GET {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n"),
             bundles: is_secure.then(|| BUNDLES.map(PathBuf::from).into()),
             place: Place::new(),
             interval,
@@ -60,28 +65,21 @@ impl HealthUrl {
         }
     }
 
-    /// Reads no further than the head of the answer, whatever the server sends.
-    async fn ask(&self, to: SocketAddr, tls: Option<Trust>) -> Result<(), Fault> {
-        let url = &self.url;
-        let failed = |error: http_client::Error| {
-            if error.is_other_protocol() {
-                return Fault::Down(format!("{url}: the answer is not HTTP"));
-            }
-            let cause = error.innermost();
-            fault_of(cause, format!("{url}: {cause}"))
-        };
-        let request = Request::get(self.path.as_str())
-            .header(CONNECTION, "close")
-            .body(Bytes::new())
-            .map_err(|error| Fault::Unclear(format!("{url}: {error}")))?;
-        let connection = Connection::direct(&self.origin, &[to], tls)
-            .await
-            .map_err(failed)?;
-        let answer = connection.send(request).await.map_err(failed)?;
-        match answer.status().as_u16() {
-            200 => Ok(()),
-            status => Err(Fault::Down(format!("{url} answers {status}"))),
+    async fn ask(&self, to: SocketAddr, tls: Option<&TlsConnector>) -> Result<(), Fault> {
+        match self.status_at(to, tls).await {
+            Ok(200) => Ok(()),
+            Ok(status) => Err(Fault::Down(format!("{} answers {status}", self.url))),
+            Err(error) => Err(fault_of(&error, format!("{}: {error}", self.url))),
         }
+    }
+
+    async fn status_at(&self, to: SocketAddr, tls: Option<&TlsConnector>) -> io::Result<u16> {
+        let stream = TcpStream::connect(to).await?;
+        let Some(tls) = tls else {
+            return status(stream, &self.request).await;
+        };
+        let name = ServerName::try_from(self.host.name().to_owned()).map_err(io::Error::other)?;
+        status(tls.connect(name, stream).await?, &self.request).await
     }
 }
 
@@ -94,11 +92,11 @@ impl Look for HealthUrl {
             .is_none_or(|at| at.elapsed() >= self.interval);
         if is_due {
             let tls = match self.bundles.clone() {
-                Some(bundles) => Some(self.place.run(move || trust(&bundles)).await??),
+                Some(bundles) => Some(self.place.run(move || connector(&bundles)).await??),
                 None => None,
             };
             self.host
-                .try_all(self.port, |to| self.ask(to, tls.clone()))
+                .try_all(self.port, |to| self.ask(to, tls.as_ref()))
                 .await?;
             *self.ready_at.lock() = Some(Instant::now());
         }
@@ -111,7 +109,7 @@ impl Look for HealthUrl {
 }
 
 /// Reads the authorities for each question, so that one which an operator adds counts at once.
-fn trust(bundles: &[PathBuf]) -> Result<Trust, Fault> {
+fn connector(bundles: &[PathBuf]) -> Result<TlsConnector, Fault> {
     let mut roots = RootCertStore::empty();
     let files = bundles.iter().filter_map(|file| std::fs::read(file).ok());
     for pem in files {
@@ -122,7 +120,25 @@ fn trust(bundles: &[PathBuf]) -> Result<Trust, Fault> {
             "this server trusts no authority: install ca-certificates".to_owned(),
         ));
     }
-    Ok(trusting(roots))
+    Ok(http_client::trusting(roots).into())
+}
+
+/// Reads no further than the status code, whatever the server sends.
+async fn status(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> io::Result<u16> {
+    stream.write_all(request.as_bytes()).await?;
+    stream.flush().await?;
+    let mut line = [0; "HTTP/1.1 200".len()];
+    stream.read_exact(&mut line).await?;
+    let code = || {
+        std::str::from_utf8(&line)
+            .ok()?
+            .strip_prefix("HTTP/1.")?
+            .split_once(' ')?
+            .1
+            .parse()
+            .ok()
+    };
+    code().ok_or_else(|| io::Error::other("the answer is not HTTP"))
 }
 
 #[cfg(test)]
@@ -131,9 +147,7 @@ mod tests {
     use crate::testing::Nobody;
     use rustls::ServerConfig;
     use rustls::pki_types::PrivateKeyDer;
-    use std::io;
     use std::sync::Arc;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
 
@@ -166,9 +180,7 @@ mod tests {
             std::fs::write(&bundle, trusted.cert.pem()).unwrap();
             let serve = async {
                 let mut stream = acceptor.accept(listener.accept().await?.0).await?;
-                stream.read_u8().await?;
-                let head = format!("{answer}\r\n\r\n");
-                stream.write_all(head.as_bytes()).await?;
+                stream.write_all(answer.as_bytes()).await?;
                 io::Result::Ok(stream)
             };
             match (tokio::join!(url.look(), serve).0, fault) {
