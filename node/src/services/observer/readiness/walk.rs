@@ -71,8 +71,11 @@ impl Walk {
         }
         while let (Some(Ok(entry)), Ok(here)) = (directory.read(), directory.fd()) {
             let name = entry.file_name();
-            let found = statat(here, name, AtFlags::SYMLINK_NOFOLLOW).ok();
-            if let Some(found) = found.filter(|_| name != c"." && name != c"..") {
+            // Just below the root, ".." leads into our own mount. A daemon that is killed while it waits for that never ends.
+            if name != c"."
+                && name != c".."
+                && let Ok(found) = statat(here, name, AtFlags::SYMLINK_NOFOLLOW)
+            {
                 let is_directory = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
                 let is_mounted = is_directory && found.st_dev != top.st_dev;
                 if !is_mounted {
@@ -135,5 +138,33 @@ mod tests {
         std::os::unix::fs::chown(&files[0], Some(4102), None).unwrap();
         let found = walk.advance(root.as_fd(), Instant::now() + Duration::from_secs(60));
         assert_eq!(users(found), [4102, 4103, 4104]);
+    }
+
+    /// Goal: the walk sends no request to the mount over its root. Method: nobody serves that mount, so a request would wait.
+    #[test]
+    fn regression_a_walk_stays_below_the_mount_over_its_root() {
+        use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
+        use std::os::fd::AsRawFd as _;
+
+        needs::fuse();
+        let top = tempfile::tempdir().unwrap();
+        fs::create_dir(top.path().join("inside")).unwrap();
+        let root = fs::File::open(top.path()).unwrap();
+        let mut options = fs::File::options();
+        let device = options.read(true).write(true).open("/dev/fuse").unwrap();
+        let options = format!(
+            "fd={},rootmode=40000,user_id=0,group_id=0",
+            device.as_raw_fd()
+        );
+        let options = std::ffi::CString::new(options).unwrap();
+        let flags = MountFlags::empty();
+        mount("silent", top.path(), "fuse", flags, options.as_c_str()).unwrap();
+        let (done, ended) = std::sync::mpsc::channel();
+        let until = Instant::now() + Duration::from_secs(60);
+        std::thread::spawn(move || done.send(Walk::default().advance(root.as_fd(), until)));
+        let has_ended = ended.recv_timeout(Duration::from_secs(10)).is_ok();
+        drop(device);
+        unmount(top.path(), UnmountFlags::DETACH).unwrap();
+        assert!(has_ended, "the walk waits for the mount");
     }
 }
