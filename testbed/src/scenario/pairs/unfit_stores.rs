@@ -26,8 +26,10 @@ pub(super) fn is_unfit(arena: &mut Arena) -> anyhow::Result<Figures> {
     arena.cluster_mut().set_tiebreaker(Some(Share))?;
 
     // For one race s2 has a replica that is never updated.
-    let replica = format!("{share}.replica");
-    let mount = format!("cp -a {share} {replica} && bindfs {replica} {share}");
+    let (files, seen) = (format!("{share}.replica"), format!("{share}.seen"));
+    let mount = format!(
+        "cp -a {share} {files} && mkdir {seen} && bindfs {files} {seen} && mount --bind {seen} {share}"
+    );
     shell(arena, "s2", &mount)?;
     verify_test_fails(arena, "two attempts")?;
     shell(arena, "s2", &format!("umount --lazy {share}"))?;
