@@ -210,7 +210,7 @@ impl Campaign {
             self.command(),
             self.summary()
         );
-        page += "Two servers and a witness in namespaces of one machine, two LANs, the ledger behind its virtual address, four \
+        page += "Two servers and a witness or a store in namespaces of one machine, two LANs, the ledger behind its virtual address, four \
                  writers at a steady pace.\nAfter every fault: mirrored again by itself (P7), then acknowledged rows read back \
                  (P1), owners of the address at\nthe switch (P2), both trees compared (P3), promotions (P4), causes (P10), \
                  leftovers (P11), load (P12).\n\n";
