@@ -18,6 +18,7 @@ mod heard;
 pub mod liveness;
 mod liveness_shell;
 mod position;
+pub mod precedence;
 mod raft;
 pub mod state;
 pub mod untrusted;
