@@ -200,6 +200,18 @@ impl<C: Completion> std::fmt::Debug for Fs<C> {
     }
 }
 
+/// Held while a request changes the copy.
+struct ChangeGuard<'a, C: Completion> {
+    _share: RwLockReadGuard<'a, ()>,
+    shipping: &'a dyn Shipping<C>,
+}
+
+impl<C: Completion> Drop for ChangeGuard<'_, C> {
+    fn drop(&mut self) {
+        self.shipping.on_changed();
+    }
+}
+
 impl<C: Completion> Fs<C> {
     /// The file system over `copy`. `on_fault` is called from the thread of the request that met the fault.
     ///
@@ -356,9 +368,15 @@ impl<C: Completion> Fs<C> {
     }
 
     /// Takes a share of the journal. The next role waits only for requests that have one, so a request that hung before must end here.
-    fn changing(&self) -> Result<RwLockReadGuard<'_, ()>, Errno> {
+    fn changing(&self) -> Result<ChangeGuard<'_, C>, Errno> {
         let share = self.journal.changing();
-        (!self.gate.is_fenced()).then_some(share).ok_or(Errno::IO)
+        if self.gate.is_fenced() {
+            return Err(Errno::IO);
+        }
+        Ok(ChangeGuard {
+            _share: share,
+            shipping: &*self.shipping,
+        })
     }
 
     /// Lets in a request that takes `bytes` of the disk, or less.

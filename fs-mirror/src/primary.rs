@@ -336,6 +336,11 @@ impl Primary {
         Ok(self.replicator.set_record(epoch, counts_peer)?)
     }
 
+    /// See [`Replicator::on_lone_write`].
+    pub fn on_lone_write(&self, callback: replicator::OnLoneWrite) {
+        self.replicator.on_lone_write(callback);
+    }
+
     /// Notes that the secondary counts and that both copies are equal.
     pub fn set_equal(&self) {
         self.copy.set_equal();

@@ -77,6 +77,9 @@ pub trait Shipping<C: Completion>: Send + Sync + 'static {
     /// never blocks. The objects it names must be bound in `session`.
     fn ship(&self, session: u64, change: &Change<'_>) -> Ticket;
 
+    /// A request may have changed the copy, and has shipped what it will. Called before the request completes.
+    fn on_changed(&self) {}
+
     /// Says what the next `Bind` or `Entry` of `session` relies on, if its peer can check that. Never blocks.
     fn expect(&self, _session: u64, _expected: Expected) {}
 

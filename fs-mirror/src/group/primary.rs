@@ -9,7 +9,7 @@ use super::aside::AsideGroup;
 use super::copy::CopyGroup;
 use super::names::StreamName;
 use super::side_by_side;
-use crate::primary::replicator::{AdditionHold, AttachError, WaitError};
+use crate::primary::replicator::{AdditionHold, AttachError, OnLoneWrite, WaitError};
 use crate::primary::verify::{Verifier, VerifyError};
 use crate::primary::{PrimaryEventSink, PrimaryStartError, RecordError};
 use crate::stream::stats::ReplicationStats;
@@ -56,6 +56,13 @@ impl PrimaryGroup {
             )?);
         }
         Ok(PrimaryGroup { primaries })
+    }
+
+    /// Sets the callback of every directory; see [`Primary::on_lone_write`].
+    pub fn on_lone_write(&self, callback: &OnLoneWrite) {
+        for primary in &self.primaries {
+            primary.on_lone_write(Arc::clone(callback));
+        }
     }
 
     /// The number of directories, and so of the links of a session.

@@ -5,6 +5,7 @@
 //! dead (`pulse`); one for the replicator's life that answers what became due while the gate was closed.
 
 mod delivery;
+mod lone_writes;
 mod outcome;
 mod resuming;
 mod session;
@@ -23,12 +24,14 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+pub use self::lone_writes::OnLoneWrite;
 pub use self::outcome::{
     AttachError, EventSink, LossCause, ReplicatorEvent, StaleRecord, WaitError,
 };
 pub use self::window::NotInFlight;
 
 use self::delivery::Delivery;
+use self::lone_writes::{LoneWriteReporter, Replicated};
 use self::session::Session;
 use self::window::Window;
 use crate::Epoch;
@@ -67,6 +70,7 @@ pub struct AdditionHold {
 pub struct Replicator<C: Completion> {
     shared: Arc<ReplicatorShared<C>>,
     deliverer: Option<JoinHandle<()>>,
+    lone_writes: Mutex<LoneWriteReporter>,
 }
 
 struct ReplicatorShared<C: Completion> {
@@ -91,6 +95,7 @@ struct ReplicationState<C> {
     last_session: u64,
     /// Number of the last frame of that session other than `Forget` and `EpochChange`; zero before the first.
     last_change: u64,
+    replicated: Replicated,
     window: Window<C>,
     /// Requests that wait for the record.
     stranded: Vec<C>,
@@ -119,6 +124,7 @@ impl<C: Completion> Replicator<C> {
             is_attaching: false,
             last_session: 0,
             last_change: 0,
+            replicated: Replicated::new(counts_peer),
             window: Window::new(),
             stranded: Vec::new(),
             waiters: 0,
@@ -143,6 +149,7 @@ impl<C: Completion> Replicator<C> {
         Ok(Replicator {
             shared,
             deliverer: Some(deliverer),
+            lone_writes: Mutex::default(),
         })
     }
 
@@ -220,6 +227,7 @@ impl<C: Completion> Replicator<C> {
                 state.set_epoch(epoch);
             }
         }
+        self.track_record(epoch, counts_peer);
         self.shared.step(AckEvent::RecordSet { counts_peer });
         self.flush();
         Ok(())

@@ -60,6 +60,10 @@ impl<C: Completion> Shipping<C> for Replicator<C> {
         }
     }
 
+    fn on_changed(&self) {
+        self.track_change();
+    }
+
     fn expect(&self, session: u64, expected: Expected) {
         let running = self.with_notices(session);
         if let Some(running) = running.filter(|running| running.has_expectations) {

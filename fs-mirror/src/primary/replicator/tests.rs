@@ -1,5 +1,6 @@
 //! The replicator over a real link, with a peer that does what each test says.
 
+mod lone_writes;
 mod queued;
 mod slow_peer;
 
