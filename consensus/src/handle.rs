@@ -49,7 +49,7 @@ use crate::raft::recent::Recent;
 use crate::raft::service::RaftService;
 use crate::raft::third_voter::ThirdVoter;
 use crate::raft::types::Raft;
-use crate::state::{Accepted, ClusterState, Incarnation, Proposal, ServerId};
+use crate::state::{Accepted, ClusterState, Incarnation, ModuleName, Proposal, ServerId};
 
 /// How long the first server waits to become leader of its own group.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -83,6 +83,8 @@ pub struct Options {
     /// The [stances](Consensus::stance) of the members that have just answered. A log that has to yield is given up only if the one that
     /// stays is among them, because it may be gone (R21).
     pub stances: Vec<Vec<u8>>,
+    /// The modules in which this server has acknowledged nothing alone. Their copies have not diverged if it gives up its log.
+    pub unchanged: BTreeSet<ModuleName>,
     /// True when this member may take part at once. Otherwise it does not vote, append, grant leases or send heartbeats before
     /// [`Consensus::admit`].
     pub is_admitted: bool,
@@ -217,6 +219,7 @@ impl Consensus {
             lease_ms,
             remembered,
             stances,
+            unchanged,
             is_admitted,
         } = options;
         let store = open_store(
@@ -235,7 +238,8 @@ impl Consensus {
         let flusher = Flusher::start().map_err(StartError::Thread)?;
         let log = RaftLog::new(&store, flusher.clone()).map_err(StartError::Log)?;
         let snapshots = SnapshotStore::new(&store, flusher);
-        let note = open_note(&log, &snapshots, me, incarnation, newest_lineage(&stances)).await;
+        let answered = newest_lineage(&stances);
+        let note = open_note(&log, &snapshots, me, incarnation, answered, &unchanged).await;
         let note = note.map_err(StartError::Log)?;
         let (marks, is_rejoining) = (log.marks(), note.rejoin.is_some());
         let found = marks.end();

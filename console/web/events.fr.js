@@ -105,6 +105,7 @@ export const frenchEvents = {
   tiebreaker_unset: "{name:en} n’est plus l’arbitre",
   vote_taken: "{server} détient la troisième voix et décide seul",
   vote_returned: "{server} a rendu la troisième voix : chaque serveur peut prendre le relais",
+  split_resolved: "la scission est résolue en faveur de {server}, qui a les données les plus récentes",
   vote_seized: "{server} prend le relais sur ordre : l’autre serveur est éteint ({reason})",
   rejoined: "{server} est de retour, et a abandonné ce qu’il a décidé sans l’autre serveur",
   standby_ready: "{server} est en attente, et prend le relais si {primary} est perdu",

@@ -8,6 +8,7 @@ mod participation;
 pub mod program;
 pub(crate) mod renumbering;
 mod retry;
+mod shutdown;
 pub mod stop_signal;
 mod streams;
 
@@ -35,6 +36,7 @@ use self::participation::{Arrival, check_run};
 use crate::agent::{self, AgentHandle, AskServer, Request};
 use crate::listener::{ControlSocket, Listener, ListenerError, MemberDialer, MirrorConnection};
 use crate::member::Member;
+use crate::membership::activity::{self, ActivityFile};
 use crate::membership::arbitration::Arbitration;
 use crate::membership::cert_renewal::{keep_renewed, renew_alone};
 use crate::membership::leave;
@@ -228,10 +230,7 @@ impl Daemon {
             std::pin::pin!(router.serve_with_incoming_shutdown(control.incoming(), ended));
         let left = async {
             is_set(self.stopping.subscribe()).await;
-            self.leave().await;
-            if let Some(member) = self.member().filter(|_| self.unfit().is_none()) {
-                member.consensus.farewell().await;
-            }
+            self.shut_down().await;
         };
         tokio::select! {
             served = &mut serving => served?,
@@ -366,6 +365,8 @@ impl Daemon {
             let state = self.paths.state();
             format!("note this start in {}", state.display())
         })?;
+        let activity = ActivityFile::open(&self.paths, incarnation)
+            .with_context(|| format!("write to {}", self.paths.identity().display()))?;
         renew_alone(&security, ServerId(identity.server_id), SystemTime::now());
         let recalled = recall(&dialer, &identity.known).await;
         let knowledge = recalled.knowledge;
@@ -394,6 +395,7 @@ impl Daemon {
             lease_ms: identity.lease_ms,
             remembered: knowledge.log,
             stances: recalled.stances.values().cloned().collect(),
+            unchanged: activity.unchanged(),
             // A new member has no history that it could have forgotten.
             is_admitted: is_new,
         })
@@ -408,7 +410,13 @@ impl Daemon {
             self.watchdog.clone(),
         );
         member.tiebreakers = tiebreakers;
+        member.activity = activity;
         let member = Arc::new(member);
+        let is_server = member.identity.kind == MemberKind::Server;
+        if is_server {
+            // The first response to the peer may decide a split.
+            activity::publish(&member).await;
+        }
         let (listens_at, how_started) =
             match self.begin(&member, &security, &enrolled, author).await {
                 Ok(begun) => begun,
@@ -425,6 +433,9 @@ impl Daemon {
             is_new,
             how_started,
         };
+        if is_server {
+            tokio::spawn(activity::keep_published(Arc::clone(&member)));
+        }
         tokio::spawn(Arc::clone(self).take_part(Arc::clone(&member), arrival));
         tokio::spawn(Arc::clone(self).end_when_superseded(Arc::clone(&member)));
         tokio::spawn(Arc::clone(self).restart_when_yielded(Arc::clone(&member)));

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 
 use crate::core::troubles::Reported;
 use crate::listener::MemberDialer;
+use crate::membership::activity::ActivityFile;
 use crate::membership::lease_watch::LeaseWatch;
 use crate::modules::exclusive_locks::ExclusiveLocks;
 use crate::modules::start_times::StartTimes;
@@ -60,6 +61,8 @@ pub struct Member {
     pub surveys_asked: watch::Sender<u64>,
     /// What it has found of the tie-breaker.
     pub tiebreaker_check: parking_lot::Mutex<TiebreakerCheck>,
+    /// What it has done without its peer.
+    pub(crate) activity: ActivityFile,
     start_is_applied: watch::Sender<bool>,
     is_excluded: watch::Sender<bool>,
     sessions: AtomicU64,
@@ -122,6 +125,7 @@ impl Member {
             survey: watch::Sender::default(),
             surveys_asked: watch::Sender::default(),
             tiebreaker_check: parking_lot::Mutex::default(),
+            activity: ActivityFile::default(),
             start_is_applied: watch::Sender::new(false),
             is_excluded: watch::Sender::new(false),
             sessions: AtomicU64::new(incarnation.0 << 32),

@@ -1,6 +1,7 @@
 //! What keeps this server a member of its cluster: its lease and certificate, the tie-breaker of a pair, the check before it takes part
 //! again, and the way out.
 
+pub(crate) mod activity;
 pub(crate) mod arbitration;
 pub mod cert_renewal;
 pub mod lease_watch;

@@ -407,6 +407,7 @@ impl Cluster {
         let node = self.nodes.get_mut(&id).unwrap();
         node.incarnation += 1;
         let options = Options {
+            unchanged: [].into(),
             me: ServerId(id),
             cluster: CLUSTER,
             origin,
@@ -516,6 +517,7 @@ impl Cluster {
             lease_ms: self.lease_ms,
             remembered: self.remembered(id),
             stances: Vec::new(),
+            unchanged: [].into(),
             is_admitted: true,
         };
         start_when_closed(options).await

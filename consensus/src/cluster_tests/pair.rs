@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::precedence::{Service, Side};
 use crate::state::command::{SeizeVote, SetTiebreaker};
 use crate::state::{Command, MemberName, ModuleName, ServerId, Tiebreaker, TiebreakerKind};
 use crate::{Arbiter, SeizeError};
@@ -180,6 +181,72 @@ async fn after_a_split_with_a_router_the_former_primary_stays() {
     leads_alone(&cluster, &module, 2).await;
     cluster.wires.heal();
     assert!(rejoins(&mut cluster, &module, 2).await);
+    both_are_ready(&cluster).await;
+}
+
+/// Makes `server` the only side that has written.
+fn writes_alone(cluster: &Cluster, server: u64) {
+    for each in [1, 2] {
+        let side = Side {
+            has_written: each == server,
+            service: Service::Ongoing,
+        };
+        cluster.node(each).on().set_side(side, 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn regression_the_only_side_that_has_written_wins_a_split() {
+    let (mut cluster, module) = pair(Some(TiebreakerKind::Router)).await;
+    cluster.wires.cut(1, 2, &[0, 1]);
+    leads_alone(&cluster, &module, 1).await;
+    leads_alone(&cluster, &module, 2).await;
+    writes_alone(&cluster, 2);
+    cluster.wires.heal();
+    rejoins(&mut cluster, &module, 1).await;
+    both_are_ready(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn regression_a_takeover_names_the_winner_of_a_split() {
+    let (mut cluster, module) = pair(Some(TiebreakerKind::Router)).await;
+    cluster.wires.cut(1, 2, &[0, 1]);
+    leads_alone(&cluster, &module, 1).await;
+    leads_alone(&cluster, &module, 2).await;
+    seize(&cluster, 2).await.unwrap();
+    cluster.wires.heal();
+    rejoins(&mut cluster, &module, 1).await;
+    both_are_ready(&cluster).await;
+}
+
+/// Goal: the former holder stops, remembers why across a restart, and keeps its log, with which it wins if it alone has written.
+#[tokio::test(flavor = "multi_thread")]
+async fn regression_a_takeover_in_the_store_stops_the_former_holder() {
+    let (mut cluster, module) = pair(Some(TiebreakerKind::Store)).await;
+    cluster.wires.cut(1, 2, &[0, 1]);
+    leads_alone(&cluster, &module, 1).await;
+    cluster.power_off(1).await;
+    eventually("server 2 knows that it is behind", || {
+        let second = cluster.node(2).on();
+        second.third_vote().is_behind && second.check_seize().is_ok()
+    })
+    .await;
+    seize(&cluster, 2).await.unwrap();
+    leads_alone(&cluster, &module, 2).await;
+    eventually("the store has the takeover", || {
+        !cluster.node(2).on().third_vote().is_reading_store
+    })
+    .await;
+    cluster.power_back(1).await;
+    let yielded = cluster.node(1).on().yielded();
+    timeout(PATIENCE, yielded).await.unwrap();
+    cluster.node(1).on().noted().await;
+    cluster.power_off(1).await;
+    cluster.power_back(1).await;
+    assert!(cluster.node(1).on().must_yield());
+    writes_alone(&cluster, 1);
+    cluster.wires.heal();
+    rejoins(&mut cluster, &module, 2).await;
     both_are_ready(&cluster).await;
 }
 

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use super::Consensus;
 use crate::clock;
 use crate::liveness::{BootTime, Relation, VoteKeeper};
+use crate::precedence::Side;
 use crate::proto;
 use crate::raft::fork::apply_rest;
 use crate::state::{MemberKind, MemberName, Proposal, Rejection, ServerId};
@@ -27,6 +28,12 @@ pub struct ThirdVoteStatus {
     pub is_ready: bool,
     /// Why it cannot, as far as it knows.
     pub obstacle: Option<String>,
+    /// This server knows that its peer has continued without it.
+    pub is_behind: bool,
+    /// The store has yet to show whether the peer has taken over.
+    pub is_reading_store: bool,
+    /// This server keeps its lease without a quorum, because a switch turns it off before it is replaced.
+    pub is_shielded: bool,
 }
 
 /// Why this server did not take over by hand.
@@ -38,9 +45,6 @@ pub enum SeizeError {
     /// Another member lives.
     #[error("{0} is heard, so it is not switched off; see `skcli status`")]
     Heard(MemberName),
-    /// This server decides already.
-    #[error("this server has a majority and needs no takeover by hand; see `skcli status`")]
-    NotNeeded,
     /// This daemon has only just started.
     #[error(
         "this daemon has not listened for the other server long enough; try again in a few seconds"
@@ -68,12 +72,25 @@ impl Consensus {
             is_held_here: keeper.uses_vote(),
             is_ready: keeper.is_ready(),
             obstacle: keeper.obstacle(),
+            is_behind: keeper.is_behind(),
+            is_reading_store: keeper.is_reading_store(),
+            is_shielded: keeper.is_shielded(),
         })
     }
 
     /// Lets this run take the third vote, because nothing speaks of a clone (R19). It need not be admitted.
     pub fn allow_third_vote(&self) {
         self.keeper(VoteKeeper::allow);
+    }
+
+    /// Notes what this server has done without its peer, as of the wall-clock time `unix_ms` (R22).
+    pub fn set_side(&self, side: Side, unix_ms: u64) {
+        self.keeper(|keeper| keeper.set_side(side, unix_ms));
+    }
+
+    /// The time since the last heartbeat exchanged with `member` under one log. `None` when this run has had none.
+    pub fn last_contact(&self, member: ServerId) -> Option<Duration> {
+        self.inner.heard.age_any(member)
     }
 
     /// What this server tells a member that starts, for its [`Consensus::meet`].
@@ -95,12 +112,12 @@ impl Consensus {
         self.keeper(|keeper| keeper.note().lineage.by == self.inner.me.0)
     }
 
-    /// True when this server knows that the other log stays, and has not given up its own yet. It must run no module.
+    /// True when this server knows of a log that outdates its own, and has not given up its own yet. It must run no module.
     pub fn must_yield(&self) -> bool {
-        self.keeper(|keeper| keeper.note().yields_to.is_some())
+        self.keeper(|keeper| keeper.note().is_outdated())
     }
 
-    /// Returns when the other server has answered with a log that stays. The daemon must end its modules at once.
+    /// Returns when the other server has answered with a log that stays, or the store shows its takeover. The daemon must end its modules at once.
     pub async fn yielded(&self) {
         self.until(|keeper| keeper.has_yielded()).await;
     }
@@ -127,9 +144,31 @@ impl Consensus {
         }
     }
 
+    /// Tells the other servers that this daemon has been asked to stop (R23).
+    pub fn begin_shutdown(&self) {
+        self.keeper(|keeper| keeper.begin_shutdown(clock::now()));
+    }
+
+    /// Returns when another server is stopping too, or a lease after [`Consensus::begin_shutdown`].
+    pub async fn await_peer_shutdown(&self) {
+        let done = self.until(|keeper| !keeper.awaits_peer_shutdown(clock::now()));
+        // The keeper reports nothing while its disk hangs.
+        let _ = timeout(self.inner.lease.length(), done).await;
+    }
+
+    /// True while `server` is shutting down and still stopping its modules.
+    pub fn is_draining(&self, server: ServerId) -> bool {
+        self.keeper(|keeper| keeper.draining_peers(clock::now()).any(|id| id == server))
+    }
+
     /// Tells the other server of a pair that the modules of this run have ended, so that it takes the vote at once and switches nothing off.
-    pub async fn farewell(&self) {
+    /// Servers that are stopping too get up to `patience` to stop their modules first.
+    pub async fn farewell(&self, patience: Duration) {
         self.keeper(|keeper| keeper.leave(clock::now()));
+        let drained = self.until(|keeper| keeper.draining_peers(clock::now()).next().is_none());
+        if timeout(patience, drained).await.is_err() {
+            tracing::info!("another server is still stopping its modules");
+        }
         let handed_over = self.until(|keeper| keeper.has_handed_over(clock::now()));
         if timeout(FAREWELL_MAX, handed_over).await.is_err() {
             tracing::info!("the other server has not taken the third vote yet");
@@ -159,9 +198,6 @@ impl Consensus {
             if age.is_some_and(|age| age <= inner.lease.length()) {
                 return Err(SeizeError::Heard(other.name.clone()));
             }
-        }
-        if inner.lease.valid_until() > clock::now() && !self.keeper(|keeper| keeper.is_shielded()) {
-            return Err(SeizeError::NotNeeded);
         }
         if !self.keeper(|keeper| keeper.has_listened(clock::now())) {
             return Err(SeizeError::TooEarly);

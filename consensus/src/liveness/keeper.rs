@@ -6,15 +6,19 @@
 mod asking;
 mod contact;
 mod record;
+mod shutdown;
+mod takeover;
 mod view;
 
 use asking::Question;
 pub use asking::{Answer, Ask};
 use contact::Contact;
 pub use record::TakeRecord;
+use shutdown::Shutdowns;
+use takeover::TakeoverState;
 use view::View;
 
-use super::stance::{Claim, Lineage, Relation, Stance, VoteNote};
+use super::stance::{Claim, Relation, Stance, VoteNote};
 use super::time::{BootTime, Timing};
 use super::watcher::REPROPOSE_NS;
 use crate::position::LogPosition;
@@ -91,6 +95,8 @@ pub struct VoteKeeper {
     may_act: bool,
     /// When the modules of this run had ended.
     left_at: Option<BootTime>,
+    shutdowns: Shutdowns,
+    takeover: TakeoverState,
     is_seizing: bool,
     /// This run has had an answer that makes it yield.
     has_yielded: bool,
@@ -140,6 +146,8 @@ impl VoteKeeper {
             evidence: "it held the vote when its daemon ended".to_owned(),
             may_act: false,
             left_at: None,
+            shutdowns: Shutdowns::default(),
+            takeover: TakeoverState::default(),
             is_seizing: false,
             has_yielded: false,
             started: now,
@@ -166,18 +174,6 @@ impl VoteKeeper {
         self.left_at.get_or_insert(now);
     }
 
-    /// Begins a new lineage, on the word of an operator that the other server is off.
-    pub fn seize(&mut self, proposal: Proposal) {
-        let known = self.note.yields_to.take().unwrap_or(self.note.lineage);
-        self.note.lineage = Lineage {
-            seizures: known.seizures.saturating_add(1),
-            at_unix_ms: proposal.at_unix_ms,
-            by: self.me.0,
-        };
-        self.end_take();
-        (self.note.seizure, self.is_seizing) = (Some(proposal), false);
-    }
-
     /// Takes over the state that is applied up to `index`.
     pub fn on_applied(&mut self, state: &ClusterState, index: u64) {
         let view = View::of(state, index, self.me, self.profile);
@@ -195,15 +191,16 @@ impl VoteKeeper {
         }
         self.note.claim.take_if(|claim| claim.set_at < set_at);
         let is_applied = |own: &mut Proposal| state.is_seized(self.me, own.at_unix_ms);
-        if self.note.seizure.take_if(is_applied).is_some() {
+        if let Some(seizure) = self.note.seizure.take_if(is_applied) {
             self.note.claim = self.view.kind.map(|_| self.claim());
-            "an operator says that the other server is off".clone_into(&mut self.evidence);
+            self.evidence = format!("it has taken over: {}", seizure.evidence);
         }
         let is_returned = self.view.records_returned != before.records_returned
             || before.holder.is_some() && self.view.holder.is_none();
         if is_returned || set_at != before.set_at {
             // After a blackout this server can take the vote only if it still knows this.
             self.saved = None;
+            self.takeover.is_held_in_store = false;
             self.patrol_from = BootTime::default();
         }
     }
@@ -217,6 +214,9 @@ impl VoteKeeper {
     /// Notes that this note is durable.
     pub fn on_saved(&mut self, note: VoteNote) {
         self.saved_claim = note.claim;
+        self.takeover
+            .announced
+            .take_if(|_| note.lineage == self.note.lineage);
         self.saved = Some(note);
     }
 
@@ -227,11 +227,13 @@ impl VoteKeeper {
         let claim = self.note.claim.or(self.saved_claim);
         Stance {
             run: self.run,
-            lineage: self.note.lineage,
+            lineage: self.takeover.announced.unwrap_or(self.note.lineage),
             claim: claim.map(|claim| claim.weight),
             wants_vote: is_seeking || matches!(self.phase, Phase::Holding { .. }),
             is_leaving: self.left_at.is_some(),
             applied: self.view.applied,
+            side: self.side(),
+            is_stopping: self.shutdowns.since.is_some(),
         }
     }
 
@@ -250,10 +252,18 @@ impl VoteKeeper {
         if self.view.is_other(from) {
             self.contact.on_stance(theirs, now);
         }
-        match self.note.yields_to {
+        let own = Stance {
+            lineage: self.note.lineage,
+            ..self.stance()
+        };
+        let relation = match self.note.yields_to {
             Some(_) => Relation::Yields,
-            None => self.stance().relation(self.me, theirs, from),
+            None => own.relation(self.me, theirs, from),
+        };
+        if relation == Relation::Together {
+            self.shutdowns.on_stance(from, theirs, now);
         }
+        relation
     }
 
     /// Takes the stance in the answer to a call that was sent at `sent`. Only a fresh answer makes this server give up its log.
@@ -270,6 +280,9 @@ impl VoteKeeper {
             return relation;
         }
         self.contact.answered = self.contact.answered.max(sent);
+        self.note
+            .newer_takeover
+            .take_if(|_| relation == Relation::Together);
         match relation {
             Relation::Together if is_grant && self.view.is_other(from) => {
                 self.obstacle
@@ -279,11 +292,16 @@ impl VoteKeeper {
             }
             // A former witness does not have the log that stays.
             Relation::Yields if self.note.yields_to > Some(theirs.lineage) => {}
+            Relation::Yields if self.take_precedence(theirs) => return Relation::Prevails,
             Relation::Yields => {
                 self.note.yields_to = Some(theirs.lineage);
                 self.has_yielded = true;
                 (self.phase, self.question) = (Phase::Free, None);
                 self.contact.is_armed = false;
+            }
+            // The peer is about to take over, so a server that boots must not start its modules.
+            Relation::Prevails if theirs.takes_precedence(&self.stance()) => {
+                return Relation::Yields;
             }
             Relation::Together | Relation::Prevails => {}
         }
@@ -340,6 +358,9 @@ impl VoteKeeper {
         let other = self.view.other_name();
         let obstacle = match self.view.kind? {
             _ if matches!(self.phase, Phase::Holding { .. }) => return None,
+            _ if self.note.is_outdated() => format!(
+                "{other} has taken over, so the data here may be stale; no module runs here until {other} is reachable"
+            ),
             _ if self.is_held_by_other() => format!("{other} holds the third vote"),
             _ if self.is_changing() => "the tie-breaker was being changed".to_owned(),
             TiebreakerKind::Switch | TiebreakerKind::Router
@@ -361,7 +382,7 @@ impl VoteKeeper {
         self.view.kind.is_none() || contact.unheard_ns(now) > gap_ns || is_told && is_done
     }
 
-    /// True when this run has learned that the other log stays. It must end its modules, and start anew once the note is saved.
+    /// True when this run has learned of a log that outdates its own. It must end its modules, and start anew once the note is saved.
     #[must_use]
     pub fn has_yielded(&self) -> bool {
         self.has_yielded
@@ -384,7 +405,7 @@ impl VoteKeeper {
     pub fn is_idle(&self) -> bool {
         let is_settled = |note: &VoteNote| note.rejoin.is_none() && note.seizure.is_none();
         self.view.kind.is_none()
-            && self.left_at.is_none()
+            && self.left_at.or(self.shutdowns.since).is_none()
             && self.saved_note().is_some_and(is_settled)
     }
 
@@ -408,7 +429,7 @@ impl VoteKeeper {
             if self.saved_note().is_some() && !std::mem::replace(&mut self.is_seizing, true) {
                 actions.push(KeeperAction::Seize(seizure));
             }
-        } else if self.may_act && self.note.yields_to.is_none() {
+        } else if self.may_act && !self.note.is_outdated() {
             if self.note.rejoin.is_none() && self.view.kind.is_some() {
                 self.advance(now);
                 actions.extend(self.next_question(now));

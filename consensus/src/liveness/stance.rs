@@ -4,6 +4,7 @@ use std::cmp::{Ordering, Reverse};
 
 use serde::{Deserialize, Serialize};
 
+use crate::precedence::{Service, Side};
 use crate::state::command::Rejoin;
 use crate::state::{Incarnation, Proposal, ServerId};
 
@@ -44,6 +45,17 @@ pub struct VoteNote {
     pub rejoin: Option<Rejoin>,
     /// The takeover by hand that began the lineage, until it is applied.
     pub seizure: Option<Proposal>,
+    /// A newer takeover that this server has read in the store. It has a record of its own on the disk, so that the note keeps its format.
+    #[serde(skip)]
+    pub newer_takeover: Option<Lineage>,
+}
+
+impl VoteNote {
+    /// True when this server knows of a log that may replace its own. It then runs no module and takes no vote.
+    #[must_use]
+    pub fn is_outdated(&self) -> bool {
+        self.yields_to.is_some() || self.newer_takeover > Some(self.lineage)
+    }
 }
 
 /// The part of every call between members that is about the third vote.
@@ -61,6 +73,10 @@ pub struct Stance {
     pub is_leaving: bool,
     /// The last entry that it has applied.
     pub applied: u64,
+    /// What it has done without its peer. `None` from a witness or an earlier release.
+    pub side: Option<Side>,
+    /// Its daemon has been asked to stop.
+    pub is_stopping: bool,
 }
 
 /// How the log of one server stands to that of another.
@@ -75,6 +91,22 @@ pub enum Relation {
 }
 
 impl Stance {
+    /// True when the data of this server wins whatever the tie rules of [`Stance::relation`] say (R22).
+    #[must_use]
+    pub fn takes_precedence(&self, theirs: &Stance) -> bool {
+        let sides = self.side_against(theirs).zip(theirs.side_against(self));
+        sides.is_some_and(|(own, their)| own.precedence(their).is_gt())
+    }
+
+    /// Service that had ended before the other server took over does not count: the takeover replaced it.
+    fn side_against(&self, other: &Stance) -> Option<Side> {
+        let mut side = self.side?;
+        if matches!(side.service, Service::Until(end) if end < other.lineage.at_unix_ms) {
+            side.service = Service::Idle;
+        }
+        Some(side)
+    }
+
     /// Both servers come to the same conclusion, because a claim keeps its weight.
     #[must_use]
     pub fn relation(&self, me: ServerId, theirs: &Stance, other: ServerId) -> Relation {

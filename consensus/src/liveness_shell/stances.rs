@@ -6,7 +6,8 @@ use tonic::Status;
 use super::Liveness;
 use crate::clock;
 use crate::liveness::{BootTime, Lineage, Relation, Stance};
-use crate::proto;
+use crate::precedence::{Service, Side};
+use crate::proto::{self, side};
 use crate::state::{Incarnation, ServerId};
 
 impl Liveness {
@@ -21,6 +22,8 @@ impl Liveness {
             wants_vote: stance.wants_vote,
             is_leaving: stance.is_leaving,
             applied: stance.applied,
+            side: stance.side.map(encode_side),
+            is_stopping: stance.is_stopping,
         }
     }
 
@@ -81,5 +84,31 @@ fn read(stance: Option<proto::Stance>) -> Stance {
         wants_vote: stance.wants_vote,
         is_leaving: stance.is_leaving,
         applied: stance.applied,
+        side: stance.side.map(decode_side),
+        is_stopping: stance.is_stopping,
+    }
+}
+
+fn encode_side(side: Side) -> proto::Side {
+    proto::Side {
+        has_written: side.has_written,
+        service: match side.service {
+            Service::Idle => None,
+            Service::JustBooted => Some(side::Service::JustBooted(true)),
+            Service::Until(unix_ms) => Some(side::Service::UntilUnixMs(unix_ms)),
+            Service::Ongoing => Some(side::Service::Ongoing(true)),
+        },
+    }
+}
+
+fn decode_side(side: proto::Side) -> Side {
+    Side {
+        has_written: side.has_written,
+        service: match side.service {
+            None => Service::Idle,
+            Some(side::Service::JustBooted(_)) => Service::JustBooted,
+            Some(side::Service::UntilUnixMs(unix_ms)) => Service::Until(unix_ms),
+            Some(side::Service::Ongoing(_)) => Service::Ongoing,
+        },
     }
 }

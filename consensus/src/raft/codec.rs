@@ -188,6 +188,8 @@ mod tests {
         assert_eq!(note.yields_to.map(|lineage| lineage.seizures), Some(2));
         assert_eq!(note.rejoin.as_ref().map(|rejoin| rejoin.epoch.0), Some(8));
         assert_eq!(encode(&note).unwrap(), stored);
+        let newer_takeover: Option<_> = decode(&[2, 1, 2, 10, 1]).unwrap();
+        assert_eq!(newer_takeover, note.yields_to);
     }
 
     #[test]

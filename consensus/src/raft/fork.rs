@@ -13,7 +13,7 @@ use super::machine::Stored;
 use super::types::{Entry, LogId, Raft, Record, Vote};
 use crate::liveness::{Lineage, VoteNote};
 use crate::state::command::Rejoin;
-use crate::state::{ClusterState, Incarnation, Proposal, ServerId, THIRD_VOTER};
+use crate::state::{ClusterState, Incarnation, ModuleName, Proposal, ServerId, THIRD_VOTER};
 
 /// Makes `me` the only voter of its Raft, and appends `proposal`. openraft has no call for that. So the third voter appears as the leader
 /// of a new term, and sends both entries. False: Raft has moved on meanwhile, so try again.
@@ -61,6 +61,7 @@ pub(crate) async fn open_note(
     me: ServerId,
     run: Incarnation,
     answered: Option<Lineage>,
+    unchanged: &BTreeSet<ModuleName>,
 ) -> io::Result<VoteNote> {
     let before = log.note()?;
     let Some(lineage) =
@@ -68,7 +69,7 @@ pub(crate) async fn open_note(
     else {
         return Ok(before);
     };
-    let mut rejoin = replay(log, snapshots)?.rejoin_of(me, run);
+    let mut rejoin = replay(log, snapshots)?.rejoin_of(me, run, unchanged);
     if let Some(earlier) = before.rejoin {
         // No module has run since.
         rejoin = Rejoin { run, ..earlier };

@@ -27,6 +27,7 @@ const VOTE: &[u8] = b"vote";
 const PURGED: &[u8] = b"purged";
 const COMMITTED: &[u8] = b"committed";
 const NOTE: &[u8] = b"third-vote";
+const NEWER_TAKEOVER: &[u8] = b"newer-takeover";
 const INDEX_BYTES: usize = size_of::<u64>();
 /// One message to a member that lags ends after the entry that reaches this size, because many documents would not arrive in time.
 const BATCH_BYTES: usize = 128 * 1024;
@@ -115,13 +116,17 @@ impl RaftLog {
     }
 
     pub(crate) fn note(&self) -> io::Result<VoteNote> {
-        Ok(self.mark(NOTE)?.unwrap_or_default())
+        Ok(VoteNote {
+            newer_takeover: self.mark(NEWER_TAKEOVER)?.flatten(),
+            ..self.mark(NOTE)?.unwrap_or_default()
+        })
     }
 
     /// Returns when the note is durable, and with it the mark of what is committed.
     pub(crate) async fn save_note(&self, note: &VoteNote) -> io::Result<()> {
         let mut batch = Batch::new();
         self.put_mark(&mut batch, NOTE, note)?;
+        self.put_mark(&mut batch, NEWER_TAKEOVER, &note.newer_takeover)?;
         self.commit(batch).await
     }
 
@@ -133,7 +138,7 @@ impl RaftLog {
     ) -> io::Result<()> {
         let mut batch = Batch::new();
         self.delete_entries(&mut batch, ..)?;
-        for key in [VOTE, PURGED, COMMITTED] {
+        for key in [VOTE, PURGED, COMMITTED, NEWER_TAKEOVER] {
             batch.delete(&self.marks, key);
         }
         delete_chunks(&mut batch, &snapshots.tree, SnapshotStore::CURRENT)?;

@@ -567,6 +567,12 @@ pub struct SeizeVote {
     pub reason: String,
 }
 
+impl SeizeVote {
+    /// The `reason` of a takeover that a daemon makes because its data wins a split (R22). It is a reserved value rather than a field, so
+    /// that earlier releases can read the entry.
+    pub const BY_PRECEDENCE: &str = "sidekick:precedence";
+}
+
 /// A server has given up its own log for this one, and says what it may have done by that log (R21).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rejoin {

@@ -1,14 +1,14 @@
 //! The third vote of a pair, and the tie-breaker that decides who may take it (R20).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::ClusterState;
 use super::command::Rejoin;
-use super::ids::{Incarnation, ServerId};
-use super::members::Round;
+use super::ids::{Incarnation, ModuleName, ServerId};
+use super::members::{MemberKind, Round};
 
 /// The third voter of a pair. It is no process: it answers only the server that holds its vote.
 pub const THIRD_VOTER: ServerId = ServerId(u64::MAX);
@@ -90,14 +90,33 @@ impl ClusterState {
         self.third_vote.holder.map(|holder| holder.server)
     }
 
-    /// What `server` has to tell the other log when its run `run` gives up the one that ends in this state.
+    /// The other server, if `me` is one of exactly two. There may be a witness too.
     #[must_use]
-    pub fn rejoin_of(&self, server: ServerId, run: Incarnation) -> Rejoin {
+    pub fn peer_server(&self, me: ServerId) -> Option<ServerId> {
+        let members = self.members.values();
+        let servers = members.filter(|member| member.kind == MemberKind::Server);
+        match Vec::from_iter(servers.map(|server| server.id))[..] {
+            [own, peer] | [peer, own] if own == me => Some(peer),
+            _ => None,
+        }
+    }
+
+    /// What `server` has to tell the other log when its run `run` gives up the one that ends in this state. `unchanged` names the
+    /// modules in which it is known to have acknowledged nothing alone.
+    #[must_use]
+    pub fn rejoin_of(
+        &self,
+        server: ServerId,
+        run: Incarnation,
+        unchanged: &BTreeSet<ModuleName>,
+    ) -> Rejoin {
         let records = self.modules.values();
         let epochs = records.clone().map(|record| record.epoch);
         // A copy that stopped counting in this log could not count again, because the other server did not follow it.
         let shared = records.filter(|record| {
-            record.in_sync.is_empty() || record.in_sync.iter().any(|holder| *holder != server)
+            unchanged.contains(&record.name)
+                || record.in_sync.is_empty()
+                || record.in_sync.iter().any(|holder| *holder != server)
         });
         Rejoin {
             server,

@@ -123,6 +123,13 @@ impl Daemon {
                 Ok(None) if !follows_one_log(&member, &recalled) => {
                     "it is settled whose log stays, because one server has gone on alone"
                 }
+                Ok(None)
+                    if agents_wait
+                        && answered.is_empty()
+                        && consensus.third_vote().is_reading_store =>
+                {
+                    "the store has shown whether the other server has taken over"
+                }
                 Ok(None) => {
                     if std::mem::take(&mut agents_wait) {
                         tokio::spawn(Arc::clone(&self).run_agents(Arc::clone(&member)));
@@ -184,7 +191,7 @@ impl Daemon {
         member.consensus.yielded().await;
         member.set_out();
         tracing::warn!(
-            "the other server has gone on alone: this one ends its modules, gives up what it decided meanwhile, and comes back as secondary"
+            "the other server has gone on alone: this one stops its modules, restarts, and waits to rejoin it"
         );
         member.consensus.noted().await;
         let was_stopping = self.stopping.send_replace(true);

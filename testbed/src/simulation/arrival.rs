@@ -60,7 +60,7 @@ impl Member {
                 let _ = entry.proposal.map(|proposal| state.apply(index, &proposal));
             }
             let earlier = note.rejoin.map(|earlier| Rejoin { run, ..earlier });
-            let mut rejoin = earlier.unwrap_or_else(|| state.rejoin_of(me, run));
+            let mut rejoin = earlier.unwrap_or_else(|| state.rejoin_of(me, run, &[].into()));
             if out.bug == Some(Bug::OwnWritesForgotten) {
                 rejoin.without_own_writes = state.modules.into_keys().collect();
             }

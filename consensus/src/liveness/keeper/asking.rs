@@ -83,6 +83,9 @@ impl VoteKeeper {
             self.patrol_from = now.plus_ns(PATROL_NS);
             return;
         };
+        if record.lineage > self.note.lineage {
+            self.on_newer_takeover(record.lineage, now);
+        }
         let why = match record.barrier(&self.own_record(), self.log.end) {
             None => {
                 self.passed = self.passed.max(number);
@@ -91,7 +94,10 @@ impl VoteKeeper {
             }
             // The return has come while the store answered.
             Some(_) if number < self.next_record() => return,
-            Some(Barrier::HeldBy(_)) => format!("{} holds the third vote", self.view.other_name()),
+            Some(Barrier::HeldBy(_)) => {
+                self.takeover.is_held_in_store = true;
+                format!("{} holds the third vote", self.view.other_name())
+            }
             Some(Barrier::Superseded) => "another machine has taken the vote under the name of this server, so one of the two is a clone or a restored snapshot; when that one is off, repeat `skcli cluster tiebreaker set`".to_owned(),
         };
         if matches!(self.phase, Phase::Holding { .. }) {
@@ -146,7 +152,8 @@ impl VoteKeeper {
             }
             Some(TiebreakerKind::Router) | None => contact.unheard_ns(now) > wait_ns,
         };
-        is_silent || contact.has_left
+        // If both servers are stopping, the vote stays free, so that either can start alone (R23).
+        is_silent || contact.has_left && self.shutdowns.since.is_none()
     }
 
     fn silence(&self, now: BootTime) -> String {

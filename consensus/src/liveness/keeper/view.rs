@@ -20,6 +20,8 @@ pub(super) struct View {
     pub(super) rejoined: Option<Incarnation>,
     /// The other server, and its name.
     pub(super) other: Option<(ServerId, String)>,
+    /// The name of this server, if the cluster has two servers, so that it can take over.
+    pub(super) name_in_pair: Option<String>,
     /// The third voter has a say in leases.
     pub(super) has_third_voter: bool,
     /// It has that say among former voters too.
@@ -51,6 +53,7 @@ impl View {
             records_returned: vote.records_returned,
             rejoined: vote.rejoined.get(&me).copied(),
             other: other.map(|other| (other, state.name_of(other))),
+            name_in_pair: state.peer_server(me).map(|_| state.name_of(me)),
             has_third_voter: state.all_voters().contains(&THIRD_VOTER),
             is_replaced: state.is_third_voter_replaced(),
             weight: weight(me),

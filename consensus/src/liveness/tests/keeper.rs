@@ -1,6 +1,7 @@
 //! The keeper of the third vote.
 
 use super::*;
+use crate::precedence::{Service, Side};
 use crate::state::{ClusterState, Round, VoteHolder};
 
 /// A server that took over by hand while the store was gone has no record, so its return leaves `records_returned` as it was. The other
@@ -22,4 +23,25 @@ fn regression_a_return_without_a_record_is_made_durable() {
     keeper.on_applied(&state, 2);
     let actions = keeper.on_tick(LogFacts::default(), ms(0));
     assert_eq!(actions, [KeeperAction::Save(note)]);
+}
+
+/// Goal: a server that served for months and then died does not undo the takeover that replaced it.
+#[test]
+fn service_that_ended_before_a_takeover_does_not_count() {
+    let stance = |service, at_unix_ms| Stance {
+        lineage: Lineage {
+            at_unix_ms,
+            ..Lineage::default()
+        },
+        side: Some(Side {
+            has_written: true,
+            service,
+        }),
+        ..Stance::default()
+    };
+    let taken_over = stance(Service::JustBooted, 100);
+    assert!(!stance(Service::Until(99), 0).takes_precedence(&taken_over));
+    assert!(stance(Service::Until(101), 0).takes_precedence(&taken_over));
+    let earlier_release = Stance::default();
+    assert!(!taken_over.takes_precedence(&earlier_release));
 }

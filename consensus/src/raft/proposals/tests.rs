@@ -116,6 +116,7 @@ async fn lone_voter() -> (Consensus, TempDir) {
         lease_ms: 1500,
         remembered: LogPosition::default(),
         stances: Vec::new(),
+        unchanged: [].into(),
         is_admitted: true,
     };
     let consensus = Consensus::start(options).await.unwrap();

@@ -141,11 +141,18 @@ impl ClusterState {
         if self.is_seized(server, entry.at_unix_ms) {
             return Ok(Accepted::Unchanged);
         }
-        let note = Note::new(
-            "vote_seized",
-            &[("server", &name), ("reason", reason)],
-            format!("{name} takes over by hand: the other server is switched off ({reason})"),
-        );
+        let note = match reason {
+            SeizeVote::BY_PRECEDENCE => Note::new(
+                "split_resolved",
+                &[("server", &name)],
+                format!("the split is resolved in favour of {name}, which has the newer data"),
+            ),
+            _ => Note::new(
+                "vote_seized",
+                &[("server", &name), ("reason", reason)],
+                format!("{name} takes over by hand: the other server is switched off ({reason})"),
+            ),
+        };
         let seized = self.record(entry, None, noted(&note), None);
         if let Some(witness) = self.witness().map(|witness| witness.id) {
             self.take_out(entry, witness);

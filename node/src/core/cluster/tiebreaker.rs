@@ -51,8 +51,12 @@ pub fn view<'a>(
     report_of: impl Fn(ServerId) -> Option<&'a TiebreakerReport>,
 ) -> TiebreakerView {
     let mut view = on_record(state);
+    // Without quorum the record may name a holder that has since been replaced.
+    let is_replaced = |id| !has_majority && report_of(id).is_some_and(|it| it.obstacle.is_some());
+    let holder = state.vote_holder().filter(|id| !is_replaced(*id));
+    view.holder.take_if(|_| holder.is_none());
     let has_third = if state.tiebreaker().is_some() {
-        let side = |each: &Member| side(each, state.vote_holder(), report_of(each.id));
+        let side = |each: &Member| side(each, holder, report_of(each.id));
         view.servers = state.members.values().map(side).collect();
         let mut sides = view.servers.iter();
         sides.len() == 2 && sides.all(|each| each.is_healthy && each.is_ready)

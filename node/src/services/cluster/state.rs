@@ -116,9 +116,9 @@ fn notices(member: &Member, status: &consensus::Status, has_quorum: bool) -> Vec
     let voting = &status.voters;
     notices.extend(not_voting_yet(&voters, voting, &|id| state.name_of(id)));
     // With a switch a server keeps its lease although it misses the other one.
-    if !has_quorum || member.consensus.check_seize().is_ok() {
-        let obstacle = member.consensus.third_vote().obstacle;
-        notices.extend(lost_partner(state, member.id(), obstacle));
+    let vote = member.consensus.third_vote();
+    if !has_quorum || vote.is_shielded && member.consensus.check_seize().is_ok() {
+        notices.extend(lost_partner(state, member.id(), vote.obstacle));
     }
     notices
 }

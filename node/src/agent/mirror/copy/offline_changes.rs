@@ -25,12 +25,20 @@ pub(crate) struct OfflineChanges {
 
 impl OfflineChanges {
     /// Begins to look. `was_covered`: the directory was mounted over until a moment ago. The look goes on when the tenure has
-    /// ended, because the next one would not see what the application has changed meanwhile.
-    pub(crate) fn of(primary: &PrimaryGroup, was_covered: bool) -> Self {
+    /// ended, because the next one would not see what the application has changed meanwhile. `on_change` is called unless the copy is unchanged.
+    pub(crate) fn of(
+        primary: &PrimaryGroup,
+        was_covered: bool,
+        on_change: impl FnOnce() + Send + 'static,
+    ) -> Self {
         let aside = primary.aside();
         Self {
             look: Some(tokio::task::spawn_blocking(move || {
-                aside.is_changed_by_hand(was_covered)
+                let is_changed = aside.is_changed_by_hand(was_covered);
+                if !matches!(is_changed, Ok(false)) {
+                    on_change();
+                }
+                is_changed
             })),
             is_settled: false,
         }

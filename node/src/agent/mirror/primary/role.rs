@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use consensus::Lease;
 use consensus::state::{Epoch, ModuleName};
+use fs_mirror::primary::replicator::OnLoneWrite;
 use fs_mirror::{CopyGroup, Gate, PrimaryEvent, PrimaryGroup, PrimaryOptions, Unmount};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
@@ -28,6 +29,7 @@ use crate::core::replication::peer_stream::PeerStream;
 use crate::core::replication::resync_progress::{Reintegration, ShownProgress};
 use crate::core::vip::lifetime::AddressTimes;
 use crate::member::Member;
+use crate::membership::activity::record_lone_write;
 use crate::shell::addresses::{
     AddressError, AddressHolder, AddressTrouble, Repeats, Urgency, VipOptions, VirtualAddress,
 };
@@ -156,6 +158,11 @@ impl PrimaryRole {
         })
         .await?;
         let primary = Arc::new(primary);
+        let (member, module) = (Arc::clone(&parts.member), parts.module.clone());
+        let on_lone_write: OnLoneWrite =
+            Arc::new(move |epoch| record_lone_write(&member, &module, Epoch(epoch.0)));
+        primary.on_lone_write(&on_lone_write);
+        let on_offline_change = move || on_lone_write(fs_mirror::Epoch(epoch.0));
         let lease_gate = Arc::new(LeaseGate {
             consensus: parts.member.consensus.clone(),
             module: parts.module.clone(),
@@ -190,7 +197,7 @@ impl PrimaryRole {
             disk_failure: parts.disk_failure,
             reintegration: Arc::default(),
             told: StreamHistory::default(),
-            offline_changes: OfflineChanges::of(&primary, parts.was_covered),
+            offline_changes: OfflineChanges::of(&primary, parts.was_covered, on_offline_change),
         };
         Ok(PrimaryRole {
             stage: Stage::Mounted,

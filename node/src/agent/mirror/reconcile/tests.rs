@@ -402,6 +402,7 @@ async fn lone_voter(paths: Paths, ports: &[TcpListener; 2]) -> Arc<Member> {
         lease_ms: identity.lease_ms,
         remembered: LogPosition::default(),
         stances: Vec::new(),
+        unchanged: [].into(),
         is_admitted: true,
     };
     let consensus = Consensus::start(options).await.unwrap();
