@@ -3,7 +3,8 @@
 use api::v1::{ChangeReply, SeizeRequest};
 use consensus::state::command::SeizeVote;
 use consensus::state::{
-    ClusterState, Command, MemberKind, ModuleName, Outline, REASON_MAX, ServerId, Wanted,
+    ClusterState, Command, MemberKind, ModuleName, Outline, REASON_MAX, ServerId, TiebreakerKind,
+    Wanted,
 };
 
 use crate::core::cluster::tiebreaker::TAKE_OVER;
@@ -16,7 +17,10 @@ const WHAT: &str = "this server did not take over";
 pub(crate) async fn seize(daemon: &Daemon, request: SeizeRequest) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, WHAT)?;
     let reason = request.reason.trim();
-    if reason.is_empty() && !request.dry_run || reason.chars().count() > REASON_MAX {
+    if reason.is_empty() && !request.dry_run
+        || reason == SeizeVote::BY_PRECEDENCE
+        || reason.chars().count() > REASON_MAX
+    {
         let why = format!("it needs a reason of 1 to {REASON_MAX} characters, for the record");
         return Err(Refusal::invalid(WHAT, why).next(TAKE_OVER));
     }
@@ -29,8 +33,9 @@ pub(crate) async fn seize(daemon: &Daemon, request: SeizeRequest) -> Result<Chan
         report.is_none_or(|it| it.borrow().service.as_ref().is_none_or(|it| it.failover))
     };
     let me = member.id();
+    let is_behind = member.consensus.third_vote().is_behind;
     if request.dry_run {
-        let lines = plan(&member.state(), me, &fails_over);
+        let lines = plan(&member.state(), me, is_behind, &fails_over);
         return Ok(ChangeReply { lines, epoch: 0 });
     }
     let author = match request.author.as_str() {
@@ -54,6 +59,8 @@ pub(crate) async fn seize(daemon: &Daemon, request: SeizeRequest) -> Result<Chan
         other_server(&state, me)
     )];
     lines.extend(fates(&state, me, &fails_over));
+    lines.extend(is_behind.then(|| stale_copies(&other_server(&state, me))));
+    lines.push(boot_condition(&state, me));
     Ok(ChangeReply { lines, epoch: 0 })
 }
 
@@ -66,6 +73,7 @@ fn other_server(state: &ClusterState, me: ServerId) -> String {
 fn plan(
     state: &ClusterState,
     me: ServerId,
+    is_behind: bool,
     fails_over: &dyn Fn(&ModuleName) -> bool,
 ) -> Vec<String> {
     let other = other_server(state, me);
@@ -85,15 +93,37 @@ fn plan(
         format!(
             "if {other} is not really off, both servers serve and own the virtual addresses until they hear each other"
         ),
-        format!(
-            "writes that {other} has acknowledged alone are not here; when it is back, its differing files are set aside (skcli module diverged)"
-        ),
+        match is_behind {
+            true => stale_copies(&other),
+            false => format!(
+                "writes that {other} has acknowledged alone, if any, are not here; when it returns, its copy is saved (skcli module diverged), or wins if nothing was written here"
+            ),
+        },
+        boot_condition(state, me),
         format!("modules, settings and users that were changed on {other} meanwhile are lost"),
     ];
     let steps = steps.into_iter().map(|step| format!("would be: {step}"));
     steps
         .chain(risks.map(|risk| format!("risk: {risk}")))
         .collect()
+}
+
+fn stale_copies(other: &str) -> String {
+    format!(
+        "the data here is STALE: {other} is known to have continued without this server, and everything that it wrote since is missing; when it returns, its copy is saved (skcli module diverged), or wins if nothing was written here"
+    )
+}
+
+/// What must hold when the other server boots again.
+fn boot_condition(state: &ClusterState, me: ServerId) -> String {
+    let source = match state.tiebreaker().map(|it| it.kind) {
+        Some(TiebreakerKind::Store) => "this server, or the store once this server has reached it",
+        Some(TiebreakerKind::Switch | TiebreakerKind::Router) | None => "this server",
+    };
+    format!(
+        "when {} boots again, it must reach {source}; otherwise it may serve its old data, so keep it off the network of the clients until then",
+        other_server(state, me)
+    )
 }
 
 /// A sentence for each module.
@@ -139,18 +169,24 @@ mod tests {
 
     #[test]
     fn the_plan_says_what_runs_here_and_what_is_given_up() {
-        let told = |story: &Story, me| plan(&story.state, me, &|_| true).join("\n");
+        let told = |story: &Story, me| plan(&story.state, me, false, &|_| true).join("\n");
         let whole = told(&Story::mirrored(), S2);
         for part in [
             "would be: the witness w is removed",
             "would be: db runs here",
             "risk: if s1 is not really off",
             "risk: writes that s1 has acknowledged alone",
+            "risk: when s1 boots again, it must reach this server;",
             "changed on s1 meanwhile are lost",
         ] {
             assert!(whole.contains(part), "{whole}");
         }
         let mut story = Story::pair();
+        let stale = plan(&story.state, S2, true, &|_| true).join("\n");
+        assert!(
+            stale.contains("STALE") && !whole.contains("STALE"),
+            "{stale}"
+        );
         assert!(!told(&story, S2).contains("witness"));
         assert!(fates(&story.state, S2, &|_| false)[0].contains("failover off"));
         assert_eq!(fates(&story.state, S1, &|_| false), ["db runs here"]);
