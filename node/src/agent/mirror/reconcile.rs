@@ -212,6 +212,7 @@ impl MirrorAgent {
             supervisor,
             ..
         } = &self.installed;
+        let peer = record.and_then(|record| record.peer_of(self.cx.me()));
         View {
             now: self.cx.now(),
             record,
@@ -224,6 +225,8 @@ impl MirrorAgent {
                 swap_at: self.switchover.epoch(),
                 is_leaving: self.shutdown.is_asked() || supervisor.reboot.is_wanted(),
                 is_leave_overdue: self.shutdown.is_overdue(),
+                is_peer_draining: peer.is_some_and(|it| self.cx.member.consensus.is_draining(it)),
+                is_replicating: self.role.secondary().is_some_and(|it| it.has_session()),
                 may_lead: self.may_lead(),
                 keeps_role: self.last_primary.keeps_role(self.installed.service()),
                 has_given_up: supervisor.given_up.is_unrecorded(),

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use consensus::state::{Epoch, MirrorRecord};
+use consensus::state::{Epoch, MirrorRecord, Standing};
 
 use super::failed_copy::Failures;
 use super::goal::{Goal, LocalRequests, goal, may_take_over};
@@ -28,6 +28,10 @@ pub struct AgentRequests {
     pub is_leaving: bool,
     /// The daemon has waited for that long enough.
     pub is_leave_overdue: bool,
+    /// The daemon of the peer is shutting down too, and is still stopping its modules.
+    pub is_peer_draining: bool,
+    /// This server receives the stream of a primary.
+    pub is_replicating: bool,
     /// What the failover rules say about leading.
     pub may_lead: MayLead,
     /// No other server would take the role, so it stays on record with this one when the daemon stops.
@@ -158,7 +162,7 @@ impl Planner {
             self.stop_last.after(record, me, view.now)
         });
         let requests = LocalRequests {
-            is_leaving: view.asked.is_leaving,
+            is_leaving: view.asked.is_leaving && !view.outlasts_primary(),
             is_leave_overdue: view.asked.is_leave_overdue,
             swap_at: view.asked.swap_at,
             is_right_overdue: self.right_lost_at.is_some_and(|lost_at| {
@@ -288,7 +292,10 @@ impl Planner {
         let must_hand_over =
             view.right() == Right::WhileLeased && self.right_lost_at.is_none() && can_say;
         let has_ended = view.asked.is_leaving && view.running == Running::Nothing;
-        has_ended && (view.asked.keeps_role || !must_hand_over)
+        // Two servers that are both shutting down would pass the role back and forth.
+        let is_inherited = view.record.map(|record| record.epoch) != self.ended.map(|(at, _)| at);
+        let keeps_role = view.asked.keeps_role || view.asked.is_peer_draining && is_inherited;
+        has_ended && (keeps_role || !must_hand_over)
     }
 
     /// The times at which to look again although no event came.
@@ -317,6 +324,17 @@ impl Planner {
 impl View<'_> {
     fn is_leading(&self) -> bool {
         matches!(self.running, Running::Leading(_))
+    }
+
+    /// True while this secondary receives the last writes of a primary that is shutting down, so that both copies stay in sync (R23).
+    fn outlasts_primary(&self) -> bool {
+        let (asked, me) = (self.asked, self.standing.me);
+        let is_in_sync =
+            |record: &MirrorRecord| matches!(record.standing(me), Standing::InSyncSecondary { .. });
+        asked.is_peer_draining
+            && asked.is_replicating
+            && !asked.is_leave_overdue
+            && self.record.is_some_and(is_in_sync)
     }
 
     fn right(&self) -> Right {
