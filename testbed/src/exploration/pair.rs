@@ -120,7 +120,7 @@ pub fn explore_pair(
         Pair::Switch => vec![(Switch, None)],
         Pair::Router => vec![(Router, None)],
         Pair::Changing => kinds.map(|from| kinds.map(|to| (from, Some(to)))).concat(),
-        Pair::ByHand => anyhow::bail!(
+        Pair::ByHand | Pair::Operator => anyhow::bail!(
             "the exploration has no takeover by hand, which changes the voters; use testbed simulate --pair by-hand"
         ),
     };

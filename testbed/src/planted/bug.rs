@@ -92,6 +92,12 @@ pub enum Bug {
     ClaimsUncompared,
     /// A server that gives its log up says that it acknowledged nothing alone.
     OwnWritesForgotten,
+    /// Lineage and claims alone pick the winner of a split.
+    TieRulesOnly,
+    /// A newer takeover in the store only keeps a server from taking the vote.
+    TakeoverIgnored,
+    /// A daemon that is asked to stop does not tell its peer.
+    ShutdownUnannounced,
 }
 
 impl Bug {
@@ -137,6 +143,8 @@ impl Bug {
             | Self::RouterShields
             | Self::ChangeUnnoticed => "R20",
             Self::ClaimDroppedEarly | Self::ClaimsUncompared | Self::OwnWritesForgotten => "R21",
+            Self::TieRulesOnly | Self::TakeoverIgnored => "R22",
+            Self::ShutdownUnannounced => "R23",
         }
     }
 
@@ -157,6 +165,9 @@ impl Bug {
             | Self::OwnWritesForgotten => Some(Pair::Router),
             Self::ArmedAfterStart | Self::ArmedWhileSeeking | Self::FailedAgentCounts => {
                 Some(Pair::Switch)
+            }
+            Self::TieRulesOnly | Self::TakeoverIgnored | Self::ShutdownUnannounced => {
+                Some(Pair::Operator)
             }
             Self::ChangeUnnoticed => Some(Pair::Changing),
             _ => None,
@@ -204,6 +215,9 @@ impl Bug {
             Self::ClaimDroppedEarly => "drops its claim before the return is applied",
             Self::ClaimsUncompared => "lets two logs with claims meet",
             Self::OwnWritesForgotten => "forgets its own writes when it rejoins",
+            Self::TieRulesOnly => "picks the winner of a split by the tie rules alone",
+            Self::TakeoverIgnored => "serves after reading a newer takeover",
+            Self::ShutdownUnannounced => "shuts down without regard to its peer",
         }
     }
 

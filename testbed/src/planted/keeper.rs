@@ -64,6 +64,12 @@ impl Keeper {
         self.real.on_applied(state, index);
     }
 
+    pub(crate) fn begin_shutdown(&mut self, now: BootTime) {
+        if !self.has(Bug::ShutdownUnannounced) {
+            self.real.begin_shutdown(now);
+        }
+    }
+
     pub(crate) fn on_change_logged(&mut self, index: u64) {
         if !self.has(Bug::ChangeUnnoticed) {
             self.real.on_change_logged(index);
@@ -94,6 +100,9 @@ impl Keeper {
             (Some(Bug::OldRecordTrusted), Answer::Found(found)) => {
                 found.take_if(|_| has_met_record.is_none());
             }
+            (Some(Bug::TakeoverIgnored), Answer::Found(Some(record))) => {
+                record.lineage = record.lineage.min(self.note().lineage);
+            }
             (Some(Bug::FailedAgentCounts), Answer::Failed(_)) => answer = Answer::Granted,
             _ => {}
         }
@@ -121,6 +130,7 @@ impl Keeper {
         if self.has(Bug::ClaimsUncompared) && self.note().claim.is_some() {
             theirs.claim = None;
         }
+        theirs.side.take_if(|_| self.has(Bug::TieRulesOnly));
         theirs
     }
 

@@ -201,7 +201,9 @@ impl Agent {
         if !tenure.is_settled() || is_stopping {
             return;
         }
-        tenure.begin_write(desk);
+        if !desk.out.are_clients_idle[desk.place] {
+            tenure.begin_write(desk);
+        }
         self.schedule_write(desk);
     }
 

@@ -4,6 +4,7 @@
 use consensus::liveness::{BootTime, Relation, RunTime, Stance, Timing, VoteNote};
 use consensus::state::command::{Rejoin, SeizeVote};
 use consensus::state::{ClusterState, Command, Incarnation};
+use node::core::cluster::activity::{Activity, Situation};
 
 use super::agent::Agent;
 use super::clock::{MS, SECOND};
@@ -50,6 +51,9 @@ impl Member {
     /// Reads the note at a start. If this server has to yield and the other one answers, gives up its log first.
     pub(super) fn open_note(&mut self, profile: Timing, out: &mut Outside) -> Keeping {
         let (me, run) = (id(self.place), self.incarnation);
+        self.activity = Activity::resume(self.activity.record().clone(), run);
+        let observed = &mut out.oracle.observed[self.place];
+        (observed.booted_at, observed.read) = (Some(out.now), Default::default());
         let other = 1 - self.place;
         let is_answered = out.is_running[other] && out.network.connects(self.place, other);
         if let Some(lineage) = self.durable.note.yields_to.filter(|_| is_answered) {
@@ -60,7 +64,8 @@ impl Member {
                 let _ = entry.proposal.map(|proposal| state.apply(index, &proposal));
             }
             let earlier = note.rejoin.map(|earlier| Rejoin { run, ..earlier });
-            let mut rejoin = earlier.unwrap_or_else(|| state.rejoin_of(me, run, &[].into()));
+            let unchanged = &self.activity.record().unchanged;
+            let mut rejoin = earlier.unwrap_or_else(|| state.rejoin_of(me, run, unchanged));
             if out.bug == Some(Bug::OwnWritesForgotten) {
                 rejoin.without_own_writes = state.modules.into_keys().collect();
             }
@@ -76,8 +81,59 @@ impl Member {
         Keeping::new(Keeper::new(profile, me, run, note, now, out.bug))
     }
 
+    pub(super) fn is_fresh(&self) -> bool {
+        let mut daemons = self.daemon.iter();
+        daemons.any(|daemon| daemon.state.knows_run(id(self.place), self.incarnation))
+    }
+
+    /// Stands in for `node/src/membership/activity.rs`.
+    pub(super) fn publish_side(&mut self, out: &Outside) {
+        let (now, unix_ms) = (self.now(out), self.clock.unix_ms(out.now));
+        let (is_fresh, serves) = (self.is_fresh(), self.serves(out));
+        let Some(daemon) = self.daemon.as_mut().filter(|it| it.keeping.is_some()) else {
+            return;
+        };
+        let peer = 1 - self.place;
+        let side = self.activity.update(&Situation {
+            me: id(self.place),
+            state: &daemon.state,
+            is_fresh,
+            is_serving: is_fresh && daemon.lease_until > now || serves,
+            has_met_peer: daemon.heard[peer].iter().any(Option::is_some),
+            is_alone: !daemon.has_heard_within_lease(peer, now),
+            now,
+            unix_ms,
+        });
+        if let Some(keeping) = daemon.keeping() {
+            keeping.keeper.set_side(side, unix_ms);
+        }
+    }
+
     /// Takes the stance in a message. Returns the message if Raft and leases may have it.
     pub(super) fn meet(
+        &mut self,
+        theirs: Stance,
+        to_run: Option<Incarnation>,
+        message: Message,
+        out: &mut Outside,
+    ) -> Option<Message> {
+        let yields = |member: &Self| {
+            let mut keepings = member.daemon.iter().flat_map(|daemon| &daemon.keeping);
+            keepings.any(|keeping| keeping.keeper.note().yields_to.is_some())
+        };
+        let had_yielded = yields(self);
+        if message.is_answer() {
+            self.publish_side(out);
+        }
+        let message = self.on_stance(theirs, to_run, message, out);
+        if yields(self) && !had_yielded {
+            out.oracle.observed[self.place].yielded = Some(self.serves(out));
+            out.must_check = true;
+        }
+        message
+    }
+
+    fn on_stance(
         &mut self,
         theirs: Stance,
         to_run: Option<Incarnation>,
@@ -179,7 +235,8 @@ impl Member {
             return;
         };
         keeping.keeper.allow(now);
-        if keeping.keeper.note().yields_to.is_some() {
+        let is_first = !is_answered && !keeping.admission.is_allowed;
+        if keeping.keeper.note().is_outdated() || is_first && keeping.keeper.is_reading_store() {
             return;
         }
         let has_seized = keeping.keeper.note().lineage.by == id(me).0;
@@ -198,7 +255,8 @@ impl Member {
 
     /// The log of this server yields: it fences its modules, and starts anew once that is noted.
     pub(super) fn give_way(&mut self, out: &Outside) {
-        if self.durable.note.yields_to.is_some() {
+        let mut keepings = self.daemon.iter().flat_map(|daemon| &daemon.keeping);
+        if keepings.any(|keeping| keeping.keeper.saved_note().is_some()) {
             self.starts_again |= !self.is_leaving();
             self.leave(out);
         }
@@ -216,6 +274,9 @@ impl Member {
         daemon.agents.clear();
         daemon.keeping().is_none_or(|keeping| {
             keeping.keeper.leave(now);
+            if keeping.keeper.draining_peers(now).next().is_some() {
+                return false;
+            }
             let until = keeping
                 .farewell_until
                 .get_or_insert(now.plus_ns(FAREWELL_MAX));
@@ -230,14 +291,12 @@ impl Member {
             return;
         };
         let is_heard = daemon.has_heard_within_lease(1 - me, now);
-        let has_lease = daemon.lease_until > now;
         let Some(keeping) = daemon.keeping() else {
             return;
         };
         let (keeper, note) = (&keeping.keeper, keeping.keeper.note());
         let is_rejoining = note.rejoin.is_some() || keeper.has_yielded();
-        let is_needless = has_lease && !keeper.is_shielded();
-        if is_rejoining || is_heard || is_needless || !keeper.has_listened(now) {
+        if is_rejoining || is_heard || !keeper.has_listened(now) {
             return;
         }
         let command = Command::SeizeVote(SeizeVote {
@@ -247,6 +306,7 @@ impl Member {
         keeping
             .keeper
             .seize(proposal(command, id(me), "asked by a person", unix_ms));
+        out.oracle.observed[me].booted_at = None;
         let seized = format_args!("{} takes over by hand", NAMES[me]);
         out.trace.note(out.now, seized);
     }

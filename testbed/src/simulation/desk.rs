@@ -2,6 +2,7 @@
 
 use consensus::liveness::{BootTime, Timing};
 use consensus::state::{ClusterState, Command, MirrorRecord, ModuleName, ServerId};
+use node::core::cluster::activity::Activity;
 use node::core::mirror::right::DaemonFacts;
 
 use super::clock::{Clock, SECOND};
@@ -31,6 +32,7 @@ pub(super) struct Desk<'a> {
     pub(super) profile: Timing,
     /// It calls itself the leader of Raft.
     pub(super) leads_raft: bool,
+    pub(super) activity: &'a mut Activity,
     pub(super) copy: &'a mut Copy,
     /// Until when the kernel keeps the virtual address.
     pub(super) address_until: &'a mut BootTime,

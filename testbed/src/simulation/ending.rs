@@ -51,6 +51,9 @@ impl Member {
         let now = self.now(out);
         if let Some(daemon) = &mut self.daemon {
             daemon.leaving_since.get_or_insert(now);
+            if let Some(keeping) = daemon.keeping() {
+                keeping.keeper.begin_shutdown(now);
+            }
         }
     }
 
@@ -59,11 +62,19 @@ impl Member {
         let now = self.now(out);
         let leaving_since = self.daemon.as_ref().and_then(|daemon| daemon.leaving_since);
         let Some(since) = leaving_since else { return };
+        let keeping = self.daemon.as_ref().and_then(|it| it.keeping.as_ref());
+        let keeper = keeping.map(|keeping| &keeping.keeper);
+        if keeper.is_some_and(|it| !it.has_yielded() && it.awaits_peer_shutdown(now)) {
+            return;
+        }
+        let draining = keeper.and_then(|it| it.draining_peers(now).next());
         let is_leave_overdue = now.ns_since(since) >= LEAVE_DEADLINE;
         let mut have_left = true;
         for module in 0..self.copies.len() {
             self.at_desk(module, genesis, out, |agent, desk| {
                 agent.asked.is_leaving = true;
+                agent.asked.is_peer_draining = draining.is_some();
+                agent.asked.is_replicating = agent.follows();
                 agent.asked.is_leave_overdue = is_leave_overdue;
                 have_left &= agent.has_left(desk);
             });

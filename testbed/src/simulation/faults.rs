@@ -160,6 +160,11 @@ pub(super) enum Deed {
     Change {
         kind: Option<TiebreakerKind>,
     },
+    /// The clients of a server pause or resume their writes.
+    Clients {
+        place: Place,
+        are_idle: bool,
+    },
     /// An operator takes over by hand.
     Seize {
         place: Place,
@@ -173,7 +178,7 @@ pub(super) struct Plan {
     pub(super) kinds: Vec<Kind>,
 }
 
-const EVERY_CHANNEL: [Channel; 3] = [Channel::Beats, Channel::Control, Channel::Mirror];
+pub(super) const EVERY_CHANNEL: [Channel; 3] = [Channel::Beats, Channel::Control, Channel::Mirror];
 pub(super) const DISK_USUAL_US: (u64, u64) = (150, 900);
 pub(super) const LATENCY_USUAL_US: (u64, u64) = (80, 400);
 /// How many kinds one run draws from.

@@ -94,6 +94,7 @@ impl Daemon {
 impl Member {
     /// One round of the task of the keeper.
     pub(super) fn keep(&mut self, genesis: &Genesis, out: &mut Outside) {
+        self.publish_side(out);
         let now = self.now(out);
         let Some(daemon) = self.daemon.as_mut().filter(|_| genesis.pair.is_some()) else {
             return;
@@ -192,6 +193,12 @@ impl Member {
             if answer != Answer::Found(None) {
                 let told = format_args!("{} is told {answer:?}", NAMES[self.place]);
                 out.trace.note(out.now, told);
+            }
+            let read = &mut out.oracle.observed[self.place].read;
+            if let Answer::Found(Some(record)) = answer
+                && record.lineage > read.0
+            {
+                *read = (record.lineage, out.now);
             }
             keeping.question.1 = Some(answer);
         }

@@ -7,6 +7,7 @@ use consensus::liveness::{
     BootTime, Heartbeat, HeartbeatVerdict, LeaseHolder, NoGrant, RunTime, Timing, Watcher,
 };
 use consensus::state::{ClusterState, Command, Incarnation};
+use node::core::cluster::activity::Activity;
 
 use super::agent::Agent;
 use super::clock::{Clock, MS, SECOND};
@@ -37,6 +38,8 @@ pub(super) struct Member {
     pub(super) incarnation: Incarnation,
     /// The run of a clone that took its place. The product then needs an operator; here the member starts again with a higher number.
     pub(super) twin_run: Incarnation,
+    /// Its record is on the disk.
+    pub(super) activity: Activity,
     /// Per module; empty on the witness.
     pub(super) copies: Vec<Copy>,
     /// Its store was lost: it may not come back under its number (R12).
@@ -63,6 +66,7 @@ impl Member {
             durable: genesis.durable.clone(),
             incarnation: Incarnation(1),
             twin_run: Incarnation(0),
+            activity: Activity::default(),
             copies: vec![Copy::default(); copies],
             is_wiped: false,
             lost: raft::Durable::default(),
@@ -151,6 +155,7 @@ impl Member {
             format_args!("{} starts, run {}", NAMES[self.place], self.incarnation),
         );
         self.settle(genesis, out);
+        self.publish_side(out);
         let wait = out.random.between(0, 50) * MS;
         out.later(self.place, self.run, wait, Happening::Tick);
     }
@@ -303,6 +308,7 @@ impl Member {
             lease_until: daemon.lease_until,
             profile: daemon.profile,
             leads_raft: daemon.raft.role == RaftRole::Leader,
+            activity: &mut self.activity,
             copy,
             address_until,
             next_session: &mut daemon.next_session,

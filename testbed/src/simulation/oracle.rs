@@ -7,6 +7,7 @@ use consensus::state::{
 use super::copy::Writes;
 use super::member::Member;
 use super::pair::Pair;
+use super::precedence::Observed;
 use super::raft::{Entry, majority};
 use super::split::Branches;
 use crate::planted::Bug;
@@ -41,6 +42,12 @@ pub enum Broken {
     /// R20 or R21.
     #[error("R20: {0}")]
     Vote(&'static str),
+    /// R22.
+    #[error("R22: {0}")]
+    Precedence(&'static str),
+    /// R23.
+    #[error("R23: after a shutdown of both servers, only one of them could start alone")]
+    OutdatedByShutdown,
     /// P4.
     #[error("P4: {module} is led by {primary}, whose copy was not in sync")]
     StalePromoted {
@@ -127,6 +134,7 @@ pub(super) struct Oracle {
     pub(super) takes: u64,
     /// Only in a pair.
     pub(super) branches: Option<Branches>,
+    pub(super) observed: [Observed; 2],
 }
 
 /// The writes of one module.
@@ -155,6 +163,7 @@ impl Oracle {
             failovers: 0,
             role_changes: 0,
             takes: 0,
+            observed: Default::default(),
         }
     }
 

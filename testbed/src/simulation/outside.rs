@@ -120,6 +120,8 @@ pub(super) struct Outside {
     pub(super) stream_last: [[u64; PLACES_MAX]; PLACES_MAX],
     pub(super) disks_us: [(u64, u64); PLACES_MAX],
     pub(super) is_running: [bool; PLACES_MAX],
+    /// The clients of each server write nothing.
+    pub(super) are_clients_idle: [bool; 2],
     pub(super) arbiter: Arbiter,
     /// How many more times a pair is hit in the middle of a step.
     pub(super) ambushes: u64,

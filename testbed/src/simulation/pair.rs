@@ -32,6 +32,8 @@ pub enum Pair {
     Changing,
     /// By an operator, who may be wrong, beside any tie-breaker or none
     ByHand,
+    /// By any tie-breaker or none, in long sequences of shutdowns, splits, takeovers and boots
+    Operator,
 }
 
 impl Pair {
@@ -47,7 +49,7 @@ impl Pair {
             Self::Store => Some(TiebreakerKind::Store),
             Self::Switch => Some(TiebreakerKind::Switch),
             Self::Router => Some(TiebreakerKind::Router),
-            Self::Changing | Self::ByHand => random.pick(&KINDS),
+            Self::Changing | Self::ByHand | Self::Operator => random.pick(&KINDS),
         }
     }
 
@@ -75,7 +77,7 @@ impl Pair {
         }
         kinds.extend((0..random.between(0, 2)).map(|_| Kind::Tiebreaker));
         let asked = match self {
-            Self::Store | Self::Switch | Self::Router => None,
+            Self::Store | Self::Switch | Self::Router | Self::Operator => None,
             Self::Changing => Some((Kind::Change, random.between(1, 6))),
             Self::ByHand => Some((Kind::Seize, random.between(1, 3))),
         };

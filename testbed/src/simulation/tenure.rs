@@ -628,6 +628,13 @@ impl Tenure {
             }
             !is_due
         });
+        if let Some(record) = desk
+            .record()
+            .filter(|_| !due.is_empty() && !self.core.waits_for_peer())
+        {
+            desk.activity.on_lone_write(desk.name, record.epoch);
+            desk.out.oracle.observed[desk.place].has_written = true;
+        }
         for write in due {
             desk.out.acknowledge(desk.place, desk.module, write);
         }

@@ -42,7 +42,7 @@ fn no_seed_breaks_a_property_of_a_pair() {
         }
         // Not vacuous: beside the take at the end of each run there were others, and logs forked where they may.
         assert!(totals.takes > PAIR_SEEDS * 3 / 2, "{pair:?}: {totals:?}");
-        let splits_often = matches!(pair, Pair::Router | Pair::ByHand);
+        let splits_often = matches!(pair, Pair::Router | Pair::ByHand | Pair::Operator);
         assert!(totals.rejoins > 0 || !splits_often, "{pair:?}");
     }
 }

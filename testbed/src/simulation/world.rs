@@ -1,6 +1,7 @@
 //! Everything at once: the queue of future events, the members, the faults, and the oracle.
 
 mod checks;
+mod ups;
 
 use consensus::state::command::{ReconfigureModule, SetWanted};
 use std::cmp::Reverse;
@@ -19,10 +20,11 @@ use super::genesis::Genesis;
 use super::member::Member;
 use super::message::{Channel, Place};
 use super::network::{Link, Network, PLACES_MAX};
+use super::operator::draw_sequence;
 use super::oracle::{Broken, Oracle};
 use super::outcome::Outcome;
 use super::outside::{Event, NAMES, Outside};
-use super::pair::set_tiebreaker;
+use super::pair::{Pair, set_tiebreaker};
 use super::place::{holds_copies, id};
 use super::random::Random;
 use super::rules::Rules;
@@ -53,6 +55,7 @@ pub(super) struct World {
     absent: Option<Place>,
     /// Only the link between the servers stays cut.
     pair_stays_cut: bool,
+    ups: ups::Ups,
     events: u64,
 }
 
@@ -74,12 +77,13 @@ impl World {
         let tiebreaker = pair.and_then(|pair| pair.first_tiebreaker(&mut random));
         let genesis = Genesis::new(places, pair, tiebreaker, lease_ms, &acks)?;
         let lans = random.pick(&[1, 1, 2]);
-        let safety = random.between(8, if is_pair { 24 } else { 16 }) * SECOND;
+        let mut safety = random.between(8, if is_pair { 24 } else { 16 }) * SECOND;
         let mut plan = draw(&mut random, safety, places, modules, lans);
         draw_hearts(seed, safety, modules, &mut plan);
         draw_stops(seed, safety, places, &mut plan);
         draw_wait_rules(seed, safety, &mut plan);
         match pair {
+            Some(Pair::Operator) => (plan, safety) = draw_sequence(&mut random, lans),
             Some(pair) => pair.draw(&mut random, safety, lans, &mut plan),
             None => draw_clone(seed, safety, places, &mut plan),
         }
@@ -94,7 +98,8 @@ impl World {
             .then(|| random.between(0, places as u64 - 1) as Place)
             .filter(|_| !is_pair);
         let pair_stays_cut = absent.is_none() && random.chance(15) && !is_pair;
-        let ambushes = pair.map_or(0, |_| random.between(0, 4));
+        let ambushed = pair.filter(|pair| *pair != Pair::Operator);
+        let ambushes = ambushed.map_or(0, |_| random.between(0, 4));
         let log = genesis.durable.log.clone();
         let mut out = Outside {
             now: 0,
@@ -104,6 +109,7 @@ impl World {
             stream_last: [[0; PLACES_MAX]; PLACES_MAX],
             disks_us: [DISK_USUAL_US; PLACES_MAX],
             is_running: [false; PLACES_MAX],
+            are_clients_idle: [false; 2],
             arbiter: Arbiter::default(),
             ambushes,
             random,
@@ -133,6 +139,7 @@ impl World {
             well_since: None,
             absent,
             pair_stays_cut,
+            ups: ups::Ups::Unused,
             events: 0,
         })
     }
@@ -278,6 +285,7 @@ impl World {
             Deed::Heart { module, ms } => self.reconfigure(module, ms),
             Deed::Tiebreaker { place, condition } => out.arbiter.conditions[place] = condition,
             Deed::Change { kind } => self.ask_anybody(set_tiebreaker(kind, self.out.now / MS)),
+            Deed::Clients { place, are_idle } => out.are_clients_idle[place] = are_idle,
             Deed::Seize { place } => self.members[place].seize(out),
         }
     }
@@ -405,6 +413,7 @@ impl World {
     fn heal(&mut self) {
         self.healing_from = Some(self.out.now);
         self.out.network.mend_all();
+        self.out.are_clients_idle = [false; 2];
         (self.out.arbiter.conditions, self.out.ambushes) = Default::default();
         self.out.disks_us = [DISK_USUAL_US; PLACES_MAX];
         self.wishes
@@ -483,6 +492,9 @@ impl World {
         let Some(from) = self.healing_from else {
             return false;
         };
+        if self.continue_ups_shutdown() {
+            return false;
+        }
         let now = self.out.now;
         let is_mute = self.well_since.is_some_and(|(since, acknowledged)| {
             now - since > ANSWERED_WITHIN && self.out.acknowledged == acknowledged
@@ -498,7 +510,10 @@ impl World {
             }
             (None, Some((since, acknowledged))) => {
                 let is_served = self.out.acknowledged > acknowledged || !self.can_serve();
-                now - since >= WELL_FOR && is_served && !self.kill_one_of_pair()
+                now - since >= WELL_FOR
+                    && is_served
+                    && !self.begin_ups_shutdown()
+                    && !self.kill_one_of_pair()
             }
             (Some(what), _) if is_mute => {
                 self.report_not_served(what, now - from);

@@ -4,7 +4,9 @@ use super::World;
 use crate::simulation::agent::Agent;
 use crate::simulation::oracle::Broken;
 use crate::simulation::outside::NAMES;
+use crate::simulation::pair::Pair;
 use crate::simulation::place::id;
+use crate::simulation::precedence::check_precedence;
 
 impl World {
     /// The first thing that a healed pair lacks to survive the death of either server.
@@ -39,6 +41,9 @@ impl World {
     pub(super) fn check(&mut self) {
         self.out.oracle.check_quorum(&self.members);
         self.out.oracle.check_pair(&self.members);
+        if self.genesis.pair == Some(Pair::Operator) {
+            check_precedence(&self.members, &mut self.out);
+        }
         if self.out.oracle.is_split() {
             return;
         }
