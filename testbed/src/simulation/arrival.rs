@@ -26,6 +26,8 @@ const FAREWELL_MAX: u64 = 2 * SECOND;
 pub(super) struct Admission {
     /// When the present question to the other server counts as unanswered.
     asks_until: Option<BootTime>,
+    /// The response to the present question told this server to wait.
+    is_held_back: bool,
     /// The keeper and the modules may act.
     is_allowed: bool,
     /// Raft may answer and append.
@@ -162,7 +164,9 @@ impl Member {
             Message::Recalled { asked } => {
                 call();
                 let keeper = &mut keeping.keeper;
-                if keeper.on_answer(theirs, *asked, false, now) != Relation::Yields {
+                let yields = keeper.on_answer(theirs, *asked, false, now) == Relation::Yields;
+                keeping.admission.is_held_back = yields;
+                if !yields {
                     self.take_part(true, out);
                 }
                 return None;
@@ -215,7 +219,8 @@ impl Member {
             return;
         }
         let until = now.plus_ns(out.random.pick(&[200, 1200]) * MS);
-        let is_unanswered = admission.asks_until.replace(until).is_some();
+        let is_unanswered = admission.asks_until.replace(until).is_some()
+            && !std::mem::take(&mut admission.is_held_back);
         let lan = out.random.between(1, out.network.lans as u64) as usize - 1;
         daemon.send(me, 1 - me, lan, Message::Recall { asked: now }, out);
         if is_unanswered {
