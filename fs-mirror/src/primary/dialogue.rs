@@ -19,6 +19,8 @@ pub(super) struct Dialogue {
     resync: Option<Arc<dyn ResyncListener>>,
     heard: Mutex<HeardSoFar>,
     changed: Condvar,
+    /// Held from a probe to its response, because a scan and a verification may run together.
+    pub(super) probing: Mutex<()>,
 }
 
 #[derive(Default)]

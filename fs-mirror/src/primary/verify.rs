@@ -23,6 +23,7 @@ use crate::mount::fuse::Answer;
 use crate::stream::notice::ToSecondary;
 use crate::stream::probe::{Finding, Probe};
 pub use difference::{Aspect, Difference};
+use pass::{Pass, PassKind};
 
 /// Differences are listed until they take so much room. Further ones are only counted. The lists from before and after a repair must
 /// fit into one message between members, which has 4 MiB at most.
@@ -112,7 +113,7 @@ pub struct Verifier {
 type Both = (Finding, Finding);
 
 impl Primary {
-    /// Prepares a verification. The resync of the session must be over, and only one may run at a time.
+    /// Prepares a verification. The resync of the session must be over.
     ///
     /// # Errors
     /// `SessionOver` or `OldPeer`.
@@ -141,23 +142,39 @@ impl Verifier {
     /// # Errors
     /// The pass is not complete. What it has found until then does differ.
     pub fn run(&self, found: &Verification, is_quiet: bool) -> Result<(), VerifyError> {
-        pass::Pass::new(self, found, is_quiet).run()
+        let kind = if is_quiet {
+            PassKind::Quiet
+        } else {
+            PassKind::Full
+        };
+        Pass::new(self, found, kind).run()
+    }
+
+    /// Looks slowly for changes that bypassed the mount of either copy. It reads a file only if its modification times differ.
+    ///
+    /// # Errors
+    /// As [`Verifier::run`]; `Cancelled` soon after the first difference.
+    pub fn scan(&self, found: &Verification) -> Result<(), VerifyError> {
+        Pass::new(self, found, PassKind::Scan).run()
     }
 
     /// Both copies look at the same time, while changes go on.
     fn ask_both(&self, probes: &[Probe]) -> Result<Vec<Both>, VerifyError> {
+        let _turn = self.dialogue.probing.lock();
         self.send(&ToSecondary::Probes(probes.to_vec()))?;
         let ours: Vec<_> = probes.iter().map(|probe| self.copy.probe(probe)).collect();
         Ok(ours.into_iter().zip(self.receive(probes.len())?).collect())
     }
 
     fn ask_secondary(&self, probe: Probe) -> Result<Finding, VerifyError> {
+        let _turn = self.dialogue.probing.lock();
         self.send(&ToSecondary::Probes(vec![probe]))?;
         Ok(self.receive(1)?.remove(0))
     }
 
     /// Both copies look after the same changes. Requests wait while this copy looks, but not for the answer.
     fn ask_in_order(&self, probe: &Probe) -> Result<Both, VerifyError> {
+        let _turn = self.dialogue.probing.lock();
         let look = || {
             let ours = self.copy.probe(probe);
             if let Finding::Status(status) = &ours {

@@ -73,6 +73,45 @@ fn each_kind_of_difference_is_listed_and_mended() {
 }
 
 #[test]
+fn a_scan_finds_writes_below_the_mount() {
+    for (change, expected) in [
+        ("touch -d @1 $S/f", None),
+        ("echo more >>$S/f", Some("size")),
+        ("printf X 1<>$S/f", Some("content")),
+        ("touch $S/new", Some("extra")),
+        ("rm $S/f", Some("missing")),
+    ] {
+        let pair = mirrored("echo row >f; touch -d @2 f");
+        pair.sh(&format!("S={}; {change}", pair.below_secondary()));
+        let found = Verification::default();
+        let outcome = pair.primary().verifier().unwrap().scan(&found);
+        assert!(outcome.is_ok() || expected.is_some(), "{outcome:?}");
+        assert_eq!(
+            found.listed().first().map(|it| it.aspect.name),
+            expected,
+            "{change}"
+        );
+    }
+}
+
+#[test]
+fn a_scan_beside_writers_and_verifications_finds_nothing() {
+    let pair = mirrored("mkdir -p d{0,1,2}/d{0,1}");
+    let load = load::Load::start(&pair.ours.path(), 3, 1);
+    let (verifier, found) = (pair.primary().verifier().unwrap(), Verification::default());
+    std::thread::scope(|scope| {
+        scope.spawn(|| while verifier.scan(&found).is_ok() {});
+        let mut listed = Vec::new();
+        while load.count() < 2000 || found.counts().files == 0 {
+            listed.extend(pair.verify().listed());
+        }
+        found.cancel();
+        assert_eq!(listed, []);
+    });
+    assert_eq!(found.listed(), []);
+}
+
+#[test]
 fn hundreds_of_differences_are_all_listed() {
     let pair = mirrored("touch f{1..300}");
     pair.sh(&format!(

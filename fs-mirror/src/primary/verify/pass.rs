@@ -1,5 +1,6 @@
 //! The walk of a verification. It goes depth first and takes a few names at a time, so its memory grows with the depth of the tree alone.
 
+use std::cell::Cell;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
@@ -21,6 +22,19 @@ use crate::stream::wire::NAME_BYTES_MAX;
 const BATCH_BYTES: u64 = 8 << 20;
 /// The longest rest of a quiet pass.
 const REST_MAX: Duration = Duration::from_millis(200);
+/// A scan rests so many times as long as it has worked.
+const SCAN_REST_FACTOR: u32 = 50;
+/// The longest rest of a scan.
+const SCAN_REST_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PassKind {
+    Full,
+    /// As `Full`, at half the speed.
+    Quiet,
+    /// See [`Verifier::scan`].
+    Scan,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Side {
@@ -38,7 +52,8 @@ struct Listing {
 pub(super) struct Pass<'a> {
     verifier: &'a Verifier,
     found: &'a Verification,
-    is_quiet: bool,
+    kind: PassKind,
+    rested_at: Cell<Instant>,
     listings: Vec<Listing>,
     batch: Vec<Probe>,
     batch_bytes: u64,
@@ -49,11 +64,12 @@ pub(super) struct Pass<'a> {
 }
 
 impl<'a> Pass<'a> {
-    pub(super) fn new(verifier: &'a Verifier, found: &'a Verification, is_quiet: bool) -> Self {
+    pub(super) fn new(verifier: &'a Verifier, found: &'a Verification, kind: PassKind) -> Self {
         Pass {
             verifier,
             found,
-            is_quiet,
+            kind,
+            rested_at: Cell::new(Instant::now()),
             listings: Vec::new(),
             batch: Vec::new(),
             batch_bytes: 0,
@@ -81,7 +97,11 @@ impl<'a> Pass<'a> {
     }
 
     fn ask_both(&self, probes: &[Probe]) -> Result<Vec<Both>, VerifyError> {
-        if self.found.is_cancelled.load(Ordering::Relaxed) {
+        // One difference is enough for a scan, and the resync should not wait for the rest of a large tree.
+        let has_found = || self.differing.is_some() || self.found.counts().differences > 0;
+        if self.found.is_cancelled.load(Ordering::Relaxed)
+            || self.kind == PassKind::Scan && has_found()
+        {
             return Err(VerifyError::Cancelled);
         }
         if probes.is_empty() {
@@ -89,8 +109,14 @@ impl<'a> Pass<'a> {
         }
         let began = Instant::now();
         let answers = self.verifier.ask_both(probes)?;
-        if self.is_quiet {
-            std::thread::sleep(began.elapsed().min(REST_MAX));
+        match self.kind {
+            PassKind::Full => {}
+            PassKind::Quiet => std::thread::sleep(began.elapsed().min(REST_MAX)),
+            PassKind::Scan => {
+                let rest = self.rested_at.get().elapsed() * SCAN_REST_FACTOR;
+                self.verifier.dialogue.rest(rest.min(SCAN_REST_MAX));
+                self.rested_at.set(Instant::now());
+            }
         }
         Ok(answers)
     }
@@ -157,7 +183,11 @@ impl<'a> Pass<'a> {
                 .extend([Side::Primary, Side::Secondary].map(listing));
             return Ok(());
         }
-        self.compare_links(path, ours, theirs)?;
+        if self.kind != PassKind::Scan {
+            self.compare_links(path, ours, theirs)?;
+        } else if ours.mtime == theirs.mtime || ours.size != theirs.size {
+            return Ok(());
+        }
         let size = ours.size.min(theirs.size);
         for offset in (0..size).step_by(PROBE_BYTES_MAX as usize) {
             let length = PROBE_BYTES_MAX.min(size - offset);
@@ -249,10 +279,21 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
-    fn report(&self, path: &[u8], (ours, _): &Both, aspects: impl IntoIterator<Item = Aspect>) {
+    fn report(
+        &self,
+        path: &[u8],
+        (ours, theirs): &Both,
+        aspects: impl IntoIterator<Item = Aspect>,
+    ) {
         self.found.counts.lock().unreadable_on_primary +=
             u64::from(matches!(ours, Finding::Unreadable { .. }));
-        for aspect in aspects {
+        // A resync follows a scan. It would not fix what is caused by unlike file systems, mounts or disks.
+        let counts = |aspect: &Aspect| {
+            self.kind != PassKind::Scan
+                || *theirs != Finding::Elsewhere
+                    && !matches!(aspect.name, "time" | "xattrs" | "unreadable")
+        };
+        for aspect in aspects.into_iter().filter(counts) {
             self.found.add(Difference {
                 path: self.whole_path(path),
                 aspect,

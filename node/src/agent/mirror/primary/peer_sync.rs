@@ -4,6 +4,7 @@
 //! mounted copy which record is in force.
 
 mod peer_jobs;
+mod scan;
 
 pub(crate) use peer_jobs::PeerJobs;
 

@@ -41,6 +41,12 @@ impl Verifications {
         self.last.lock().clone()
     }
 
+    /// Writes to the logs of the daemon and of the module.
+    pub(super) fn warn(&self, module: &ModuleName, warning: &str) {
+        tracing::warn!(%module, "{warning}");
+        *self.warning.lock() = Some(format!("warning: {warning}"));
+    }
+
     pub(crate) fn take_warning(&self) -> Option<String> {
         self.warning.lock().take()
     }
@@ -90,9 +96,7 @@ impl Verifications {
             .differences
             .sort_by(|one, other| one.path.cmp(&other.path));
         if reply.differences_total > 0 {
-            let warning = warning(module, &reply);
-            tracing::warn!(%module, "{warning}");
-            *self.warning.lock() = Some(format!("warning: {warning}"));
+            self.warn(module, &warning(module, &reply));
         } else {
             tracing::info!(%module, files = reply.files, ?failure, "a verification has ended without a difference");
         }

@@ -11,6 +11,7 @@ use module::Schedule;
 use tokio::sync::{mpsc, watch};
 
 use super::PeerSync;
+use super::scan::Scan;
 use crate::agent::mirror::primary::peer_commands::{
     Done, Order, PeerCommandError, PeerCommands, ResyncOrder,
 };
@@ -33,6 +34,7 @@ pub(crate) struct PeerJobs {
     looked_at: SystemTime,
     /// The time of `verifyat` has come. The pass waits until the peer is in sync.
     is_verification_due: bool,
+    scan: Scan,
     /// `None`: replication is continuous.
     window: Option<SyncWindow>,
     /// Why the peer is being sent away.
@@ -41,6 +43,8 @@ pub(crate) struct PeerJobs {
 
 enum Parting {
     Ordered(ResyncOrder),
+    /// The background scan has found this.
+    Bypassed(String),
     UntilNextSync,
 }
 
@@ -54,6 +58,7 @@ impl PeerJobs {
             schedules: tuning.schedules.subscribe(),
             looked_at: SystemTime::now(),
             is_verification_due: false,
+            scan: Scan::default(),
             window: None,
             parting: None,
         }
@@ -64,6 +69,7 @@ impl PeerJobs {
         let has_schedule = *self.schedules.borrow() != Schedules::default();
         tokio::select! {
             order = self.orders.recv() => order,
+            () = self.scan.changed() => None,
             Ok(()) = self.schedules.changed() => None,
             () = tokio::time::sleep(LOOK_EVERY), if has_schedule => None,
         }
@@ -129,7 +135,15 @@ impl PeerSync {
         self.primary.end_session();
         self.stream.on_new_peer();
         match parting {
-            Parting::Ordered(order) => self.begin_resync(order).await,
+            Parting::Ordered(order) => {
+                let begun = self.begin_resync(order.keeps_differing).await;
+                answer(order.done, begun.map_err(PeerCommandError::Journal));
+            }
+            Parting::Bypassed(_) => {
+                if let Err(error) = self.begin_resync(true).await {
+                    tracing::error!(module = %self.module, %error, "could not remove the journal, so the copies still differ: skcli module verify {} --repair", self.module);
+                }
+            }
             Parting::UntilNextSync => {}
         }
         true
@@ -149,6 +163,9 @@ impl PeerSync {
         if is_due && can_verify && !self.jobs.is_verifying() {
             self.verify(Arc::default(), None);
         }
+        if can_verify && !self.jobs.is_verifying() {
+            self.follow_scan();
+        }
         match schedules.sync_at {
             Some(at) => self.move_window(WindowFacts {
                 // A new copy is filled at once, because there is only one until then.
@@ -160,20 +177,32 @@ impl PeerSync {
         }
     }
 
+    fn follow_scan(&mut self) {
+        let Some(found) = self.jobs.scan.step(&self.primary) else {
+            return;
+        };
+        let (module, path, what) = (&self.module, found.path, found.aspect.name);
+        let evidence = format!("{path:?} was changed below the mount of one server ({what})");
+        let warning = format!(
+            "{evidence}. Restart the program that wrote it. A full resync follows, and the secondary saves the files that it replaces: skcli module diverged {module}"
+        );
+        self.jobs.peer_commands.verifications.warn(module, &warning);
+        self.jobs.parting = Some(Parting::Bypassed(evidence));
+    }
+
     fn move_window(&mut self, facts: WindowFacts) {
         let now = self.started.elapsed();
         let window = self.jobs.window.unwrap_or_default().next(now, facts);
         self.jobs.window = Some(window);
         // The checkpoint makes the next run cost what changes from now on.
         if window.is_over(now) && !self.primary.is_checkpointing() && !self.jobs.is_verifying() {
-            self.jobs.parting = Some(Parting::UntilNextSync);
+            self.jobs.parting.get_or_insert(Parting::UntilNextSync);
         }
     }
 
     /// No session runs, so no checkpoint can bring the journals back.
-    async fn begin_resync(&mut self, order: ResyncOrder) {
+    async fn begin_resync(&mut self, keeps_differing: bool) -> std::io::Result<()> {
         let copy = Arc::clone(&self.jobs.copy);
-        let keeps_differing = order.keeps_differing;
         let given_up = blocking(move || {
             // First, because without journals the next daemon replaces the differing files too.
             if keeps_differing {
@@ -187,7 +216,7 @@ impl PeerSync {
         if keeps_differing {
             self.offline_changes.keep_differing();
         }
-        answer(order.done, given_up.map_err(PeerCommandError::Journal));
+        given_up
     }
 }
 
@@ -195,6 +224,7 @@ impl Parting {
     fn evidence(&self) -> String {
         match self {
             Parting::Ordered(order) => format!("{} asks for a whole comparison", order.author),
+            Parting::Bypassed(evidence) => evidence.clone(),
             Parting::UntilNextSync => "the secondary waits for the next time of syncat".to_owned(),
         }
     }
@@ -202,7 +232,7 @@ impl Parting {
     fn refuse(self, error: PeerCommandError) {
         match self {
             Parting::Ordered(order) => answer(order.done, Err(error)),
-            Parting::UntilNextSync => {}
+            Parting::Bypassed(_) | Parting::UntilNextSync => {}
         }
     }
 }
