@@ -41,7 +41,7 @@ use crate::journal::Journal;
 use crate::{Epoch, Tuning};
 pub use calls::DiskCall;
 pub(crate) use calls::DiskCalls;
-pub(crate) use custody::{Custody, Foreign, MovedIn};
+pub(crate) use custody::{Custody, Foreign, MovedIn, now_past};
 use disk::Disk;
 pub use epoch_file::EpochError;
 use epoch_file::EpochFile;
@@ -52,6 +52,7 @@ pub use inner_mounts::MountInside;
 pub(crate) use inode_key::InodeKey;
 pub(crate) use local_files::Border;
 pub use local_files::LocalFiles;
+pub use mount_table::points_below;
 pub use sealed::SealedError;
 pub(crate) use unmarked::{OnFound, Unmarked};
 
@@ -209,7 +210,18 @@ impl Copy {
     /// # Errors
     /// See [`OpenError`]; nothing was changed except for a detached dead mount.
     pub fn open(config: CopyConfig) -> Result<Arc<Copy>, OpenError> {
-        let (directory, root, epoch) = identify(&config)?;
+        Copy::open_at(config, None)
+    }
+
+    /// As [`Copy::open`]. `covered` has the canonical path and a descriptor of a directory whose cover stays in place.
+    pub(crate) fn open_at(
+        config: CopyConfig,
+        covered: Option<(PathBuf, OwnedFd)>,
+    ) -> Result<Arc<Copy>, OpenError> {
+        let (directory, root, epoch) = match covered {
+            Some((directory, root)) => identify_root(&config, directory, root)?,
+            None => identify(&config)?,
+        };
         let was_used = epoch.epoch() > Epoch(0);
         inner_mounts::warn(&config, &root, &directory);
         let disk =
@@ -496,6 +508,14 @@ fn identify(config: &CopyConfig) -> Result<(PathBuf, OwnedFd, EpochFile), OpenEr
     detach_dead_mounts(config)?;
     let directory = canonical(&config.directory)?;
     let root = open_root(&directory)?;
+    identify_root(config, directory, root)
+}
+
+fn identify_root(
+    config: &CopyConfig,
+    directory: PathBuf,
+    root: OwnedFd,
+) -> Result<(PathBuf, OwnedFd, EpochFile), OpenError> {
     check_proc()?;
     create_state_dir(&config.state_dir, &directory)?;
     create_state_dir(&config.run_dir, &directory)?;
@@ -519,21 +539,29 @@ fn detach_dead_mounts(config: &CopyConfig) -> Result<(), OpenError> {
         if mount_table::OwnCover::is_on(&directory.join("")) {
             return Err(OpenError::AlreadyMounted(directory.to_owned()));
         }
+        note_dead_mount(config);
         mount_table::detach(directory).map_err(|source| OpenError::Io {
             action: "detach the dead mount on",
             path: directory.to_owned(),
             source,
         })?;
-        opened::set_mounted(&opened::mounted_note(config), false);
         tracing::info!(directory = %directory.display(), "detached the mount of a daemon that is gone");
     }
     Ok(())
 }
 
+/// Records that a dead mount has protected the directory until now, and that any later change is an offline change.
+pub(crate) fn note_dead_mount(config: &CopyConfig) {
+    // After a failure the note stays, which forces a full resync.
+    if Custody::end_last_use(&config.state_dir).is_ok() {
+        opened::set_mounted(&opened::mounted_note(config), false);
+    }
+}
+
 /// True when the mount there has lost its daemon. The kernel may answer a stat from its memory although the mount is
 /// dead, but always asks the daemon for the statistics. A daemon that is alive and does not answer must not keep us
 /// waiting.
-fn is_dead(directory: &Path) -> Result<bool, OpenError> {
+pub(crate) fn is_dead(directory: &Path) -> Result<bool, OpenError> {
     let (told, answer) = mpsc::channel();
     let path = directory.to_owned();
     std::thread::spawn(move || told.send(statfs(path).map(drop)));

@@ -1,6 +1,7 @@
 //! The daemon: idle until it belongs to a cluster, then a member with one agent per module.
 
 pub(crate) mod clones;
+pub mod covers;
 mod leftovers;
 pub mod log_buffer;
 mod own_record;
@@ -173,6 +174,11 @@ impl Daemon {
         if !is_witness {
             // If this daemon cannot start, another server leads, and no application may live on here.
             end_processes(paths.root(), LEFTOVERS_DEADLINE);
+            if let Err(error) = covers::cover_after_boot(&paths) {
+                tracing::warn!(
+                    "a replicated directory is not covered until its module starts: {error:#}"
+                );
+            }
         }
         make_state_dirs(&paths)?;
         let run = paths.root().join("run/sidekick");
@@ -215,6 +221,7 @@ impl Daemon {
             let author = format!("{} {}", identity.kind, identity.server);
             self.become_member_again(identity, &author).await?;
         } else {
+            covers::release_removed(&self.paths, |_| false);
             leave::finish(&self.paths)?;
             make_state_dirs(&self.paths)?;
             tracing::info!("in no cluster yet: skcli cluster init, or skcli cluster join");
@@ -291,6 +298,7 @@ impl Daemon {
             Some(identity) => format!("{}-{}", identity.cluster, identity.server_id),
             None => "unknown".to_owned(),
         };
+        covers::release_removed(&self.paths, |_| false);
         let aside = leave::set_aside(&self.paths, &label)?;
         tracing::info!(
             "left the cluster; its former state on this server is in {}",
@@ -565,6 +573,13 @@ impl Daemon {
         // Until then the applied state may be any of the past.
         member.consensus.rejoined().await;
         let mut applied = member.consensus.watch();
+        covers::release_removed(&self.paths, |module| {
+            member
+                .state()
+                .modules
+                .get(module)
+                .is_some_and(|it| it.outline().is_on(member.id()))
+        });
         let (ended, mut an_end) = mpsc::channel::<()>(1);
         let ask = (self.services.ask_server)();
         loop {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::{CommandFactory as _, Parser, ValueEnum};
 use node::daemon::log_buffer::leave_last_words;
-use node::daemon::{Daemon, End, stop_signal};
+use node::daemon::{Daemon, End, covers, stop_signal};
 use node::membership::witness::has_joined_as_witness;
 use node::paths::Paths;
 use node::services;
@@ -47,6 +47,12 @@ struct Arguments {
     /// How to write the log (to standard error).
     #[arg(long, value_enum, default_value = "text")]
     log_format: LogFormat,
+    /// Block access to the replicated directories of started modules, and exit. sidekick-cover.service runs this at boot.
+    #[arg(long)]
+    cover: bool,
+    /// Make the replicated directories accessible while the daemon is stopped, and exit. Writes to them are not replicated.
+    #[arg(long, conflicts_with = "cover")]
+    uncover: bool,
     /// Write the man page into this directory and end, for a package.
     #[arg(long, value_name = "DIR", hide = true)]
     manual: Option<PathBuf>,
@@ -67,6 +73,17 @@ fn main() -> anyhow::Result<()> {
     if let Some(directory) = &arguments.manual {
         return clap_mangen::generate_to(Arguments::command(), directory)
             .context("write the man page");
+    }
+    if arguments.cover || arguments.uncover {
+        let action = if arguments.cover {
+            covers::cover
+        } else {
+            covers::uncover
+        };
+        return arguments
+            .root
+            .iter()
+            .try_for_each(|root| action(&Paths::new(root)));
     }
     let program = node::daemon::program::installed();
     start_log(arguments.log_format);

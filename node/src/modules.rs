@@ -1,5 +1,6 @@
 //! What this server keeps about its modules beside their agents: packages, earlier configurations, and what modules share with each other.
 
+pub(crate) mod covered;
 pub mod exclusive_locks;
 pub mod packages;
 pub mod start_times;

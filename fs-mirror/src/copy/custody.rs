@@ -228,6 +228,17 @@ impl Custody {
         }))
     }
 
+    /// Records that the last daemon writes no more. If it crashed, it has claimed [`USED_AHEAD_NS`] beyond its last touch.
+    pub(super) fn end_last_use(directory: &Path) -> std::io::Result<()> {
+        let file = std::fs::File::open(directory.join(FILE_NAME))?;
+        let now = std::time::UNIX_EPOCH + Duration::from_nanos(latest().unsigned_abs());
+        if file.metadata()?.modified()? > now {
+            file.set_modified(now)?;
+            now_past();
+        }
+        Ok(())
+    }
+
     /// From now on replication writes to the copy. One that leads waits for no disk here.
     pub(super) fn begin(&self, leads: bool) {
         let until = now_past();
@@ -606,7 +617,7 @@ fn read_clock(clock: ClockId) -> UnixNs {
 
 /// Every change until now has an earlier time, and every change after the return a later one. That takes a few
 /// milliseconds, until the clock of inodes has gone on.
-fn now_past() -> UnixNs {
+pub(crate) fn now_past() -> UnixNs {
     // Somebody may set the clock back meanwhile.
     const WAITS_MAX: u32 = 20;
     let at = latest();

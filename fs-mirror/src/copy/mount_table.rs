@@ -27,7 +27,7 @@ impl OwnCover {
         OwnCover(connection)
     }
 
-    pub(super) fn is_on(directory: &Path) -> bool {
+    pub(crate) fn is_on(directory: &Path) -> bool {
         matches!(device_of(directory), Ok((0, minor)) if OWN_COVERS.lock().contains(&minor))
     }
 }
@@ -59,7 +59,7 @@ pub(crate) fn is_foreign_mount(directory: &Path) -> bool {
 }
 
 /// The mount points below `directory` (canonical), relative to it. Other mounts may hide some of them.
-pub(crate) fn points_below(directory: &Path) -> BTreeSet<PathBuf> {
+pub fn points_below(directory: &Path) -> BTreeSet<PathBuf> {
     let text = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
     text.split(|b| *b == b'\n')
         .filter_map(parse)
@@ -73,6 +73,21 @@ pub(crate) fn connection_of(directory: &Path) -> Option<u32> {
     topmost(directory)
         .filter(|mount| mount.is_mirror)
         .map(|mount| mount.minor)
+}
+
+/// The number of our mounts, covers included, that are stacked at the top of `directory` (canonical).
+pub(crate) fn own_layers(directory: &Path) -> usize {
+    let text = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
+    let mounts = text.split(|b| *b == b'\n').filter_map(parse);
+    let ours: Vec<_> = mounts
+        .filter(|it| it.is_mirror && it.point == directory)
+        .collect();
+    let top = ours
+        .iter()
+        .rfind(|it| device_of(directory) == Ok((0, it.minor)));
+    std::iter::successors(top, |above| ours.iter().find(|it| it.id == above.parent))
+        .take(ours.len())
+        .count()
 }
 
 /// Detaches the topmost mount on `directory`, whoever uses it.
@@ -89,6 +104,8 @@ fn topmost(directory: &Path) -> Option<Mounted> {
 
 #[derive(Debug, PartialEq)]
 struct Mounted {
+    id: u64,
+    parent: u64,
     point: PathBuf,
     is_mirror: bool,
     /// Of the device; file systems without one have the major number 0.
@@ -98,12 +115,21 @@ struct Mounted {
 /// `36 35 98:0 / /mnt rw,noatime master:1 - ext3 /dev/root rw`: the fifth field, and the two after the lone hyphen.
 fn parse(line: &[u8]) -> Option<Mounted> {
     let mut fields = line.split(|b| *b == b' ');
-    let (_, minor) = std::str::from_utf8(fields.nth(2)?).ok()?.split_once(':')?;
+    let mut number = || {
+        std::str::from_utf8(fields.next()?)
+            .ok()?
+            .parse::<u64>()
+            .ok()
+    };
+    let (id, parent) = (number()?, number()?);
+    let (_, minor) = std::str::from_utf8(fields.next()?).ok()?.split_once(':')?;
     let minor = minor.parse().ok()?;
     let point = unescape(fields.nth(1)?);
     let mut rest = fields.skip_while(|field| *field != b"-").skip(1);
     let (kind, source) = (rest.next()?, rest.next()?);
     Some(Mounted {
+        id,
+        parent,
         point,
         is_mirror: kind.starts_with(b"fuse") && source == SOURCE.as_bytes(),
         minor,
@@ -143,6 +169,8 @@ mod tests {
             (
                 b"36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 - ext3 /dev/root rw,errors=continue",
                 Some(Mounted {
+                    id: 36,
+                    parent: 35,
                     point: "/mnt2".into(),
                     is_mirror: false,
                     minor: 0,
@@ -151,6 +179,8 @@ mod tests {
             (
                 b"40 35 0:52 / /srv/my\\040data rw - fuse sidekick rw,user_id=0",
                 Some(Mounted {
+                    id: 40,
+                    parent: 35,
                     point: "/srv/my data".into(),
                     is_mirror: true,
                     minor: 52,
@@ -159,6 +189,8 @@ mod tests {
             (
                 b"40 35 0:52 / /srv/x\\ rw shared:1 master:2 - fuse other rw",
                 Some(Mounted {
+                    id: 40,
+                    parent: 35,
                     point: "/srv/x\\".into(),
                     is_mirror: false,
                     minor: 52,

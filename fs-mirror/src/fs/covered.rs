@@ -62,6 +62,11 @@ pub(crate) fn open_covered(
     if !border.allows_mount(&border.path_of((parent, name))?) {
         return Err(Errno::XDEV);
     }
+    open_below_mounts(parent, name)
+}
+
+/// An `O_PATH` descriptor of `name` in the file system of `parent`, whatever is mounted on it.
+pub(crate) fn open_below_mounts(parent: &OwnedFd, name: &[u8]) -> Result<OwnedFd, Errno> {
     // A clone of the parent's mount has no mounts inside. The handle leads back to the real one, in which the object has its path.
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC

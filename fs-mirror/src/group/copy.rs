@@ -9,6 +9,7 @@ use rustix::io::Errno;
 use super::aside::AsideGroup;
 use super::names::state_of_directory;
 use super::side_by_side;
+use crate::mount::open_below_cover;
 use crate::{Copy, CopyConfig, Epoch, EpochError, OpenError};
 
 /// The open copies, in the order of the configuration.
@@ -18,7 +19,7 @@ pub struct CopyGroup {
 }
 
 impl CopyGroup {
-    /// Opens every directory, or none.
+    /// Opens every directory, or none. Covers stay in place.
     ///
     /// # Errors
     /// See [`OpenError`].
@@ -27,7 +28,8 @@ impl CopyGroup {
         // The first directory opens last, so that its note "was open" speaks for the group.
         for (number, config) in configs.into_iter().enumerate().rev() {
             let state_dir = config.state_dir.clone();
-            let copy = Copy::open(config)?;
+            let covered = open_below_cover(&config)?;
+            let copy = Copy::open_at(config, covered)?;
             if number > 0 {
                 sync_name(&state_dir)?;
             }

@@ -3,20 +3,19 @@
 use super::copy::CopyGroup;
 use crate::mount::{Cover, MountError};
 
-/// Until this is dropped, the path of each directory leads to its mirror or to an error, never to the bare directory. To be dropped
-/// after the mirrors have come off.
+/// The path of each directory leads to its mirror or to an error, never to the bare directory. The covers stay when this is dropped, until
+/// [`crate::mount::uncover`] removes them.
 #[derive(Debug)]
 pub struct CoverGroup(Vec<Cover>);
 
 impl CoverGroup {
-    /// Covers every directory, or none.
+    /// Covers every directory that is not covered yet. `None` when a path leads neither to a cover nor to its copy.
     ///
     /// # Errors
     /// See [`MountError`].
-    pub fn over(copies: &CopyGroup) -> Result<CoverGroup, MountError> {
-        let each = copies.copies.iter();
-        let covers = each.map(|copy| Cover::over(copy.directory()));
-        covers.collect::<Result<_, _>>().map(CoverGroup)
+    pub fn over(copies: &CopyGroup) -> Result<Option<CoverGroup>, MountError> {
+        let covers = copies.copies.iter().map(|copy| Cover::over(copy));
+        Ok(covers.collect::<Result<Option<_>, _>>()?.map(CoverGroup))
     }
 
     /// True when a mirror is still mounted over one of them, which then cannot come off.

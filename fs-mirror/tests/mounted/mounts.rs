@@ -314,7 +314,7 @@ fn regression_somebody_elses_umount_is_noticed_and_the_disk_below_stays() {
     run("umount", &[data.as_os_str()]);
 }
 
-/// Goal: however a mirror comes off, nobody reaches the bare directory while it is covered; and the cover does not outlive its owner.
+/// Goal: however a mirror comes off, nobody reaches the bare directory while it is covered; and the next daemon adopts the cover.
 #[test]
 fn regression_a_covered_directory_is_never_bare() {
     use fs_mirror::SecondaryGroup;
@@ -335,7 +335,7 @@ fn regression_a_covered_directory_is_never_bare() {
         state_dir,
     };
     let copies = CopyGroup::open(vec![config.clone()]).unwrap();
-    let cover = CoverGroup::over(&copies).unwrap();
+    let cover = CoverGroup::over(&copies).unwrap().unwrap();
     for ending in ["in order", "with a reader", "by somebody else"] {
         let secondary = SecondaryGroup::start(&copies, Box::new(drop)).unwrap();
         assert_eq!(std::fs::read_to_string(data.join("f")).unwrap(), "x");
@@ -350,6 +350,10 @@ fn regression_a_covered_directory_is_never_bare() {
         assert_eq!(refused.kind(), std::io::ErrorKind::NotConnected, "{ending}");
         assert!(cover.is_in_place());
     }
-    drop(cover);
+    drop((cover, copies));
+    let copies = CopyGroup::open(vec![config]).unwrap();
+    assert!(std::fs::write(data.join("f"), "past the mirror").is_err());
+    assert!(CoverGroup::over(&copies).unwrap().unwrap().is_in_place());
+    fs_mirror::mount::uncover(&data).unwrap();
     assert!(copies.is_in_place());
 }

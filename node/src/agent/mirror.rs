@@ -53,6 +53,9 @@ pub(super) async fn run(
     loop {
         let attempt = || async {
             let prepared = Installed::prepare(&member, &module, &ask, &kept.report).await;
+            if !matches!(prepared, Ok(Some(_))) {
+                copy::cover::on_not_ready(&member, &module, prepared.as_ref().err()).await;
+            }
             let Err(error) = prepared else {
                 return prepared.map_err(drop);
             };

@@ -3,16 +3,23 @@
 //! Paths are compared as the file system itself knows them (device, and path from its root), not as a process sees them. A container has
 //! the directory at another path, and another mount may cover it.
 
-use std::fs;
-use std::os::unix::ffi::OsStrExt as _;
+mod volumes;
+
+use std::collections::HashSet;
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use procfs_core::FromRead as _;
 use procfs_core::process::Stat;
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
 
 /// The kernel counts the start of a process in these.
 const TICKS_PER_S: u64 = 100;
+/// How often [`find_bypass`] lists the processes.
+const LISTINGS: usize = 3;
 
 /// A process that uses something below the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,6 +60,17 @@ impl Holder {
     }
 }
 
+/// A way to write to a directory although it is covered.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Bypass {
+    /// A process has opened or entered it before.
+    Process(Holder),
+    /// A bind mount in our own namespace shows it, or a part of it, at this path.
+    BindMount(PathBuf),
+    /// The namespace of a process does.
+    Volume(Holder, PathBuf),
+}
+
 /// A place, as its file system knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct FileSystemPlace {
@@ -64,6 +82,8 @@ struct FileSystemPlace {
 #[derive(Debug)]
 struct MountInfo {
     id: u64,
+    parent: u64,
+    is_writable: bool,
     device: String,
     root: PathBuf,
     point: PathBuf,
@@ -74,20 +94,23 @@ struct MountInfo {
 struct Mounts(Vec<MountInfo>);
 
 impl Mounts {
-    fn of(process: &str) -> Option<Mounts> {
-        let text = fs::read_to_string(format!("/proc/{process}/mountinfo")).ok()?;
-        Some(Mounts::parse(&text))
+    fn of(process: &str) -> io::Result<Mounts> {
+        let text = fs::read(format!("/proc/{process}/mountinfo"))?;
+        Ok(Mounts::parse(&String::from_utf8_lossy(&text)))
     }
 
     fn parse(text: &str) -> Mounts {
         let mount = |line: &str| {
             let mut words = line.split(' ');
             let id = words.next()?.parse().ok()?;
-            let device = words.nth(1)?.to_owned();
+            let parent = words.next()?.parse().ok()?;
+            let device = words.next()?.to_owned();
             let root = super::cgroup::unescaped(words.next()?).into();
             let point = super::cgroup::unescaped(words.next()?).into();
             Some(MountInfo {
                 id,
+                parent,
+                is_writable: words.next()?.starts_with("rw"),
                 device,
                 root,
                 point,
@@ -111,6 +134,15 @@ impl Mounts {
         Some(FileSystemPlace {
             device: mount.device.clone(),
             path: mount.root.join(below),
+        })
+    }
+
+    /// True when `path` is in `wanted` through any mount, visible or not.
+    fn may_lead_to(&self, path: &Path, wanted: &FileSystemPlace) -> bool {
+        self.0.iter().any(|mount| {
+            let below = path.strip_prefix(&mount.point);
+            mount.device == wanted.device
+                && below.is_ok_and(|below| mount.root.join(below).starts_with(&wanted.path))
         })
     }
 }
@@ -175,6 +207,44 @@ pub fn find_application(
     })
 }
 
+/// The first way past the cover on `directory`, whose descriptor `root` leads below the cover. It has no time limit.
+///
+/// # Errors
+/// The search is incomplete.
+pub fn find_bypass(directory: &Path, root: BorrowedFd<'_>) -> io::Result<Option<Bypass>> {
+    let home = mount_of_own(root)?;
+    let search = Search::new(directory, Some(home))?;
+    if let Some(point) = volumes::bind_mount(&search.ours, home, &search.wanted) {
+        return Ok(Some(Bypass::BindMount(point)));
+    }
+    let mut seen = HashSet::new();
+    // A process may pass its files to a child and exit before its turn, so the list is read again.
+    for _ in 0..LISTINGS {
+        for process in all_processes()?.into_iter().filter(|id| seen.insert(*id)) {
+            if let Some(bypass) = if_present(search.bypass_of(process))?.flatten() {
+                return Ok(Some(bypass));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// `None` when the process or its descriptor is gone, or the kernel denies even root access to it, which no retry would change.
+fn if_present<T>(read: io::Result<T>) -> io::Result<Option<T>> {
+    match read.as_ref().err().and_then(Errno::from_io_error) {
+        Some(Errno::NOENT | Errno::SRCH | Errno::INVAL | Errno::ACCESS | Errno::PERM) => Ok(None),
+        _ => read.map(Some),
+    }
+}
+
+/// The target of a link in `/proc`. `None` also for a path that is too long, with which any user could otherwise block every module.
+fn target_of(link: impl AsRef<Path>) -> io::Result<Option<PathBuf>> {
+    match fs::read_link(link) {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::NAMETOOLONG) => Ok(None),
+        target => if_present(target),
+    }
+}
+
 /// All processes but this one.
 fn all_processes() -> std::io::Result<Vec<u32>> {
     let mut processes = Vec::new();
@@ -197,20 +267,12 @@ fn find(
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         directory => directory?,
     };
-    let ours = Mounts::of("self").ok_or(std::io::ErrorKind::NotFound)?;
-    let Some(wanted) = ours.place(&directory, None) else {
-        return Ok(None);
-    };
-    let search = Search {
-        wanted,
-        ours,
-        our_namespace: fs::read_link("/proc/self/ns/mnt").ok(),
-    };
+    let search = Search::new(&directory, None)?;
     for process in processes {
         if begun.elapsed() >= deadline {
             return Err(std::io::ErrorKind::TimedOut.into());
         }
-        let found = search.use_by(process, access);
+        let found = if_present(search.use_by(process, access))?.flatten();
         let holder = found.map(|found| search.describe(process, found));
         if let Some(holder) = holder.filter(&is_wanted) {
             return Ok(Some(holder));
@@ -237,28 +299,59 @@ enum HolderUse {
 struct Search {
     wanted: FileSystemPlace,
     ours: Mounts,
-    our_namespace: Option<PathBuf>,
+    our_namespace: PathBuf,
 }
 
 impl Search {
-    fn use_by(&self, process: u32, access: Access) -> Option<HolderUse> {
+    /// `mount` is as in [`Mounts::place`].
+    fn new(directory: &Path, mount: Option<u64>) -> io::Result<Search> {
+        let ours = Mounts::of("self")?;
+        let wanted = ours.place(directory, mount);
+        Ok(Search {
+            wanted: wanted
+                .ok_or_else(|| io::Error::other("its mount is not in /proc/self/mountinfo"))?,
+            ours,
+            our_namespace: fs::read_link("/proc/self/ns/mnt")?,
+        })
+    }
+
+    /// `None` for a process in our namespace.
+    fn mounts_of(&self, process: u32) -> io::Result<Option<Mounts>> {
+        let is_other = fs::read_link(format!("/proc/{process}/ns/mnt"))? != self.our_namespace;
+        is_other
+            .then(|| Mounts::of(&process.to_string()))
+            .transpose()
+    }
+
+    fn bypass_of(&self, process: u32) -> io::Result<Option<Bypass>> {
+        let theirs = self.mounts_of(process)?;
+        if let Some(found) = self.use_with(process, theirs.as_ref(), Access::Any)? {
+            return Ok(Some(Bypass::Process(self.describe(process, found))));
+        }
+        let volume = theirs.and_then(|theirs| volumes::volume(&theirs, &self.ours, &self.wanted));
+        Ok(volume.map(|path| Bypass::Volume(self.describe(process, HolderUse::HasOpen), path)))
+    }
+
+    fn use_by(&self, process: u32, access: Access) -> io::Result<Option<HolderUse>> {
+        self.use_with(process, self.mounts_of(process)?.as_ref(), access)
+    }
+
+    fn use_with(
+        &self,
+        process: u32,
+        theirs: Option<&Mounts>,
+        access: Access,
+    ) -> io::Result<Option<HolderUse>> {
         if is_about_to_start(process) {
-            return None;
+            return Ok(None);
         }
-        let name = process.to_string();
-        // Processes that have just ended, and threads of the kernel, have no links.
-        let namespace = fs::read_link(format!("/proc/{name}/ns/mnt")).ok()?;
-        let theirs = if self.our_namespace.as_ref() == Some(&namespace) {
-            None
-        } else {
-            Mounts::of(&name)
-        };
-        let mounts = theirs.as_ref().unwrap_or(&self.ours);
-        if has_open(&name, mounts, &self.wanted, access) || has_mapped(&name, mounts, &self.wanted)
+        let (name, mounts) = (process.to_string(), theirs.unwrap_or(&self.ours));
+        if has_open(&name, mounts, &self.wanted, access)?
+            || has_mapped(&name, mounts, &self.wanted)?
         {
-            return Some(HolderUse::HasOpen);
+            return Ok(Some(HolderUse::HasOpen));
         }
-        stands_in(&name, mounts, &self.wanted).then_some(HolderUse::Stands)
+        Ok(stands_in(&name, mounts, &self.wanted)?.then_some(HolderUse::Stands))
     }
 
     fn describe(&self, process: u32, found: HolderUse) -> Holder {
@@ -270,7 +363,9 @@ impl Search {
             name: name.trim().to_owned(),
             only_stands: found == HolderUse::Stands,
             unit,
-            is_of_unit: self.use_by(first, Access::Any).is_some(),
+            is_of_unit: self
+                .use_by(first, Access::Any)
+                .is_ok_and(|found| found.is_some()),
             first,
         }
     }
@@ -319,41 +414,56 @@ pub(crate) fn about(process: u32, file: &str) -> Option<String> {
     fs::read_to_string(format!("/proc/{process}/{file}")).ok()
 }
 
-fn stands_in(process: &str, mounts: &Mounts, wanted: &FileSystemPlace) -> bool {
-    ["cwd", "root"].iter().any(|link| {
-        let target = fs::read_link(format!("/proc/{process}/{link}"));
-        let place = target.ok().and_then(|path| mounts.place(&path, None));
-        // A path through a mount that is gone looks like one below the root, which holds no replicated directory.
-        place.is_some_and(|place| wanted.holds(&place))
-    })
+fn stands_in(process: &str, mounts: &Mounts, wanted: &FileSystemPlace) -> io::Result<bool> {
+    for link in ["cwd", "root"] {
+        let link = format!("/proc/{process}/{link}");
+        // Only a likely directory is opened, because another one may be on a network share that hangs.
+        let Some(target) = target_of(&link)?.filter(|it| mounts.may_lead_to(it, wanted)) else {
+            continue;
+        };
+        // The path does not show whether the process is above or below the cover.
+        let opened = rustix::fs::open(link, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
+        let place = mounts.place(&target, Some(mount_of_own(opened.as_fd())?));
+        if place.is_some_and(|place| wanted.holds(&place)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
-fn has_open(process: &str, mounts: &Mounts, wanted: &FileSystemPlace, access: Access) -> bool {
-    let Ok(descriptors) = fs::read_dir(format!("/proc/{process}/fd")) else {
-        return false;
-    };
-    descriptors.filter_map(Result::ok).any(|descriptor| {
-        let Ok(target) = fs::read_link(descriptor.path()) else {
-            return false;
-        };
+fn has_open(
+    process: &str,
+    mounts: &Mounts,
+    wanted: &FileSystemPlace,
+    access: Access,
+) -> io::Result<bool> {
+    for descriptor in fs::read_dir(format!("/proc/{process}/fd"))? {
+        let descriptor = descriptor?;
         // Sockets, pipes and the like have no path.
-        if !target.as_os_str().as_bytes().starts_with(b"/") {
-            return false;
-        }
+        let Some(target) = target_of(descriptor.path())?.filter(|it| it.is_absolute()) else {
+            continue;
+        };
         let number = descriptor.file_name();
         let about = Path::new("/proc").join(process).join("fdinfo").join(number);
-        let Ok(about) = fs::read_to_string(about) else {
-            return false;
-        };
+        let about = if_present(fs::read(about))?.unwrap_or_default();
+        let about = String::from_utf8_lossy(&about);
         let place = mount_of(&about).and_then(|mount| mounts.place(&target, Some(mount)));
-        place.is_some_and(|place| wanted.holds(&place))
+        if place.is_some_and(|place| wanted.holds(&place))
             && (access == Access::Any || is_for_writing(&about))
-    })
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
-fn has_mapped(process: &str, mounts: &Mounts, wanted: &FileSystemPlace) -> bool {
-    let mappings = fs::read(format!("/proc/{process}/maps")).unwrap_or_default();
-    is_mapped(&String::from_utf8_lossy(&mappings), mounts, wanted)
+fn has_mapped(process: &str, mounts: &Mounts, wanted: &FileSystemPlace) -> io::Result<bool> {
+    let mappings = fs::read(format!("/proc/{process}/maps"))?;
+    Ok(is_mapped(
+        &String::from_utf8_lossy(&mappings),
+        mounts,
+        wanted,
+    ))
 }
 
 /// True when the process can write to the file through a shared mapping, which works even after its descriptor was closed.
@@ -362,9 +472,27 @@ fn is_mapped(mappings: &str, mounts: &Mounts, wanted: &FileSystemPlace) -> bool 
         // Addresses, rights, offset, device, inode, path.
         let is_written = line.split(' ').nth(1) == Some("rw-s");
         let path = line.find('/').filter(|_| is_written).map(|at| &line[at..]);
-        let place = path.and_then(|path| mounts.place(Path::new(path), None));
-        place.is_some_and(|place| wanted.holds(&place))
+        path.map(Path::new).is_some_and(|path| {
+            let is_visible = mounts
+                .place(path, None)
+                .is_some_and(|place| wanted.holds(&place));
+            is_visible
+                || device_of_mapping(line).as_ref() == Some(&wanted.device)
+                    && mounts.may_lead_to(path, wanted)
+        })
     })
+}
+
+/// In decimal, as in `mountinfo`.
+fn device_of_mapping(line: &str) -> Option<String> {
+    let (major, minor) = line.split(' ').nth(3)?.split_once(':')?;
+    let number = |hex| u32::from_str_radix(hex, 16).ok();
+    Some(format!("{}:{}", number(major)?, number(minor)?))
+}
+
+fn mount_of_own(descriptor: BorrowedFd<'_>) -> io::Result<u64> {
+    let about = fs::read_to_string(format!("/proc/self/fdinfo/{}", descriptor.as_raw_fd()))?;
+    mount_of(&about).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
 /// The mount through which a descriptor was opened, from its `fdinfo`.
@@ -460,6 +588,28 @@ mod tests {
         }
         let late = find_holder(&directory, Duration::ZERO).unwrap_err();
         assert_eq!(late.kind(), std::io::ErrorKind::TimedOut);
+    }
+
+    /// Goal: a process that came before the cover is found below it.
+    #[test]
+    fn regression_the_search_looks_below_the_cover() {
+        needs::fuse();
+        let place = tempfile::tempdir().unwrap();
+        let directory = place.path().join("app");
+        fs::create_dir(&directory).unwrap();
+        let root = fs::File::open(&directory).unwrap();
+        for (script, is_holder) in [("cd app", true), ("exec 3>app/f", true), ("true", false)] {
+            let early = process(place.path(), script);
+            fs_mirror::mount::cover(&directory).unwrap();
+            let found = find_bypass(&directory, root.as_fd());
+            fs_mirror::mount::uncover(&directory).unwrap();
+            let is_early = |it| matches!(it, Bypass::Process(it) if it.process == early.0.id());
+            assert_eq!(
+                found.unwrap().map(is_early),
+                is_holder.then_some(true),
+                "{script}"
+            );
+        }
     }
 
     /// Goal: a backup or a log shipper, which only reads, is not the application. Method: a process that is the first of its control group.

@@ -367,6 +367,11 @@ impl Application {
             .has_scripts_between(ScriptState::Stop, ScriptState::Wait)
     }
 
+    /// True when the module has a `poststop` that has yet to run.
+    pub(crate) fn is_poststop_due(&self) -> bool {
+        self.state != ScriptState::Stop && self.runner.present.contains("poststop")
+    }
+
     /// Runs `prestart` when the module starts on this server; true when the agent must wait for it.
     pub(crate) fn prestart(&mut self) -> bool {
         self.change(Work::Prestart, ScriptState::Wait, None)

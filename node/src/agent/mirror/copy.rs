@@ -1,10 +1,11 @@
 //! This server's copy of the replicated directories, in either role: whether it can be trusted, and what else touches it.
 //!
 //! [`health`] acts on the failures that [`disk_failure`], [`disk_watch`] and [`sync_errors`] report, and [`sessions`] answers the primary.
-//! [`directories`] guards against writes that bypass replication, with [`cover`] and [`prestart`]; [`offline_changes`]
+//! [`directories`] guards against writes that bypass replication, with [`cover`], [`bypass`] and [`prestart`]; [`offline_changes`]
 //! finds those that were made all the same.
 
-mod cover;
+mod bypass;
+pub(super) mod cover;
 pub(super) mod directories;
 pub(super) mod disk_failure;
 mod disk_watch;

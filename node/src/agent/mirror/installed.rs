@@ -23,6 +23,7 @@ use crate::agent::checks::runner::CheckRunner;
 use crate::agent::heart::HeartWords;
 use crate::agent::reconfigure::Reconfiguring;
 use crate::member::Member;
+use crate::modules::covered::status_of;
 use crate::modules::packages;
 use crate::modules::unfinished;
 use crate::modules::versions;
@@ -119,7 +120,10 @@ impl Installed {
             member.paths.scripts(module),
             configuration.rfs.directories.clone(),
         );
-        blocking(move || crate::shell::scripts::note_directories(&folder, &opened)).await;
+        let copies = copy.copies().to_vec();
+        let statuses = copies.into_iter().map(|copy| status_of(&copy));
+        let opened = opened.into_iter().zip(statuses);
+        blocking(move || crate::shell::scripts::note_directories(&folder, opened)).await;
         Ok(Some(Installed {
             heart: HeartWords::follow(member, module, &configuration.heart)?,
             installation,

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::Role;
 use super::context::Context;
+use super::copy::cover::Uncovered;
 use super::copy::directories::Directories;
 use super::copy::health::CopyHealth;
 use super::copy::path_changed::PathChanged;
@@ -38,6 +39,7 @@ use crate::core::mirror::goal::Goal;
 use crate::core::mirror::planner::{AgentRequests, MayLead, Planner, View};
 use crate::core::mirror::stop_order::StopLast;
 use crate::member::Member;
+use crate::modules::covered::CoveredList;
 use events::{Inbox, Wakeup};
 
 /// The agent looks again after this time at the latest.
@@ -95,10 +97,10 @@ impl MirrorAgent {
         Self {
             cx: Context::new(member, module, &installed, &kept.report),
             health: CopyHealth::new(member.id(), &installed.copy),
+            directories: Directories::new(&installed.copy, CoveredList::of(&member.paths, module)),
             installed,
             other: OtherServer::new(Arc::clone(ask), Arc::clone(member), module.clone()),
             role: Role::Nothing,
-            directories: Directories::default(),
             planner,
             sessions: Sessions::default(),
             switchover: Switchover::default(),
@@ -145,10 +147,13 @@ impl MirrorAgent {
         let failures = self.health.failures();
         let view = self.view(record, &failures);
         let goal = self.evaluate(&view);
-        if self.is_stopped(&view, goal) {
-            self.directories.uncover().await;
+        if let Some(why) = self.why_uncovered(&view, goal) {
+            self.directories.uncover(why).await;
         }
         self.publish(record, goal);
+        if self.planner.has_left(&view) && self.is_at_rest() {
+            self.directories.restore_cover().await;
+        }
         if self.planner.has_left(&view) && self.shutdown.finish(&mut self.installed.application) {
             return Turn::End;
         }
@@ -259,14 +264,18 @@ impl MirrorAgent {
         goal
     }
 
-    /// True when nothing is mounted, and no role is to follow.
-    fn is_stopped(&self, view: &View<'_>, goal: Goal) -> bool {
+    /// Why the directories must be bare now. A daemon that exits leaves those of a started module covered.
+    fn why_uncovered(&self, view: &View<'_>, goal: Goal) -> Option<Uncovered> {
         let wanted = view.record.map(|record| record.wanted_on(self.cx.me()));
-        let stops = goal == Goal::Down
-            || wanted != Some(Wanted::Started)
-            || view.asked.is_leaving
-            || self.installed.application.state() == ScriptState::Stop;
-        stops && !self.role.is_mounted()
+        let is_leaving = view.asked.is_leaving;
+        if self.role.is_mounted() {
+            None
+        } else if wanted != Some(Wanted::Started) || goal == Goal::Down && !is_leaving {
+            Some(Uncovered::Stopped)
+        } else {
+            (is_leaving && self.installed.application.is_poststop_due())
+                .then_some(Uncovered::ForScript)
+        }
     }
 
     /// True when the last script of a module that has stopped here has run; otherwise starts it.

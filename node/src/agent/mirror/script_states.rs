@@ -4,6 +4,7 @@ use consensus::state::MirrorRecord;
 
 use super::Role;
 use super::context::Context;
+use super::copy::cover::Uncovered;
 use super::copy::directories::Directories;
 use super::copy::health::CopyHealth;
 use super::installed::Installed;
@@ -72,7 +73,7 @@ pub(super) async fn tend_helpers(
             directories.set_was_covered(false);
             // `prestart` is promised a directory that it can write to.
             if application.must_revive_helpers() {
-                directories.uncover().await;
+                directories.uncover(Uncovered::ForScript).await;
             }
             application.release_helpers();
             application.revive_helpers()

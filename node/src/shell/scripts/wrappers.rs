@@ -210,9 +210,12 @@ pub fn write_wrappers(
 
 /// Tells `start_wrapper.sh` in `folder` which directories the daemon has just opened. A failure is only logged, because a full disk must not
 /// hold the module up.
-pub fn note_directories(folder: &Path, directories: &[PathBuf]) {
-    let line = |directory: &PathBuf| {
-        let found = fs::metadata(directory)?;
+pub fn note_directories(
+    folder: &Path,
+    directories: impl IntoIterator<Item = (PathBuf, io::Result<fs::Metadata>)>,
+) {
+    let line = |(directory, found): (PathBuf, io::Result<fs::Metadata>)| {
+        let found = found?;
         Ok(format!(
             "{}:{} {}\n",
             found.dev(),
@@ -220,7 +223,7 @@ pub fn note_directories(folder: &Path, directories: &[PathBuf]) {
             directory.display()
         ))
     };
-    let text: io::Result<String> = directories.iter().map(line).collect();
+    let text: io::Result<String> = directories.into_iter().map(line).collect();
     if let Err(error) = text.and_then(|text| fs::write(folder.join("wrapper.directories"), text)) {
         tracing::warn!(%error, "start_wrapper.sh cannot tell whether the replicated directory is in place");
     }

@@ -1,40 +1,123 @@
-//! Keeps the bare directories out of reach from the first mount until the module stops on this server, also between two roles.
+//! Keeps the bare directories out of reach while the module is started on this server: between two roles, and between two daemons.
 
+use std::path::Path;
 use std::sync::Arc;
 
-use fs_mirror::{CopyGroup, CoverGroup};
+use consensus::state::{ModuleName, Wanted};
+use fs_mirror::{CopyGroup, CoverGroup, OpenError};
 
+use super::bypass::BypassSearch;
+use crate::agent::mirror::installed::NotReady;
+use crate::member::Member;
+use crate::modules::covered::CoveredList;
 use crate::shell::blocking::blocking;
 
-/// The cover of a module's directories.
-#[derive(Default)]
+/// The cover of a module's directories. It stays in place when this is dropped.
 pub(super) struct Cover {
-    mounts: Option<CoverGroup>,
+    copy: Arc<CopyGroup>,
+    list: CoveredList,
+    state: CoverState,
+    /// Restarts with each new cover, so that only a search below this one counts.
+    pub(super) search: BypassSearch,
     /// The directories were bare since the copies were last known to be equal.
     was_open: bool,
 }
 
+enum CoverState {
+    /// The boot or an earlier daemon may have covered any of the directories.
+    Unknown,
+    On(CoverGroup),
+    Off(Uncovered),
+}
+
+/// Why the directories are bare.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Uncovered {
+    /// `prestart` and `poststop` may write to them. A boot covers them again.
+    ForScript,
+    /// The module is stopped on this server.
+    Stopped,
+}
+
 impl Cover {
-    /// Covers the directories for the next mount. False when a path leads neither to its cover nor to its copy.
-    pub(super) async fn put_on(&mut self, copy: &Arc<CopyGroup>) -> anyhow::Result<bool> {
-        let (mounts, copy) = (self.mounts.take(), Arc::clone(copy));
-        let was_open = std::mem::replace(&mut self.was_open, true);
-        let put_on = move || match mounts.filter(CoverGroup::is_in_place) {
-            Some(mounts) => Ok((Some(mounts), was_open)),
-            None if copy.is_in_place() => CoverGroup::over(&copy).map(|new| (Some(new), true)),
-            None => Ok((None, true)),
+    pub(super) fn new(copy: Arc<CopyGroup>, list: CoveredList) -> Cover {
+        Cover {
+            copy,
+            list,
+            state: CoverState::Unknown,
+            search: BypassSearch::default(),
+            was_open: true,
+        }
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        matches!(self.state, CoverState::On(_))
+    }
+
+    /// Covers the directories. False when a path leads neither to its cover nor to its copy.
+    pub(super) async fn put_on(&mut self) -> anyhow::Result<bool> {
+        if self.keep_if(CoverGroup::is_in_place).await {
+            return Ok(true);
+        }
+        let (copy, list) = (Arc::clone(&self.copy), self.list.clone());
+        let put_on = move || {
+            // A full disk must not cost the service.
+            if let Err(error) = list.write(&copy) {
+                tracing::warn!(
+                    "the next boot will not cover the replicated directories early: {error:#}"
+                );
+            }
+            CoverGroup::over(&copy)
         };
-        (self.mounts, self.was_open) = blocking(put_on).await?;
-        Ok(self.mounts.is_some())
+        self.state = blocking(put_on)
+            .await?
+            .map_or(CoverState::Unknown, CoverState::On);
+        Ok(self.is_on())
     }
 
     /// Uncovers the directories. While a fenced mirror is still coming off one of them, the cover stays for the next call.
-    pub(super) async fn take_off(&mut self) {
-        let Some(mounts) = self.mounts.take() else {
+    pub(super) async fn take_off(&mut self, why: Uncovered) {
+        if matches!(self.state, CoverState::Off(before) if before == why)
+            || self.keep_if(CoverGroup::is_below_mirror).await
+        {
             return;
-        };
-        self.mounts = blocking(move || Some(mounts).filter(CoverGroup::is_below_mirror)).await;
-        self.was_open = true;
+        }
+        let (copy, list) = (Arc::clone(&self.copy), self.list.clone());
+        blocking(move || {
+            for copy in copy.copies() {
+                uncover(copy.directory());
+            }
+            if why == Uncovered::Stopped {
+                list.release();
+            }
+        })
+        .await;
+        self.state = CoverState::Off(why);
+    }
+
+    /// Restores a cover that was removed for a script, because the daemon exits.
+    pub(super) async fn restore(&mut self) {
+        let list = self.list.clone();
+        if matches!(self.state, CoverState::Off(Uncovered::ForScript)) {
+            self.state = CoverState::Unknown;
+            if let Err(error) = blocking(move || list.cover()).await {
+                tracing::warn!(
+                    "the replicated directories are not covered until the next daemon starts: {error:#}"
+                );
+            }
+        }
+    }
+
+    /// Forgets the cover, and what is known about it, unless it passes `test`.
+    async fn keep_if(&mut self, test: fn(&CoverGroup) -> bool) -> bool {
+        if let CoverState::On(mounts) = std::mem::replace(&mut self.state, CoverState::Unknown)
+            && let Some(mounts) = blocking(move || Some(mounts).filter(test)).await
+        {
+            self.state = CoverState::On(mounts);
+        } else {
+            (self.search, self.was_open) = (BypassSearch::default(), true);
+        }
+        self.is_on()
     }
 
     /// False when a switchover must compare the copies, because anybody could write to this one, and may have left no trace.
@@ -45,5 +128,33 @@ impl Cover {
     /// Notes that what was written to the bare directories is on both copies or on none, once the other copy or this one counts.
     pub(super) fn set_compared(&mut self) {
         self.was_open = false;
+    }
+}
+
+/// For a module whose copy is not open: uncovers it if it is stopped or gone, and uncovers a directory on which a disk must be mounted.
+pub(crate) async fn on_not_ready(member: &Member, module: &ModuleName, why: Option<&NotReady>) {
+    let wanted = member
+        .state()
+        .modules
+        .get(module)
+        .map(|it| it.wanted_on(member.id()));
+    if wanted != Some(Wanted::Started) {
+        let list = CoveredList::of(&member.paths, module);
+        blocking(move || list.release()).await;
+    }
+    if let Some(NotReady::Copy(
+        OpenError::EmptyDirectory { directory, .. }
+        | OpenError::EmptyAndUnmarked { directory, .. }
+        | OpenError::AnotherDirectory { directory, .. },
+    )) = why
+    {
+        let directory = directory.clone();
+        blocking(move || uncover(&directory)).await;
+    }
+}
+
+fn uncover(directory: &Path) {
+    if let Err(error) = fs_mirror::mount::uncover(directory) {
+        tracing::warn!(directory = %directory.display(), %error, "could not uncover the directory: take the mount off with `umount -l`");
     }
 }

@@ -5,21 +5,26 @@ use std::sync::Arc;
 use consensus::state::{MirrorRecord, ServerId};
 use fs_mirror::CopyGroup;
 use fs_mirror::copy::FormerCopy;
+use tokio::time::Instant;
 
-use super::cover::Cover;
+pub(crate) use super::bypass::Clearance;
+use super::bypass::{self, BypassSearch};
+use super::cover::{Cover, Uncovered};
 use super::prestart::PrestartLook;
 use crate::agent::app::open_files::{Occupancy, holder_of};
 use crate::agent::app::scripts::end_asked_scripts;
 use crate::agent::mirror::context::Context;
 use crate::agent::mirror::installed::Installed;
 use crate::agent::uninstall;
+use crate::core::app::script_order::ScriptState;
 use crate::core::mirror::goal::Goal;
+use crate::modules::covered::CoveredList;
+use crate::shell::open_files::Bypass;
 
 /// Who could reach the bare directories, and since when nobody can.
-#[derive(Default)]
 pub(crate) struct Directories {
     cover: Cover,
-    /// No process used them before they were last mounted over, and they have been covered since.
+    /// The last [`Directories::check`] has found no process that uses them.
     is_checked: bool,
     /// The module was a secondary here until a moment ago, so its mount covered them.
     was_covered: bool,
@@ -31,15 +36,32 @@ pub(crate) struct Directories {
 }
 
 impl Directories {
-    /// Covers them for the next mount. False when a path does not lead to the directory that was opened at the installation or at the
-    /// start of the daemon.
-    pub(crate) async fn cover(&mut self, copy: &Arc<CopyGroup>) -> anyhow::Result<bool> {
-        self.has_path_changed = !self.cover.put_on(copy).await?;
-        Ok(!self.has_path_changed)
+    pub(crate) fn new(copy: &Arc<CopyGroup>, list: CoveredList) -> Directories {
+        Directories {
+            cover: Cover::new(Arc::clone(copy), list),
+            is_checked: false,
+            was_covered: false,
+            has_path_changed: false,
+            prestart: PrestartLook::None,
+            former: None,
+        }
     }
 
-    pub(crate) async fn uncover(&mut self) {
-        self.cover.take_off().await;
+    /// True when a mirror may be mounted: they are covered, and were searched below that cover. Otherwise they need another check, or a
+    /// path does not lead to the directory that was opened.
+    pub(crate) async fn cover(&mut self) -> anyhow::Result<bool> {
+        self.has_path_changed = !self.cover.put_on().await?;
+        self.is_checked = self.cover.search.is_clear();
+        Ok(self.is_checked)
+    }
+
+    pub(crate) async fn uncover(&mut self, why: Uncovered) {
+        self.cover.take_off(why).await;
+    }
+
+    /// See [`Cover::restore`].
+    pub(crate) async fn restore_cover(&mut self) {
+        self.cover.restore().await;
     }
 
     pub(crate) fn has_path_changed(&self) -> bool {
@@ -63,6 +85,9 @@ impl Directories {
     /// False: somebody may have used them, so the next mount needs a search.
     pub(crate) fn set_checked(&mut self, is_checked: bool) {
         self.is_checked = is_checked;
+        if !is_checked {
+            self.cover.search = BypassSearch::default();
+        }
     }
 
     pub(crate) fn set_was_covered(&mut self, was_covered: bool) {
@@ -83,7 +108,7 @@ impl Directories {
         self.prestart = PrestartLook::None;
     }
 
-    /// True while `prestart` must wait for the look at the copy.
+    /// True while `prestart` must wait for the look at the copy. Afterwards uncovers the directories for it.
     pub(crate) async fn delays_prestart(
         &mut self,
         cx: &Context,
@@ -91,45 +116,71 @@ impl Directories {
         record: Option<&MirrorRecord>,
         goal: Goal,
     ) -> bool {
-        self.prestart.is_awaited(cx, installed, record, goal).await
+        if self.prestart.is_awaited(cx, installed, record, goal).await {
+            return true;
+        }
+        let application = &installed.application;
+        if application.state() == ScriptState::Stop && application.has_prestart() {
+            self.uncover(Uncovered::ForScript).await;
+        }
+        false
     }
 
-    /// Makes sure that no process uses them. Otherwise names the process, and returns those words. A secondary that takes over does not
-    /// search again, because they were covered until a moment ago. With `needs_helpers`, those go on that do not use them.
+    /// Covers them, then makes sure that nothing leads past the cover. A secondary that takes over does not search again, because the
+    /// cover has stayed. With `needs_helpers`, those go on that do not use them.
     pub(crate) async fn check(
         &mut self,
         cx: &Context,
         installed: &mut Installed,
         needs_helpers: bool,
-    ) -> Result<(), String> {
+    ) -> Clearance {
         end_asked_scripts(&cx.member, &cx.module).await;
         if needs_helpers {
             installed.application.evict_helpers().await;
         } else {
             installed.application.hold_helpers().await;
         }
-        self.prestart.excuse(cx, installed).await;
-        if self.is_checked {
-            return Ok(());
+        let clearance = self.cover_and_search(installed, needs_helpers).await;
+        self.is_checked = clearance == Clearance::Granted;
+        if self.cover.search.is_clear() {
+            self.prestart.excuse(cx, installed).await;
+        } else if clearance != Clearance::Pending {
+            // Not only `prestart` may have written.
+            self.forget_prestart();
         }
-        let Occupancy::By(holder, directory) = holder_of(installed.directories()).await else {
-            self.is_checked = true;
-            return Ok(());
-        };
-        installed.application.hold_helpers().await;
-        let said = format!(
-            "{} (process {}) uses {} without the module, and what it writes there would be lost. Type: {}; the module goes on by itself then",
-            holder.name,
-            holder.process,
-            directory.display(),
-            holder.way_out()
-        );
-        if cx.report.borrow().trouble.as_ref() != Some(&said) {
-            tracing::warn!(module = %cx.module, "{said}");
-            installed.application.note(&format!("warning: {said}"));
-            cx.set_trouble(Some(said.clone()));
+        if let Clearance::Refused(said) = &clearance {
+            installed.application.hold_helpers().await;
+            if cx.report.borrow().trouble.as_ref() != Some(said) {
+                tracing::warn!(module = %cx.module, "{said}");
+                installed.application.note(&format!("warning: {said}"));
+                cx.set_trouble(Some(said.clone()));
+            }
         }
-        Err(said)
+        clearance
+    }
+
+    async fn cover_and_search(&mut self, installed: &Installed, needs_helpers: bool) -> Clearance {
+        if !self.cover.is_on() {
+            // A database that runs without the module could not shut down cleanly below a cover.
+            if let Occupancy::By(holder, directory) = holder_of(installed.directories()).await {
+                return Clearance::Refused(bypass::message(&Bypass::Process(holder), &directory));
+            }
+            // Helpers may use the directories until the mount, which asks for another check.
+            if needs_helpers {
+                return Clearance::Granted;
+            }
+        }
+        match self.cover().await {
+            Err(error) => Clearance::Refused(format!("{error:#}")),
+            Ok(_) if self.has_path_changed => Clearance::Pending,
+            Ok(_) => {
+                let copy = Arc::clone(&installed.copy);
+                self.cover
+                    .search
+                    .poll(Instant::now(), move || bypass::search(&copy))
+                    .await
+            }
+        }
     }
 
     pub(crate) fn note_record(&mut self, record: &MirrorRecord, me: ServerId) {

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::MirrorAgent;
 use crate::agent::SCRIPTS_LOOK;
 use crate::agent::app::scripts::end_asked_scripts;
+use crate::agent::mirror::copy::directories::Clearance;
 use crate::agent::mirror::primary::role::{PrimaryParts, PrimaryRole};
 use crate::agent::mirror::step_down::StepDownCheck;
 use crate::agent::mirror::{Role, fencing, script_states, stop_order};
@@ -92,8 +93,10 @@ impl MirrorAgent {
         let checked = self
             .directories
             .check(cx, &mut self.installed, needs_helpers);
-        let Err(why) = checked.await else {
-            return true;
+        let why = match checked.await {
+            Clearance::Granted => return true,
+            Clearance::Pending => return self.directories.has_path_changed(),
+            Clearance::Refused(why) => why,
         };
         let step_down = StepDownCheck {
             member: &cx.member,
@@ -183,7 +186,7 @@ impl MirrorAgent {
     }
 
     async fn start_following(&mut self) -> anyhow::Result<()> {
-        if !self.directories.cover(&self.installed.copy).await? {
+        if !self.directories.cover().await? {
             return Ok(());
         }
         self.directories.forget_prestart();
@@ -220,7 +223,7 @@ impl MirrorAgent {
     }
 
     async fn mount_primary(&mut self, epoch: Epoch, counts_peer: bool) -> anyhow::Result<()> {
-        if !self.directories.cover(&self.installed.copy).await? {
+        if !self.directories.cover().await? {
             return Ok(());
         }
         self.promotion_began.get_or_insert_with(Instant::now);

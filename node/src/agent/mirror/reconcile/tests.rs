@@ -207,6 +207,7 @@ struct Root(TempDir);
 
 impl Drop for Root {
     fn drop(&mut self) {
+        let _ = fs_mirror::mount::uncover(&self.0.path().join("data"));
         if let Ok(cgroup) = Cgroup::of_root(self.0.path()) {
             let _ = cgroup.kill_blocking(PATIENCE);
         }

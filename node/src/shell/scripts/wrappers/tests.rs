@@ -265,7 +265,7 @@ fn regression_a_directory_that_was_moved_away_is_not_in_place() {
     fs::create_dir(&data).unwrap();
     note_directories(
         &server.environment.module_state,
-        std::slice::from_ref(&data),
+        [(data.clone(), data.metadata())],
     );
     fs::rename(&data, &away).unwrap();
     fs::create_dir(&data).unwrap();

@@ -1,0 +1,59 @@
+//! Covers and uncovers the replicated directories while no agent runs: at boot, and when a module or Sidekick is removed.
+
+use consensus::state::ModuleName;
+use fs_mirror::Copy;
+
+use super::StartError;
+use super::leftovers::take_lock;
+use crate::modules::covered::CoveredList;
+use crate::paths::Paths;
+
+/// `sknode --cover`. Does nothing while a daemon runs.
+///
+/// # Errors
+/// A module could not be covered. The others are.
+pub fn cover(paths: &Paths) -> anyhow::Result<()> {
+    match take_lock(paths) {
+        Err(error) if error.is::<StartError>() => Ok(()),
+        lock => lock.and_then(|_lock| cover_after_boot(paths)),
+    }
+}
+
+/// `sknode --uncover`.
+///
+/// # Errors
+/// A daemon runs, or a module could not be uncovered. The others are.
+pub fn uncover(paths: &Paths) -> anyhow::Result<()> {
+    if modules(paths).next().is_none() {
+        return Ok(());
+    }
+    let _lock = take_lock(paths)?;
+    let each = modules(paths).map(|module| CoveredList::of(paths, &module).uncover());
+    each.fold(Ok(()), Result::and)
+}
+
+/// Skips copies that were open since the boot: a new cover would hide that somebody has removed the old one.
+pub(super) fn cover_after_boot(paths: &Paths) -> anyhow::Result<()> {
+    let was_open = |module: &ModuleName| {
+        matches!(
+            Copy::epoch_before_boot(&paths.module(module), &paths.run()),
+            Ok(None)
+        )
+    };
+    modules(paths)
+        .filter(|module| !was_open(module))
+        .map(|module| CoveredList::of(paths, &module).cover())
+        .fold(Ok(()), Result::and)
+}
+
+/// Uncovers the modules that this server has no more.
+pub(super) fn release_removed(paths: &Paths, is_here: impl Fn(&ModuleName) -> bool) {
+    for module in modules(paths).filter(|module| !is_here(module)) {
+        CoveredList::of(paths, &module).release();
+    }
+}
+
+fn modules(paths: &Paths) -> impl Iterator<Item = ModuleName> {
+    let entries = std::fs::read_dir(paths.modules()).into_iter().flatten();
+    entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+}
