@@ -15,6 +15,7 @@ mod clocks;
 mod clusters;
 pub mod command_line;
 mod copies;
+mod covers;
 mod directories;
 mod dry_runs;
 mod duration;

@@ -207,6 +207,20 @@ pub(super) const ALL: &[Scenario] = &[
         round: copies::outside_writers,
     },
     Scenario {
+        name: "cover_holds",
+        about: "nothing writes past the mirror across a crash, a restart and a boot, nor from a container that was started first",
+        start: Start::Formed,
+        bounds: &[],
+        round: covers::cover_holds,
+    },
+    Scenario {
+        name: "change_below_mount",
+        about: "the background scan finds changes below the mounts of both servers, and a resync loses neither",
+        start: Start::Formed,
+        bounds: &[],
+        round: covers::change_below_mount,
+    },
+    Scenario {
         name: "several_directories",
         about: "a module with two directories on two file systems: swap, lost LAN, power cut, return without one disk",
         start: Start::Formed,

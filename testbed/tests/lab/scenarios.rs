@@ -68,9 +68,11 @@ one_round_of! { light:
     boot_decides
     both_wait
     cached_reads_end
+    change_below_mount
     checkers_act
     clock_steps
     command_relayed
+    cover_holds
     default_primary
     disk_not_mounted
     dry_runs
