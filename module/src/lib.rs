@@ -21,6 +21,7 @@ mod nearest;
 mod notice;
 mod package;
 mod position;
+mod redacted;
 mod shell;
 pub mod template;
 mod text;
@@ -45,5 +46,6 @@ pub use package::{
     REPLICATION_SCRIPTS, Start,
 };
 pub use position::Position;
+pub use redacted::Redacted;
 pub use shell::shell_words;
 pub use text::{declared_as_utf8, text_of};

@@ -179,13 +179,11 @@ fn read_settings(source: &Source, module: &str, scrubber: &mut Scrubber) -> anyh
     let list = package
         .files()
         .map(|(path, bytes)| format!("{:>9} {path}\n", bytes.len()));
-    let configuration = package
-        .files()
-        .find(|(path, _)| *path == module::CONFIGURATION)
-        .and_then(|(_, bytes)| module::text_of(bytes));
+    let rules = package.configuration().watching.rules.iter();
     Ok(format!(
-        "{}\n{}",
+        "{}\n{}\n{}",
         list.collect::<String>(),
-        configuration.unwrap_or_default()
+        learn::settings(&package).text,
+        rules.map(|rule| format!("{rule}\n")).collect::<String>()
     ))
 }

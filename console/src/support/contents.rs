@@ -48,7 +48,9 @@ impl SupportPart {
             PartKind::History => "the newest events and logins",
             PartKind::DaemonLog => "the newest lines of the daemon",
             PartKind::Explanation => "why the roles are as they are",
-            PartKind::Settings => "userconfig.xml without its passwords",
+            PartKind::Settings => {
+                "userconfig.xml without comments, arguments and values of variables"
+            }
             PartKind::ModuleLog => "the output of scripts",
         };
         format!("{}: {what}", self.path)

@@ -1,7 +1,7 @@
 //! Where the passwords and names come from that a support file must not hold.
 
 use api::console::v1::{Event, Overview, Setup};
-use module::{Package, Probe};
+use module::{Package, Probe, Redacted};
 
 use super::scrub::{Names, Scrubber, Secrets};
 use crate::setup::people;
@@ -80,7 +80,19 @@ fn without_directory(person: &str) -> &str {
     person.split_once(" (").map_or(person, |(name, _)| name)
 }
 
+pub(super) fn settings(package: &Package) -> Redacted {
+    let file = package
+        .files()
+        .find(|(path, _)| *path == module::CONFIGURATION);
+    Redacted::of(
+        &file
+            .and_then(|(_, bytes)| module::text_of(bytes))
+            .unwrap_or_default(),
+    )
+}
+
 pub(super) fn package(scrubber: &mut Scrubber, package: &Package) {
+    scrubber.secrets.learn_removed(&settings(package));
     let configuration = package.configuration();
     let variables = || configuration.user.iter().flat_map(|user| &user.variables);
     variables().for_each(|(name, value)| scrubber.secrets.learn_variable(name, value));

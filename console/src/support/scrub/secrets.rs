@@ -20,6 +20,8 @@ const TELLING_PARTS: [&str; 8] = [
 const TELLING_ENDS: [&str; 6] = ["pass", "passe", "pw", "key", "auth", "mdp"];
 /// A shorter value is removed only where it is a whole word, or nothing could be read any more.
 const ANYWHERE_BYTES_MIN: usize = 4;
+/// A value that only may be a password stays in logs if it is shorter: it is more likely a port, a user or a keyword.
+const SUSPECT_BYTES_MIN: usize = 8;
 /// Of the values that one file assigns, only this many are removed from other files.
 const LEARNED_MAX: usize = 256;
 /// A value is looked for within this distance of its name.
@@ -59,6 +61,28 @@ impl Secrets {
         if is_telling(name) {
             self.learn(value);
         }
+    }
+
+    /// Learns the values that the settings omit, because a script may print them, and their parts unless those are plain words.
+    pub(in crate::support) fn learn_removed(&mut self, settings: &module::Redacted) {
+        let values = settings.removed.iter().map(String::as_str);
+        let parts = values
+            .clone()
+            .flat_map(|value| {
+                value.split(|sign: char| sign.is_whitespace() || ":/@=;,'\"".contains(sign))
+            })
+            .map(|part| part.strip_prefix("-p").unwrap_or(part))
+            .filter(|part| {
+                !part
+                    .chars()
+                    .all(|sign| sign.is_ascii_lowercase() || "-_.".contains(sign))
+            });
+        values
+            .chain(parts)
+            .filter(|value| value.len() >= SUSPECT_BYTES_MIN)
+            .take(LEARNED_MAX)
+            .filter(|value| !settings.text.contains(value))
+            .for_each(|value| self.learn(value));
     }
 
     /// Learns what a file of a package assigns: in `<var>` and `<macro>`, as NAME=VALUE, in options, and in URLs.

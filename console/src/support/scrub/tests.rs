@@ -90,3 +90,26 @@ fn passwords_in_commands_and_headers_are_removed() {
         assert_eq!(scrubber.text(text), expected.replace('#', "[removed]"));
     }
 }
+
+#[test]
+fn regression_values_that_may_be_passwords_are_in_neither_settings_nor_logs() {
+    let settings = module::Redacted::of(
+        r#"<safe><!-- QuinceComment --><macro name="PORT" value="5432"/><macro name="X" value="QuinceMacro"/>
+        <var name="CONNECT" value="system/QuinceOracle@ORCL"/><var name="PORT" value="%PORT%"/><to port="%PORT%"/>
+        <custom exec="probe" arg="mysqladmin -pQuinceMysql %X%" novel="QuinceNovel"/><failover>QuinceText</failover></safe>"#,
+    );
+    assert!(!settings.text.contains("Quince"), "{}", settings.text);
+    for kept in [
+        r#"value="5432""#,
+        r#"value="%PORT%""#,
+        r#"exec="probe" arg="[removed]""#,
+    ] {
+        assert!(settings.text.contains(kept), "{}", settings.text);
+    }
+    let mut scrubber = Scrubber::default();
+    scrubber.secrets.learn_removed(&settings);
+    assert_eq!(
+        scrubber.text("mysqladmin 5432: QuinceMysql QuinceOracle QuinceMacro"),
+        "mysqladmin 5432: [removed] [removed] [removed]"
+    );
+}
