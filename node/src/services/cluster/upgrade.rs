@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use api::v1::{UpgradeOutcome, UpgradeReply, UpgradeRequest};
 use consensus::state::command::WriteDocument;
-use consensus::state::{ClusterState, Command, DOCUMENT_BYTES_MAX, Note, ServerId};
+use consensus::state::{ClusterState, Command, DOCUMENT_BYTES_MAX, ModuleName, Note, ServerId};
 
 use crate::core::cluster::upgrade::{DOCUMENT, Outcome, Plan, Wishes, is_running, planning};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::observer::readiness::findings;
 use crate::services::rpc::change::{NO_RISK, VerbChange};
 use crate::services::rpc::lookup::{newest_state, require_member};
 use crate::services::rpc::refusal::{Refusal, chain};
@@ -86,7 +87,11 @@ async fn begin(daemon: &Arc<Daemon>, request: &UpgradeRequest) -> Result<Upgrade
         .and_then(|former| still_drained(&state, &former));
     if versions.is_empty() {
         let line = "nothing to do: every member runs the program that is on its disk; --all restarts them all the same";
-        let lines = [line.to_owned()].into_iter().chain(forgotten);
+        let cleared = clear_failure(&member, &state, request).await?;
+        let lines = [line.to_owned()]
+            .into_iter()
+            .chain(cleared)
+            .chain(forgotten);
         return Ok(told(lines.collect()));
     }
     if let Some(why) = forgotten {
@@ -112,15 +117,56 @@ async fn begin(daemon: &Arc<Daemon>, request: &UpgradeRequest) -> Result<Upgrade
             return Err(Refusal::not_now(NOT_BEGUN, why).next("skcli status"));
         }
     }
+    let modules = Vec::from_iter(plan.turns.iter().flat_map(|turn| turn.modules.clone()));
+    let risks = check_readiness(&member, &state, &modules, NOT_BEGUN).await?;
     if request.dry_run {
         let in_order = plan
             .turns
             .iter()
             .filter_map(|turn| lines.remove(&turn.server));
-        return Ok(told(in_order.chain(forecast).collect()));
+        return Ok(told(in_order.chain(forecast).chain(risks).collect()));
     }
     record(&member, &state, &plan, &request.author, NOT_BEGUN).await?;
     Ok(reply(&state, plan))
+}
+
+/// Refuses when a server may be unable to start one of `modules`. Returns the other findings as risks.
+async fn check_readiness(
+    member: &Member,
+    state: &ClusterState,
+    modules: &[ModuleName],
+    what: &str,
+) -> Result<Vec<String>, Refusal> {
+    let found = findings::of(member, state, modules).await;
+    if let Some(finding) = found.iter().find(|it| planning::is_blocking(it)) {
+        return Err(findings::refusal(what, finding));
+    }
+    Ok(Vec::from_iter(
+        found
+            .iter()
+            .map(|it| format!("risk: {}", findings::text(it))),
+    ))
+}
+
+/// Clears the failure of the last upgrade, because every member is up and runs its installed program.
+async fn clear_failure(
+    member: &Arc<Member>,
+    state: &ClusterState,
+    request: &UpgradeRequest,
+) -> Result<Vec<String>, Refusal> {
+    let Some(plan) = Plan::of(state).and_then(|plan| plan.aborted(state)) else {
+        return Ok(Vec::new());
+    };
+    let mut line = "the failure of the last upgrade is cleared".to_owned();
+    if request.dry_run {
+        line = format!("would be: {line}");
+    } else {
+        record(member, state, &plan, &request.author, NOT_BEGUN).await?;
+    }
+    let reboots =
+        "it may not have rebooted every member; to do that: skcli cluster upgrade --reboot";
+    let reboots = plan.wishes.reboots.then(|| reboots.to_owned());
+    Ok([line].into_iter().chain(reboots).collect())
 }
 
 async fn abort(daemon: &Daemon, request: &UpgradeRequest) -> Result<UpgradeReply, Refusal> {

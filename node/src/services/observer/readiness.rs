@@ -5,6 +5,7 @@
 
 pub(super) mod accept;
 mod exports;
+pub(in crate::services) mod findings;
 mod machine;
 mod names;
 mod needs;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::console::v1::Trouble;
 use consensus::state::{ClusterState, Incarnation, MemberKind, ModuleName, ServerId, Wanted};
 
 use super::{Outcome, Plan, Step, Turn, Wishes, is_started, led_by};
@@ -85,6 +86,17 @@ pub fn obstacle(state: &ClusterState, server: ServerId, wishes: &Wishes) -> Opti
     }
     let farm = only_server_of(state, server).filter(|_| !wishes.accepts_pause)?;
     Some(format!("no other server takes the clients of {farm}"))
+}
+
+/// True for a readiness finding with which the application may fail to start, unless an operator has accepted it.
+pub fn is_blocking(finding: &Trouble) -> bool {
+    let kinds = [
+        "program_missing",
+        "owners_differ",
+        "versions_differ",
+        "unchecked",
+    ];
+    finding.accepted.is_none() && kinds.contains(&finding.kind.as_str())
 }
 
 /// A farm or light module that only `server` serves.

@@ -9,7 +9,7 @@ use consensus::state::command::SetDrained;
 use consensus::state::{ClusterState, Command, ModuleName};
 use tonic::{Request, Status};
 
-use super::{programs, record};
+use super::{check_readiness, programs, record};
 use crate::core::cluster::upgrade::{Action, Plan, Step, Turn, View, Wishes, is_running, planning};
 use crate::daemon::Daemon;
 use crate::daemon::program::VERSION;
@@ -101,7 +101,7 @@ async fn look(
             change.make(command).await.map_err(sentence)
         }
         Action::Swap(module) => {
-            let swapped = swap(daemon, &state, &plan, &module).await;
+            let swapped = swap(daemon, member, &state, &plan, &module).await;
             attempt.progress_at = Instant::now();
             swapped
         }
@@ -117,10 +117,14 @@ async fn look(
 
 async fn swap(
     daemon: &Arc<Daemon>,
+    member: &Member,
     state: &ClusterState,
     plan: &Plan,
     module: &ModuleName,
 ) -> Result<(), String> {
+    // A reboot or a package upgrade may have changed the other server since the plan was made.
+    let ready = check_readiness(member, state, std::slice::from_ref(module), WHAT).await;
+    ready.map_err(sentence)?;
     let request = ModuleRequest {
         module: module.to_string(),
         author: plan.author.clone(),
