@@ -32,3 +32,6 @@ pub mod peer {
 }
 
 pub use admin::v1;
+
+/// The `kind` of the refusal to start a mirror until an operator has chosen a copy.
+pub const KIND_CHOOSE_COPY: &str = "choose_copy";

@@ -20,6 +20,7 @@ mod inode_key;
 pub(crate) mod journaling;
 mod local_files;
 mod opened;
+mod presence;
 mod probing;
 mod sealed;
 mod unmarked;
@@ -53,6 +54,7 @@ pub(crate) use inode_key::InodeKey;
 pub(crate) use local_files::Border;
 pub use local_files::LocalFiles;
 pub use mount_table::points_below;
+pub use presence::{Presence, has_files};
 pub use sealed::SealedError;
 pub(crate) use unmarked::{OnFound, Unmarked};
 

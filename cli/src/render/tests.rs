@@ -204,6 +204,7 @@ fn changes_say_what_was_done() {
         notices: vec!["line 1, column 2: x".into()],
         plan: Vec::new(),
         is_without_files: false,
+        both_have_files: false,
     };
     assert_eq!(
         module::install("pg", false, &reply),

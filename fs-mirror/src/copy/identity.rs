@@ -138,6 +138,25 @@ impl CopyIdentity {
         }
     }
 
+    /// Why [`CopyIdentity::check`] would refuse the directory `root`. Changes nothing.
+    pub(super) fn mismatch(
+        root: BorrowedFd<'_>,
+        state_dir: &Path,
+        was_used: bool,
+    ) -> Result<Option<NotThisCopy>, SealedError> {
+        let known = CopyIdentity::read(state_dir)?;
+        let seen = look(root).map_err(|errno| SealedError::Io {
+            action: "look at the replicated directory for",
+            path: state_dir.to_owned(),
+            source: errno.into(),
+        })?;
+        let is_another = judge(known.as_ref(), &seen, was_used) == DirectoryRelation::Another;
+        Ok(is_another.then_some(NotThisCopy {
+            is_empty: seen.is_empty,
+            was_marked: known.is_some(),
+        }))
+    }
+
     /// Makes the directory the copy from now on, whatever it was before.
     pub(super) fn replace(root: BorrowedFd<'_>, state_dir: &Path) -> Result<(), SealedError> {
         let seen = look(root).map_err(|errno| SealedError::Io {

@@ -85,6 +85,10 @@ pub struct Report {
     pub rules: Vec<RuleReport>,
     /// An operator has switched the rules off.
     pub are_checkers_off: bool,
+    /// The package that this server has loaded.
+    pub package: Option<consensus::state::PackageHash>,
+    /// The application was started with other variables or scripts than that package has.
+    pub needs_restart: bool,
     /// The running or last reintegration of the peer, on a primary.
     pub resync: Option<ShownProgress>,
     /// The figures of each directory, on a primary.
@@ -132,6 +136,8 @@ impl Default for Report {
             resources: None,
             rules: Vec::new(),
             are_checkers_off: false,
+            package: None,
+            needs_restart: false,
             resync: None,
             stats: Vec::new(),
             tuning: None,

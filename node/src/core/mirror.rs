@@ -4,6 +4,7 @@
 //! * [`goal`] says what should run, and [`plan`] gives the next step from what runs to the goal;
 //! * [`hand_over`] says what a primary proposes when it has ended, and [`stop_order`] whether a secondary stops after it;
 //! * [`step_down`] says what it proposes while the module cannot run on its server;
+//! * [`start_choice`] says which copy becomes primary when a stopped module is started on both servers;
 //! * [`failback`] says when the role returns to the server that should have it;
 //! * [`failover_off`] says who leads a module whose secondary must not take over, and [`wait_rules`] who leads while a rule says `wait`;
 //! * [`failed_copy`] says whether the copy may lead at all, and [`fencing`] whether a fencing has succeeded.
@@ -17,6 +18,7 @@ pub mod hand_over;
 pub mod plan;
 pub mod planner;
 pub mod right;
+pub mod start_choice;
 pub mod step_down;
 pub mod stop_order;
 pub mod wait_rules;

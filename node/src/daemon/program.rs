@@ -41,21 +41,21 @@ pub(crate) async fn replacement() -> Result<Option<String>, String> {
     if running.is_some() && running == file(installed()) {
         return Ok(None);
     }
-    let said = output(installed(), &["--version"]).await?;
+    let said = output(installed(), &["--version"], ANSWER_DEADLINE).await?;
     match said.trim().strip_prefix("sknode ") {
         Some(version) if version.len() <= 64 => Ok(Some(version.to_owned())),
         Some(_) | None => Err(format!("{} tells no version", installed().display())),
     }
 }
 
-async fn output(program: &Path, arguments: &[&str]) -> Result<String, String> {
+async fn output(program: &Path, arguments: &[&str], deadline: Duration) -> Result<String, String> {
     let typed = format!("{} {}", program.display(), arguments.join(" "));
     let mut command = Command::new(program);
     command
         .args(arguments)
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let ended = tokio::time::timeout(ANSWER_DEADLINE, command.output()).await;
+    let ended = tokio::time::timeout(deadline, command.output()).await;
     let ended = ended.map_err(|_| format!("{typed} does not end"))?;
     let ended = ended.map_err(|error| format!("{typed} cannot run: {error}"))?;
     let said = String::from_utf8_lossy(&ended.stdout);
@@ -84,8 +84,17 @@ impl Daemon {
     /// # Errors
     /// It is missing, or has failed.
     pub(crate) async fn systemctl(&self, arguments: &[&str]) -> Result<(), String> {
+        self.systemctl_within(arguments, ANSWER_DEADLINE).await
+    }
+
+    /// The same for a command that may take longer.
+    pub(crate) async fn systemctl_within(
+        &self,
+        arguments: &[&str],
+        deadline: Duration,
+    ) -> Result<(), String> {
         let places = ["usr/bin/systemctl", "bin/systemctl"].map(|at| self.paths.root().join(at));
         let program = places.iter().find(|at| at.exists()).unwrap_or(&places[0]);
-        output(program, arguments).await.map(drop)
+        output(program, arguments, deadline).await.map(drop)
     }
 }

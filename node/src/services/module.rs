@@ -232,6 +232,14 @@ impl Module for ModuleService {
         Ok(Response::new(reply))
     }
 
+    async fn disable_units(
+        &self,
+        request: Request<api::v1::DisableUnitsRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        let reply = setup::units::disable(&self.daemon, request.into_inner()).await?;
+        Ok(Response::new(reply))
+    }
+
     async fn note(&self, request: Request<NoteRequest>) -> Result<Response<ChangeReply>, Status> {
         let reply = note::note(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))

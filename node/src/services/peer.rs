@@ -435,13 +435,21 @@ impl Peer for PeerService {
     ) -> Result<Response<ServerModuleReply>, Status> {
         const WHAT: &str = "there is no report";
         self.require_peer(PeerCaller::of(&request)).await?;
+        let depth = request.get_ref().copy_check();
         let ReportRequest {
             module,
             with_filter,
+            ..
         } = request.into_inner();
         let (daemon, member) = (&self.daemon, &self.member);
         let (state, record) = require_outline(member, WHAT, &module).await?;
         let mut reply = super::module::status::state::own(daemon, member, &state, &record);
+        if depth != api::peer::v1::CopyCheckDepth::None
+            && let Some(mirror) = state.modules.get(&record.name)
+        {
+            let check = control::copy_check::here(daemon, member, mirror, depth, WHAT);
+            reply.copy_check = Some(check.await?);
+        }
         if with_filter {
             reply.filter =
                 super::module::status::state::filter_of(daemon, member, &record, member.id()).await;
@@ -527,6 +535,7 @@ impl Peer for PeerService {
         let hosts = crate::shell::resolver::resolve_all(&request.host_names).await;
         Ok(Response::new(CheckModuleReply {
             notices,
+            has_files: super::module::setup::planned::here(&self.member, WHAT, &request).await?,
             knows_names: true,
             knows_logins: true,
             hosts: module::hosts::text(&hosts),

@@ -198,6 +198,7 @@ fn control() -> Vec<(&'static str, Vec<u8>)> {
     };
     let report = api::peer::v1::ReportRequest {
         with_filter: false,
+        copy_check: 0,
         module: "app".to_owned(),
     };
     let verb = api::peer::v1::ControlRequest {
@@ -213,6 +214,7 @@ fn control() -> Vec<(&'static str, Vec<u8>)> {
         host_names: Vec::new(),
         local_paths: Vec::new(),
         makes_directories: false,
+        planned_directories: Vec::new(),
         directories: vec!["/srv/data".to_owned()],
         addresses: vec![api::peer::v1::CheckedAddress {
             ip: "10.0.1.9".to_owned(),

@@ -103,6 +103,7 @@ impl Module for Calls {
             notices,
             plan: Vec::new(),
             is_without_files: false,
+            both_have_files: false,
         }))
     }
 
@@ -376,6 +377,13 @@ impl Module for Calls {
             output: request.into_inner().script,
             failure: String::new(),
         }))
+    }
+
+    async fn disable_units(
+        &self,
+        _: Request<api::v1::DisableUnitsRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        Err(Status::unimplemented(""))
     }
 
     async fn note(&self, request: Request<NoteRequest>) -> Result<Response<ChangeReply>, Status> {

@@ -1,6 +1,7 @@
 //! Runs the checkers of a module, and says which of its failover rules is due.
 
 mod change;
+mod loaded;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -50,6 +51,7 @@ pub(crate) struct CheckRunner {
     is_off: bool,
     /// What the application was started with, or will be.
     launch: Launch,
+    pub(crate) loaded: loaded::Loaded,
     /// The virtual addresses in force.
     addresses: Vec<IpAddr>,
     coming: Option<Coming>,
@@ -115,6 +117,7 @@ impl CheckRunner {
             restarts: Restarts::default(),
             is_off: false,
             launch: Launch::of(package),
+            loaded: loaded::Loaded::of(package),
             addresses: configuration.addresses(),
             coming: None,
         })

@@ -57,6 +57,7 @@ impl FarmAgent {
             report.resources = Some(self.checks.resources());
             report.rules = self.checks.rules(view.now);
             report.are_checkers_off = self.checks.is_off();
+            self.checks.loaded.publish(report);
             report.epoch = record.map(|farm| farm.epoch);
             report.at = Instant::now();
         });

@@ -3,9 +3,11 @@
 //! Somebody may type a verb on any server. [`at_primary`] and [`run_on`] run it here or ask the right server, where it arrives in
 //! [`once_here`].
 
+pub(crate) mod copy_check;
 pub(super) mod force;
 pub(super) mod former_copies;
 pub(super) mod prim;
+mod promotion;
 pub(super) mod restart;
 pub(super) mod start;
 pub(super) mod stop;
@@ -136,6 +138,7 @@ fn errand(request: &ModuleRequest, verb: Verb) -> ControlRequest {
         from_script: request.from_script,
         expected_epoch: request.expected_epoch,
         records_errand: is_named,
+        units: Vec::new(),
     }
 }
 
@@ -177,6 +180,7 @@ async fn control_here(
         Verb::Swap => swap::here(daemon, request).await,
         Verb::Restart => restart::here(daemon, request).await,
         Verb::Resync => super::copies::verify::resync_here(daemon, request).await,
+        Verb::DisableUnits => super::setup::units::here(daemon, request).await,
         Verb::Place => super::setup::place::here(daemon, request).await,
         Verb::StopLast | Verb::StayStarted => stop::here(daemon, request).await,
         Verb::CheckersOn | Verb::CheckersOff => {

@@ -6,5 +6,7 @@ pub(super) mod install;
 pub(crate) mod leases;
 mod names;
 pub(crate) mod place;
+pub(crate) mod planned;
 pub(crate) mod preflight;
 pub(super) mod uninstall;
+pub(super) mod units;

@@ -193,7 +193,7 @@ impl Follower {
             }
             let request = ReportRequest {
                 module: record.name.to_string(),
-                with_filter: false,
+                ..ReportRequest::default()
             };
             let shown = client.report(request).await?.into_inner();
             let report = ModuleReport {

@@ -21,6 +21,8 @@ pub(super) enum Coming {
 impl CheckRunner {
     /// Follows a new configuration, as far as `application` does.
     pub(crate) fn change_to(&mut self, next: CheckRunner, application: &Application) {
+        self.loaded.change_to(&next.loaded);
+        self.loaded.follow(application.state());
         if next.launch.is_updated {
             self.launch = next.launch.clone();
         }
@@ -57,6 +59,7 @@ impl CheckRunner {
 
     /// Takes what has waited for the stop of the application. Call it before each step of the agent.
     pub(crate) fn follow_application(&mut self, application: &Application) {
+        self.loaded.follow(application.state());
         let has_stopped = matches!(application.state(), ScriptState::Stop | ScriptState::Wait);
         match self.coming.take_if(|_| has_stopped) {
             None => {}

@@ -51,6 +51,7 @@ impl MirrorAgent {
             report.resources = Some(checks.resources());
             report.rules = checks.rules(cx.now());
             report.are_checkers_off = checks.is_off();
+            checks.loaded.publish(report);
             report.failures = failures;
             report.copies = Arc::downgrade(&installed.copy);
             report.service = Some(installed.service().clone());

@@ -9,6 +9,7 @@ use consensus::state::{
     ClusterState, Command, Epoch, MirrorRecord, REASON_MAX, Rejection, ServerId, THIRD_VOTER,
 };
 
+use super::copy_check;
 use super::former_copies::{Objection, objection};
 use super::wait::{Until, WaitGoal, settled};
 use crate::core::cluster::tiebreaker::{TAKE_OVER, partner};
@@ -62,6 +63,10 @@ pub(crate) async fn force(
         .because(reason)
         .awaited();
     let module = record.name.clone();
+    // The cluster refuses a server that has never had a copy, with better advice.
+    if !record.unfilled.contains(&server) {
+        copy_check::require(daemon, &member, &record, server, WHAT).await?;
+    }
     let older = match objection(daemon, &member, &record, server).await {
         Some(Objection::Older(why)) => Some(why),
         Some(Objection::Unknown(_)) | None => None,

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use api::v1::{ChangeReply, CopyPlace, ModuleRequest, ServerModuleReply};
+use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::ClaimFirst;
 use consensus::state::{Command, Wanted};
 
-use super::former_copies;
 use super::start::set_wanted;
 use super::wait::{Until, WaitGoal, settled};
+use super::{copy_check, former_copies};
 use crate::daemon::Daemon;
 use crate::services::module::setup::config;
-use crate::services::module::status::state;
 use crate::services::rpc::change::{NO_RISK, VerbChange};
 use crate::services::rpc::lookup::{newest_mirror, require_member, servers_named};
 use crate::services::rpc::preconditions::check_epoch;
@@ -42,8 +41,7 @@ pub(crate) async fn prim(
     };
     let name = state.name_of(server);
     if record.primary.is_none() {
-        let there = state::of_server(daemon, &member, &state, &record.outline(), server).await;
-        check_in_place(&there, WHAT)?;
+        copy_check::require(daemon, &member, &record, server, WHAT).await?;
     }
     let objection = former_copies::objection(daemon, &member, &record, server).await;
     if let Some(former_copies::Objection::Older(why)) = objection {
@@ -81,15 +79,6 @@ pub(crate) async fn prim(
         until: Until::Leads,
     };
     settled(daemon, &member, &request, &change, goal, lines).await
-}
-
-/// Refuses a copy whose directory is missing, because the copy of the other server would not count any more, and could not lead either.
-fn check_in_place(there: &ServerModuleReply, what: &str) -> Result<(), Refusal> {
-    if there.copy() != CopyPlace::Missing {
-        return Ok(());
-    }
-    let why = format!("the copy of {} is missing: {}", there.server, there.detail);
-    Err(Refusal::not_now(what, why))
 }
 
 /// Starts the module on the named servers, to be brought up to date from its primary.

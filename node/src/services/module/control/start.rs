@@ -1,19 +1,27 @@
 //! `skcli module start`, and the change of what is wanted, which `stop` and `second` share with it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::v1::{ChangeReply, ModuleRequest};
-use consensus::state::command::SetWanted;
-use consensus::state::{Command, Wanted};
+use consensus::state::command::{ClaimFirst, SetWanted};
+use consensus::state::{Command, MirrorRecord, Wanted};
 
+use super::promotion::{Choice, Start};
 use super::stop;
 use super::wait::{Until, WaitGoal, settled};
 use crate::daemon::Daemon;
+use crate::member::Member;
 use crate::services::module::setup::config;
 use crate::services::rpc::change::VerbChange;
-use crate::services::rpc::lookup::{require_member, require_outline, servers_named};
+use crate::services::rpc::lookup::{
+    newest_outline, require_member, require_outline, servers_named,
+};
 use crate::services::rpc::preconditions::check_newest;
 use crate::services::rpc::refusal::Refusal;
+
+/// How long the preferred one of two equal copies may take to become primary before the other server is started too.
+const HEAD_START: Duration = Duration::from_secs(3);
 
 pub(crate) async fn start(
     daemon: &Arc<Daemon>,
@@ -37,16 +45,34 @@ pub(super) async fn set_wanted(
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, what)?;
     check_newest(&member, what, &request.module, request.expected_epoch).await?;
-    let (state, record) = require_outline(&member, what, &request.module).await?;
+    let (state, record) = match wanted {
+        Wanted::Started if member.lease_remaining().is_some() => {
+            newest_outline(&member, what, &request.module).await?
+        }
+        Wanted::Started | Wanted::Stopped => {
+            require_outline(&member, what, &request.module).await?
+        }
+    };
     let mut servers = servers_named(member.id(), &state, what, &record, &request.server)?;
     let mut change = VerbChange::new(&member, what, &request.author, request.dry_run).awaited();
     if request.from_script {
         change = change.because(stop::BY_SCRIPT);
     }
-    let mut done = Vec::new();
+    let (mut lines, mut done) = (Vec::new(), Vec::new());
     let mirror = state.modules.get(&record.name);
     if let Some(mirror) = mirror.filter(|_| wanted == Wanted::Started) {
         config::refuse_unfinished(what, mirror)?;
+        let start = Start {
+            daemon,
+            member: &member,
+            state: &state,
+            record: mirror,
+            what,
+        };
+        if let Some(choice) = start.prepare(&servers).await? {
+            start_first(&member, &mut change, mirror, &choice).await?;
+            lines = choice.lines;
+        }
     }
     let last = match wanted {
         Wanted::Started => None,
@@ -87,11 +113,47 @@ pub(super) async fn set_wanted(
         done.push(format!("module {} on {name}: wanted {wanted}", record.name));
     }
     change.count_losses(daemon, &record.name).await;
-    let lines = change.lines_or(done);
+    lines.extend(change.lines_or(done));
     let goal = WaitGoal {
         module: &record.name,
         servers: &servers,
         until: Until::of(wanted),
     };
     settled(daemon, &member, &request, &change, goal, lines).await
+}
+
+async fn start_first(
+    member: &Member,
+    change: &mut VerbChange<'_>,
+    record: &MirrorRecord,
+    choice: &Choice,
+) -> Result<(), Refusal> {
+    let (module, epoch, server) = (record.name.clone(), record.epoch, choice.server);
+    if choice.is_binding {
+        return change
+            .make(Command::ClaimFirst(ClaimFirst {
+                module,
+                epoch,
+                server,
+            }))
+            .await;
+    }
+    // Its agent takes the role unless a failover rule or an exclusive group forbids that. Then the other copy is as good.
+    let wanted = Wanted::Started;
+    change
+        .make(Command::SetWanted(SetWanted {
+            module,
+            server,
+            wanted,
+        }))
+        .await?;
+    if !change.is_dry_run() {
+        let mut applied = member.consensus.watch();
+        let promoted = applied.wait_for(|applied| {
+            let now = applied.state.modules.get(&record.name);
+            now.is_none_or(|now| now.primary.is_some())
+        });
+        drop(tokio::time::timeout(HEAD_START, promoted).await);
+    }
+    Ok(())
 }

@@ -9,7 +9,7 @@ use consensus::state::command::Switchover;
 use consensus::state::{ClusterState, Command, Epoch, ModuleName, VACANT};
 use tokio::sync::oneshot;
 
-use super::{CONTROL_DEADLINE, asker, at_primary, postscript};
+use super::{CONTROL_DEADLINE, asker, at_primary, copy_check, postscript};
 use crate::agent::{self, SwapRefused};
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -51,6 +51,9 @@ pub(super) async fn here(
         return Err(
             Refusal::not_now(WHAT, SwapRefused::Excluded(other).to_string()).next(state_command),
         );
+    }
+    if let Some(successor) = record.peer_of(member.id()) {
+        copy_check::require(daemon, &member, &record, successor, WHAT).await?;
     }
     if request.dry_run {
         let mut change = VerbChange::new(&member, WHAT, &request.author, true);

@@ -8,7 +8,7 @@ use consensus::state::{ClusterState, Command, MemberKind, ModuleName, PackageHas
 use module::hosts::Hosts;
 use module::{Mode, Package};
 
-use super::{config, leases, names, preflight};
+use super::{config, leases, names, planned, preflight};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::modules::packages;
@@ -47,6 +47,11 @@ pub(crate) async fn install(
     }
     let mut needs = preflight::request_of(configuration);
     needs.makes_directories = request.makes_directories && !request.dry_run;
+    let mut both_have_files = false;
+    if request.makes_directories && request.dry_run {
+        both_have_files = planned::check(&member, WHAT, &needs, &servers).await?;
+        needs.directories.clear();
+    }
     let in_use =
         preflight::check_everywhere(&member, WHAT, configuration, &needs, &servers).await?;
     let findings = readiness::notices(&member, &request.module, &package, &servers).await;
@@ -72,6 +77,7 @@ pub(crate) async fn install(
     Ok(InstallReply {
         package_hash: PackageHash(package.hash()).to_string(),
         notices,
+        both_have_files,
         plan: change.lines(),
         mode: configuration.mode.word().to_owned(),
         is_without_files: configuration.rfs.is_left_out,

@@ -141,6 +141,7 @@ pub(super) fn request_of(configuration: &Configuration) -> CheckModuleRequest {
             .collect(),
         package_hash: bytes::Bytes::new(),
         makes_directories: false,
+        planned_directories: Vec::new(),
         is_farm: configuration.mode != Mode::Mirror,
         has_addresses: false,
         host_names: Vec::new(),
@@ -234,12 +235,7 @@ async fn check_directories(
     let look = tokio::task::spawn_blocking(look);
     match tokio::time::timeout(DISK_DEADLINE, look).await {
         Ok(Ok(Ok((None, None)))) => Ok(()),
-        Ok(Ok(Err(point))) => {
-            let point = point.display();
-            let why =
-                format!("the disk that /etc/fstab names for {point} is not mounted on {name}");
-            Err(Refusal::not_now(what, why).next(format!("mount {point}    # on {name}")))
-        }
+        Ok(Ok(Err(point))) => Err(not_mounted(what, name, &point)),
         Ok(Ok(Ok((None, Some(mount))))) => {
             Err(Refusal::not_now(what, format!("on {name} {mount}")))
         }
@@ -256,9 +252,18 @@ async fn check_directories(
     }
 }
 
+pub(super) fn not_mounted(what: &str, name: &MemberName, point: &Path) -> Refusal {
+    let point = point.display();
+    let why = format!("the disk that /etc/fstab names for {point} is not mounted on {name}");
+    Refusal::not_now(what, why).next(format!("mount {point}    # on {name}"))
+}
+
 /// The directories outside our own mounts. A look below such a mount could hang, because it may be waiting for this very
 /// daemon. The cluster state refuses directories that overlap.
-fn directories_to_look_at(member: &Member, request: &CheckModuleRequest) -> Vec<PathBuf> {
+pub(super) fn directories_to_look_at(
+    member: &Member,
+    request: &CheckModuleRequest,
+) -> Vec<PathBuf> {
     let state = member.state();
     let is_ours = |directory: &Path| {
         let mut ours = state

@@ -255,6 +255,7 @@ async fn ask(
     let request = ReportRequest {
         with_filter,
         module: record.name.to_string(),
+        ..ReportRequest::default()
     };
     let asked = forward::ask(member, server, Call::Report(request), "there is no report").await;
     match asked.ok()? {
@@ -328,6 +329,14 @@ pub(crate) fn of_report(
         rules: report.rules.iter().map(resources::rule).collect(),
         started_unix_ms: member.start_times.of(record.name.as_ref()).unwrap_or(0),
         checkers_off: report.are_checkers_off,
+        copy_check: None,
+        package_hash: report.package.map(|it| it.to_string()).unwrap_or_default(),
+        needs_restart: report.needs_restart,
+        needs_switchover: report
+            .stats
+            .first()
+            .zip(report.tuning)
+            .is_some_and(|(mounted, set)| mounted.cache != set.cache),
         follows: report.follows(),
         excluded_by: report.excluded_by.as_ref().map(ToString::to_string),
         beside: Vec::new(),

@@ -1,0 +1,81 @@
+//! Chooses the primary when a stopped mirror is started on both servers, by the rule of [`consensus::precedence`].
+
+use std::cmp::Ordering;
+
+use consensus::precedence::{Service, Side};
+use consensus::state::{ClusterState, EventKind, MirrorRecord, ServerId};
+
+/// A server whose copy is present and may be promoted.
+#[derive(Clone, Copy, Debug)]
+pub struct Candidate {
+    /// The server.
+    pub server: ServerId,
+    /// Its copy was modified while the module was stopped; before the first start, it has files. `None`: not known.
+    pub has_written: Option<bool>,
+}
+
+/// The winner; `None` when an operator must choose. Of two copies that nothing tells apart and that have no changes, it is the first.
+pub fn choose(candidates: [Candidate; 2], last_primary: Option<ServerId>) -> Option<Candidate> {
+    let [first, second] = candidates.map(|candidate| {
+        let was_primary = last_primary == Some(candidate.server);
+        Side {
+            // A search without a result never takes the role from the last primary.
+            has_written: candidate
+                .has_written
+                .unwrap_or(was_primary || last_primary.is_none()),
+            service: if was_primary {
+                Service::Ongoing
+            } else {
+                Service::Idle
+            },
+        }
+    });
+    match first.precedence(second) {
+        Ordering::Greater => Some(candidates[0]),
+        Ordering::Less => Some(candidates[1]),
+        Ordering::Equal => (!first.has_written).then_some(candidates[0]),
+    }
+}
+
+/// The server on which the application last ran, if the events reach back that far. The last primary on record may be another one,
+/// because a secondary that stops last gets the role without using it.
+pub fn last_primary(state: &ClusterState, record: &MirrorRecord) -> Option<ServerId> {
+    let events = state.events.iter().rev();
+    events
+        .take_while(|event| event.entry >= record.installation)
+        .filter(|event| event.module.as_ref() == Some(&record.name))
+        .find_map(|event| match &event.kind {
+            EventKind::ApplicationStarted { server, .. } => Some(server.id),
+            EventKind::SwitchedOver { to, .. } => Some(to.id),
+            _ => None,
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::services::story::{S1, S2};
+
+    #[test]
+    fn the_only_writer_wins_then_the_last_primary_in_either_order() {
+        let (yes, no) = (Some(true), Some(false));
+        for row @ (s1, s2, last, winner) in [
+            (yes, no, Some(S2), Some(S1)),
+            (yes, yes, Some(S2), Some(S2)),
+            (no, no, Some(S2), Some(S2)),
+            (None, no, Some(S2), Some(S2)),
+            (yes, None, Some(S2), Some(S2)),
+            (no, yes, None, Some(S2)),
+            (yes, yes, None, None),
+            (yes, None, None, None),
+        ] {
+            let [s1, s2] = [(S1, s1), (S2, s2)].map(|(server, has_written)| Candidate {
+                server,
+                has_written,
+            });
+            for pair in [[s1, s2], [s2, s1]] {
+                assert_eq!(choose(pair, last).map(|it| it.server), winner, "{row:?}");
+            }
+        }
+    }
+}

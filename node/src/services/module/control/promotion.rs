@@ -1,0 +1,203 @@
+//! The promotion that a `module start` causes: checks the copies, and lets [`start_choice`] choose between two.
+
+use std::sync::Arc;
+
+use api::peer::v1::CopyCheckDepth;
+use api::v1::CopyCheck;
+use consensus::state::{ClusterState, MirrorRecord, ServerId};
+
+use super::copy_check;
+use super::former_copies::{Objection, objection};
+use crate::core::mirror::start_choice::{self, Candidate};
+use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::services::rpc::refusal::Refusal;
+
+const EMPTIED: &str = "it has no files, but the other copy has";
+
+/// The server that is to become primary.
+pub(super) struct Choice {
+    pub(super) server: ServerId,
+    /// The copies may differ, so the other server must not be promoted instead.
+    pub(super) is_binding: bool,
+    /// The reason and the risks.
+    pub(super) lines: Vec<String>,
+}
+
+/// A `module start` of a mirror.
+pub(super) struct Start<'a> {
+    pub(super) daemon: &'a Daemon,
+    pub(super) member: &'a Arc<Member>,
+    pub(super) state: &'a ClusterState,
+    pub(super) record: &'a MirrorRecord,
+    pub(super) what: &'a str,
+}
+
+impl Start<'_> {
+    /// `None`: starting `servers` promotes none of them, or the record leaves no choice.
+    pub(super) async fn prepare(&self, servers: &[ServerId]) -> Result<Option<Choice>, Refusal> {
+        let record = self.record;
+        let is_up = |id: &ServerId| self.state.members.get(id).is_some_and(|it| !it.is_down);
+        if record.primary.as_ref().is_some_and(is_up) {
+            return Ok(None);
+        }
+        let is_new = record.in_sync.is_empty() && record.unfilled.is_empty();
+        let eligible = servers.iter().copied().filter(is_up);
+        let eligible = Vec::from_iter(eligible.filter(|it| is_new || record.in_sync.contains(it)));
+        match eligible[..] {
+            [first, second] if is_new => self.choose_first([first, second]).await.map(Some),
+            [first, second] => self.choose_again([first, second]).await.map(Some),
+            [server] if !is_new => self.require_copy(server).await.map(|()| None),
+            _ => Ok(None),
+        }
+    }
+
+    async fn require_copy(&self, server: ServerId) -> Result<(), Refusal> {
+        let record = self.record;
+        let own = copy_check::require(self.daemon, self.member, record, server, self.what).await?;
+        let peer = record
+            .peer_of(server)
+            .filter(|it| record.in_sync.contains(it));
+        if let Some(peer) = peer.filter(|_| own.has_files == Some(false))
+            && let Ok(own) = self.check(server, CopyCheckDepth::Changes).await
+            && let Ok(other) = self.check(peer, CopyCheckDepth::Presence).await
+            && let Some(why) = failure(&own, &other)
+        {
+            return Err(self.use_other(server, peer, why));
+        }
+        Ok(())
+    }
+
+    /// The very first start.
+    async fn choose_first(&self, servers: [ServerId; 2]) -> Result<Choice, Refusal> {
+        let (checks, module) = (self.check_both(servers).await?, &self.record.name);
+        for (server, check) in servers.into_iter().zip(&checks) {
+            if check.failure.is_some() || check.has_files.is_none() {
+                let why = check.failure.as_deref().unwrap_or("it is not open yet");
+                return Err(self.missing(server, why));
+            }
+        }
+        let candidates = [0, 1].map(|at| Candidate {
+            server: servers[at],
+            has_written: checks[at].has_files,
+        });
+        let winner = start_choice::choose(candidates, None).ok_or_else(|| {
+            self.undecided(format!(
+                "both servers have files in the directory of {module}"
+            ))
+        })?;
+        let reason = match winner.has_written {
+            Some(true) => "only it has files",
+            Some(false) | None => "both directories are empty",
+        };
+        let mut choice = self.choice(winner.server, true, reason);
+        match objection(self.daemon, self.member, self.record, winner.server).await {
+            Some(Objection::Older(why)) => return Err(self.undecided(why)),
+            Some(Objection::Unknown(why)) => choice.lines.push(format!("risk: {why}")),
+            None => {}
+        }
+        Ok(choice)
+    }
+
+    /// Both copies were in sync when the module stopped.
+    async fn choose_again(&self, servers: [ServerId; 2]) -> Result<Choice, Refusal> {
+        let (checks, module) = (self.check_both(servers).await?, &self.record.name);
+        let last = start_choice::last_primary(self.state, self.record);
+        for (at, other) in [(0, 1), (1, 0)] {
+            let Some(why) = failure(&checks[at], &checks[other]) else {
+                continue;
+            };
+            if checks[other].failure.is_some() {
+                return Err(self.missing(servers[at], why));
+            }
+            // The directory of the last primary may have been replaced by a restore.
+            if last != Some(servers[other]) {
+                return Err(self.use_other(servers[at], servers[other], why));
+            }
+            let reason = format!(
+                "the copy of {} is missing: {why}",
+                self.state.name_of(servers[at])
+            );
+            return Ok(self.choice(servers[other], true, &reason));
+        }
+        let candidates = [0, 1].map(|at| Candidate {
+            server: servers[at],
+            has_written: checks[at]
+                .is_modified
+                .or((!self.record.has_files()).then_some(false)),
+        });
+        let winner = start_choice::choose(candidates, last).ok_or_else(|| {
+            self.undecided(format!("both copies of {module} may have been modified while it was stopped, and its last primary is not known"))
+        })?;
+        let reason = match winner.has_written {
+            _ if last == Some(winner.server) => "it was the last primary",
+            Some(false) => "either server could",
+            Some(true) | None => "only its copy was modified while the module was stopped",
+        };
+        let is_binding = candidates.iter().any(|it| it.has_written != Some(false));
+        let mut choice = self.choice(winner.server, is_binding, reason);
+        for loser in candidates
+            .iter()
+            .filter(|it| it.server != winner.server && it.has_written != Some(false))
+        {
+            choice.lines.push(format!(
+                "risk: changes on {} since the stop are not served; they are saved (skcli module diverged {module})",
+                self.state.name_of(loser.server)
+            ));
+        }
+        Ok(choice)
+    }
+
+    async fn check(&self, server: ServerId, depth: CopyCheckDepth) -> Result<CopyCheck, Refusal> {
+        copy_check::of(
+            self.daemon,
+            self.member,
+            self.record,
+            server,
+            depth,
+            self.what,
+        )
+        .await
+    }
+
+    async fn check_both(&self, servers: [ServerId; 2]) -> Result<[CopyCheck; 2], Refusal> {
+        let [first, second] = servers.map(|server| self.check(server, CopyCheckDepth::Changes));
+        tokio::try_join!(first, second).map(Into::into)
+    }
+
+    fn choice(&self, server: ServerId, is_binding: bool, reason: &str) -> Choice {
+        let (module, name) = (&self.record.name, self.state.name_of(server));
+        Choice {
+            server,
+            is_binding,
+            lines: vec![format!(
+                "module {module}: {name} starts first, because {reason}"
+            )],
+        }
+    }
+
+    fn missing(&self, server: ServerId, why: &str) -> Refusal {
+        copy_check::missing(self.member, self.record, server, why, self.what)
+    }
+
+    fn use_other(&self, server: ServerId, other: ServerId, why: &str) -> Refusal {
+        let (module, other) = (&self.record.name, self.state.name_of(other));
+        self.missing(server, why).kind(api::KIND_CHOOSE_COPY).next(format!(
+            "skcli module start {module} --server {other}    # to use the files of {other} instead"
+        ))
+    }
+
+    fn undecided(&self, why: String) -> Refusal {
+        Refusal::not_now(self.what, why).kind(api::KIND_CHOOSE_COPY).next(format!(
+            "skcli module prim {}    # on the server with the good files; then repeat the command",
+            self.record.name
+        ))
+    }
+}
+
+/// Why a copy is not promoted. One that was emptied counts as missing, not as the newest.
+fn failure<'a>(own: &'a CopyCheck, other: &CopyCheck) -> Option<&'a str> {
+    let is_emptied = (own.has_files, other.has_files) == (Some(false), Some(true))
+        && own.is_modified != Some(false);
+    own.failure.as_deref().or(is_emptied.then_some(EMPTIED))
+}

@@ -1,0 +1,96 @@
+//! Stops and disables the systemd units that a module replaces. `skcli apply` does this last, just before it starts the module.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::peer::v1::{ControlRequest, Verb};
+use api::v1::{ChangeReply, DisableUnitsRequest};
+use tonic::{Code, Status};
+
+use crate::daemon::Daemon;
+use crate::services::module::control::{numbered, run_on};
+use crate::services::observer::readiness::findings;
+use crate::services::rpc::lookup::{newest_outline, require_member};
+use crate::services::rpc::refusal::Refusal;
+
+const WHAT: &str = "the units were not disabled";
+const STOP_MAX: Duration = Duration::from_secs(300);
+
+pub(crate) async fn disable(
+    daemon: &Arc<Daemon>,
+    request: DisableUnitsRequest,
+) -> Result<ChangeReply, Refusal> {
+    let member = require_member(daemon, WHAT)?;
+    let (state, record) = newest_outline(&member, WHAT, &request.module).await?;
+    for finding in findings::of(&member, &state, std::slice::from_ref(&record.name)).await {
+        if finding.kind == "program_missing" && finding.accepted.is_none() {
+            return Err(findings::refusal(WHAT, &finding));
+        }
+    }
+    let mut lines = Vec::new();
+    for server in record
+        .hosts()
+        .filter(|id| state.members.get(id).is_some_and(|it| !it.is_down))
+    {
+        let asked = ControlRequest {
+            units: request.units.clone(),
+            ..numbered(
+                Verb::DisableUnits,
+                &request.module,
+                &request.author,
+                request.dry_run,
+            )
+        };
+        match run_on(daemon, &member, server, asked, WHAT).await {
+            Ok(reply) => lines.extend(reply.lines),
+            Err(refusal) if Status::from(refusal.clone()).code() == Code::InvalidArgument => {
+                let name = state.name_of(server);
+                lines.push(format!(
+                    "{name} runs an earlier release: `skcli apply` there disables its units"
+                ));
+            }
+            Err(refusal) => return Err(refusal),
+        }
+    }
+    Ok(ChangeReply {
+        lines,
+        epoch: record.epoch.0,
+    })
+}
+
+pub(crate) async fn here(
+    daemon: &Daemon,
+    request: &ControlRequest,
+) -> Result<ChangeReply, Refusal> {
+    let member = require_member(daemon, WHAT)?;
+    let (name, mut lines) = (member.name(), Vec::new());
+    for unit in &request.units {
+        let is_in_use = daemon.systemctl(&["is-enabled", "--", unit]).await.is_ok()
+            || daemon.systemctl(&["is-active", "--", unit]).await.is_ok();
+        // Another `apply` may have started the module meanwhile, and the module may have started the unit.
+        let (_, record) = newest_outline(&member, WHAT, &request.module).await?;
+        if !is_in_use || record.active.contains(&member.id()) {
+            continue;
+        }
+        if request.dry_run {
+            lines.push(format!(
+                "would be: the unit {unit} is stopped and disabled on {name}"
+            ));
+            continue;
+        }
+        for verb in ["disable", "stop"] {
+            let done = daemon.systemctl_within(&[verb, "--", unit], STOP_MAX).await;
+            done.map_err(|why| {
+                Refusal::failed(WHAT, why).next(format!("systemctl status {unit}    # on {name}"))
+            })?;
+        }
+        tracing::info!(
+            module = request.module,
+            author = request.author,
+            unit,
+            "stopped and disabled a unit"
+        );
+        lines.push(format!("the unit {unit} is stopped and disabled on {name}"));
+    }
+    Ok(ChangeReply { lines, epoch: 0 })
+}
