@@ -19,8 +19,10 @@ use crate::output::Output;
 use crate::render::{cluster::planned, json};
 use api::v1::Explained;
 use module::template::Filling;
+use perform::Mode;
 use plan::{Goal, Plan, Step};
 use secret::Secret;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tonic::Code;
@@ -130,6 +132,10 @@ struct Run<'a> {
 #[derive(Default)]
 struct Progress {
     taken: Vec<Step>,
+    /// The steps that the daemon has accepted in a dry run.
+    checked: Vec<Step>,
+    /// See [`plan::Seen::refused`].
+    refused: BTreeMap<String, Step>,
     awaited: String,
     /// Since when all other machines are up and in no cluster.
     fresh_since: Option<Instant>,
@@ -175,15 +181,23 @@ impl Run<'_> {
         self.check_disks()?;
         let mut seen = self.observe(true).await?;
         seen.fresh_for = Duration::MAX;
-        let Plan { steps, notes } = plan::plan(&self.goal, &seen);
-        if let Some(Step::Refuse { why, next }) = steps.first() {
-            return Err(stopped(Code::FailedPrecondition, why, next));
-        }
-        if steps.is_empty() {
+        let plan = plan::plan(&self.goal, &seen);
+        if plan.steps.is_empty() {
             lines.push("nothing would change".to_owned());
         }
-        lines.extend(steps.iter().map(|step| format!("would {step}")));
-        lines.extend(notes);
+        for step in &plan.steps {
+            if let Step::Refuse { why, next } = step {
+                return Err(stopped(Code::FailedPrecondition, why, next));
+            }
+            lines.push(format!("would {step}"));
+            if seen.can_check(&self.goal, step) {
+                let details = self.perform(step, Mode::Show).await?;
+                lines.extend(details.iter().map(|line| format!("  {line}")));
+            } else {
+                lines.push("  not checked yet: it depends on an earlier step".to_owned());
+            }
+        }
+        lines.extend(plan.remarks());
         self.output
             .answer(|| json::planned(&lines), || planned(&lines))
     }
@@ -195,7 +209,7 @@ impl Run<'_> {
         loop {
             let taken = progress.taken.len();
             match self.turn(&mut progress).await {
-                Ok(Some(notes)) => return self.finish(&progress, &notes),
+                Ok(Some(plan)) => return self.finish(&progress, &plan),
                 Ok(None) if progress.taken.len() > taken => {
                     failing_since = None;
                     continue;
@@ -226,49 +240,71 @@ impl Run<'_> {
         }
     }
 
-    /// Looks, and takes the next step. Returns the notes when nothing is left to do on this machine.
-    async fn turn(&self, progress: &mut Progress) -> Result<Option<Vec<String>>, Failure> {
+    /// Looks, and takes the next step. Returns the last plan when nothing is left to do on this machine.
+    async fn turn(&self, progress: &mut Progress) -> Result<Option<Plan>, Failure> {
         let mut seen = self.observe(!progress.is_prepared).await?;
         let since = progress.fresh_since.unwrap_or_else(Instant::now);
         progress.fresh_since = seen.are_others_fresh().then_some(since);
         seen.fresh_for = since.elapsed();
         seen.has_just_founded = progress.has_just_founded(seen.cluster.is_some());
-        let Plan { steps, mut notes } = plan::plan(&self.goal, &seen);
-        let Some(step) = steps.into_iter().next() else {
-            return Ok(Some(notes));
+        seen.refused.clone_from(&progress.refused);
+        let mut plan = plan::plan(&self.goal, &seen);
+        let Some(step) = plan.steps.first().cloned() else {
+            return Ok(Some(plan));
         };
-        let is_preparing = matches!(step, Step::MakeDirectory(_) | Step::Disable { .. });
-        // Without a majority the plan has not looked at this machine.
-        progress.is_prepared = !is_preparing && seen.cluster.is_none_or(|it| it.has_quorum);
+        progress.is_prepared |= seen.enabled_units.is_empty();
         let awaited = match step {
             Step::Refuse { why, next } => {
                 return Err(stopped(Code::FailedPrecondition, &why, &next));
             }
             Step::LeaveTo(names) => {
-                notes.push(format!(
-                    "next: the same command on {names}; the last server to join does the rest"
+                plan.pending.push(format!(
+                    "not every server has joined; next: the same command on {names}; the last server to join does the rest"
                 ));
-                return Ok(Some(notes));
+                return Ok(Some(plan));
             }
             Step::Wait(what) => what,
             Step::Dissolve => {
                 // If the other founder gives up too, the order of the file decides who makes the cluster again.
                 progress.is_dissolving = true;
-                self.perform(&Step::Dissolve).await?;
+                self.perform(&Step::Dissolve, Mode::Real).await?;
                 say(self.output, &format!("done: {}", Step::Dissolve))?;
                 "the machine that makes the cluster".to_owned()
             }
             // This server may not have applied the change yet.
             step if progress.taken.contains(&step) => format!("the effect of: {step}"),
             step => {
-                let notices = self.perform(&step).await?;
+                let later = plan.steps.iter().skip(1);
+                for later in later.filter(|it| seen.can_check(&self.goal, it)) {
+                    self.check(later, progress).await?;
+                }
+                let notices = match (self.perform(&step, Mode::Real).await, &step) {
+                    // The other modules are started all the same.
+                    (Err(Failure::Refused { explained, .. }), Step::Start { module, units })
+                        if explained.kind == api::KIND_CHOOSE_COPY =>
+                    {
+                        let (mut why, next) = (explained.why, explained.next_command);
+                        if !units.is_empty() {
+                            why += &format!(
+                                "; nothing was stopped, so first type on both servers: systemctl disable --now {}",
+                                units.join(" ")
+                            );
+                        }
+                        progress
+                            .refused
+                            .insert(module.clone(), Step::Refuse { why, next });
+                        progress.taken.push(step);
+                        return Ok(None);
+                    }
+                    (done, _) => done?,
+                };
                 say(self.output, &format!("done: {step}"))?;
                 for notice in notices {
                     say(self.output, &format!("note: {notice}"))?;
                 }
                 let is_witness_in = matches!(step, Step::Join { .. }) && self.goal.is_witness();
                 progress.taken.push(step);
-                return Ok(is_witness_in.then(Vec::new));
+                return Ok(is_witness_in.then(Plan::default));
             }
         };
         if awaited != progress.awaited {
@@ -278,15 +314,32 @@ impl Run<'_> {
         Ok(None)
     }
 
-    fn finish(&self, progress: &Progress, notes: &[String]) -> Result<u8, Failure> {
-        notes.iter().try_for_each(|note| say(self.output, note))?;
+    /// Has the daemon check a later change once, so that a file with a mistake is not applied in part.
+    async fn check(&self, step: &Step, progress: &mut Progress) -> Result<(), Failure> {
+        let is_setup = matches!(
+            step,
+            Step::SetTiebreaker | Step::Install(_) | Step::Configure { .. }
+        );
+        if is_setup && !progress.checked.contains(step) {
+            self.perform(step, Mode::Check).await?;
+            progress.checked.push(step.clone());
+        }
+        Ok(())
+    }
+
+    fn finish(&self, progress: &Progress, plan: &Plan) -> Result<u8, Failure> {
+        plan.remarks()
+            .try_for_each(|line| say(self.output, &line))?;
         let steps = progress.taken.len();
         let text = || match steps {
             0 => "nothing was changed\n".to_owned(),
             steps => format!("changes made: {steps}\n"),
         };
         self.output
-            .line(|| serde_json::json!({ "changes": steps }), text)
+            .line(
+                || serde_json::json!({ "changes": steps, "pending": plan.pending }),
+                text,
+            )
             .map(|()| 0)
     }
 }

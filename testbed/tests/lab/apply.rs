@@ -1,5 +1,7 @@
 //! `skcli apply` on the fresh machines of a lab.
 
+mod maintenance;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
@@ -166,7 +168,7 @@ fn first_first_and_again() {
     fs::create_dir(&directory).unwrap();
     fs::write(directory.join("precious"), "kept").unwrap();
     let said = site.run("s2", &apply);
-    assert_says(&said, "make s2 the first primary of app");
+    assert_says(&said, "app: s2 starts first, because only it has files");
     assert_says(&said, "app runs on s1 and s2");
     assert_says(&said, "bare runs on s1 and s2\n");
     let copy = site.lab.data_below("s1").join("app/precious");

@@ -51,11 +51,7 @@ pub(super) async fn members(daemon: &DaemonClient) -> Result<(Description, Strin
     let me = members().find(|member| member.id == state.answered_by);
     let description = Description {
         cluster: state.cluster.clone(),
-        lease: match state.lease_ms {
-            500 => Some(Lease::Fast),
-            10_000 => Some(Lease::Wide),
-            _ => None,
-        },
+        lease: Lease::of(state.lease_ms),
         servers: members().filter(|it| !it.is_witness).map(machine).collect(),
         witness: members().find(|it| it.is_witness).map(machine),
         tiebreaker: state.tiebreaker_settings.as_ref().map(Tiebreaker::of),

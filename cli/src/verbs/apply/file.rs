@@ -1,5 +1,7 @@
 //! The file that describes a cluster. `docs/cluster.schema.json` is its schema, and a test holds the two together.
 
+mod limits;
+
 use crate::args::values::{member_name, module_name};
 use crate::failure::Failure;
 use api::v1::SetTiebreakerRequest;
@@ -62,6 +64,7 @@ pub(super) struct Tiebreaker {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) switch: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(deserialize_with = "limits::unique_keys")]
     pub(super) options: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) router: String,
@@ -76,6 +79,7 @@ pub(super) struct Module {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) template: Option<String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(deserialize_with = "limits::unique_keys")]
     pub(super) set: BTreeMap<String, Value>,
     /// Relative to the file.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -96,6 +100,17 @@ pub(super) struct Module {
 pub(super) enum Value {
     Text(String),
     Number(i64),
+}
+
+impl Lease {
+    /// `None`: the default, or not known.
+    pub(super) fn of(lease_ms: u64) -> Option<Lease> {
+        match lease_ms {
+            500 => Some(Lease::Fast),
+            10_000 => Some(Lease::Wide),
+            _ => None,
+        }
+    }
 }
 
 impl Value {
@@ -273,6 +288,9 @@ fn parse(bytes: &[u8], is_toml: bool) -> Result<Description, (Option<usize>, Str
             let line = before.map(|before| before.matches('\n').count() + 1);
             (line, error.message().to_owned())
         })?
+    } else if let Some(line) = limits::too_deep(&text) {
+        let why = format!("brackets are nested more than {} deep", limits::DEPTH_MAX);
+        return Err((Some(line), why));
     } else {
         serde_norway::from_str(&text).map_err(|error| {
             let is_tabbed = |line: &str| line.trim_start_matches(' ').starts_with('\t');

@@ -1,7 +1,7 @@
 //! This machine: which one of the file it is, what it reaches, and its units of systemd.
 
 use super::file::{Description, Machine};
-use super::plan::{Port, Unit};
+use super::plan::Port;
 use crate::failure::Failure;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs as _};
@@ -84,11 +84,22 @@ pub(super) fn has_units(socket: &Path) -> bool {
     socket == Path::new("/run/sidekick/control.sock") && Path::new("/run/systemd/system").is_dir()
 }
 
-pub(super) fn unit(name: &str) -> Result<Unit, Failure> {
-    Ok(Unit {
-        is_enabled: systemctl("is-enabled", name)?.stdout == b"enabled\n",
-        is_active: systemctl("is-active", name)?.status.success(),
-    })
+pub(super) fn is_enabled(unit: &str) -> Result<bool, Failure> {
+    Ok(systemctl("is-enabled", unit)?.stdout == b"enabled\n")
+}
+
+/// Durable on return, because after a power cut a module would not find its copy.
+pub(super) fn create_directory(path: &Path) -> Result<(), Failure> {
+    std::fs::create_dir_all(path).map_err(|source| Failure::Io {
+        action: "create",
+        path: path.to_owned(),
+        source,
+    })?;
+    for directory in path.ancestors() {
+        // A parent may be on a file system that cannot sync.
+        let _ = std::fs::File::open(directory).and_then(|it| it.sync_all());
+    }
+    Ok(())
 }
 
 pub(super) fn disable(name: &str, stops: bool) -> Result<(), Failure> {

@@ -1,15 +1,14 @@
 //! Collects what `plan` needs. It changes nothing.
 
-use super::plan::{Installed, Seen, has_never_run};
+use super::plan::{Installed, Seen};
 use super::wish::{Files, files_of};
 use super::{Run, machine};
 use crate::connection::{DaemonClient, PACKAGE_WAIT_S, answer};
 use crate::failure::Failure;
 use api::v1::{
-    ClusterStateReply, ClusterStateRequest, ConfigurationRequest, DivergedRequest,
-    ModuleListRequest, ModuleStateReply,
+    ClusterStateReply, ClusterStateRequest, ConfigurationRequest, CopyPlace, ModuleListRequest,
+    ModuleStateReply,
 };
-use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The reason with which a daemon of any release refuses `state` before it has joined.
@@ -27,7 +26,9 @@ impl Run<'_> {
             let missing = wish.directories.iter().filter(|path| !path.exists());
             seen.missing_directories.extend(missing.cloned());
             for name in wish.units.iter().filter(|_| with_units && self.has_units) {
-                seen.units.insert(name.clone(), machine::unit(name)?);
+                if machine::is_enabled(name)? {
+                    seen.enabled_units.insert(name.clone());
+                }
             }
         }
         let members = seen.cluster.as_ref().map(|it| it.members.as_slice());
@@ -65,40 +66,38 @@ impl Run<'_> {
     }
 
     async fn installed(&self, state: ModuleStateReply) -> Result<Installed, Failure> {
-        let (mut files, mut counts) = (Files::new(), BTreeMap::new());
+        let mut installed = Installed {
+            state,
+            ..Installed::default()
+        };
+        let (state, me) = (&installed.state, &self.goal.me);
         if let Some(wish) = self.goal.wishes.iter().find(|it| it.name == state.module) {
-            files = files_in_force(self.daemon, &wish.name).await?;
-            if wish.starts && wish.has_copies && has_never_run(&state) {
-                let request = DivergedRequest {
-                    module: wish.name.clone(),
-                    counts_foreign: true,
-                };
-                let mut client = self.daemon.module().await?;
-                for server in answer(PACKAGE_WAIT_S, client.diverged(request))
-                    .await?
-                    .servers
-                {
-                    if let Some(count) = server.foreign_files {
-                        counts.insert(server.server, count);
-                    }
-                }
+            let package = package_in_force(self.daemon, &wish.name).await?;
+            installed.files = files_of(&package);
+            installed.package_hash = package.hash().map(|byte| format!("{byte:02x}")).concat();
+            let mut servers = state.servers.iter();
+            if self.goal.is_whole
+                && servers.any(|it| it.server == *me && it.copy() == CopyPlace::Missing)
+            {
+                let directories = package.configuration().rfs.directories.iter();
+                let missing = directories.filter(|it| matches!(it.try_exists(), Ok(false)));
+                installed.missing_directories = missing.cloned().collect();
             }
         }
-        Ok(Installed {
-            state,
-            files,
-            counts,
-        })
+        Ok(installed)
     }
 }
 
 pub(super) async fn files_in_force(daemon: &DaemonClient, module: &str) -> Result<Files, Failure> {
+    Ok(files_of(&package_in_force(daemon, module).await?))
+}
+
+async fn package_in_force(daemon: &DaemonClient, module: &str) -> Result<module::Package, Failure> {
     let request = ConfigurationRequest {
         module: module.to_owned(),
         version: 0,
     };
     let mut client = daemon.module().await?;
     let reply = answer(PACKAGE_WAIT_S, client.configuration(request)).await?;
-    let package = crate::package::check(Path::new(module), &reply.package)?;
-    Ok(files_of(&package))
+    crate::package::check(Path::new(module), &reply.package)
 }

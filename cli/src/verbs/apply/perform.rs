@@ -1,15 +1,15 @@
-//! Takes one step.
+//! Takes one step, or has the daemon check it by the same call with `dry_run`.
 
 use super::file::Lease;
-use super::plan::Step;
+use super::plan::{Step, choose_copy};
 use super::wish::Wish;
-use super::{LOOK_EVERY, Run, machine};
+use super::{LOOK_EVERY, Run, machine, stopped};
 use crate::author::author;
 use crate::connection::{PACKAGE_WAIT_S, answer};
 use crate::failure::Failure;
 use api::v1::{
-    ConfigureRequest, CreateTokenRequest, InitRequest, InstallRequest, JoinRequest, LeaseProfile,
-    LeaveRequest, ModuleRequest,
+    ConfigureRequest, CreateTokenRequest, DisableUnitsRequest, InitRequest, InstallRequest,
+    JoinRequest, LeaseProfile, LeaveRequest, ModuleRequest,
 };
 use std::time::{Duration, Instant};
 
@@ -17,21 +17,27 @@ const JOIN_WAIT_S: u64 = 60;
 const RESTART_MAX: Duration = Duration::from_secs(60);
 /// The servers race for a store, which may be far away.
 const TIEBREAKER_WAIT_S: u64 = 600;
+/// A database may take minutes to stop, on each server.
+const UNITS_WAIT_S: u64 = 900;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Mode {
+    Real,
+    /// Before the first change of a real run.
+    Check,
+    /// `--dry-run`. It also refuses for a later step that the daemon cannot check yet.
+    Show,
+}
 
 impl Run<'_> {
     /// Returns what the daemon wants the operator to know.
-    pub(super) async fn perform(&self, step: &Step) -> Result<Vec<String>, Failure> {
-        let daemon = self.daemon;
+    pub(super) async fn perform(&self, step: &Step, mode: Mode) -> Result<Vec<String>, Failure> {
+        let (daemon, dry_run) = (self.daemon, mode != Mode::Real);
         match step {
-            Step::MakeDirectory(path) => {
-                std::fs::create_dir_all(path).map_err(|source| Failure::Io {
-                    action: "make",
-                    path: path.clone(),
-                    source,
-                })?;
-            }
+            Step::MakeDirectory(_) | Step::Disable { .. } | Step::Dissolve if dry_run => {}
+            Step::MakeDirectory(path) => machine::create_directory(path)?,
             Step::Disable { unit, stops } => machine::disable(unit, *stops)?,
-            Step::Found => self.found().await?,
+            Step::Found => return self.found(dry_run).await,
             Step::Dissolve => self.dissolve().await?,
             Step::Join { address, .. } => {
                 let request = JoinRequest {
@@ -40,19 +46,23 @@ impl Run<'_> {
                     server: self.goal.me.clone(),
                     addresses: self.own_addresses(),
                     author: author(),
+                    dry_run,
                     ..JoinRequest::default()
                 };
                 let reply = answer(JOIN_WAIT_S, daemon.cluster().await?.join(request)).await?;
-                return Ok(reply.notices);
+                return Ok([reply.plan, reply.notices].concat());
             }
             Step::Invite(name) => {
-                self.invite(name, false).await?;
+                self.invite(name, dry_run).await?;
             }
             Step::SetTiebreaker => {
                 if let Some(wanted) = &self.goal.description.tiebreaker {
-                    let (mut cluster, request) =
+                    let (mut cluster, mut request) =
                         (daemon.cluster().await?, wanted.request(author()));
-                    answer(TIEBREAKER_WAIT_S, cluster.set_tiebreaker(request)).await?;
+                    request.dry_run = dry_run;
+                    return Ok(answer(TIEBREAKER_WAIT_S, cluster.set_tiebreaker(request))
+                        .await?
+                        .lines);
                 }
             }
             Step::Install(module) => {
@@ -63,16 +73,27 @@ impl Run<'_> {
                     servers: wish.servers.clone(),
                     makes_directories: true,
                     author: author(),
-                    ..InstallRequest::default()
+                    dry_run,
                 };
                 let reply = answer(PACKAGE_WAIT_S, daemon.module().await?.install(request)).await?;
-                return Ok(reply.notices);
+                if mode == Mode::Show && wish.starts && reply.both_have_files {
+                    let why = format!(
+                        "both servers have files in the directory of {module}, so a real run installs it but does not start it"
+                    );
+                    return Err(stopped(
+                        tonic::Code::FailedPrecondition,
+                        &why,
+                        &choose_copy(module),
+                    ));
+                }
+                return Ok([reply.plan, reply.notices].concat());
             }
             Step::Configure { module, .. } => {
                 let request = ConfigureRequest {
                     module: module.clone(),
                     package: self.wish(module).package.clone().into(),
                     author: author(),
+                    dry_run,
                     ..ConfigureRequest::default()
                 };
                 let mut client = daemon.module().await?;
@@ -80,18 +101,48 @@ impl Run<'_> {
                     .await?
                     .lines);
             }
-            Step::Prim { module, server } => {
-                answer(0, daemon.module().await?.prim(on(module, server))).await?;
-            }
-            Step::Start { module, server } => {
-                answer(0, daemon.module().await?.start(on(module, server))).await?;
-            }
+            Step::Start { module, units } => return self.start(module, units, dry_run).await,
             Step::Wait(_) | Step::LeaveTo(_) | Step::Refuse { .. } => {}
         }
         Ok(Vec::new())
     }
 
-    async fn found(&self) -> Result<(), Failure> {
+    /// The units are stopped only when the daemon would start the module.
+    async fn start(
+        &self,
+        module: &str,
+        units: &[String],
+        dry_run: bool,
+    ) -> Result<Vec<String>, Failure> {
+        let (mut client, mut lines) = (self.daemon.module().await?, Vec::new());
+        let start = |dry_run| ModuleRequest {
+            module: module.to_owned(),
+            server: "*".to_owned(),
+            author: author(),
+            dry_run,
+            ..ModuleRequest::default()
+        };
+        if !units.is_empty() {
+            answer(PACKAGE_WAIT_S, client.start(start(true))).await?;
+            let request = DisableUnitsRequest {
+                module: module.to_owned(),
+                units: units.to_vec(),
+                author: author(),
+                dry_run,
+            };
+            lines = answer(UNITS_WAIT_S, client.disable_units(request))
+                .await?
+                .lines;
+        }
+        lines.extend(
+            answer(PACKAGE_WAIT_S, client.start(start(dry_run)))
+                .await?
+                .lines,
+        );
+        Ok(lines)
+    }
+
+    async fn found(&self, dry_run: bool) -> Result<Vec<String>, Failure> {
         let description = &self.goal.description;
         if description.machines().count() > 1 {
             // Without it the cluster would be made, and closed to the others.
@@ -108,10 +159,10 @@ impl Run<'_> {
             addresses: self.own_addresses(),
             lease: lease.into(),
             author: author(),
-            dry_run: false,
+            dry_run,
         };
-        answer(JOIN_WAIT_S, self.daemon.cluster().await?.init(request)).await?;
-        Ok(())
+        let reply = answer(JOIN_WAIT_S, self.daemon.cluster().await?.init(request)).await?;
+        Ok(reply.plan)
     }
 
     /// The daemon starts anew when it leaves, and does not answer meanwhile.
@@ -159,14 +210,5 @@ impl Run<'_> {
     fn wish(&self, module: &str) -> &Wish {
         let found = self.goal.wishes.iter().find(|wish| wish.name == module);
         found.expect("a step names only modules of the file")
-    }
-}
-
-fn on(module: &str, server: &str) -> ModuleRequest {
-    ModuleRequest {
-        module: module.to_owned(),
-        server: server.to_owned(),
-        author: author(),
-        ..ModuleRequest::default()
     }
 }

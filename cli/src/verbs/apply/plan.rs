@@ -1,8 +1,9 @@
 //! The steps from what is to what the file says. Pure: no call, no file, no clock.
 //!
 //! No step removes a member, a module or a file, but for the empty cluster that this very run has made. What the cluster has beyond the file becomes a note.
+//! What the file asks for and no step brings about is pending. No step chooses a copy: the daemon does that.
 
-use super::file::{Description, Tiebreaker};
+use super::file::{Description, Lease, Tiebreaker};
 use super::machine::with_port;
 use super::wish::{Files, Wish};
 use api::v1::{ClusterStateReply, ModuleState, ModuleStateReply, Quality, ServerModuleReply};
@@ -49,14 +50,30 @@ pub(super) struct Seen {
     /// The last step of this run has made the cluster.
     pub(super) has_just_founded: bool,
     pub(super) modules: BTreeMap<String, Installed>,
-    pub(super) units: BTreeMap<String, Unit>,
+    pub(super) enabled_units: BTreeSet<String>,
     pub(super) missing_directories: BTreeSet<PathBuf>,
+    /// The modules that the daemon has refused to start in this run, each with its `Refuse`.
+    pub(super) refused: BTreeMap<String, Step>,
 }
 
 impl Seen {
     /// True when every absent machine is up and in no cluster.
     pub(super) fn are_others_fresh(&self) -> bool {
         self.absent.values().all(|port| *port == Port::Closed)
+    }
+
+    /// False when the daemon can check `step` only after an earlier step was taken.
+    pub(super) fn can_check(&self, goal: &Goal, step: &Step) -> bool {
+        match step {
+            Step::Invite(_) => self.cluster.is_some(),
+            Step::SetTiebreaker | Step::Install(_) => self.has_all_servers(goal),
+            Step::Start { module, .. } => self.modules.contains_key(module),
+            _ => true,
+        }
+    }
+
+    fn has_all_servers(&self, goal: &Goal) -> bool {
+        self.cluster.is_some() && self.absent.keys().all(|name| goal.rank(name).is_none())
     }
 
     /// True when another machine may have made a cluster at the same time, and nobody can join the one made here yet.
@@ -81,17 +98,14 @@ pub(super) enum Port {
     Silent,
 }
 
+#[derive(Default)]
 pub(super) struct Installed {
     pub(super) state: ModuleStateReply,
     /// Empty for a module that the file does not have.
     pub(super) files: Files,
-    /// Before the first start of a mirror: how many files each server has, if it has said so.
-    pub(super) counts: BTreeMap<String, u64>,
-}
-
-pub(super) struct Unit {
-    pub(super) is_enabled: bool,
-    pub(super) is_active: bool,
+    pub(super) package_hash: String,
+    /// The replicated directories that this machine lacks.
+    pub(super) missing_directories: Vec<PathBuf>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -115,13 +129,10 @@ pub(super) enum Step {
         module: String,
         files: String,
     },
-    Prim {
-        module: String,
-        server: String,
-    },
     Start {
         module: String,
-        server: String,
+        /// The units that all its servers stop and disable first.
+        units: Vec<String>,
     },
     /// For what.
     Wait(String),
@@ -155,10 +166,12 @@ impl fmt::Display for Step {
             Step::SetTiebreaker => write!(f, "set the tie-breaker"),
             Step::Install(module) => write!(f, "install {module}"),
             Step::Configure { module, files } => write!(f, "change {files} of {module}"),
-            Step::Prim { module, server } => {
-                write!(f, "make {server} the first primary of {module}")
-            }
-            Step::Start { module, server } => write!(f, "start {module} on {server}"),
+            Step::Start { module, units } if units.is_empty() => write!(f, "start {module}"),
+            Step::Start { module, units } => write!(
+                f,
+                "start {module} in place of the units: {}",
+                names(units.iter())
+            ),
             Step::Wait(what) => write!(f, "wait for {what}"),
             Step::LeaveTo(names) => write!(f, "leave the rest to the last of: {names}"),
             Step::Refuse { why, .. } => write!(f, "stop: {why}"),
@@ -171,6 +184,8 @@ impl fmt::Display for Step {
 pub(super) struct Plan {
     pub(super) steps: Vec<Step>,
     pub(super) notes: Vec<String>,
+    /// How the cluster differs from the file after the steps, each with what to do.
+    pub(super) pending: Vec<String>,
 }
 
 pub(super) fn plan(goal: &Goal, seen: &Seen) -> Plan {
@@ -195,15 +210,21 @@ pub(super) fn plan(goal: &Goal, seen: &Seen) -> Plan {
     }
     for wish in &goal.wishes {
         match seen.modules.get(&wish.name) {
-            Some(installed) => plan.run(goal, wish, installed),
-            None => plan.steps.push(Step::Install(wish.name.clone())),
+            Some(installed) => plan.run(goal, wish, installed, seen.refused.get(&wish.name)),
+            None => {
+                plan.steps.push(Step::Install(wish.name.clone()));
+                plan.steps
+                    .extend(wish.starts.then(|| start(wish, goal.is_whole)));
+            }
         }
     }
     // A module that is slow to start, or that needs a person, holds up no other one.
-    if seen.cluster.is_some() && seen.absent.keys().all(|name| goal.rank(name).is_none()) {
+    if seen.has_all_servers(goal) {
         plan.steps.sort_by_key(|step| match step {
-            Step::Refuse { .. } => 1,
-            Step::Wait(_) => 2,
+            // These may stop an application, so they follow every other change that can fail.
+            Step::Disable { .. } | Step::Start { .. } => 1,
+            Step::Refuse { .. } => 2,
+            Step::Wait(_) => 3,
             _ => 0,
         });
     }
@@ -244,8 +265,23 @@ fn is_ready(server: &ServerModuleReply) -> bool {
 }
 
 /// True for a mirror of which no copy has ever been the reference.
-pub(super) fn has_never_run(state: &ModuleStateReply) -> bool {
+fn has_never_run(state: &ModuleStateReply) -> bool {
     state.mode == "mirror" && state.primary.is_empty() && state.in_sync.is_empty()
+}
+
+fn is_stopped(server: &ServerModuleReply) -> bool {
+    server.wanted == "stopped"
+}
+
+fn start(wish: &Wish, replaces_units: bool) -> Step {
+    Step::Start {
+        module: wish.name.clone(),
+        units: if replaces_units {
+            wish.units.clone()
+        } else {
+            Vec::new()
+        },
+    }
 }
 
 fn names<'a>(names: impl Iterator<Item = &'a String>) -> String {
@@ -253,6 +289,12 @@ fn names<'a>(names: impl Iterator<Item = &'a String>) -> String {
 }
 
 impl Plan {
+    /// The last lines of a run.
+    pub(super) fn remarks(&self) -> impl Iterator<Item = String> {
+        let pending = self.pending.iter().map(|it| format!("pending: {it}"));
+        self.notes.iter().cloned().chain(pending)
+    }
+
     fn prepare(&mut self, goal: &Goal, seen: &Seen) {
         for wish in goal
             .wishes
@@ -262,18 +304,29 @@ impl Plan {
             let missing = wish.directories.iter();
             let missing = missing.filter(|path| seen.missing_directories.contains(*path));
             self.steps.extend(missing.cloned().map(Step::MakeDirectory));
-            let installed = seen.modules.get(&wish.name);
-            for name in &wish.units {
-                let Some(unit) = seen.units.get(name) else {
-                    continue;
-                };
-                // Once the module is there, an active unit may be the one that it has started.
-                if unit.is_enabled || (unit.is_active && installed.is_none()) {
-                    self.steps.push(Step::Disable {
-                        unit: name.clone(),
-                        stops: installed.is_none_or(|it| !runs_on(&it.state, &goal.me)),
-                    });
-                }
+            let Some(installed) = seen.modules.get(&wish.name) else {
+                continue;
+            };
+            let state = &installed.state;
+            // A replaced server is filled from the other one. An empty directory does not help a server whose copy counts.
+            if !state.in_sync.is_empty() && !state.in_sync.contains(&goal.me) {
+                let missing = installed.missing_directories.iter().cloned();
+                self.steps.extend(missing.map(Step::MakeDirectory));
+            }
+            // The units of a stopped module are left to its start.
+            if wish.starts && state.servers.iter().all(is_stopped) {
+                continue;
+            }
+            for unit in wish
+                .units
+                .iter()
+                .filter(|it| seen.enabled_units.contains(*it))
+            {
+                self.steps.push(Step::Disable {
+                    unit: unit.clone(),
+                    // The module may have started this unit.
+                    stops: !runs_on(state, &goal.me),
+                });
             }
         }
     }
@@ -313,7 +366,9 @@ impl Plan {
         if !servers.is_empty() {
             self.steps.push(Step::LeaveTo(names(seen.absent.keys())));
         } else if let Some(name) = witness.first() {
-            self.notes.push(format!("next: the same command on {name}"));
+            self.pending.push(format!(
+                "{name} has not joined; next: the same command on {name}"
+            ));
         }
     }
 
@@ -354,6 +409,11 @@ impl Plan {
     }
 
     fn note_the_rest(&mut self, goal: &Goal, seen: &Seen) {
+        let lease_ms = seen.cluster.as_ref().map_or(0, |it| it.lease_ms);
+        let lease = Lease::of(lease_ms).unwrap_or(Lease::Default);
+        if lease_ms > 0 && goal.description.lease.is_some_and(|it| it != lease) {
+            self.pending.push(format!("the lease stays {lease_ms} ms, because it is set when a cluster is created; correct the file"));
+        }
         for member in seen.cluster.iter().flat_map(|cluster| &cluster.members) {
             let name = &member.name;
             let Some(machine) = goal.description.machines().find(|it| it.name == *name) else {
@@ -367,8 +427,8 @@ impl Plan {
                 address.is_ok_and(|it| member.lans.iter().all(|lan| lan.address != it.to_string()))
             };
             if let Some(address) = machine.addresses().iter().find(is_new) {
-                self.notes.push(format!(
-                    "note: the cluster does not know {name} at {address}; to move it: skcli cluster set {name} --address ..."
+                self.pending.push(format!(
+                    "the cluster does not know {name} at {address}; to move it: skcli cluster set {name} --address ..."
                 ));
             }
         }
@@ -382,42 +442,46 @@ impl Plan {
     }
 
     /// Configures and starts a module that is installed.
-    fn run(&mut self, goal: &Goal, wish: &Wish, installed: &Installed) {
+    fn run(&mut self, goal: &Goal, wish: &Wish, installed: &Installed, refused: Option<&Step>) {
         let (module, state) = (&wish.name, &installed.state);
         let paths: BTreeSet<&String> = wish.files.keys().chain(installed.files.keys()).collect();
         let differs = |path: &&String| wish.files.get(*path) != installed.files.get(*path);
         let files = names(paths.into_iter().filter(differs));
-        if !files.is_empty() && !goal.is_whole {
+        let is_configured = files.is_empty();
+        if !is_configured && !goal.is_whole {
             return self.steps.push(Step::Refuse {
                 why: format!("another module with the name {module} is installed"),
                 next: format!("skcli module config {module}"),
             });
         }
-        if !files.is_empty() {
+        if !is_configured {
             let module = module.clone();
             self.steps.push(Step::Configure { module, files });
         }
         let hosts: BTreeSet<&String> = state.servers.iter().map(|it| &it.server).collect();
         if hosts != wish.servers.iter().collect::<BTreeSet<_>>() {
-            self.notes.push(format!(
-                "note: {module} stays on {}, and the file says {}: skcli module place --help",
+            self.pending.push(format!(
+                "{module} stays on {}, and the file says {}: skcli module place --help",
                 names(hosts.into_iter()),
                 wish.servers.join(", ")
             ));
         }
+        let is_current = self.compare_running(module, installed);
         if !wish.starts {
             return;
         }
-        if wish.is_mirror && has_never_run(state) {
-            return self.steps.push(first_start(wish, installed));
+        if state.servers.iter().any(is_stopped) {
+            let replaces_units = goal.is_whole && state.servers.iter().all(is_stopped);
+            return self.steps.push(
+                refused
+                    .cloned()
+                    .unwrap_or_else(|| start(wish, replaces_units)),
+            );
         }
-        // In a mirror without files, the server that is started first leads.
-        let mut stopped = Vec::from_iter(state.servers.iter().filter(|it| it.wanted == "stopped"));
-        stopped.sort_by_key(|it| wish.servers.first() != Some(&it.server));
-        for server in stopped {
-            self.steps.push(Step::Start {
-                module: module.clone(),
-                server: server.server.clone(),
+        if wish.is_mirror && has_never_run(state) {
+            return self.steps.push(Step::Refuse {
+                why: format!("no copy of {module} is known to be the newest"),
+                next: choose_copy(module),
             });
         }
         match state.servers.iter().find(|server| !is_ready(server)) {
@@ -425,50 +489,45 @@ impl Plan {
                 "{module} on {} ({}); see: skcli module log {module}",
                 server.server, server.detail
             ))),
-            None => self.notes.push(how_to_connect(wish)),
+            None if is_current && is_configured => self.notes.push(how_to_connect(wish, state)),
+            None => {}
         }
+    }
+
+    /// True when the application runs with the installed configuration.
+    fn compare_running(&mut self, module: &str, installed: &Installed) -> bool {
+        let servers = &installed.state.servers;
+        for server in servers.iter().filter(|it| is_ready(it)) {
+            let name = &server.server;
+            if !server.package_hash.is_empty() && server.package_hash != installed.package_hash {
+                self.steps.push(Step::Wait(format!(
+                    "{name} to load the new configuration of {module}"
+                )));
+            }
+            if server.needs_restart {
+                self.pending.push(format!("{module} still runs with its former settings on {name}; next, there: skcli module restart {module}"));
+            }
+            if server.needs_switchover {
+                self.pending.push(format!("{module} still has its former cache mode on {name}; next: skcli module swap {module}"));
+            }
+        }
+        !servers.iter().any(|it| it.needs_restart)
     }
 }
 
-/// The copy that has files leads. If both have some, only a person knows which are the good ones.
-fn first_start(wish: &Wish, installed: &Installed) -> Step {
-    let (module, servers) = (&wish.name, &installed.state.servers);
-    let refuse = |why: String| Step::Refuse {
-        why,
-        next: format!(
-            "skcli module prim {module}    # on the server with the good files; then repeat the command"
-        ),
-    };
-    // A module that was started before has lost its reference, and its copies count as empty.
-    if servers.len() != 2 || servers.iter().any(|it| it.wanted != "stopped") {
-        return refuse(format!("no copy of {module} is known to be the newest"));
-    }
-    let mut filled = Vec::new();
-    for server in servers.iter().filter(|_| wish.has_copies) {
-        match installed.counts.get(&server.server).copied() {
-            None => return Step::Wait(format!("{} to count its files of {module}", server.server)),
-            Some(0) => {}
-            Some(_) => filled.push(&server.server),
-        }
-    }
-    let mut named = wish.servers.iter();
-    let first = named.find(|name| servers.iter().any(|it| it.server == **name));
-    match (filled.as_slice(), first) {
-        (&[server], _) | (&[], Some(server)) => Step::Prim {
-            module: module.clone(),
-            server: server.clone(),
-        },
-        (&[], None) => refuse(format!(
-            "{module} is on none of the servers that the file names"
-        )),
-        _ => refuse(format!(
-            "both servers have files in the directory of {module}"
-        )),
-    }
+pub(super) fn choose_copy(module: &str) -> String {
+    format!(
+        "skcli module prim {module}    # on the server with the good files; then repeat the command"
+    )
 }
 
-fn how_to_connect(wish: &Wish) -> String {
-    let mut line = format!("{} runs on {}", wish.name, wish.servers.join(" and "));
+fn how_to_connect(wish: &Wish, state: &ModuleStateReply) -> String {
+    let hosts = BTreeSet::from_iter(state.servers.iter().map(|it| it.server.as_str()));
+    let mut line = format!(
+        "{} runs on {}",
+        wish.name,
+        Vec::from_iter(hosts).join(" and ")
+    );
     if !wish.addresses.is_empty() {
         line += &format!("; connect to {}", wish.addresses.join(" or "));
     }

@@ -20,6 +20,7 @@ pub(super) struct Wish {
     pub(super) files: Files,
     pub(super) is_mirror: bool,
     pub(super) has_copies: bool,
+    ips: Vec<std::net::IpAddr>,
     pub(super) replicated: Vec<PathBuf>,
     /// Those that the template asks for and that are not replicated. The daemons make the replicated ones.
     pub(super) directories: Vec<PathBuf>,
@@ -49,7 +50,26 @@ pub(super) fn all_of(description: &Description, file: &Path) -> Result<Vec<Wish>
         wish.starts = module.start.unwrap_or(true);
         Ok(wish)
     };
-    description.modules.iter().map(one).collect()
+    let mut wishes: Vec<Wish> = Vec::new();
+    for module in &description.modules {
+        let wish = one(module)?;
+        // The daemon would notice this only after it has installed one of the two.
+        if let Some((other, shared)) = wishes
+            .iter()
+            .find_map(|it| Some((&it.name, it.conflict(&wish)?)))
+        {
+            return Err(Failure::Usage {
+                what: format!(
+                    "{}: the modules {other} and {} both use {shared}",
+                    file.display(),
+                    wish.name
+                ),
+                next: "correct the file".to_owned(),
+            });
+        }
+        wishes.push(wish);
+    }
+    Ok(wishes)
 }
 
 fn filling(module: &Module) -> Result<Filling<'_>, String> {
@@ -97,6 +117,21 @@ impl Wish {
         Ok(wish)
     }
 
+    /// An address or a directory that both modules claim.
+    fn conflict(&self, other: &Wish) -> Option<String> {
+        if let Some(ip) = self.ips.iter().find(|ip| other.ips.contains(ip)) {
+            return Some(ip.to_string());
+        }
+        self.servers.iter().find(|it| other.servers.contains(it))?;
+        let overlaps = |ours: &&PathBuf| {
+            other
+                .replicated
+                .iter()
+                .any(|it| it.starts_with(ours) || ours.starts_with(it))
+        };
+        Some(self.replicated.iter().find(overlaps)?.display().to_string())
+    }
+
     fn of_package(name: &str, bytes: Vec<u8>, servers: Vec<String>) -> Result<Wish, String> {
         let package = Package::read(&bytes).map_err(|error| error.to_string())?;
         let (configuration, files) = (package.configuration(), files_of(&package));
@@ -119,6 +154,7 @@ impl Wish {
             files,
             is_mirror,
             has_copies: !configuration.rfs.directories.is_empty(),
+            ips: configuration.addresses(),
             replicated: configuration.rfs.directories.clone(),
             directories: Vec::new(),
             units: Vec::new(),

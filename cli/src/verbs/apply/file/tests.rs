@@ -120,3 +120,30 @@ fn the_schema_has_the_keys_of_the_reader() {
         serde_json::from_value::<super::Lease>(lease.clone()).unwrap();
     }
 }
+
+#[test]
+fn regression_deep_nesting_is_refused_before_it_is_parsed() {
+    for level in ["[", "{a: ", "[\"]\",", "[\"\\\"]\",", "['a'']',", "[ # ]\n"] {
+        let text = format!("cluster: {}", level.repeat(1000));
+        let (_, why) = parse(text.as_bytes(), false).unwrap_err();
+        assert!(why.contains("nested more than"), "{level}: {why}");
+    }
+    let wide = "- {name: \"a\", address: ['[fd00::1]:9453']} # it's [fine]\n".repeat(1000);
+    assert_eq!(super::limits::too_deep(&wide), None);
+}
+
+#[test]
+fn regression_a_setting_or_an_address_that_is_given_twice_is_refused() {
+    let with = |modules: &str| {
+        let text = format!(
+            "{{cluster: c, servers: [{{name: a, address: a}}, {{name: b, address: b}}], modules: [{modules}]}}"
+        );
+        parse(text.as_bytes(), false)
+    };
+    let (_, why) = with("{name: m, template: mirror, set: {DIR: /a, dir: /b}}").unwrap_err();
+    assert!(why.contains("dir is set twice"), "{why}");
+    let two = ["m", "n"]
+        .map(|name| format!("{{name: {name}, template: redis, set: {{ADDRESS: 10.0.0.9}}}}"));
+    let refused = wish::all_of(&with(&two.join(",")).unwrap(), Path::new("c.yaml")).unwrap_err();
+    assert!(refused.to_string().contains("both use 10.0.0.9"));
+}

@@ -1,6 +1,6 @@
 //! The next step in each situation, for the example file: s1 and s2, a store, and the module db.
 
-use super::{Goal, HEAD_START, Installed, Port, Seen, Step, Unit, plan};
+use super::{Goal, HEAD_START, Installed, Port, Seen, Step, plan};
 use crate::verbs::apply::{file, wish};
 use api::v1::{ClusterStateReply, MemberReply, ModuleState, ModuleStateReply, ServerModuleReply};
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ fn outside(other: &str, port: Port, fresh_for: Duration) -> Seen {
 }
 
 /// What s1 sees of a pair with its tie-breaker, where db is installed and was never started.
-fn installed(counts: &[(&str, u64)]) -> Seen {
+fn installed() -> Seen {
     let goal = goal("s1");
     let member = |(id, name): (u64, &str)| MemberReply {
         id,
@@ -50,7 +50,7 @@ fn installed(counts: &[(&str, u64)]) -> Seen {
             ..ModuleStateReply::default()
         },
         files: goal.wishes[0].files.clone(),
-        counts: counts.iter().map(|it| (it.0.to_owned(), it.1)).collect(),
+        ..Installed::default()
     };
     let tiebreaker = goal.description.tiebreaker.as_ref();
     Seen {
@@ -68,7 +68,7 @@ fn installed(counts: &[(&str, u64)]) -> Seen {
 }
 
 fn running() -> Seen {
-    let mut seen = installed(&[]);
+    let mut seen = installed();
     let state = &mut seen.modules.get_mut("db").unwrap().state;
     state.primary = "s1".to_owned();
     for (server, role) in state
@@ -109,7 +109,7 @@ fn a_cluster_is_made_only_when_every_other_machine_shows_that_it_has_none() {
 #[test]
 fn the_first_machine_invites_the_second_and_does_not_wait_for_it() {
     let mut seen = outside("s2", Port::Closed, Duration::ZERO);
-    seen.cluster = installed(&[]).cluster;
+    seen.cluster = installed().cluster;
     assert_eq!(next("s1", &seen), Some(Step::Invite("s2".to_owned())));
     seen.invited.insert("s2".to_owned());
     assert_eq!(next("s1", &seen), Some(Step::LeaveTo("s2".to_owned())));
@@ -119,7 +119,7 @@ fn the_first_machine_invites_the_second_and_does_not_wait_for_it() {
 fn regression_a_founder_that_finds_another_one_gives_its_empty_cluster_up() {
     let founded = |port: Port| {
         let mut seen = outside("s2", port, Duration::ZERO);
-        seen.cluster = installed(&[]).cluster;
+        seen.cluster = installed().cluster;
         seen.cluster.as_mut().unwrap().members.truncate(1);
         seen.has_just_founded = true;
         seen
@@ -135,41 +135,14 @@ fn regression_a_founder_that_finds_another_one_gives_its_empty_cluster_up() {
     let changes: [fn(&mut Seen); 4] = [
         |seen| seen.has_just_founded = false,
         |seen| seen.invited = ["s2".to_owned()].into(),
-        |seen| seen.cluster = installed(&[]).cluster,
-        |seen| seen.modules = installed(&[]).modules,
+        |seen| seen.cluster = installed().cluster,
+        |seen| seen.modules = installed().modules,
     ];
     for change in changes {
         let mut seen = founded(open());
         change(&mut seen);
         assert!(matches!(next("s1", &seen), Some(Step::Wait(_))));
     }
-}
-
-#[test]
-fn the_copy_with_files_leads_and_two_with_files_need_a_person() {
-    let prim = |server: &str| Step::Prim {
-        module: "db".to_owned(),
-        server: server.to_owned(),
-    };
-    let with = |s1, s2| next("s1", &installed(&[("s1", s1), ("s2", s2)])).unwrap();
-    assert_eq!(
-        [with(0, 0), with(3, 0), with(0, 3)],
-        ["s1", "s1", "s2"].map(prim)
-    );
-    assert!(matches!(with(3, 1), Step::Refuse { .. }));
-    assert!(matches!(
-        next("s1", &installed(&[("s1", 0)])),
-        Some(Step::Wait(_))
-    ));
-}
-
-#[test]
-fn where_either_server_may_lead_the_first_of_the_file_is_started_first() {
-    let mut seen = installed(&[]);
-    let state = &mut seen.modules.get_mut("db").unwrap().state;
-    state.in_sync = vec!["s2".to_owned(), "s1".to_owned()];
-    state.servers.reverse();
-    assert_eq!(next("s1", &seen).unwrap().to_string(), "start db on s1");
 }
 
 #[test]
@@ -186,26 +159,44 @@ fn a_cluster_as_described_needs_no_step_and_a_difference_needs_one() {
     assert_eq!(step.to_string(), "change bin/start_prim of db");
     let mut seen = running();
     seen.modules.get_mut("db").unwrap().state.servers[1].wanted = "stopped".to_owned();
-    assert_eq!(next("s1", &seen).unwrap().to_string(), "start db on s2");
+    assert_eq!(next("s1", &seen).unwrap().to_string(), "start db");
     seen.cluster.as_mut().unwrap().tiebreaker_settings = None;
     assert_eq!(next("s1", &seen), Some(Step::SetTiebreaker));
 }
 
 #[test]
-fn the_unit_of_the_distribution_is_stopped_unless_the_module_runs_here() {
-    let with = |mut seen: Seen, is_enabled| {
-        let unit = Unit {
-            is_enabled,
-            is_active: true,
-        };
-        seen.units.insert("postgresql".to_owned(), unit);
-        next("s1", &seen)
+fn regression_no_unit_is_stopped_before_the_start_of_its_module() {
+    let with_unit = |mut seen: Seen| {
+        seen.enabled_units.insert("postgresql".to_owned());
+        next("s1", &seen).unwrap()
     };
     let disable = |stops| Step::Disable {
         unit: "postgresql".to_owned(),
         stops,
     };
-    assert_eq!(with(Seen::default(), true), Some(disable(true)));
-    assert_eq!(with(running(), true), Some(disable(false)));
-    assert_eq!(with(running(), false), None);
+    assert_eq!(with_unit(Seen::default()), Step::Found);
+    assert_eq!(
+        with_unit(installed()).to_string(),
+        "start db in place of the units: postgresql"
+    );
+    assert_eq!(with_unit(running()), disable(false));
+    let mut standby = running();
+    let state = &mut standby.modules.get_mut("db").unwrap().state;
+    state.primary = "s2".to_owned();
+    state.servers[0].set_state(ModuleState::Second);
+    assert_eq!(with_unit(standby), disable(true));
+}
+
+#[test]
+fn regression_only_a_copy_that_will_be_filled_gets_a_new_directory() {
+    for (holder, expected) in [
+        ("s1", None),
+        ("s2", Some(Step::MakeDirectory("/srv/db".into()))),
+    ] {
+        let mut seen = running();
+        let db = seen.modules.get_mut("db").unwrap();
+        db.missing_directories = vec!["/srv/db".into()];
+        db.state.in_sync = vec![holder.to_owned()];
+        assert_eq!(next("s1", &seen), expected);
+    }
 }
