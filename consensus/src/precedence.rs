@@ -23,6 +23,9 @@ pub struct Side {
     pub has_written: bool,
     /// How it has been serving.
     pub service: Service,
+    /// With a router: the wall-clock second until which it continued to serve after it lost its peer, or 0. It is the first tie rule for two
+    /// servers that have both rebooted early in a split.
+    pub continued_until_s: u64,
 }
 
 impl Side {
@@ -43,6 +46,7 @@ mod tests {
         let side = |(has_written, service)| Side {
             has_written,
             service,
+            ..Side::default()
         };
         for (winner, loser) in [
             ((true, Idle), (false, Ongoing)),

@@ -190,6 +190,7 @@ fn writes_alone(cluster: &Cluster, server: u64) {
         let side = Side {
             has_written: each == server,
             service: Service::Ongoing,
+            ..Side::default()
         };
         cluster.node(each).on().set_side(side, 0);
     }

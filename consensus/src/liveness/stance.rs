@@ -95,7 +95,14 @@ impl Stance {
     #[must_use]
     pub fn takes_precedence(&self, theirs: &Stance) -> bool {
         let sides = self.side_against(theirs).zip(theirs.side_against(self));
-        sides.is_some_and(|(own, their)| own.precedence(their).is_gt())
+        sides.is_some_and(|(own, their)| match own.precedence(their) {
+            Ordering::Equal
+                if own.service != Service::Ongoing && self.lineage == theirs.lineage =>
+            {
+                own.continued_until_s > their.continued_until_s
+            }
+            order => order.is_gt(),
+        })
     }
 
     /// Service that had ended before the other server took over does not count: the takeover replaced it.

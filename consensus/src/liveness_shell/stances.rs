@@ -92,6 +92,7 @@ fn read(stance: Option<proto::Stance>) -> Stance {
 fn encode_side(side: Side) -> proto::Side {
     proto::Side {
         has_written: side.has_written,
+        continued_until_s: side.continued_until_s,
         service: match side.service {
             Service::Idle => None,
             Service::JustBooted => Some(side::Service::JustBooted(true)),
@@ -104,6 +105,7 @@ fn encode_side(side: Side) -> proto::Side {
 fn decode_side(side: proto::Side) -> Side {
     Side {
         has_written: side.has_written,
+        continued_until_s: side.continued_until_s,
         service: match side.service {
             None => Service::Idle,
             Some(side::Service::JustBooted(_)) => Service::JustBooted,

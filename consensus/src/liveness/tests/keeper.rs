@@ -36,6 +36,7 @@ fn service_that_ended_before_a_takeover_does_not_count() {
         side: Some(Side {
             has_written: true,
             service,
+            ..Side::default()
         }),
         ..Stance::default()
     };
@@ -44,4 +45,27 @@ fn service_that_ended_before_a_takeover_does_not_count() {
     assert!(stance(Service::Until(101), 0).takes_precedence(&taken_over));
     let earlier_release = Stance::default();
     assert!(!taken_over.takes_precedence(&earlier_release));
+}
+
+#[test]
+fn of_two_rebooted_servers_the_one_that_continued_longer_wins() {
+    let stance = |service, continued_until_s| Stance {
+        side: Some(Side {
+            has_written: true,
+            service,
+            continued_until_s,
+        }),
+        ..Stance::default()
+    };
+    for (service, wins) in [
+        (Service::Idle, true),
+        (Service::JustBooted, true),
+        (Service::Ongoing, false),
+    ] {
+        assert_eq!(
+            stance(service, 9).takes_precedence(&stance(service, 8)),
+            wins
+        );
+        assert!(!stance(service, 8).takes_precedence(&stance(service, 9)));
+    }
 }

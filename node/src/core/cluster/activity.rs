@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use consensus::liveness::BootTime;
 use consensus::precedence::{Service, Side};
-use consensus::state::{ClusterState, Epoch, Incarnation, MirrorRecord, ModuleName, ServerId};
+use consensus::state::{
+    ClusterState, Epoch, Incarnation, MirrorRecord, ModuleName, ServerId, TiebreakerKind,
+};
 use serde::{Deserialize, Serialize};
 
 /// A server that starts without its peer counts as just booted for this long. That outlasts a slow boot of the peer or of a network switch.
@@ -24,6 +26,8 @@ pub struct ActivityRecord {
     written: BTreeMap<ModuleName, Epoch>,
     /// When it last served alone after [`JUST_BOOTED`].
     served_until_unix_ms: Option<u64>,
+    /// See [`Side::continued_until_s`]. It stops advancing when `served_until_unix_ms` starts to.
+    continued_until_s: u64,
 }
 
 /// The situation of the daemon at one moment.
@@ -90,6 +94,7 @@ impl Activity {
         Side {
             has_written: !self.record.written.is_empty() || state.modules.values().any(is_unproven),
             service: self.service(situation),
+            continued_until_s: self.record.continued_until_s,
         }
     }
 
@@ -116,14 +121,18 @@ impl Activity {
 
     fn service(&mut self, situation: &Situation<'_>) -> Service {
         let served_until = &mut self.record.served_until_unix_ms;
+        let tiebreaker = situation.state.tiebreaker().map(|it| it.kind);
         let mut is_established = situation.has_met_peer;
         if !situation.is_alone {
             (self.serves_alone_since, *served_until) = (None, None);
+            self.record.continued_until_s = 0;
         } else if situation.is_serving {
             let since = *self.serves_alone_since.get_or_insert(situation.now);
             if Duration::from_nanos(situation.now.ns_since(since)) >= JUST_BOOTED {
                 *served_until = Some(situation.unix_ms - situation.unix_ms % SERVICE_STEP_MS);
                 is_established = true;
+            } else if is_established && tiebreaker == Some(TiebreakerKind::Router) {
+                self.record.continued_until_s = situation.unix_ms / 1000;
             }
         }
         match *served_until {
@@ -193,8 +202,7 @@ mod tests {
 
     #[test]
     fn the_stored_record_counts_only_in_the_next_run() {
-        let stored =
-            r#"{"run":4,"unchanged":["web"],"written":{"db":7},"served_until_unix_ms":60000}"#;
+        let stored = r#"{"run":4,"unchanged":["web"],"written":{"db":7},"served_until_unix_ms":60000,"continued_until_s":59}"#;
         let record: ActivityRecord = serde_json::from_str(stored).unwrap();
         assert_eq!(serde_json::to_string(&record).unwrap(), stored);
         let resumed = |run| Activity::resume(record.clone(), Incarnation(run)).record;

@@ -28,6 +28,7 @@ pub fn choose(candidates: [Candidate; 2], last_primary: Option<ServerId>) -> Opt
             } else {
                 Service::Idle
             },
+            ..Side::default()
         }
     });
     match first.precedence(second) {
