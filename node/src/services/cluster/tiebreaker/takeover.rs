@@ -1,5 +1,6 @@
 //! `skcli cluster takeover`: a person's word that the other server is off. It needs no majority, so its plan is of the state known here.
 
+use api::peer::v1::CopyCheckDepth;
 use api::v1::{ChangeReply, SeizeRequest};
 use consensus::state::command::SeizeVote;
 use consensus::state::{
@@ -9,6 +10,8 @@ use consensus::state::{
 
 use crate::core::cluster::tiebreaker::TAKE_OVER;
 use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::services::module::control::copy_check;
 use crate::services::rpc::lookup::require_member;
 use crate::services::rpc::refusal::Refusal;
 
@@ -33,9 +36,11 @@ pub(crate) async fn seize(daemon: &Daemon, request: SeizeRequest) -> Result<Chan
         report.is_none_or(|it| it.borrow().service.as_ref().is_none_or(|it| it.failover))
     };
     let me = member.id();
+    let missing = missing_copies(daemon, &member).await;
     let is_behind = member.consensus.third_vote().is_behind;
     if request.dry_run {
-        let lines = plan(&member.state(), me, is_behind, &fails_over);
+        let mut lines = plan(&member.state(), me, is_behind, &fails_over);
+        lines.extend(missing.iter().map(|it| format!("risk: {it}")));
         return Ok(ChangeReply { lines, epoch: 0 });
     }
     let author = match request.author.as_str() {
@@ -59,9 +64,36 @@ pub(crate) async fn seize(daemon: &Daemon, request: SeizeRequest) -> Result<Chan
         other_server(&state, me)
     )];
     lines.extend(fates(&state, me, &fails_over));
+    lines.extend(missing);
     lines.extend(is_behind.then(|| stale_copies(&other_server(&state, me))));
     lines.push(boot_condition(&state, me));
     Ok(ChangeReply { lines, epoch: 0 })
+}
+
+/// Checks the copies that the takeover would promote, and names those that are not there now. That refuses nothing: a server that has
+/// lost both its peer and a disk needs a quorum to restore a backup.
+async fn missing_copies(daemon: &Daemon, member: &Member) -> Vec<String> {
+    let (state, me) = (member.state(), member.id());
+    let mut missing = Vec::new();
+    for record in state.modules.values() {
+        // A server that must rejoin its peer runs no agents. They check their copies when they start.
+        if !record.has_files()
+            || !record.in_sync.contains(&me)
+            || daemon.agent(&record.name).is_none()
+        {
+            continue;
+        }
+        let check = copy_check::here(daemon, member, record, CopyCheckDepth::Presence, WHAT).await;
+        let failure = check.map_or_else(
+            |_| Some("it could not be checked".to_owned()),
+            |it| it.failure,
+        );
+        let name = &record.name;
+        missing.extend(
+            failure.map(|why| format!("{name} cannot run here until its copy is back: {why}")),
+        );
+    }
+    missing
 }
 
 fn other_server(state: &ClusterState, me: ServerId) -> String {
