@@ -112,7 +112,9 @@ impl<C: Completion> Fs<C> {
             return Ok(());
         }
         if !self.is_local_object(inode).ok_or(Errno::NOENT)? {
-            return self.bind_along(&self.path_below_root(inode)?, inode, session);
+            // The path of a removed name may lead through anything by now, such as a symbolic link.
+            let path = self.checked_path(inode).ok_or(Errno::NOENT)?;
+            return self.bind_along(&path, inode, session);
         }
         // Another name of the file may be replicated.
         if !inode.is_directory() && inode.stat()?.st_nlink > 1 {

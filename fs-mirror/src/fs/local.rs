@@ -42,11 +42,9 @@ impl<C: Completion> Fs<C> {
         let Some(border) = &self.border else {
             return Some(false);
         };
-        let path = self.path_below_root(inode).ok()?;
-        let found = self.stat_child(self.inodes.root(), &path).ok()?;
+        let path = self.checked_path(inode).filter(|path| !path.is_empty())?;
         let path = Path::new(OsStr::from_bytes(&path));
-        let is_same = self.inodes.node_of(found.st_ino) == inode.node;
-        is_same.then(|| border.is_local_path(path, inode.is_directory()))
+        Some(border.is_local_path(path, inode.is_directory()))
     }
 
     /// True when a search, or a listing of everything, has not found the object, so that all its names are local.

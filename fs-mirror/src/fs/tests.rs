@@ -451,6 +451,30 @@ fn objects_are_bound_on_first_use_in_a_session_that_began_in_sync() {
 }
 
 #[test]
+fn regression_the_former_path_of_an_open_file_may_lead_through_anything() {
+    let cases: [(&str, &[&str]); 3] = [
+        ("rm -r logs; ln -s . logs", &[]),
+        ("rm -r logs; touch logs", &[]),
+        (
+            "ln logs/log kept; rm -r logs; mkfifo logs",
+            &["bind kept in 1: 2", "write 2 at 0: row"],
+        ),
+    ];
+    for (script, expected) in cases {
+        let fixture = Fixture::new(MountAccess::ReadWrite);
+        std::fs::create_dir(fixture.path().join("logs")).unwrap();
+        let (_, handle) = fixture.create(fixture.node("logs"), "log");
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-ec", script]).current_dir(fixture.path());
+        assert!(shell.status().unwrap().success());
+        fixture.recorder.binds_on_use.store(true, Ordering::Relaxed);
+        fixture.recorder.session.store(7, Ordering::Relaxed);
+        fixture.write(handle, "row");
+        assert_eq!(fixture.shipped(), expected, "{script}");
+    }
+}
+
+#[test]
 fn a_binding_outlives_the_use_of_an_object_but_not_the_session() {
     let fixture = Fixture::new(MountAccess::ReadWrite);
     fixture.begin(true);
