@@ -3,6 +3,7 @@
 
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use rustix::fs::{AtFlags, FallocateFlags, Gid, Mode, Timestamps, Uid};
 use rustix::fs::{chmod, chownat, fallocate, fdatasync, fsync, ftruncate, utimensat};
@@ -88,13 +89,13 @@ impl<C: Completion> Fs<C> {
             )?;
             return Ok(rest.map(|_| length as u32));
         }
-        if (handle.is_direct && handle.is_synchronous) || writing.is_synced {
+        let is_synchronous = handle.is_synchronous || writing.is_sync_next;
+        if (handle.is_direct && is_synchronous) || writing.is_synced {
             let mut synced = self.sync_file(&handle, true)?;
             synced.ticket = synced.ticket.unless_none(ticket);
             return Ok(synced.map(|()| written as u32));
         }
-        let is_sync_next = handle.is_synchronous || (writing.is_sync_next && !handle.is_direct);
-        let wait = if is_gathered || (is_sync_next && !writing.is_writeback) {
+        let wait = if is_gathered || (is_synchronous && !writing.is_writeback) {
             Wait::Later
         } else {
             Wait::UnlessWriteBehind
@@ -232,19 +233,36 @@ impl<C: Completion> Fs<C> {
     }
 
     /// `close(2)` of the last descriptor. Never fails.
-    pub fn release(&self, handle: HandleId) {
-        let Some(handle) = self.files.remove(handle) else {
-            return;
-        };
-        if handle.is_writable
-            && handle
-                .inode
-                .has_times_pending
-                .load(std::sync::atomic::Ordering::Relaxed)
+    pub fn release(&self, id: HandleId) {
+        if let Ok(handle) = self.files.get(id)
+            && handle.is_writable
         {
-            self.ship_times(&handle.inode);
-            self.shipping.flush_soon();
+            if handle.inode.has_times_pending.load(Ordering::Relaxed) {
+                self.ship_times(&handle.inode);
+                self.shipping.flush_soon();
+            }
+            self.write_back_replaced(&handle);
         }
+        self.files.remove(id);
+    }
+
+    /// ext4 and XFS start writeback when a file that was truncated and rewritten is closed, so that a power cut does not leave it empty.
+    /// Neither copy opens and closes its file when the application does, so both have to ask for it.
+    fn write_back_replaced(&self, handle: &OpenFile) {
+        let inode = &handle.inode;
+        let has_content = |stat: rustix::fs::Stat| stat.st_size > 0 && stat.st_nlink > 0;
+        {
+            let mut order = inode.order.lock();
+            if !order.is_emptied || !inode.stat().is_ok_and(has_content) {
+                return;
+            }
+            order.is_emptied = false;
+            let change = AttributeChange::default();
+            self.ship_for(inode, |file| Change::SetAttributes { file, change });
+        }
+        self.shipping.flush_soon();
+        self.calls
+            .lengthy("fadvise", || content::start_writeback(&handle.file));
     }
 
     /// `truncate(2)`, `chown(2)`, `chmod(2)` and `utimensat(2)` in one, in this order.
@@ -273,6 +291,7 @@ impl<C: Completion> Fs<C> {
             Some(size) => size..size.max(self.checked("stat", inode.stat())?.st_size as u64),
             None => 0..0,
         };
+        order.is_emptied |= cut_off.contains(&0);
         self.mark_bytes(&inode, &mut order, cut_off)?;
         let is_gathered = self.is_gathered_time(&inode, handle.is_some(), set);
         let apply = || self.apply_attributes(&inode, handle.as_deref(), set, caller, &mut order);

@@ -63,6 +63,8 @@ pub(crate) struct Order {
     pub(crate) paths: Option<(crate::journal::Generation, MarkedPaths)>,
     /// The size that a file had when these paths were found, until a change reaches beyond it.
     pub(crate) former_end: Option<u64>,
+    /// Its content was truncated away, and no writer has closed it with new content since.
+    pub(super) is_emptied: bool,
     /// The last change that the kernel had gathered and that was answered without the secondary.
     pub(super) gathered: Option<crate::fs::shipping::Ticket>,
 }

@@ -9,6 +9,7 @@ mod local_files;
 mod metadata;
 mod posix;
 mod renames;
+mod replacing;
 mod room;
 mod tuning;
 mod verify;

@@ -131,3 +131,20 @@ fn the_first_request_of_a_call_with_two_does_not_wait() {
         assert_eq!(fixture.fs.write(file, writing).unwrap().wait, wait);
     }
 }
+
+/// The kernel chooses direct I/O when the file is opened. It sends no fsync then, even after `fcntl` has cleared `O_DIRECT`.
+#[test]
+fn regression_a_synced_write_is_synced_after_o_direct_was_cleared() {
+    let fixture = Fixture::following(CacheMode::WriteThrough);
+    let (node, _) = fixture.create(NodeId::ROOT, "f");
+    let flags = OFlags::RDWR | OFlags::DIRECT;
+    let file = fixture.fs.open(node, flags.bits()).unwrap();
+    fixture.shipped();
+    let writing = Writing {
+        data: b"x",
+        is_sync_next: true,
+        ..WRITING
+    };
+    assert_eq!(fixture.fs.write(file, writing).unwrap().wait, Wait::Always);
+    assert_eq!(fixture.shipped(), ["write 2 at 0: x", "sync 2 true"]);
+}

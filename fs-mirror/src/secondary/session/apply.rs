@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use rustix::fs::{FallocateFlags, copy_file_range};
+use rustix::fs::{FallocateFlags, RenameFlags, copy_file_range};
 use rustix::io::Errno;
 
 use crate::Copy;
@@ -97,6 +97,28 @@ impl Namespace {
             | Change::DirectoryBegin { .. }
             | Change::DirectoryEnd { .. } => ChangeOrder::Names(None),
             Change::Barrier => ChangeOrder::Everything(self.tree.object(FileId::ROOT)?),
+        })
+    }
+
+    /// The objects that get a new name by `change`.
+    pub(crate) fn named_by(
+        &self,
+        change: &Change<'_>,
+    ) -> Result<[Option<&Arc<Object>>; 2], ApplyError> {
+        let named = |parent, name| self.tree.named(NameInDirectory { parent, name });
+        Ok(match *change {
+            Change::Link { file, .. } => [self.tree.find(file), None],
+            Change::Rename {
+                parent,
+                name,
+                new_parent,
+                new_name,
+                flags,
+            } if flags & RenameFlags::EXCHANGE.bits() != 0 => {
+                [named(parent, name)?, named(new_parent, new_name)?]
+            }
+            Change::Rename { parent, name, .. } => [named(parent, name)?, None],
+            _ => [None, None],
         })
     }
 

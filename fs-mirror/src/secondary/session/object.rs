@@ -42,6 +42,8 @@ pub(crate) struct Object {
     held: Arc<HeldObject>,
     content: Mutex<Option<Arc<OwnedFd>>>,
     was_used: AtomicBool,
+    /// It was truncated to nothing, and the application has not closed it since.
+    is_emptied: AtomicBool,
     risk: Option<Risk>,
     doubted: Option<Doubted>,
     /// The move that brought this directory into the copy, if somebody moved it.
@@ -78,6 +80,7 @@ impl Object {
             held,
             content: Mutex::new(None),
             was_used: AtomicBool::new(true),
+            is_emptied: AtomicBool::new(false),
             risk: None,
             doubted: None,
             moved_in: None,
@@ -332,7 +335,12 @@ impl Object {
         open_files: &OpenFiles,
         change: &AttributeChange,
     ) -> Result<(), ApplyError> {
+        if self.is_replaced_by(change) {
+            self.is_emptied.store(false, Ordering::Relaxed);
+            content::start_writeback(self.content(open_files)?);
+        }
         if let Some(size) = change.size {
+            self.is_emptied.fetch_or(size == 0, Ordering::Relaxed);
             self.give_up_doubted(open_files)?;
             self.keep_own_content()?;
             let content = self.content(open_files)?;
@@ -354,6 +362,11 @@ impl Object {
             .map_err(during("change mode"))?;
         }
         self.set_times(change.atime, change.mtime)
+    }
+
+    /// True when `change` closes a file that was truncated and rewritten. The primary reports a close as an empty change.
+    pub(crate) fn is_replaced_by(&self, change: &AttributeChange) -> bool {
+        self.is_emptied.load(Ordering::Relaxed) && *change == AttributeChange::default()
     }
 
     fn set_times(&self, atime: Option<Time>, mtime: Option<Time>) -> Result<(), ApplyError> {

@@ -157,11 +157,15 @@ impl Pool {
         Ok(pool)
     }
 
-    /// True when jobs of this object wait or run.
-    pub(crate) fn is_busy(&self, file: FileId) -> bool {
+    /// True when any job waits or runs.
+    pub(crate) fn has_jobs(&self) -> bool {
         // Only the caller adds jobs, so zero stays zero until he does.
         self.shared.busy.load(Ordering::Acquire) > 0
-            && self.shared.state.lock().queues.contains_key(&file)
+    }
+
+    /// True when jobs of this object wait or run.
+    pub(crate) fn is_busy(&self, file: FileId) -> bool {
+        self.has_jobs() && self.shared.state.lock().queues.contains_key(&file)
     }
 
     /// Adds a job behind those of the same object. Waits while too much is queued.

@@ -482,6 +482,7 @@ fn apply(
         ChangeOrder::Object(object) => {
             // Reads or waits for the disk: others must not wait with it.
             let is_slow = matches!(change, Change::Sync { .. } | Change::BlockDigest { .. })
+                || matches!(change, Change::SetAttributes { change, .. } if object.is_replaced_by(change))
                 || shared.files.writes_behind(change).is_some();
             let may_wait = placed.is_last || placed.length <= INLINE_BYTES_MAX;
             if is_slow || !may_wait || pool.is_busy(object.id) {
@@ -492,8 +493,17 @@ fn apply(
         ChangeOrder::Names(file) => {
             if let Some(file) = file {
                 pool.wait_idle(file);
-                shared.check_applied()?;
             }
+            if pool.has_jobs() {
+                // A name must not overtake the content that it publishes: ext4 writes back only what a file has when it replaces another.
+                for object in namespace.named_by(change)?.into_iter().flatten() {
+                    match object.is_directory() {
+                        true => pool.wait_all_changed(),
+                        false => pool.wait_changed(object.id),
+                    }
+                }
+            }
+            shared.check_applied()?;
             namespace.apply(change)?;
             shared.on_applied(placed.owed);
         }

@@ -301,6 +301,17 @@ impl ObjectTree {
     /// The object that is about to lose this name, if the primary knows it, with its descriptor: without one it would go
     /// with its last name, though the application may use it still.
     fn victim(&self, place: NameInDirectory<'_>) -> Result<Option<UnlinkedObject>, ApplyError> {
+        let Some(object) = self.named(place)? else {
+            return Ok(None);
+        };
+        Ok(Some((Arc::clone(object), object.fd()?)))
+    }
+
+    /// The object that has this name now, if it is bound.
+    pub(crate) fn named(
+        &self,
+        place: NameInDirectory<'_>,
+    ) -> Result<Option<&Arc<Object>>, ApplyError> {
         let directory = self.directory(place.parent)?.fd()?;
         let stat = match rustix::fs::statat(&*directory, place.name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(stat) => stat,
@@ -308,10 +319,7 @@ impl ObjectTree {
             Err(errno) => return Err(during("stat")(errno)),
         };
         let file = self.by_inode.get(&InodeKey::of(&stat));
-        let Some(object) = file.and_then(|file| self.by_id.get(file)) else {
-            return Ok(None);
-        };
-        Ok(Some((Arc::clone(object), object.fd()?)))
+        Ok(file.and_then(|file| self.by_id.get(file)))
     }
 }
 
