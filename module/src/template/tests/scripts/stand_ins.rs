@@ -153,7 +153,15 @@ fn k3s_keeps_its_state_in_the_directory_and_leaves_no_pod() {
 trap 'rm "$SAFEUSERVAR/up"; exit' TERM
 touch "$SAFEUSERVAR/up"
 for _ in {1..600}; do sleep 0.1; done"#;
-    let server = Server::with("k3s", &[("k3s", k3s), ("k3s-killall.sh", "")]);
+    let server = Server::with(
+        "k3s",
+        &[("k3s", k3s), ("k3s-killall.sh", "exit 127"), ("umount", "")],
+    );
+    redirect(&server, "/proc/self/mounts", "mounts");
+    server.write(
+        "mounts",
+        "sidekick /srv/app fuse\nsidekick /var/lib/kubelet/pods/a fuse\n",
+    );
     redirect(&server, "/var/lib/rancher/k3s", "local");
     redirect(&server, "/etc/rancher/node", "node");
     redirect(&server, "/sys/fs/cgroup", "groups");
@@ -169,10 +177,17 @@ for _ in {1..600}; do sleep 0.1; done"#;
     let identity = fs::read_link(server.path("node")).unwrap();
     assert_eq!(identity, server.path("data/node"));
 
+    let mut pod = std::process::Command::new("sleep")
+        .arg("30")
+        .spawn()
+        .unwrap();
+    server.write("groups/kubepods/a/cgroup.procs", &pod.id().to_string());
     run(&server, "stop_prim", &[("SK_DIRECTORY", "/nowhere")]);
+    assert!(!pod.wait().unwrap().success(), "the pod got no SIGTERM");
     assert!(!server.path("state/up").exists(), "K3s still runs");
     assert_eq!(server.read("groups/kubepods/cgroup.kill"), "1\n");
-    was_called(&server, "k3s-killall.sh");
+    was_called(&server, "/var/lib/kubelet/pods/a\nk3s-killall.sh");
+    assert_eq!(server.read("state/calls").matches("umount").count(), 1);
 }
 
 /// Goal: `ENGINE=podman` leaves Docker alone, unless that had the containers; and a start without a container has failed.
