@@ -1,7 +1,8 @@
-//! A file system that is mounted inside the replicated directory.
+//! A file system that is mounted inside the replicated directory, and a part of that directory that is mounted elsewhere.
 
 use super::arena::Arena;
 use super::copies::on;
+use super::fencing::write_module;
 use super::figures::Figures;
 use crate::cluster::{MODULE, package};
 use anyhow::ensure;
@@ -52,6 +53,27 @@ pub(super) fn mount_inside(arena: &mut Arena) -> anyhow::Result<Figures> {
     skcli.run(&["module", "start", "-m", MODULE, "--wait", "60"])?;
     arena.cluster().wait_mirrored(SOON)?;
     inside(arena, "s1", is_kept)?;
+    Ok(Figures::default())
+}
+
+/// Goal: a restart and a switchover succeed although the stop script aborts the FUSE connection, as that of K3s does.
+pub(super) fn forced_unmount(arena: &mut Arena) -> anyhow::Result<Figures> {
+    let start = r#"#!/bin/sh -e
+cd "$SAFEUSERVAR"
+mkdir -p pod "$SK_DIRECTORY/volume"
+mount --bind "$SK_DIRECTORY/volume" pod
+echo started >>pod/rows
+"#;
+    let stop = "#!/bin/sh\numount -f \"$SAFEUSERVAR/pod\"\nexit 0\n";
+    let module = write_module(arena, "", &[("start_prim", start), ("stop_prim", stop)])?;
+    arena.cluster().install_package(&module, "s1")?;
+    let skcli = arena.cluster().skcli("s1")?;
+    for (verb, primary) in [("restart", "s1"), ("swap", "s2")] {
+        skcli.run(&["module", verb, MODULE, "--wait", "60"])?;
+        inside(arena, primary, "touch written")?;
+        ensure!(arena.cluster().wait_mirrored(SOON)? == primary);
+    }
+    inside(arena, "s2", "test $(wc -l <volume/rows) = 3")?;
     Ok(Figures::default())
 }
 

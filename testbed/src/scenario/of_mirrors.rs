@@ -242,6 +242,13 @@ pub(super) const ALL: &[Scenario] = &[
         round: inner_mounts::mount_inside,
     },
     Scenario {
+        name: "forced_unmount",
+        about: "the stop script runs `umount -f` on a bind mount of the directory; restart and switchover succeed",
+        start: Start::Formed,
+        bounds: &[],
+        round: inner_mounts::forced_unmount,
+    },
+    Scenario {
         name: "reinstalled_at_once",
         about: "a module is uninstalled and installed again at once; the copy that was out of date leads only by force",
         start: Start::Formed,

@@ -91,6 +91,7 @@ one_round_of! { light:
     fence_processes_survive
     fence_stop_script_hangs
     force_on_the_wrong_side
+    forced_unmount
     foreign_files
     host_names
     members_come_and_go

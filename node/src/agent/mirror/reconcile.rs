@@ -195,7 +195,10 @@ impl MirrorAgent {
         let (cx, is_primary) = (&self.cx, self.role.is_primary());
         let mut supervision = self.installed.supervision();
         supervision.watch_wanted(record.map(|record| record.wanted_on(me)));
-        if !is_primary {
+        // A stop script that runs `umount -f` on a bind mount aborts the mirror. The restart then continues on a new mount.
+        let mounts_again = record.is_some_and(|record| record.primary == Some(me))
+            && !self.planner.is_right_lost();
+        if !is_primary && !mounts_again {
             supervision.answer_restart(Err(RestartRefused::Failed));
         }
         self.switchover.follow(cx, record);

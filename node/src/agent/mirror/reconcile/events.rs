@@ -26,7 +26,7 @@ use crate::core::mirror::planner::STEP_RETRY;
 ///    its failures.
 /// 2. The health of the copy follows the record: the secondary learns whether it may acknowledge on receipt, and a session on a failed
 ///    disk ends.
-/// 3. The supervisor follows what operators want. A restart whose tenure is over is answered, and so is a switchover whose epoch is over:
+/// 3. The supervisor follows what operators want. A restart on a server that has lost the role is answered, and so is a switchover whose epoch is over:
 ///    while one is pending, no rule acts.
 /// 4. A new configuration comes into force, before anything below reads its words.
 /// 5. The locks of `exclusive` and of a failback are taken or freed, and `failover="off"` notes who leads. A server that an operator has
