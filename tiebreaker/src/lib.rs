@@ -23,6 +23,7 @@ pub use settings::{Place, Router, Settings, Store, Switch};
 #[derive(Clone, Default)]
 pub struct Client {
     threads: Arc<threads::Threads>,
+    agents: Arc<switch::Agents>,
     trust: Arc<store::Trust>,
     addresses: store::Addresses,
     proxies: Arc<Proxies>,
@@ -38,7 +39,7 @@ impl Client {
     }
 
     /// Whether this server could use the tie-breaker now: reads the mark of the store's folder, asks the switch of `other_server` for
-    /// its state, or pings the router.
+    /// its state, or pings the router. A fence agent must cut the power according to its metadata.
     ///
     /// `write` asks for the thorough check: a probe is created and removed in a store, and a switch must say that `other_server` is on.
     pub async fn check(

@@ -47,6 +47,7 @@ impl SecretFile {
         let mut values = self
             .lines()
             .filter_map(|(_, line)| assignment(line))
+            .map(|(found, value)| (found.to_ascii_lowercase(), value))
             .filter(|(found, _)| found.strip_prefix("aws_").unwrap_or(found) == name)
             .map(|(_, value)| value);
         let value = values.next();
@@ -59,16 +60,13 @@ impl SecretFile {
     }
 }
 
-/// The name in lower case, and the value without quotes.
+/// The name with `_` for `-`, and the value without quotes.
 pub(crate) fn assignment(line: &str) -> Option<(String, &str)> {
     let (name, value) = line
         .strip_prefix("export ")
         .unwrap_or(line)
         .split_once('=')?;
-    Some((
-        name.trim().to_ascii_lowercase().replace('-', "_"),
-        unquoted(value.trim()),
-    ))
+    Some((name.trim().replace('-', "_"), unquoted(value.trim())))
 }
 
 pub(crate) fn unquoted(value: &str) -> &str {

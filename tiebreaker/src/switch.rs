@@ -1,27 +1,36 @@
 //! A power switch, through an agent of ClusterLabs' `fence-agents`. The agent gets its options on its standard input, where no
 //! other process sees them.
 
+mod metadata;
 mod options;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
+use tokio::time::timeout;
 
 use crate::secret::SecretFile;
 use crate::settings::is_plain;
 use crate::threads::{Lane, within};
 use crate::{Client, Error, Switch};
+use metadata::Metadata;
 use options::Options;
 
 /// An agent gives a dead switch up after 20 s, and then says more than we could.
 const RUN_MAX: Duration = Duration::from_secs(30);
+/// For reading a file or the metadata, which needs no network.
+const LOCAL_MAX: Duration = Duration::from_secs(20);
+const DELAY_MIN: Duration = Duration::from_secs(5);
 const OUTPUT_BYTES_MAX: u64 = 64 << 10;
 const DIRECTORIES: [&str; 3] = ["/usr/local/sbin", "/usr/sbin", "/sbin"];
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -46,10 +55,43 @@ enum Power {
     Off,
 }
 
+/// The metadata of each agent as of its last check, so that a takeover does not wait for it.
+pub(crate) type Agents = Mutex<HashMap<PathBuf, Arc<Metadata>>>;
+
+/// An agent with the options for the switch of one server.
+struct Device<'a> {
+    agent: &'a str,
+    server: &'a str,
+    program: PathBuf,
+    file: PathBuf,
+    options: Options,
+    metadata: Arc<Metadata>,
+}
+
 impl Client {
     /// Returns once the switch has confirmed that `server` is off. Dropping the call kills the agent.
     pub async fn switch_off(&self, switch: &Switch, server: &str) -> Result<(), Error> {
-        self.ask_switch(switch, server, Action::Off).await.map(drop)
+        let device = self.device(switch, server, Lane::Take).await?;
+        device.ask(Action::Off).await.map(drop)
+    }
+
+    /// True when the switch reports that `server` is off.
+    pub async fn is_switched_off(&self, switch: &Switch, server: &str) -> Result<bool, Error> {
+        let device = self.device(switch, server, Lane::Read).await?;
+        Ok(matches!(device.ask(Action::Status).await?, Power::Off))
+    }
+
+    /// The head start of `server` when it has priority: the time that it may need to switch this server off.
+    pub async fn switch_delay(&self, switch: &Switch, server: &str) -> Result<Duration, Error> {
+        let device = self.device(switch, server, Lane::Read).await?;
+        let mut timeout = device.off_timeout();
+        // The file for our own switch need not exist here.
+        for own in switch.options.keys().filter(|name| *name != server) {
+            if let Ok(own) = self.device(switch, own, Lane::Read).await {
+                timeout = timeout.max(own.off_timeout());
+            }
+        }
+        Ok(device.options.delay().unwrap_or(timeout).max(DELAY_MIN))
     }
 
     pub(crate) async fn check_switch(
@@ -58,32 +100,78 @@ impl Client {
         server: &str,
         must_be_on: bool,
     ) -> Result<(), Error> {
-        match self.ask_switch(switch, server, Action::Status).await? {
+        let device = self.device(switch, server, Lane::Upkeep).await?;
+        // Only the check objects: a pair that an earlier release has set up gets an alert, and still fails over.
+        if let Some(objection) = device.metadata.objection() {
+            return Err(Error::invalid(
+                format!(
+                    "{} does not cut the power ({objection}), so both servers could be primary",
+                    switch.agent
+                ),
+                "run `skcli cluster tiebreaker set` with a store, or with an agent such as fence_ipmilan or fence_redfish",
+            ));
+        }
+        match device.ask(Action::Status).await? {
             Power::Off if must_be_on => Err(Error::SwitchedOff {
                 server: server.to_owned(),
-                file: options_file(switch, server)?,
+                file: device.file,
             }),
             Power::On | Power::Off => Ok(()),
         }
     }
 
-    async fn ask_switch(
+    async fn device<'a>(
         &self,
-        switch: &Switch,
-        server: &str,
-        action: Action,
-    ) -> Result<Power, Error> {
-        let (lane, word, purpose) = match action {
-            Action::Off => (Lane::Take, "off", "switch off"),
-            Action::Status => (Lane::Upkeep, "status", "ask the switch of"),
+        switch: &'a Switch,
+        server: &'a str,
+        lane: Lane,
+    ) -> Result<Device<'a>, Error> {
+        let (agent, file) = (&switch.agent, options_file(switch, server)?);
+        let (name, path) = (agent.clone(), file.clone());
+        let read = move || Ok((find(&name)?, Options::new(&SecretFile::read(&path)?)?));
+        let reading = self.threads.run(agent, lane, read);
+        let (program, options) = within(LOCAL_MAX, file.display().to_string(), reading).await?;
+        let known = self.agents.lock().get(&program).cloned();
+        let metadata = match known {
+            Some(known) if lane != Lane::Upkeep => known,
+            _ => {
+                let described = timeout(LOCAL_MAX, run(&program, "action=metadata\n")).await;
+                let output = described.ok().and_then(Result::ok);
+                let fresh = output.and_then(|(_, output)| Metadata::parse(&output));
+                let metadata = fresh.map(Arc::new).or(known).unwrap_or_default();
+                self.agents
+                    .lock()
+                    .insert(program.clone(), Arc::clone(&metadata));
+                metadata
+            }
         };
-        let file = options_file(switch, server)?;
+        Ok(Device {
+            agent,
+            server,
+            program,
+            file,
+            options,
+            metadata,
+        })
+    }
+}
+
+impl Device<'_> {
+    fn off_timeout(&self) -> Duration {
+        self.options.off_timeout(&self.metadata)
+    }
+
+    async fn ask(&self, action: Action) -> Result<Power, Error> {
+        let (word, purpose, limit) = match action {
+            Action::Off => ("off", "switch off", RUN_MAX + self.off_timeout()),
+            Action::Status => ("status", "ask the switch of", RUN_MAX),
+        };
         let asked = async {
-            let (agent, path) = (switch.agent.clone(), file.clone());
-            let prepare = move || Ok((find(&agent)?, Options::new(&SecretFile::read(&path)?)?));
-            let (program, options) = self.threads.run(&switch.agent, lane, prepare).await?;
-            let agent = switch.agent.clone();
-            let (status, output) = match run(&program, &options.input(word)).await {
+            let (agent, input) = (
+                self.agent.to_owned(),
+                self.options.input(word, &self.metadata),
+            );
+            let (status, output) = match run(&self.program, &input).await {
                 Ok(ended) => ended,
                 Err(cause) => return Err(Error::AgentNotRun { agent, cause }),
             };
@@ -95,19 +183,15 @@ impl Client {
                 _ => Err(Error::AgentFailed {
                     agent,
                     action: purpose,
-                    server: server.to_owned(),
+                    server: self.server.to_owned(),
                     ending: status,
-                    output: options.without_secrets(&output),
-                    file,
+                    output: self.options.without_secrets(&output),
+                    file: self.file.clone(),
                 }),
             }
         };
-        within(
-            RUN_MAX,
-            format!("the switch of {server} ({})", switch.agent),
-            asked,
-        )
-        .await
+        let what = format!("the switch of {} ({})", self.server, self.agent);
+        within(limit, what, asked).await
     }
 }
 

@@ -29,6 +29,10 @@ impl Arbiter for Records {
         Ok(self.0.lock().get(&number).cloned())
     }
 
+    async fn head_start(&self, _: &Tiebreaker, _: &MemberName) -> Result<Option<Duration>, String> {
+        Ok(None)
+    }
+
     async fn permit(&self, _: &Tiebreaker, _: &MemberName) -> Result<(), String> {
         Ok(())
     }

@@ -107,6 +107,8 @@ pub struct VoteKeeper {
     question: Option<Question>,
     ask_from: BootTime,
     patrol_from: BootTime,
+    /// When the head start of the other server at the switch ends.
+    switch_from: Option<BootTime>,
     /// The records up to this number do not keep this run from taking the vote.
     passed: u64,
     /// The store had no record of this number at the last reading.
@@ -157,6 +159,7 @@ impl VoteKeeper {
             question: None,
             ask_from: now,
             patrol_from: now,
+            switch_from: None,
             passed: 0,
             vacant: None,
             must_read: false,

@@ -5,6 +5,7 @@ mod hearts;
 mod keeper;
 mod lease;
 mod skew;
+mod switch;
 mod voters;
 mod watcher;
 

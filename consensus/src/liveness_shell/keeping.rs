@@ -40,6 +40,13 @@ pub trait Arbiter: Send + Sync + 'static {
 
     /// Switches `other` off, or pings the router.
     async fn permit(&self, tiebreaker: &Tiebreaker, other: &MemberName) -> Result<(), String>;
+
+    /// The head start of `other` at the switch; `None` when the switch reports that it is off.
+    async fn head_start(
+        &self,
+        switch: &Tiebreaker,
+        other: &MemberName,
+    ) -> Result<Option<Duration>, String>;
 }
 
 /// The task of the keeper.
@@ -184,6 +191,13 @@ impl Keeping {
                     Answer::Found(record.map_err(|error| {
                         format!("record {number} of the store is damaged ({error}); set the tie-breaker again")
                     })?)
+                }
+                Ask::Status => {
+                    let other = other.ok_or("there is no other server")?;
+                    let delay = arbiter.head_start(&tiebreaker, &other).await?;
+                    delay.map_or(Answer::Off, |delay| Answer::On {
+                        delay_ns: delay.as_nanos() as u64,
+                    })
                 }
                 Ask::Permit => {
                     let other = other.ok_or("there is no other server")?;

@@ -1,5 +1,7 @@
 //! Asks the tie-breaker of a pair what consensus wants to know.
 
+use std::time::Duration;
+
 use consensus::Arbiter;
 use consensus::state::{MemberName, Tiebreaker};
 use tiebreaker::{Client, Settings, Store};
@@ -23,6 +25,30 @@ impl Arbiter for Arbitration {
     async fn read(&self, store: &Tiebreaker, number: u64) -> Result<Option<Vec<u8>>, String> {
         let record = self.0.read(&store_of(store)?, &record_name(number)).await;
         record.map_err(|error| error.to_string())
+    }
+
+    async fn head_start(
+        &self,
+        tiebreaker: &Tiebreaker,
+        other: &MemberName,
+    ) -> Result<Option<Duration>, String> {
+        let Settings::Switch(switch) = settings_of(tiebreaker)? else {
+            return Err(format!("{} is not a switch", tiebreaker.name));
+        };
+        let delay = match self.0.is_switched_off(&switch, other.as_ref()).await {
+            Ok(false) => self.0.switch_delay(&switch, other.as_ref()).await.map(Some),
+            off => off.map(|_| None),
+        };
+        match &delay {
+            Ok(None) => {}
+            Ok(Some(delay)) => {
+                tracing::info!(%other, ?delay, "the other server is unreachable but still on: waiting before switching it off")
+            }
+            Err(error) => {
+                tracing::warn!(%other, %error, "the other server is unreachable, and its power status is unknown")
+            }
+        }
+        delay.map_err(|error| error.to_string())
     }
 
     async fn permit(&self, tiebreaker: &Tiebreaker, other: &MemberName) -> Result<(), String> {

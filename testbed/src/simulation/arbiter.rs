@@ -57,6 +57,16 @@ impl Arbiter {
 
 impl Request {
     pub(super) fn send(self, out: &mut Outside) {
+        if self.ask == Ask::Status {
+            // The shortest delay, so that the orders of both servers still meet in some runs.
+            return self.answer(
+                Answer::On {
+                    delay_ns: 5000 * MS,
+                },
+                0,
+                out,
+            );
+        }
         let (quick, slow) = match self.tiebreaker.kind {
             TiebreakerKind::Store => ((1, 60), (300, 3000)),
             TiebreakerKind::Switch => ((100, 1500), (500, 6000)),
@@ -92,6 +102,7 @@ impl Request {
             }
             Ask::Create(..) => Answer::Exists,
             Ask::Permit => Answer::Granted,
+            Ask::Status => unreachable!("it is answered when it is sent"),
         };
         if !matches!(self.ask, Ask::Read(_)) {
             out.arbiter.under_way -= 1;

@@ -24,7 +24,7 @@ pub(super) fn sign(draft: &mut Draft, secret: &SecretFile) -> Result<(), Error> 
 /// The portal offers the token alone and in a URL; scripts keep it in a variable.
 fn token(line: &str) -> Option<&str> {
     let value = match assignment(line) {
-        Some((name, value)) if name.ends_with("sas_token") => value,
+        Some((name, value)) if name.to_ascii_lowercase().ends_with("sas_token") => value,
         _ => unquoted(line),
     };
     let token = value.split_once('?').map_or(value, |(_, query)| query);

@@ -1,5 +1,8 @@
 //! The options of a fence agent: lines of `name=value`, with the names of "STDIN PARAMETERS" in its manual.
 
+use std::time::Duration;
+
+use super::metadata::Metadata;
 use crate::Error;
 use crate::secret::{SecretFile, assignment};
 
@@ -14,6 +17,15 @@ const SECRET_WORDS: [&str; 7] = [
     "credential",
 ];
 const SHOWN_CHARS_MAX: usize = 400;
+/// The waits of an agent until the power is off, in seconds, with the defaults of the `fence-agents` library.
+const TIMEOUTS: [(&str, u16); 4] = [
+    ("login_timeout", 5),
+    ("shell_timeout", 3),
+    ("power_wait", 0),
+    ("power_timeout", 20),
+];
+/// Sidekick applies this option itself. The agent would also delay the server that is meant to win, and could not be called off.
+const DELAY: &str = "delay";
 
 pub(super) struct Options(Vec<(String, String)>);
 
@@ -30,7 +42,7 @@ impl Options {
             let Some((name, value)) = option else {
                 return Err(file.error(format!("has no NAME=VALUE in line {number}: write one option a line, such as ip=10.0.0.9")));
             };
-            let harm = match name.as_str() {
+            let harm = match name.to_ascii_lowercase().as_str() {
                 // The other two are its former names.
                 "action" | "option" | "operation" => Some("Sidekick chooses the action"),
                 "method" if !value.eq_ignore_ascii_case("onoff") => {
@@ -38,6 +50,9 @@ impl Options {
                 }
                 "missing_as_off" => Some("a wrong name of a machine would count as switched off"),
                 "help" | "version" => Some("the agent would report success and do nothing"),
+                DELAY if value.parse::<u16>().is_err() => {
+                    Some("its value is not a number of seconds")
+                }
                 _ => None,
             };
             if let Some(harm) = harm {
@@ -48,13 +63,49 @@ impl Options {
         Ok(Options(options))
     }
 
-    /// The action comes first: an agent that got only a part of its input would otherwise reboot, which is its default.
-    pub(super) fn input(&self, action: &str) -> String {
-        let lines = self
+    /// How long the agent allows the switch for cutting the power.
+    pub(super) fn off_timeout(&self, metadata: &Metadata) -> Duration {
+        let timeout = |(name, usual): (&str, u16)| {
+            let default = || seconds(metadata.default_of(name)?);
+            self.seconds(name)
+                .or_else(default)
+                .unwrap_or(Duration::from_secs(usual.into()))
+        };
+        TIMEOUTS.into_iter().map(timeout).sum()
+    }
+
+    /// The head start that the operator has chosen for this server.
+    pub(super) fn delay(&self) -> Option<Duration> {
+        self.seconds(DELAY)
+    }
+
+    /// The last line counts, as it does for the agent.
+    fn seconds(&self, name: &str) -> Option<Duration> {
+        let (_, value) = self
             .0
             .iter()
-            .map(|(name, value)| format!("{name}={value}\n"));
-        format!("action={action}\n{}", lines.collect::<String>())
+            .rfind(|(found, _)| found.eq_ignore_ascii_case(name))?;
+        seconds(value)
+    }
+
+    /// The action comes first: an agent that got only a part of its input would otherwise reboot, which is its default.
+    pub(super) fn input(&self, action: &str, metadata: &Metadata) -> String {
+        let mut input = format!("action={action}\n");
+        for (name, value) in self
+            .0
+            .iter()
+            .filter(|(name, _)| !name.eq_ignore_ascii_case(DELAY))
+        {
+            let lower = name.to_ascii_lowercase();
+            let spellings = match metadata.spelling(name) {
+                Some(known) => vec![known],
+                None if lower == *name => vec![name.as_str()],
+                // A script without metadata may rely on earlier releases, which passed every name in lower case.
+                None => vec![lower.as_str(), name],
+            };
+            input.extend(spellings.iter().map(|name| format!("{name}={value}\n")));
+        }
+        input
     }
 
     /// The end of an agent's output, in one line.
@@ -63,18 +114,19 @@ impl Options {
         let mut secrets: Vec<&str> = self
             .0
             .iter()
-            .filter(|(name, _)| SECRET_WORDS.iter().any(|word| name.contains(word)))
+            .filter(|(name, _)| {
+                SECRET_WORDS
+                    .iter()
+                    .any(|word| name.to_ascii_lowercase().contains(word))
+            })
             .flat_map(|(_, value)| value.split(['\'', '"', '\\']))
             .filter(|secret| !secret.is_empty())
             .collect();
         secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         // It also quotes each line that it does not know, such as a misspelt password.
-        let output = self
-            .0
-            .iter()
-            .fold(output.to_owned(), |text, (name, value)| {
-                text.replace(&format!("'{name}={value}'"), &format!("'{name}'"))
-            });
+        let output = self.0.iter().fold(output.to_owned(), |text, (_, value)| {
+            text.replace(&format!("={value}'"), "'")
+        });
         let hidden = secrets
             .into_iter()
             .fold(output, |text, secret| text.replace(secret, "***"));
@@ -90,4 +142,10 @@ impl Options {
             .skip(line.chars().count().saturating_sub(SHOWN_CHARS_MAX))
             .collect()
     }
+}
+
+/// `None` for 0 too, which means "no limit" to an agent.
+fn seconds(value: &str) -> Option<Duration> {
+    let seconds: std::num::NonZeroU16 = value.parse().ok()?;
+    Some(Duration::from_secs(seconds.get().into()))
 }

@@ -40,7 +40,7 @@ fn scripted(script: &str) -> Site {
     let site = Site::new(&[]);
     site.private(
         "fence_script",
-        &format!("#!/bin/sh\ncd {}\n{script}\n", site.path("").display()),
+        &format!("#!/bin/sh\ncd {}\ncat >input\ngrep -qx action=metadata input && exec cat metadata\nexec <input\n{script}\n", site.path("").display()),
     );
     site.run("mount -t tmpfs agents /usr/local/sbin; cp fence_script /usr/local/sbin");
     site
@@ -81,7 +81,9 @@ async fn a_server_is_switched_off_and_only_with_the_right_password() {
     let settings = Settings::Switch(switch.clone());
     client.check(&settings, "s2", true).await.unwrap();
     assert!(!site.path("orders").exists());
+    assert!(!client.is_switched_off(&switch, "s2").await.unwrap());
     client.switch_off(&switch, "s2").await.unwrap();
+    assert!(client.is_switched_off(&switch, "s2").await.unwrap());
     assert_eq!(
         fs::read_to_string(site.path("orders")).unwrap(),
         "set power 0\n"
@@ -106,6 +108,7 @@ async fn no_agent_runs_with_what_would_not_switch_off() {
         ("fence_script", "method=\"Cycle\"", "sets method"),
         ("fence_script", "missing-as-off=1", "sets missing_as_off"),
         ("fence_script", "password=hush\raction=on", "line 1"),
+        ("fence_script", "delay=soon", "number of seconds"),
         ("fence_script", "--password hush", "line 1"),
     ] {
         refusal(
@@ -161,4 +164,68 @@ async fn an_agent_that_is_given_up_ends_with_what_it_has_started() {
             .unwrap_or_default()
             .is_empty()
     });
+}
+
+#[tokio::test]
+async fn regression_an_agent_that_cuts_no_power_fails_the_check() {
+    let agents = ["fence_ifmib", "fence_brocade"];
+    let site = Site::new(&agents);
+    for agent in agents {
+        let settings = Settings::Switch(switch(&site, agent, ""));
+        refusal(
+            Client::default().check(&settings, "s2", true).await,
+            "does not cut the power",
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_agent_that_can_only_reboot_fails_the_check() {
+    let site = scripted("");
+    site.private(
+        "metadata",
+        r#"<resource-agent><actions><action name="reboot"/></actions></resource-agent>"#,
+    );
+    let settings = Settings::Switch(switch(&site, "fence_script", ""));
+    refusal(
+        Client::default().check(&settings, "s2", true).await,
+        "has no action",
+    );
+}
+
+#[tokio::test]
+async fn the_delay_follows_the_timeouts_of_the_agent_unless_it_is_set() {
+    let site = Site::new(&["fence_ipmilan"]);
+    let client = Client::default();
+    for (of_other, own, seconds) in [
+        ("", "", 30),
+        ("delay=0\npower_timeout=0", "", 30),
+        ("power-timeout=150", "", 160),
+        ("", "power_timeout=60\ndelay=7", 70),
+        ("delay=12", "power_timeout=60", 12),
+        ("delay=1", "", 5),
+    ] {
+        let mut switch = switch(&site, "fence_ipmilan", of_other);
+        switch
+            .options
+            .insert("s1".to_owned(), site.private("own", own));
+        let delay = client.switch_delay(&switch, "s2").await.unwrap();
+        assert_eq!(delay.as_secs(), seconds, "{of_other:?} {own:?}");
+    }
+}
+
+#[tokio::test]
+async fn regression_the_agent_gets_its_own_spelling_and_no_delay() {
+    let site = scripted("cat; exit 1");
+    let switch = switch(&site, "fence_script", "tenantId=T\nDelay=30\nPASSWORD=hush");
+    let said = "action=off tenantid=T tenantId=T password=*** PASSWORD=***;";
+    refusal(Client::default().switch_off(&switch, "s2").await, said);
+
+    let parameters = r#"<parameter name="tenantId"/><parameter name="password"/>"#;
+    let metadata = format!(
+        "warning\n<resource-agent><parameters>{parameters}</parameters></resource-agent>\n<stdin>: a & b"
+    );
+    site.private("metadata", &metadata);
+    let said = "action=off tenantId=T password=***;";
+    refusal(Client::default().switch_off(&switch, "s2").await, said);
 }

@@ -10,8 +10,8 @@ const SECOND_NS: u64 = 1_000_000_000;
 const PATROL_NS: u64 = 10 * SECOND_NS;
 /// Pause after a question that failed or was refused.
 const ASK_AGAIN_NS: u64 = SECOND_NS;
-/// The second server waits this much longer before it uses a switch, so that both rarely switch each other off.
-const SWITCH_DELAY_NS: u64 = 5 * SECOND_NS;
+/// For this part of its delay the second server does not even ask for the status, because a power strip may allow only one session.
+const SWITCH_QUIET_NS: u64 = 3 * SECOND_NS;
 
 /// A question to the tie-breaker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub enum Ask {
     Read(u64),
     /// Switch the other server off, or ping the router.
     Permit,
+    /// Ask the switch whether the other server is on.
+    Status,
 }
 
 /// An answer of the tie-breaker.
@@ -33,6 +35,13 @@ pub enum Answer {
     Exists,
     /// The record, if there is one.
     Found(Option<TakeRecord>),
+    /// The switch reports that the other server is off.
+    Off,
+    /// The switch reports that the other server is on.
+    On {
+        /// How long that server may need to switch this one off.
+        delay_ns: u64,
+    },
     /// There is no answer, for this reason. The request may take effect all the same.
     Failed(String),
 }
@@ -64,6 +73,18 @@ impl VoteKeeper {
                     self.hold_by_claim();
                 }
             }
+            (Ask::Status, Answer::Off) => self.switch_from = Some(now),
+            (Ask::Status, Answer::On { delay_ns }) => {
+                // Counted from the first response: an outage of the switch has held up the other server too.
+                let left_ns = delay_ns.saturating_sub(SWITCH_QUIET_NS);
+                let from = *self.switch_from.get_or_insert(now.plus_ns(left_ns));
+                let (other, seconds) = (self.view.other_name(), delay_ns / SECOND_NS);
+                let why = format!(
+                    "{other} is still on, and has a head start of {seconds} s at the switch"
+                );
+                self.pause(why, now);
+                self.ask_from = self.ask_from.min(from);
+            }
             (_, Answer::Failed(why)) => {
                 // A server that has lost the router may have missed that the other one took the vote.
                 self.contact.is_armed &= self.view.kind != Some(TiebreakerKind::Router);
@@ -73,7 +94,14 @@ impl VoteKeeper {
                     self.ask_from = ask_from;
                 }
             }
-            (_, Answer::Granted | Answer::Exists | Answer::Found(_)) => {}
+            (
+                _,
+                Answer::Granted
+                | Answer::Exists
+                | Answer::Found(_)
+                | Answer::Off
+                | Answer::On { .. },
+            ) => {}
         }
     }
 
@@ -114,11 +142,13 @@ impl VoteKeeper {
                 Phase::Holding { has_record, .. } => is_store && !has_record,
                 Phase::Free | Phase::Returning { .. } => self.may_take() && self.misses_other(now),
             };
+        let is_delayed = self.follow_switch_delay(now);
         let record = self.next_record();
         let (ask, is_patrol) = match self.question {
             _ if std::mem::take(&mut self.must_read) && is_store => (Ask::Read(record), false),
             Some(asked) if !(asked.is_patrol && wants_vote) => return None,
             _ if wants_vote && is_store => (Ask::Create(record, self.own_record()), false),
+            _ if wants_vote && is_delayed => (Ask::Status, false),
             _ if wants_vote => (Ask::Permit, false),
             _ if is_store && now >= self.patrol_from => (Ask::Read(record), true),
             _ => return None,
@@ -135,6 +165,18 @@ impl VoteKeeper {
         Some(KeeperAction::Ask(self.questions, ask))
     }
 
+    /// True while the other server may be switching this one off. A switch carries out an order even if its sender dies, so a second
+    /// order in that time would leave both servers off.
+    fn follow_switch_delay(&mut self, now: BootTime) -> bool {
+        let is_second = self.view.kind == Some(TiebreakerKind::Switch) && !self.view.is_first;
+        let applies = is_second && !self.contact.has_left && self.misses_other(now);
+        self.switch_from.take_if(|_| !applies);
+        let is_delayed = applies && self.switch_from.is_none_or(|from| now < from);
+        self.question
+            .take_if(|asked| asked.ask == Ask::Status && !is_delayed);
+        is_delayed
+    }
+
     /// The server with more primary roles asks first.
     fn misses_other(&self, now: BootTime) -> bool {
         let (contact, lease_ns) = (&self.contact, self.profile.lease_ns);
@@ -148,7 +190,7 @@ impl VoteKeeper {
             Some(TiebreakerKind::Store) => contact.ungranted_ns(now) > wait_ns,
             _ if !contact.is_armed => return false,
             Some(TiebreakerKind::Switch) => {
-                contact.unheard_ns(now) > 2 * lease_ns + behind(SWITCH_DELAY_NS)
+                contact.unheard_ns(now) > 2 * lease_ns + behind(SWITCH_QUIET_NS)
             }
             Some(TiebreakerKind::Router) | None => contact.unheard_ns(now) > wait_ns,
         };

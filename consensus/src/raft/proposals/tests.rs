@@ -96,6 +96,10 @@ impl crate::Arbiter for NoDialer {
         unreachable!("no tie-breaker is set")
     }
 
+    async fn head_start(&self, _: &Tiebreaker, _: &MemberName) -> Result<Option<Duration>, String> {
+        unreachable!("no tie-breaker is set")
+    }
+
     async fn permit(&self, _: &Tiebreaker, _: &MemberName) -> Result<(), String> {
         unreachable!("no tie-breaker is set")
     }

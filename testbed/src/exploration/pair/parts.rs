@@ -315,6 +315,10 @@ impl Parts {
                     let record = number_in(&mut self.records, record) as u8;
                     run.question = Some((Question::Create(record), asked));
                 }
+                // The status only decides when the order is given, and no property may depend on that.
+                KeeperAction::Ask(asked, Ask::Status) => {
+                    run.keeper.on_tiebreaker(asked, Answer::Off, run.now)
+                }
                 KeeperAction::Ask(asked, Ask::Permit) => {
                     run.question = match state.tiebreaker().map(|tiebreaker| tiebreaker.kind) {
                         Some(TiebreakerKind::Switch) => Some((Question::Switch, asked)),

@@ -85,7 +85,7 @@ impl Lab {
         write_private(&path("lan"), 0o600, &lan)?;
         fs::write(path("controller"), CONTROLLER)?;
         let options = format!(
-            "ip={address}\nipport={port}\nlanplus=1\ncipher=3\nusername=admin\npassword={PASSWORD}\n"
+            "ip={address}\nipport={port}\nlanplus=1\ncipher=3\nusername=admin\npassword={PASSWORD}\ndelay=5\n"
         );
         write_private(&path("options"), 0o600, &options)?;
         let script = format!(

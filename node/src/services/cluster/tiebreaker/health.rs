@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::peer::v1::{AskTiebreakerRequest, TiebreakerReport};
 use consensus::state::{ClusterState, TiebreakerKind};
-use tiebreaker::{Settings, Store};
+use tiebreaker::{Settings, Store, Switch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{fitness, read_settings};
@@ -180,6 +180,11 @@ pub(crate) async fn answer(
             }
             Err(why) => Some(why),
         },
+        Settings::Switch(switch) if request.is_new => {
+            let failure = check(member, &request.settings, true).await;
+            warnings.extend(delay_warning(member, &switch).await);
+            failure
+        }
         Settings::Store(_) | Settings::Switch(_) | Settings::Router(_) => {
             check(member, &request.settings, true).await
         }
@@ -191,6 +196,16 @@ pub(crate) async fn answer(
         warnings,
         ..report(member).unwrap_or_default()
     })
+}
+
+/// Says what the delay of a switch costs, and what it does not cover. Both servers use the same words, so equal delays are shown once.
+async fn delay_warning(member: &Member, switch: &Switch) -> Option<String> {
+    let other = partner(&member.state(), member.id())?.name.to_string();
+    let delay = member.tiebreakers.switch_delay(switch, &other).await.ok()?;
+    Some(format!(
+        "a takeover from a server that is still on may wait {} s, and if a switch needs longer than that, a cut link switches both servers off; delay=SECONDS in the option files changes this time",
+        delay.as_secs()
+    ))
 }
 
 /// Looks at a store that is not in force yet. Returns warnings.
