@@ -137,6 +137,7 @@ export interface DivergedSet {
   files: Array<DivergedFile>;
   files_total: number;
   id: number;
+  trees: Array<string>;
   why: string;
 }
 

@@ -421,6 +421,9 @@ impl Copy {
         current.0 += 1;
         // The end of the use before may be late, and its checkpoint must not go on.
         self.journal.end_use();
+        if leads {
+            self.aside.saver.on_promoted();
+        }
         self.custody.begin(leads);
         *self.unmarked.unexamined.lock() = self.custody.foreign_now();
         self.journal.begin_use(self.tuning.get().zone_bytes);
@@ -436,6 +439,7 @@ impl Copy {
         }
         current.0 += 1;
         self.journal.end_use();
+        self.aside.saver.cancel();
         self.unmarked.wait_for_stamp();
         self.custody.end();
         opened::set_mounted(&self.mounted_note, false);

@@ -22,7 +22,9 @@ pub mod tick;
 mod tuning;
 
 pub use alone::Alone;
-pub use copy::aside::{Amount, Aside, AsideFile, AsideSet, BELOW_STATE as ASIDE_BELOW_STATE};
+pub use copy::aside::{
+    Amount, Aside, AsideFile, AsideSet, BELOW_STATE as ASIDE_BELOW_STATE, SavedTree, Unsaved,
+};
 pub use copy::{Copy, CopyConfig, DiskCall, EpochError, LocalFiles, OpenError};
 pub use epoch::Epoch;
 pub use gate::Gate;

@@ -258,6 +258,7 @@ pub(crate) fn diverged(name: &str, reply: &DivergedReply) -> Value {
             "id": set.id,
             "directory": set.directory,
             "why": text_or_null(&set.why),
+            "trees": set.trees,
             "files_total": set.files_total,
             "bytes_total": set.bytes_total,
             "files": set.files.iter().map(file).collect::<Vec<_>>(),

@@ -302,6 +302,9 @@ fn diverged_set(name: &str, server: &str, set: &DivergedSet) -> String {
     if !set.why.is_empty() {
         text.push_str(&format!("  {}\n", set.why.replace('\n', " ")));
     }
+    for tree in &set.trees {
+        text.push_str(&format!("  complete copy from before the resync: {tree}\n"));
+    }
     let rows = set.files.iter().map(|file| {
         vec![
             file.path.clone(),

@@ -109,6 +109,7 @@ fn files_set_aside_are_listed_and_discarded() {
         stdout(&output),
         "s1: set 5, 2 files, 8.0 KiB, in /srv/.pg.sidekick-diverged/5\n\
          \x20 s2 is primary by force (by ann)\n\
+         \x20 complete copy from before the resync: /srv/.pg.sidekick-diverged/5/tree\n\
          FILE  WAS      SIZE     SET ASIDE\n\
          pg/a  removed  2.0 KiB  1970-01-01 00:00:01.000Z\n\
          and 1 more\n\

@@ -6,7 +6,9 @@
 //!
 //! ```text
 //! DIRECTORY/../.NAME.sidekick-diverged/EPOCH/removed/PATH        had no name on the primary: moved, costs no space
-//!                                            overwritten/PATH    as it was before the first byte of it was changed: a copy
+//!                                            overwritten/PATH    as it was before the first byte of it was changed: a copy, or a link into tree/
+//!                                            tree/PATH           the complete diverged directory (`saver.rs`); later ones are tree.2, ...
+//!                                            unfinished/         a tree that is being saved
 //!                                            partial/INODE.CHANGED.RUN   a copy that is being made of the file as it was changed last
 //!                                            kept/INODE          another name of what is below overwritten/
 //!                                            suspected/INODE     its attributes were changed, and its content is not compared yet; of a
@@ -21,8 +23,10 @@
 
 mod content;
 mod keeper;
+mod saver;
 #[cfg(test)]
 mod tests;
+mod tree;
 
 use std::fs;
 use std::io;
@@ -38,7 +42,10 @@ use crate::Epoch;
 use crate::copy::mount_table;
 use crate::copy::{Custody, Foreign, MovedIn, SealedError};
 pub(crate) use keeper::Keeper;
+pub use saver::{SavedTree, Unsaved};
 
+/// The complete directory as it was before the resync.
+const TREE: &str = "tree";
 /// Kept because it had no name on the primary any more.
 pub(crate) const REMOVED: &str = "removed";
 /// Kept because its content was about to change.
@@ -66,6 +73,8 @@ pub struct Aside {
     /// Keeps a local file from joining a set while that is removed for being empty.
     pub(super) tidying: Arc<Mutex<()>>,
     pub(super) journal: Option<Arc<crate::journal::Journal>>,
+    pub(crate) saver: Arc<saver::Saver>,
+    trees: Arc<Mutex<Option<Vec<SavedTree>>>>,
 }
 
 /// How much there is.
@@ -92,6 +101,8 @@ pub struct AsideSet {
     pub bytes_total: u64,
     /// The first of them, by name.
     pub files: Vec<AsideFile>,
+    /// The complete trees, which the totals do not include.
+    pub trees: Vec<SavedTree>,
 }
 
 /// One file that was set aside.
@@ -125,13 +136,17 @@ impl Aside {
             }
             (Some(_), Some(_)) | (None, _) | (_, None) => state_dir.join(BELOW_STATE),
         };
-        Aside {
+        let aside = Aside {
             place,
             custody,
             root: Arc::downgrade(root),
             tidying: Arc::default(),
             journal: None,
-        }
+            saver: Arc::new(saver::Saver::new(state_dir)),
+            trees: Arc::default(),
+        };
+        aside.list_trees();
+        aside
     }
 
     /// Where the sets are.
@@ -149,15 +164,32 @@ impl Aside {
     /// # Errors
     /// Something cannot be read.
     pub fn sets(&self, files_max: usize) -> io::Result<Vec<AsideSet>> {
-        let mut sets = Vec::new();
-        for entry in entries_of(&self.place)? {
-            let name = entry.file_name();
-            if let Some(since) = name.to_str().and_then(|name| name.parse().ok()) {
-                sets.push(self.set(Epoch(since), files_max)?);
-            }
+        let epochs = self.epochs()?.into_iter();
+        epochs.map(|since| self.set(since, files_max)).collect()
+    }
+
+    fn epochs(&self) -> io::Result<Vec<Epoch>> {
+        let epoch = |entry: &fs::DirEntry| Some(Epoch(entry.file_name().to_str()?.parse().ok()?));
+        let mut epochs: Vec<_> = entries_of(&self.place)?.iter().filter_map(epoch).collect();
+        epochs.sort();
+        Ok(epochs)
+    }
+
+    /// The saved trees, without I/O; `None` if they could not be listed.
+    pub(crate) fn trees(&self) -> Option<Vec<SavedTree>> {
+        self.trees.lock().clone()
+    }
+
+    /// Updates [`Aside::trees`] from the disk.
+    fn list_trees(&self) {
+        let of_set = |since| saver::trees_in(&self.directory_of(since), since);
+        let listed: io::Result<Vec<_>> = self
+            .epochs()
+            .and_then(|all| all.into_iter().map(of_set).collect());
+        match listed {
+            Ok(trees) => *self.trees.lock() = Some(trees.concat()),
+            Err(error) => tracing::warn!(%error, "could not list {}", self.place.display()),
         }
-        sets.sort_by_key(|set: &AsideSet| set.since);
-        Ok(sets)
     }
 
     fn set(&self, since: Epoch, files_max: usize) -> io::Result<AsideSet> {
@@ -169,6 +201,7 @@ impl Aside {
             files_total: 0,
             bytes_total: 0,
             files: Vec::new(),
+            trees: saver::trees_in(&directory, since)?,
         };
         for (kind, is_removed) in [(REMOVED, true), (OVERWRITTEN, false)] {
             let top = directory.join(kind);
@@ -210,7 +243,10 @@ impl Aside {
             journal.give_up("changes by hand were given up")?;
         }
         self.custody.give_up(since);
-        match fs::remove_dir_all(self.directory_of(since)) {
+        let _idle = self.saver.abandon(since);
+        let removed = fs::remove_dir_all(self.directory_of(since));
+        self.list_trees();
+        match removed {
             Ok(()) => {
                 // The last set takes the place with it; any other still needs it.
                 match fs::remove_dir(&self.place) {
@@ -380,7 +416,8 @@ fn tidy(set: &Path, tidying: &Mutex<()>) {
     tracing::debug!(?removed, "the copy is whole");
     let emptied = [REMOVED, OVERWRITTEN].map(|kind| fs::remove_dir(set.join(kind)).is_ok());
     if emptied == [true; 2] {
-        let removed = fs::remove_dir_all(set);
+        // Not recursive: the set may have a saved tree.
+        let removed = [fs::remove_file(set.join(FOREIGN)), fs::remove_dir(set)];
         // Other sets may be there.
         let place = set.parent().map(fs::remove_dir);
         tracing::debug!(?removed, ?place, "nothing had to be set aside");

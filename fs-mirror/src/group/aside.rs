@@ -4,7 +4,7 @@ use std::io;
 use std::time::SystemTime;
 
 use crate::copy::SealedError;
-use crate::{Amount, Aside, AsideSet, Epoch};
+use crate::{Amount, Aside, AsideSet, Epoch, SavedTree, Unsaved};
 
 /// One [`Aside`] for each directory.
 #[derive(Clone, Debug)]
@@ -22,6 +22,19 @@ impl AsideGroup {
         }
         sets.sort_by_key(|set| set.since);
         Ok(sets)
+    }
+
+    /// The saved trees, oldest first and then in the order of the directories; `None` if they could not be listed. Does no I/O.
+    pub fn trees(&self) -> Option<Vec<SavedTree>> {
+        let trees: Option<Vec<_>> = self.0.iter().map(Aside::trees).collect();
+        let mut trees = trees?.concat();
+        trees.sort_by_key(|tree| (tree.since, tree.number));
+        Some(trees)
+    }
+
+    /// Why [`crate::CopyGroup::save_diverged`] holds the resync back, if it has failed or takes long. Does no I/O.
+    pub fn unsaved(&self, since: Epoch) -> Option<Unsaved> {
+        self.0.first()?.saver.unsaved(since)
     }
 
     /// Removes the sets of this epoch from every directory; false when there is none.

@@ -78,6 +78,13 @@ impl CopyGroup {
         )
     }
 
+    /// True when a resync may change these copies, which diverged at `since`: they are saved, or have no writes of their own. Otherwise
+    /// starts or retries the save in the background. Call it only on a secondary without a session.
+    pub fn save_diverged(&self, since: Epoch) -> bool {
+        let first = self.copies.first();
+        first.is_none_or(|first| first.aside().saver.poll(&self.copies, since))
+    }
+
     /// Returns when every copy is on its disk.
     ///
     /// # Errors

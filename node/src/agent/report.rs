@@ -5,7 +5,7 @@ use std::sync::Weak;
 use checkers::Resources;
 use consensus::state::{Epoch, MirrorRecord, ModuleName, ServerId, Wanted};
 use fs_mirror::stream::stats::ReplicationStats;
-use fs_mirror::{AsideGroup, CopyGroup};
+use fs_mirror::{AsideGroup, CopyGroup, Unsaved};
 use tokio::time::Instant;
 
 use api::v1::{ModuleState, Quality};
@@ -184,6 +184,12 @@ impl Report {
         }
     }
 
+    /// Why the diverged copy of this server, `me`, is not saved yet.
+    pub fn unsaved(&self, record: &MirrorRecord, me: ServerId) -> Option<Unsaved> {
+        let since = fs_mirror::Epoch(record.diverged.get(&me)?.0);
+        self.aside.as_ref()?.unsaved(since)
+    }
+
     /// True when this server has stopped the module, because the application failed too often.
     pub fn is_given_up(&self) -> bool {
         let said = self.application_trouble.as_ref();
@@ -322,6 +328,13 @@ impl Report {
         let is_outdated = record.primary.is_some() && !record.in_sync.contains(&me);
         if is_outdated && let Some(trouble) = &self.copy_trouble {
             return (ModuleState::Second, Quality::NotReady, trouble.clone());
+        }
+        if is_outdated && let Some(unsaved) = self.unsaved(record, me) {
+            let quality = match unsaved {
+                Unsaved::InProgress => Quality::Transient,
+                Unsaved::NoSpace { .. } | Unsaved::Failed(..) => Quality::NotReady,
+            };
+            return (ModuleState::Second, quality, format!("diverged: {unsaved}"));
         }
         let can_be_synced = record.primary.is_some_and(|primary| !is_down(primary));
         if is_outdated

@@ -243,6 +243,7 @@ impl Module for Calls {
             files_total: 2,
             bytes_total: 8192,
             files: vec![file],
+            trees: vec!["/srv/.pg.sidekick-diverged/5/tree".into()],
         };
         let server = |server: &str, answers, pending, sets| DivergedServer {
             server: server.into(),

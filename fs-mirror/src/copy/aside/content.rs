@@ -1,7 +1,7 @@
 //! Copies a file whole, holes as holes, shared blocks where the file system can. A copy that was given up goes on where it
 //! ended. The caller gives it another name when the original has changed meanwhile.
 
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{
@@ -9,6 +9,8 @@ use rustix::fs::{
     fstat, fstatvfs, fsync, ftruncate, futimens, ioctl_ficlone, openat, seek,
 };
 use rustix::io::Errno;
+
+use crate::copy::proc_path::ProcPath;
 
 /// Copied at a time: how soon a copy that is to be given up ends.
 const CHUNK_BYTES: u64 = 8 << 20;
@@ -49,7 +51,7 @@ pub(crate) fn copy(
     let done = fstat(&target)?;
     let is_cloned = done.st_size == 0 && ioctl_ficlone(&target, source).is_ok();
     if !is_cloned {
-        check_room(&target, &original, &done)?;
+        check_room(&target, used_by(&original).saturating_sub(used_by(&done)))?;
         let from = u64::try_from(done.st_size).unwrap_or(0);
         copy_data(source, &target, from, size_of(&original), is_stopped).map_err(|error| {
             match error {
@@ -67,8 +69,7 @@ pub(crate) fn copy(
     Ok(())
 }
 
-fn check_room(target: &OwnedFd, original: &Stat, done: &Stat) -> Result<(), CopyError> {
-    let needed = used_by(original).saturating_sub(used_by(done));
+pub(super) fn check_room(target: &OwnedFd, needed: u64) -> Result<(), CopyError> {
     let file_system = fstatvfs(target)?;
     let reserve =
         (file_system.f_blocks * file_system.f_frsize / RESERVE_PART).min(RESERVE_BYTES_MAX);
@@ -79,7 +80,7 @@ fn check_room(target: &OwnedFd, original: &Stat, done: &Stat) -> Result<(), Copy
     Ok(())
 }
 
-fn copy_data(
+pub(super) fn copy_data(
     source: &OwnedFd,
     target: &OwnedFd,
     from: u64,
@@ -160,23 +161,49 @@ fn copy_attributes(target: &OwnedFd, original: &Stat) -> Result<(), Errno> {
     );
     fchown(target, Some(uid), Some(gid))?;
     fchmod(target, Mode::from_raw_mode(original.st_mode & 0o7777))?;
+    futimens(target, &times_of(original))
+}
+
+pub(super) fn times_of(stat: &Stat) -> Timestamps {
     let time = |tv_sec, nanoseconds| Timespec {
         tv_sec,
         tv_nsec: nanoseconds as i64,
     };
-    futimens(
-        target,
-        &Timestamps {
-            last_access: time(original.st_atime, original.st_atime_nsec),
-            last_modification: time(original.st_mtime, original.st_mtime_nsec),
-        },
-    )
+    Timestamps {
+        last_access: time(stat.st_atime, stat.st_atime_nsec),
+        last_modification: time(stat.st_mtime, stat.st_mtime_nsec),
+    }
 }
 
-fn size_of(stat: &Stat) -> u64 {
+/// Opens the object behind an `O_PATH` descriptor.
+pub(super) fn open_to_read(handle: impl AsFd) -> Result<OwnedFd, Errno> {
+    let flags = OFlags::RDONLY | OFlags::NOATIME | OFlags::CLOEXEC;
+    rustix::fs::open(ProcPath::of(&handle).as_c_str(), flags, Mode::empty())
+}
+
+/// True when both files were read to the end without a difference.
+pub(super) fn is_equal(
+    one: &OwnedFd,
+    other: &OwnedFd,
+    is_stopped: &AtomicBool,
+) -> Result<bool, Errno> {
+    let (mut ours, mut theirs, mut offset) = (vec![0; 128 << 10], vec![0; 128 << 10], 0);
+    while !is_stopped.load(Ordering::Acquire) {
+        let length = rustix::io::pread(one, &mut ours[..], offset)?;
+        let other_length = rustix::io::pread(other, &mut theirs[..], offset)?;
+        let is_same = ours[..length] == theirs[..other_length];
+        if !is_same || length == 0 {
+            return Ok(is_same);
+        }
+        offset += length as u64;
+    }
+    Err(Errno::INTR)
+}
+
+pub(super) fn size_of(stat: &Stat) -> u64 {
     u64::try_from(stat.st_size).unwrap_or(0)
 }
 
-fn used_by(stat: &Stat) -> u64 {
+pub(super) fn used_by(stat: &Stat) -> u64 {
     u64::try_from(stat.st_blocks).unwrap_or(0) * 512
 }

@@ -13,12 +13,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, OFlags, RenameFlags, Stat, Timestamps, Uid};
+use rustix::fs::{
+    AtFlags, CWD, FileType, Gid, Mode, OFlags, RenameFlags, ResolveFlags, Stat, Timestamps, Uid,
+};
 use rustix::io::Errno;
 
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::content::{self, CopyError};
-use crate::copy::aside::{KEPT, OVERWRITTEN, PARTIAL, REMOVED, SUSPECTED};
+use crate::copy::aside::{KEPT, OVERWRITTEN, PARTIAL, REMOVED, SUSPECTED, TREE};
 use crate::copy::proc_path::ProcPath;
 use crate::copy::{Foreign, InodeKey, MovedIn};
 
@@ -302,22 +304,22 @@ impl Keeper {
         if rustix::fs::statat(&kept, number.as_str(), AtFlags::SYMLINK_NOFOLLOW).is_ok() {
             return Ok(());
         }
-        let source = rustix::fs::openat(
-            CWD,
-            ProcPath::of(file).as_c_str(),
-            OFlags::RDONLY | OFlags::NOATIME | OFlags::CLOEXEC,
-            Mode::empty(),
-        )
-        .map_err(during("open a file that is to be set aside"))?;
+        let source =
+            content::open_to_read(file).map_err(during("open a file that is to be set aside"))?;
         let partial = directory_below(self.set()?, Path::new(PARTIAL))?;
         let begun = begin_partial(&partial, &source).map_err(during("stat"))?;
-        content::copy(&source, &partial, &begun, &self.is_stopped).map_err(
-            |error| match error {
-                CopyError::NoRoom { needed, free } => ApplyError::NoRoom { needed, free },
-                CopyError::System(errno) => during("copy a file that is to be set aside")(errno),
-            },
-        )?;
-        let path = Path::new(OVERWRITTEN).join(self.path_of(file, inode, former));
+        let path = self.path_of(file, inode, former);
+        if self.link_saved(&source, &path, &partial, &begun).is_none() {
+            content::copy(&source, &partial, &begun, &self.is_stopped).map_err(
+                |error| match error {
+                    CopyError::NoRoom { needed, free } => ApplyError::NoRoom { needed, free },
+                    CopyError::System(errno) => {
+                        during("copy a file that is to be set aside")(errno)
+                    }
+                },
+            )?;
+        }
+        let path = Path::new(OVERWRITTEN).join(path);
         let parent = self.under_free_name(&path, |parent, name| {
             rustix::fs::linkat(&partial, begun.as_str(), parent, name, AtFlags::empty())
         })?;
@@ -325,6 +327,27 @@ impl Keeper {
         rustix::fs::fsync(&parent).map_err(&failed)?;
         rustix::fs::renameat(&partial, begun.as_str(), &kept, number.as_str()).map_err(&failed)?;
         rustix::fs::fsync(&kept).map_err(&failed)
+    }
+
+    /// Links the file at `path` in the saved tree as `name` in `partial` if it has the content of `source`, so that it takes no space twice.
+    fn link_saved(
+        &self,
+        source: &OwnedFd,
+        path: &Path,
+        partial: &OwnedFd,
+        name: &str,
+    ) -> Option<()> {
+        let (set, path) = (self.set.get()?, Path::new(TREE).join(path));
+        let flags = OFlags::PATH | OFlags::CLOEXEC;
+        let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
+        let saved = rustix::fs::openat2(set, path, flags, Mode::empty(), resolve).ok()?;
+        rustix::fs::fstat(&saved).ok().filter(is_regular)?;
+        let saved = content::open_to_read(saved).ok()?;
+        if !content::is_equal(source, &saved, &self.is_stopped).ok()? {
+            return None;
+        }
+        let from = ProcPath::of(&saved);
+        rustix::fs::linkat(CWD, from.as_c_str(), partial, name, AtFlags::SYMLINK_FOLLOW).ok()
     }
 
     /// Takes a name away from the copy, with what it leads to. `above`: see [`Keeper::is_own`]. `is_shared`: the inode has

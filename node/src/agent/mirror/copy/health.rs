@@ -116,6 +116,11 @@ impl CopyHealth {
         self.trouble.is_fresh()
     }
 
+    /// See [`CopyGroup::save_diverged`].
+    pub(super) fn save_diverged(&self, since: fs_mirror::Epoch) -> bool {
+        self.copy.save_diverged(since)
+    }
+
     /// A session did not begin, for a reason of this server.
     pub(super) fn note_refused(&self, why: &str) {
         self.trouble.note_refused(why);

@@ -60,6 +60,14 @@ impl Sessions {
         let diverged_since = record
             .and_then(|record| record.diverged.get(&me))
             .map(|since| fs_mirror::Epoch(since.0));
+        if begins
+            && let Some(since) = diverged_since
+            && !health.save_diverged(since)
+        {
+            // The primary dials again.
+            refuse(cx, link);
+            return false;
+        }
         let accepted =
             tokio::task::block_in_place(|| secondary.accept(link, &hello, diverged_since));
         if let Err(error) = accepted {

@@ -212,6 +212,7 @@ fn shown(state: &ClusterState, record: &MirrorRecord, set: AsideSet) -> Diverged
             && event.epoch == Some(Epoch(set.since.0))
             && matches!(event.kind, EventKind::PrimaryForced { .. })
     });
+    let trees = set.trees.iter();
     DivergedSet {
         id: set.since.0,
         directory: set.directory.display().to_string(),
@@ -223,6 +224,7 @@ fn shown(state: &ClusterState, record: &MirrorRecord, set: AsideSet) -> Diverged
         files_total: set.files_total,
         bytes_total: set.bytes_total,
         files: set.files.into_iter().map(file).collect(),
+        trees: trees.map(|tree| tree.directory.display().to_string()).collect(),
     }
 }
 
@@ -277,6 +279,7 @@ mod tests {
                 files_total: 0,
                 bytes_total: 0,
                 files: Vec::new(),
+                trees: Vec::new(),
             };
             let shown = shown(state, record, set);
             assert_eq!(shown.why.contains("drill"), is_told, "{}", shown.why);
