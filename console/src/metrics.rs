@@ -108,12 +108,17 @@ fn of_cluster(out: &mut Exposition, overview: &Overview) {
             );
         }
     }
+    // Several saved trees of one copy have the same labels.
+    let mut written = std::collections::BTreeSet::new();
     for trouble in &overview.troubles {
         let name = match trouble.accepted {
             Some(_) => "finding_accepted",
             None if trouble.is_open => "trouble",
             None => continue,
         };
+        if !written.insert((name, &trouble.kind, &trouble.module, &trouble.member)) {
+            continue;
+        }
         out.flag(
             name,
             &[

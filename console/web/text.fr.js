@@ -188,7 +188,8 @@ export const texts = {
   wholeHistory: "Tout l’historique de ce module",
   noLines: "Les scripts n’ont rien affiché sur ce serveur.",
   nothingAside: "Rien n’est mis de côté.",
-  aboutAside: "Après un forçage, les fichiers que seul l’autre serveur avait sont conservés ici.",
+  aboutAside: "Après un split-brain ou un forçage, la copie du serveur perdant est conservée ici.",
+  savedTree: "Copie complète d’avant la resynchronisation",
   asideOn: "Fichiers sur {server} : {count} ({size})",
   asideUnknown: "Ce que {server} conserve est inconnu.",
   aside_removed: "supprimé",
@@ -555,6 +556,10 @@ export const sentences = {
   no_majority: "{member} n’entend pas de majorité",
   disk_failed: "Le disque de {member} est en panne sous {module} : {detail:en}",
   upgrade_failed: "La mise à niveau s’est arrêtée à {member} : {detail:en}",
+  writes_unsaved:
+    "Des écritures de {module} confirmées par {member} ne sont plus servies, et sa resynchronisation attend leur sauvegarde : {detail:en}",
+  writes_diverged:
+    "Des écritures de {module} confirmées par {member} ne sont plus servies ; elles sont sauvegardées sur {member} dans {names}",
   one_copy: "{module} n’a qu’une copie, sur {holder}",
   server_down: "{member} est muet",
   take_failed: "{member} n’a pas pu prendre la troisième voix : {detail:en}",

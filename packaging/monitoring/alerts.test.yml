@@ -26,6 +26,10 @@ tests:
         values: _x9 1 stale
       - series: 'sidekick_trouble{kind="upgrade_failed",server="s2",cluster="lab",member="s1"}'
         values: _x9 1 stale
+      - series: 'sidekick_trouble{kind="writes_unsaved",server="s2",cluster="lab",module="shop",member="s1"}'
+        values: _x10 1 stale
+      - series: 'sidekick_trouble{kind="writes_diverged",server="s2",cluster="lab",module="shop",member="s1"}'
+        values: _x10 1 stale
       - series: 'sidekick_trouble{kind="set_aside",server="s2",cluster="lab",module="shop",member="s1"}'
         values: _x10 1 stale
       - series: 'sidekick_trouble{kind="not_ready",server="s2",cluster="lab",module="shop",member="s1"}'
@@ -135,6 +139,16 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, cluster: lab, member: s1 }
             exp_annotations: { summary: "the upgrade has stopped at s1", next: "skcli status" }
+      - alertname: SidekickWritesUnsaved
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: lab, module: shop, member: s1 }
+            exp_annotations: { summary: "diverged writes of shop are not saved yet on s1", next: "skcli status" }
+      - alertname: SidekickWritesDiverged
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: lab, module: shop, member: s1 }
+            exp_annotations: { summary: "diverged writes of shop are saved on s1", next: "skcli status" }
       - alertname: SidekickSetAside
         eval_time: 10m
         exp_alerts:

@@ -86,6 +86,18 @@ groups:
         annotations:
           summary: "the upgrade has stopped at {{ $labels.member }}"
           next: "skcli status"
+      - alert: SidekickWritesUnsaved
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="writes_unsaved"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "diverged writes of {{ $labels.module }} are not saved yet on {{ $labels.member }}"
+          next: "skcli status"
+      - alert: SidekickWritesDiverged
+        expr: max by (cluster, module, member) (sidekick_trouble{kind="writes_diverged"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "diverged writes of {{ $labels.module }} are saved on {{ $labels.member }}"
+          next: "skcli status"
       - alert: SidekickSetAside
         expr: max by (cluster, module, member) (sidekick_trouble{kind="set_aside"}) == 1
         labels: { severity: warning }

@@ -36,7 +36,7 @@ pub(crate) enum ClusterVerb {
     Plan,
     /// Check now whether the other server could take over each module; exit code 7 if not
     Check,
-    /// Live with a finding of the check: it stays in the status, but sets no sign and raises no alert
+    /// Accept a finding of the check, or an alert about diverged writes: it stays in the status, but sets no sign and raises no alert
     Accept(Accept),
     /// What happened, newest last
     Events(Events),

@@ -42,6 +42,8 @@ no_majority||{member} n'entend pas de majorité
 daemon_silent||le démon Sidekick de {member} ne répond pas
 disk_failed||le disque de {member} est en panne sous {module} : {detail}
 upgrade_failed||la mise à niveau s'est arrêtée à {member} : {detail}
+writes_unsaved||des écritures de {module} confirmées par {member} ne sont plus servies, et sa resynchronisation attend leur sauvegarde : {detail}
+writes_diverged||des écritures de {module} confirmées par {member} ne sont plus servies ; elles sont sauvegardées sur {member} dans {names}
 one_copy.no_standby||{module} n'a pas de serveur de secours pour {holder}
 one_copy||{module} n'a plus qu'une copie, sur {holder}
 server_down||{member} ne répond plus

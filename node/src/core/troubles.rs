@@ -1,7 +1,8 @@
 //! Turns the cluster state and the reports of the members into troubles, signs and the headline (`docs/reference/status.md`).
 //!
-//! `modules`, `members`, `tiebreaker` and `readiness` find what is wrong at this moment. [`Troubles`] adds for how long it has been so.
+//! `modules`, `members`, `diverged`, `tiebreaker` and `readiness` find what is wrong at this moment. [`Troubles`] adds for how long it has been so.
 
+mod diverged;
 mod headline;
 mod input;
 mod members;
@@ -19,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::console::v1::{Headline, Sentence, Trouble};
 use consensus::state::ModuleName;
 
+pub use diverged::{SAVED_TREES, recorded_trees};
 pub use input::{HealthInput, Reported};
 pub use members::sign_of_member;
 pub use modules::sign_of_server;
@@ -186,6 +188,7 @@ impl Troubles {
         for record in input.state.outlines() {
             modules::judge(input, &record, &mut found);
         }
+        diverged::judge(input, &mut found);
         tiebreaker::judge(input, &mut found);
         if input.has_majority {
             readiness::judge(input, self.is_check, &mut found);

@@ -2,7 +2,7 @@
 //!
 //! Each member keeps its own report (`own`, `disks`) and streams it to the others (`reporter`, `following`). `picture` draws the
 //! overview from them (`views`), and `updates` tells each watcher what has changed for it. All of that runs only while somebody
-//! watches; only `recorder`, `readiness` and `graphs` run always.
+//! watches; only `recorder`, `readiness`, `saved_trees` and `graphs` run always.
 
 mod disks;
 mod figures;
@@ -13,6 +13,7 @@ mod own;
 pub(super) mod readiness;
 mod recorder;
 pub(super) mod reporter;
+mod saved_trees;
 mod updates;
 mod views;
 
@@ -56,6 +57,7 @@ impl ObserverService {
         tokio::spawn(health::keep_checked(Arc::clone(&daemon)));
         daemon.spawn_for_server(graphs::sampler::keep_sampled(Arc::clone(&daemon)));
         daemon.spawn_for_server(graphs::copies::keep_copied(Arc::clone(&daemon)));
+        daemon.spawn_for_server(saved_trees::keep_recorded(Arc::clone(&daemon)));
         ObserverServer::new(Self {
             daemon,
             picture: OnDemand::default(),

@@ -3,6 +3,7 @@
 mod bad_stores;
 mod by_hand;
 mod losses;
+mod saved_trees;
 mod setting;
 mod switches;
 mod unfit_stores;
@@ -92,6 +93,20 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         start: Start::FormedPair(Some(Router)),
         bounds: &[],
         round: by_hand::router_split,
+    },
+    Scenario {
+        name: "saved_tree_postgresql",
+        about: "PostgreSQL starts from the saved losing tree of a split; the alert outlasts a blackout until it is accepted (needs PostgreSQL)",
+        start: Start::FormedPair(Some(Router)),
+        bounds: &[],
+        round: saved_trees::postgresql,
+    },
+    Scenario {
+        name: "saved_tree_no_space",
+        about: "a losing copy without writes raises no alert; one that does not fit stays untouched until the printed command is typed",
+        start: Start::FormedPair(None),
+        bounds: &[],
+        round: saved_trees::no_space,
     },
     Scenario {
         name: "switch_takeover",

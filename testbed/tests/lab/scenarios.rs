@@ -109,6 +109,7 @@ one_round_of! { light:
     remedies
     removed_while_alone
     router_split
+    saved_tree_no_space
     scripts_and_rules
     secondary_does_not_confirm
     server_moves
@@ -143,6 +144,14 @@ fn flapping_link() {
     run(RunOptions {
         seconds: Some(8),
         ..light("flapping_link")
+    });
+}
+
+#[test]
+fn saved_tree_postgresql() {
+    run(RunOptions {
+        app: Application::Postgresql,
+        ..light("saved_tree_postgresql")
     });
 }
 

@@ -33,6 +33,7 @@ function KeptSet({ module, server, kept }) {
     </div>
     <p class="muted" lang="en">${kept.why}</p>
     <${Copyable} text=${kept.directory} />
+    ${kept.trees.map((tree) => html`<p class="muted">${t("savedTree")}</p><${Copyable} text=${tree} />`)}
     <ul class="list">${kept.files.map(fileLine)}${unlisted > 0 && html`<li>${t("moreFiles", { count: unlisted })}</li>`}</ul>`;
 }
 

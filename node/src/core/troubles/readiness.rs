@@ -43,18 +43,25 @@ pub(super) fn judge(input: &HealthInput<'_>, is_check: bool, found: &mut Finding
         if is_mixed {
             finding.delay_ms = u64::MAX;
         }
-        let trouble = &mut finding.trouble;
-        let same = acceptance_of(input.state, trouble);
-        trouble.accept_command = format!("skcli cluster accept {} --reason TEXT", trouble.id);
-        trouble.accepted = accepted
-            .iter()
-            .find(|each| {
-                (&each.id, &each.names, each.installation)
-                    == (&same.id, &same.names, same.installation)
-            })
-            .cloned();
+        offer_acceptance(input.state, &accepted, &mut finding.trouble);
     }
     found.troubles.extend(findings);
+}
+
+/// Lets an operator accept `trouble`, and marks it if one of `accepted` covers it.
+pub(super) fn offer_acceptance(
+    state: &ClusterState,
+    accepted: &[Acceptance],
+    trouble: &mut Trouble,
+) {
+    let same = acceptance_of(state, trouble);
+    trouble.accept_command = format!("skcli cluster accept {} --reason TEXT", trouble.id);
+    trouble.accepted = accepted
+        .iter()
+        .find(|each| {
+            (&each.id, &each.names, each.installation) == (&same.id, &same.names, same.installation)
+        })
+        .cloned();
 }
 
 /// All that operators have accepted. A document that cannot be read accepts nothing.

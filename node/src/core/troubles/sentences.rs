@@ -18,6 +18,14 @@ pub(super) const PATTERNS: &[(&str, &str)] = &[
         "upgrade_failed",
         "the upgrade has stopped at {member}: {detail}",
     ),
+    (
+        "writes_unsaved",
+        "writes to {module} that {member} acknowledged are no longer served, and its resync waits until they are saved: {detail}",
+    ),
+    (
+        "writes_diverged",
+        "writes to {module} that {member} acknowledged are no longer served; they are saved on {member} in {names}",
+    ),
     ("one_copy", "{module} has only one copy, on {holder}"),
     ("server_down", "{member} is silent"),
     (

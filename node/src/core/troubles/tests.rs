@@ -1,5 +1,6 @@
 //! Situations that the real `apply` made, and what is said of them.
 
+mod diverged;
 mod readiness;
 mod tiebreaker;
 

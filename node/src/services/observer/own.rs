@@ -13,7 +13,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::disks;
+use super::{disks, saved_trees};
 use crate::agent::Report;
 use crate::core::troubles::Reported;
 use crate::daemon::Daemon;
@@ -229,8 +229,11 @@ fn module_report(
         .epoch
         .filter(|_| report.trouble.is_none())
         .unwrap_or(record.epoch);
+    let mirror = state.modules.get(&record.name);
     ModuleReport {
         epoch: epoch.0,
+        saved: mirror.and_then(|it| saved_trees::saved(it, member.id(), &report)),
+        unsaved: mirror.and_then(|it| saved_trees::unsaved(it, member.id(), &report)),
         takes_clients: report.takes_clients(),
         is_given_up: report.is_given_up(),
         waits_for_schedule: shown.detail.starts_with(Report::WAITS_FOR_SYNC),

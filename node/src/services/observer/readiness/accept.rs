@@ -85,8 +85,9 @@ fn edited(
         return Err(Refusal::unknown(WHAT, format!("there is no finding {id:?}")).next(CHECK));
     };
     if trouble.accept_command.is_empty() {
-        let why =
-            format!("{id} is a fault, and only findings of the readiness check can be accepted");
+        let why = format!(
+            "{id} is a fault, and only findings of the readiness check and writes_diverged can be accepted"
+        );
         return Err(Refusal::not_now(WHAT, why).next(&trouble.next_command));
     }
     all.push(Acceptance {
