@@ -399,8 +399,22 @@ impl Lab {
     /// # Errors
     /// It was not running, or does not end within `deadline`.
     pub fn terminate_daemon(&mut self, name: &str, deadline: Duration) -> anyhow::Result<u64> {
+        self.terminate_daemons(&[name], deadline)
+    }
+
+    /// As `terminate_daemon`, for several servers at the same time.
+    ///
+    /// # Errors
+    /// As `terminate_daemon`.
+    pub fn terminate_daemons(&mut self, names: &[&str], deadline: Duration) -> anyhow::Result<u64> {
         let asked = wait::boot_ns();
-        self.server_mut(name)?.terminate_daemon(deadline)?;
+        for name in names {
+            self.server(name)?
+                .signal_daemon(rustix::process::Signal::TERM)?;
+        }
+        for name in names {
+            self.server_mut(name)?.wait_terminated(deadline)?;
+        }
         Ok(asked)
     }
 

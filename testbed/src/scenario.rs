@@ -252,6 +252,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         .iter()
         .chain(farm::SCENARIOS)
         .chain(pairs::SCENARIOS)
+        .chain(pairs::sequences::SCENARIOS)
         .chain(status::SCENARIOS)
         .chain(without::SCENARIOS)
         .chain(topologies::SCENARIOS)

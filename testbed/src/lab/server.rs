@@ -231,8 +231,7 @@ impl Server {
         Ok(())
     }
 
-    pub(super) fn terminate_daemon(&mut self, deadline: Duration) -> anyhow::Result<()> {
-        self.signal_daemon(Signal::TERM)?;
+    pub(super) fn wait_terminated(&mut self, deadline: Duration) -> anyhow::Result<()> {
         if let Some(mut daemon) = self.daemon.take() {
             let ended = crate::wait::end_of(&mut daemon.entered, deadline)?;
             if ended.is_none() {

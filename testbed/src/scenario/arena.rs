@@ -69,6 +69,8 @@ pub struct Arena {
     pub rounds_played: usize,
     /// Random source of the scenarios; its seed is printed.
     pub random: StdRng,
+    /// The seed of `random`.
+    pub seed: u64,
 }
 
 impl Arena {
@@ -113,6 +115,7 @@ impl Arena {
             events: Mutex::default(),
             rounds_played: 0,
             random: StdRng::seed_from_u64(seed),
+            seed,
         })
     }
 

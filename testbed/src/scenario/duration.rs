@@ -7,6 +7,7 @@ const USUAL_ROUND_S: u64 = 15;
 /// The measured rounds that differ much from it, on two cores.
 const ROUNDS_S: &[(&str, u64)] = &[
     ("active_active_power_cut", 45),
+    ("earlier_split", 50),
     ("farm_mirror_power_cut", 30),
     ("faulty_copy_of_primary", 60),
     ("faulty_copy_of_secondary", 75),
@@ -14,6 +15,8 @@ const ROUNDS_S: &[(&str, u64)] = &[
     ("faulty_state_of_secondary", 45),
     ("n_1_power_cut", 75),
     ("n_1_second_loss", 40),
+    ("operator_sequences", 40),
+    ("operator_sequences_witness", 40),
     ("primary_daemon_killed", 3),
     ("primary_power_cut", 5),
     ("router_power_cut", 6),
@@ -24,6 +27,7 @@ const ROUNDS_S: &[(&str, u64)] = &[
     ("storm", 60),
     ("switch_takeover", 60),
     ("tiebreaker_changes", 40),
+    ("ups_shutdown", 45),
     ("virtual_machine_by_virsh", 50),
 ];
 

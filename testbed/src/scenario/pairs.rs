@@ -4,6 +4,7 @@ mod bad_stores;
 mod by_hand;
 mod losses;
 mod saved_trees;
+pub(super) mod sequences;
 mod setting;
 mod switches;
 mod unfit_stores;

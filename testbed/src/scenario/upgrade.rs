@@ -116,7 +116,7 @@ pub(super) fn earlier_pair(arena: &mut Arena) -> anyhow::Result<Figures> {
     Ok(figures)
 }
 
-fn earlier_sknode() -> anyhow::Result<PathBuf> {
+pub(super) fn earlier_sknode() -> anyhow::Result<PathBuf> {
     let earlier = std::env::var_os(EARLIER_ENV).map(PathBuf::from);
     earlier.filter(|path| path.is_file()).with_context(|| {
         format!("{EARLIER_ENV} names no file: build the earlier release, and set it to that sknode")

@@ -110,6 +110,7 @@ one_round_of! { light:
     removed_while_alone
     router_split
     saved_tree_no_space
+    router_stale_server_boots
     scripts_and_rules
     secondary_does_not_confirm
     server_moves
@@ -126,12 +127,15 @@ one_round_of! { light:
     store_holder_lost
     store_is_unfit
     store_link_cut
+    store_records_takeover
+    store_records_takeover_cut
     switch_takeover
     takeover_by_hand
     upgrade_mirror
     takeover_by_mistake
     templates
     unfit_disks
+    ups_shutdown
     virtual_machine
     watchdog_silent
     witness_by_token
@@ -145,6 +149,13 @@ fn flapping_link() {
         seconds: Some(8),
         ..light("flapping_link")
     });
+}
+
+/// The seed selects a store.
+#[test]
+fn operator_sequences() {
+    needs::skip_if(Tiebreaker::Share.missing());
+    run(light("operator_sequences"));
 }
 
 #[test]

@@ -1,0 +1,156 @@
+//! Sequences of operator actions and faults on a pair of real daemons: random ones, and fixed ones as regression tests.
+//!
+//! [`step`] chooses, [`runner`] performs, and [`verdict`] says which rows must be served when the servers reconnect.
+
+mod recovery;
+mod rows;
+mod runner;
+mod step;
+mod verdict;
+
+use crate::lab::Tiebreaker::{Router, Share, Switch};
+use crate::scenario::arena::Arena;
+use crate::scenario::figures::Figures;
+use crate::scenario::{Scenario, Start, upgrade};
+use anyhow::Context as _;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use runner::Runner;
+use std::time::Instant;
+use step::Server::{self, S1, S2};
+use step::Step::{
+    self, AwaitService, Boot, Heal, LongAbsence, PowerCut, Promote, SetTiebreaker, Shutdown, Split,
+    Takeover, UpsShutdown, Write,
+};
+
+/// Random steps in a sequence, before those that reconnect the pair.
+const STEP_COUNT: usize = 10;
+
+pub(in crate::scenario) const SCENARIOS: &[Scenario] = &[
+    Scenario {
+        name: "operator_sequences",
+        about: "random faults and operator actions, with each tie-breaker and with none: one sequence, or as many as fit into --minutes",
+        start: Start::FormedPair(None),
+        bounds: &[],
+        round: random,
+    },
+    Scenario {
+        name: "operator_sequences_witness",
+        about: "as operator_sequences, with a witness",
+        start: Start::Formed,
+        bounds: &[],
+        round: random,
+    },
+    Scenario {
+        name: "router_stale_server_boots",
+        about: "the former primary is shut down during a split and boots much later: the serving side keeps its data",
+        start: Start::FormedPair(Some(Router)),
+        bounds: &[],
+        round: |arena| Runner::new(arena, None)?.run_fixed(STALE_SERVER_BOOTS),
+    },
+    Scenario {
+        name: "store_records_takeover",
+        about: "a server that finds a newer takeover in the store does not serve, although its peer is down",
+        start: Start::FormedPair(Some(Share)),
+        bounds: &[],
+        round: |arena| Runner::new(arena, None)?.run_fixed(BOOT_WITH_PEER_DOWN),
+    },
+    Scenario {
+        name: "store_records_takeover_cut",
+        about: "as store_records_takeover, but the peer serves behind a cut",
+        start: Start::FormedPair(Some(Share)),
+        bounds: &[],
+        round: |arena| Runner::new(arena, None)?.run_fixed(BOOT_BEHIND_CUT),
+    },
+    Scenario {
+        name: "ups_shutdown",
+        about: "a UPS shuts both servers down, and either starts alone: automatically with a store, after a takeover without one",
+        start: Start::FormedPair(Some(Share)),
+        bounds: &[],
+        round: |arena| Runner::new(arena, None)?.run_fixed(UPS_SHUTDOWNS),
+    },
+    Scenario {
+        name: "earlier_split",
+        about: "a split and a takeover end with one winner when a server runs SIDEKICK_EARLIER_SKNODE; two rounds cover both servers",
+        start: Start::FormedPair(None),
+        bounds: &[],
+        round: |arena| {
+            let server = arena.case_of_round(&Server::BOTH);
+            Runner::new(arena, Some((server, upgrade::earlier_sknode()?)))?.run_fixed(BOTH_SERVE)
+        },
+    },
+];
+
+const STALE_SERVER_BOOTS: &[&[Step]] = &[
+    &[Split, AwaitService(S1), AwaitService(S2)],
+    &[Shutdown(S1), Heal, LongAbsence(S1), Boot(S1)],
+];
+
+/// s1 dies while s2 reboots, and s2 takes over.
+const RECORDED_TAKEOVER: &[Step] = &[
+    PowerCut(S2),
+    Write(S1),
+    PowerCut(S1),
+    Boot(S2),
+    Takeover(S2),
+    AwaitService(S2),
+    LongAbsence(S1),
+];
+const BOOT_WITH_PEER_DOWN: &[&[Step]] = &[RECORDED_TAKEOVER, &[Shutdown(S2), Boot(S1), Boot(S2)]];
+const BOOT_BEHIND_CUT: &[&[Step]] = &[RECORDED_TAKEOVER, &[Split, Boot(S1), Heal]];
+
+const UPS_SHUTDOWNS: &[&[Step]] = &[
+    &[UpsShutdown, Boot(S2), Boot(S1)],
+    &[Promote(S2), UpsShutdown, Boot(S2), Boot(S1)],
+    &[SetTiebreaker(None), Promote(S1)],
+    &[UpsShutdown, Boot(S2), Boot(S1)],
+];
+
+const BOTH_SERVE: &[&[Step]] = &[
+    &[Split, Takeover(S2), AwaitService(S1), AwaitService(S2)],
+    &[Write(S1), Write(S2), Heal],
+    &[SetTiebreaker(Some(Router))],
+    &[Split, AwaitService(S1), AwaitService(S2)],
+    &[Write(S1), Write(S2), Heal],
+    // The releases would pick different winners here, if each applied its own rule.
+    &[Promote(S1), Split, AwaitService(S1), AwaitService(S2)],
+    &[PowerCut(S1), Heal, LongAbsence(S1), Boot(S1)],
+];
+
+/// Each sequence starts from a healthy pair and has its own seed, so it can be repeated without those before it.
+fn random(arena: &mut Arena) -> anyhow::Result<Figures> {
+    let end = Instant::now() + arena.length.unwrap_or_default();
+    let mut seed = arena.seed.wrapping_add((arena.rounds_played as u64) << 32);
+    let mut runner = Runner::new(arena, None)?;
+    let keeps_tiebreaker = runner.has_witness() || runner.tiebreaker().is_some();
+    loop {
+        eprintln!("sequence with --seed {seed}");
+        random_sequence(&mut runner, seed, keeps_tiebreaker)
+            .with_context(|| format!("sequence with --seed {seed}"))?;
+        if Instant::now() >= end {
+            return Ok(runner.figures());
+        }
+        seed = seed.wrapping_add(1);
+    }
+}
+
+fn random_sequence(
+    runner: &mut Runner<'_>,
+    seed: u64,
+    keeps_tiebreaker: bool,
+) -> anyhow::Result<()> {
+    let mut random = StdRng::seed_from_u64(seed);
+    runner.clear_history();
+    if !keeps_tiebreaker {
+        let kinds = [None, Some(Share), Some(Router), Some(Switch)];
+        runner.run(SetTiebreaker(kinds[seed as usize % kinds.len()]))?;
+    }
+    runner.run(Promote(if random.random() { S1 } else { S2 }))?;
+    for _ in 0..STEP_COUNT {
+        runner.run(runner.situation().choose(&mut random))?;
+    }
+    while let Some(step) = runner.situation().choose_repair(&mut random) {
+        runner.run(step)?;
+    }
+    Ok(())
+}
