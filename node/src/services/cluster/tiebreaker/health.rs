@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::peer::v1::{AskTiebreakerRequest, TiebreakerReport};
-use consensus::state::{ClusterState, TiebreakerKind};
+use consensus::state::{ClusterState, Incarnation, TiebreakerKind};
 use tiebreaker::{Settings, Store, Switch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -54,6 +54,7 @@ async fn watch_over(member: &Member, kind: TiebreakerKind, settings: &str) {
         TiebreakerKind::Switch => CHECK_SWITCH_EVERY,
     };
     let (mut check_at, mut write_at) = (Instant::now(), Instant::now());
+    let mut checked_run = None;
     loop {
         let is_ready = member.consensus.third_vote().is_ready;
         let was_failing = {
@@ -62,7 +63,10 @@ async fn watch_over(member: &Member, kind: TiebreakerKind, settings: &str) {
             last.unready_since_unix_ms = (!is_ready).then_some(since);
             last.failure.is_some()
         };
-        if Instant::now() >= check_at {
+        // What a switch said of the peer is out of date once that peer has returned.
+        let run = reachable_run(member);
+        if Instant::now() >= check_at || run > checked_run {
+            checked_run = run;
             // Only a write can tell that a fault is over which a write has found.
             let writes = was_failing || Instant::now() >= write_at;
             let mut failure = check(member, settings, writes).await;
@@ -80,6 +84,14 @@ async fn watch_over(member: &Member, kind: TiebreakerKind, settings: &str) {
     }
 }
 
+/// The run of the peer, if it is reachable. The log cannot tell: a server that boots alone has no quorum to declare its peer down.
+fn reachable_run(member: &Member) -> Option<Incarnation> {
+    let state = member.state();
+    let peer = partner(&state, member.id())?;
+    let age = member.consensus.last_contact(peer.id)?;
+    (age <= member.lease_length_max()).then_some(peer.incarnation)
+}
+
 /// Returns the failure.
 async fn check(member: &Member, settings: &str, writes: bool) -> Option<String> {
     let state = member.state();
@@ -94,7 +106,7 @@ async fn check(member: &Member, settings: &str, writes: bool) -> Option<String> 
     };
     // The thorough check of a switch expects the other server to be on. One that calls it off belongs to another machine.
     let is_thorough = match settings {
-        Settings::Switch(_) => !other.is_down,
+        Settings::Switch(_) => reachable_run(member).is_some(),
         Settings::Store(_) | Settings::Router(_) => writes,
     };
     let other = other.name.as_str();
