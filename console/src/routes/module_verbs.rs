@@ -148,6 +148,7 @@ async fn run(
         author: change.person.author(),
         wait_s: change.daemon_wait_s(),
         from_script: false,
+        chooses_first_primary: false,
         expected_epoch: change.expected_epoch,
         errand: change.key.clone().unwrap_or_default().into(),
     });

@@ -118,6 +118,7 @@ impl Run<'_> {
         let start = |dry_run| ModuleRequest {
             module: module.to_owned(),
             server: "*".to_owned(),
+            chooses_first_primary: true,
             author: author(),
             dry_run,
             ..ModuleRequest::default()

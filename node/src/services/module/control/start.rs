@@ -69,7 +69,8 @@ pub(super) async fn set_wanted(
             record: mirror,
             what,
         };
-        if let Some(choice) = start.prepare(&servers).await? {
+        let waits_for_prim = mirror.in_sync.is_empty() && !request.chooses_first_primary;
+        if !waits_for_prim && let Some(choice) = start.prepare(&servers).await? {
             start_first(&member, &mut change, mirror, &choice).await?;
             lines = choice.lines;
         }
