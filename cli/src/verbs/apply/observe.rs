@@ -73,6 +73,7 @@ impl Run<'_> {
         let (state, me) = (&installed.state, &self.goal.me);
         if let Some(wish) = self.goal.wishes.iter().find(|it| it.name == state.module) {
             let package = package_in_force(self.daemon, &wish.name).await?;
+            installed.ips = package.configuration().addresses();
             installed.files = files_of(&package);
             installed.package_hash = package.hash().map(|byte| format!("{byte:02x}")).concat();
             let mut servers = state.servers.iter();

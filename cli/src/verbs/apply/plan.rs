@@ -65,11 +65,29 @@ impl Seen {
     /// False when the daemon can check `step` only after an earlier step was taken.
     pub(super) fn can_check(&self, goal: &Goal, step: &Step) -> bool {
         match step {
+            Step::Install(module) | Step::Configure { module, .. }
+                if self.inherits_address(goal, module) =>
+            {
+                false
+            }
             Step::Invite(_) => self.cluster.is_some(),
             Step::SetTiebreaker | Step::Install(_) => self.has_all_servers(goal),
             Step::Start { module, .. } => self.modules.contains_key(module),
             _ => true,
         }
+    }
+
+    /// True when `module` is to get an address that a module earlier in the file still has.
+    fn inherits_address(&self, goal: &Goal, module: &str) -> bool {
+        let Some(at) = goal.wishes.iter().position(|it| it.name == module) else {
+            return false;
+        };
+        let earlier = goal.wishes[..at]
+            .iter()
+            .filter_map(|it| self.modules.get(&it.name));
+        earlier
+            .flat_map(|it| &it.ips)
+            .any(|ip| goal.wishes[at].ips.contains(ip))
     }
 
     fn has_all_servers(&self, goal: &Goal) -> bool {
@@ -104,6 +122,7 @@ pub(super) struct Installed {
     /// Empty for a module that the file does not have.
     pub(super) files: Files,
     pub(super) package_hash: String,
+    pub(super) ips: Vec<std::net::IpAddr>,
     /// The replicated directories that this machine lacks.
     pub(super) missing_directories: Vec<PathBuf>,
 }

@@ -20,7 +20,7 @@ pub(super) struct Wish {
     pub(super) files: Files,
     pub(super) is_mirror: bool,
     pub(super) has_copies: bool,
-    ips: Vec<std::net::IpAddr>,
+    pub(super) ips: Vec<std::net::IpAddr>,
     pub(super) replicated: Vec<PathBuf>,
     /// Those that the template asks for and that are not replicated. The daemons make the replicated ones.
     pub(super) directories: Vec<PathBuf>,

@@ -200,3 +200,15 @@ fn regression_only_a_copy_that_will_be_filled_gets_a_new_directory() {
         assert_eq!(next("s1", &seen), expected);
     }
 }
+
+#[test]
+fn a_module_that_inherits_an_address_is_checked_after_its_release() {
+    let (mut both, mut seen) = (goal("s1"), running());
+    let mut heir = goal("s1").wishes.remove(0);
+    heir.name = "heir".to_owned();
+    both.wishes.push(heir);
+    let step = Step::Install("heir".to_owned());
+    assert!(seen.can_check(&both, &step));
+    seen.modules.get_mut("db").unwrap().ips = both.wishes[1].ips.clone();
+    assert!(!seen.can_check(&both, &step));
+}
