@@ -247,8 +247,8 @@ fn an_addition_is_held_until_everything_before_it_is_acknowledged() {
         let replicator = fixture.replicator.clone();
         move || replicator.hold_for_addition(PATIENCE)
     });
-    eventually("held", || {
-        fixture.replicator.shared.state.lock().core.waits_for_peer()
+    eventually("the hold waits for the first write", || {
+        fixture.replicator.shared.state.lock().waiters > 0
     });
     let reply = fixture.write();
     assert!(!holding.is_finished() && !reply.is_answered());
