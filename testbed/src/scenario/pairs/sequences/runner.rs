@@ -43,8 +43,6 @@ pub(super) struct Runner<'a> {
 struct Separation {
     /// The servers that have been off, and were given no takeover since.
     unestablished: BTreeSet<Server>,
-    /// The rows that each server had when it last ceased to be established.
-    established_rows: [Vec<String>; 2],
     has_takeover: bool,
     /// The server whose peer has the newest takeover in the store, and how often its application had started by then.
     superseded: Option<(Server, usize)>,
@@ -218,13 +216,7 @@ impl<'a> Runner<'a> {
     fn power_off(&mut self, servers: &[Server]) -> anyhow::Result<()> {
         let names: Vec<&str> = servers.iter().map(|server| server.name()).collect();
         self.arena.lab_mut().power_cut_all(&names)?;
-        servers.iter().try_for_each(|server| self.note_off(*server))
-    }
-
-    fn note_off(&mut self, server: Server) -> anyhow::Result<()> {
-        if self.separation.unestablished.insert(server) {
-            self.separation.established_rows[server as usize] = rows::stored(self.arena, server)?;
-        }
+        self.separation.unestablished.extend(servers);
         Ok(())
     }
 
@@ -326,7 +318,7 @@ impl<'a> Runner<'a> {
             match self.tiebreaker() {
                 Some(Switch) if !self.is_serving(server) => {
                     self.arena.lab_mut().wait_switched_off(server.name())?;
-                    self.note_off(server)?;
+                    self.separation.unestablished.insert(server);
                 }
                 Some(Router) | None if !self.has_witness() => self.allow_start(server),
                 Some(_) | None => {}
@@ -393,13 +385,9 @@ impl<'a> Runner<'a> {
         let peer_rows = rows::stored(self.arena, server.peer())?;
         let mut own = rows::stored(self.arena, server)?;
         own.retain(|row| !peer_rows.contains(row));
-        let established = &self.separation.established_rows[server as usize];
         let side = Side {
             has_written: !own.is_empty(),
             last_row: acknowledged.iter().rposition(|row| own.contains(row)),
-            last_established_row: acknowledged
-                .iter()
-                .rposition(|row| own.contains(row) && established.contains(row)),
             is_established: !self.separation.unestablished.contains(&server),
             is_serving: self.is_serving(server),
         };

@@ -7,8 +7,6 @@ pub(super) struct Side {
     pub(super) has_written: bool,
     /// The last such row that was acknowledged.
     pub(super) last_row: Option<usize>,
-    /// The last such row from a time when the server was established.
-    pub(super) last_established_row: Option<usize>,
     /// It has met its peer, or was given a takeover, since it booted.
     pub(super) is_established: bool,
     pub(super) is_serving: bool,
@@ -17,7 +15,8 @@ pub(super) struct Side {
 impl Side {
     /// Why all rows of this side must be served afterwards. With `None` it is enough that they are saved.
     pub(super) fn must_win(self, peer: Side) -> Option<&'static str> {
-        let is_newer = self.is_established || self.last_established_row > peer.last_row;
+        // Between two servers that have both just booted and both serve, the tie rules decide.
+        let is_newer = self.is_established || !peer.is_serving && self.last_row > peer.last_row;
         if !self.has_written {
             None
         } else if !peer.has_written {
@@ -39,7 +38,6 @@ mod tests {
         let rebooted = |row| Side {
             has_written: true,
             last_row: Some(row),
-            last_established_row: Some(row),
             is_established: false,
             is_serving: true,
         };
@@ -50,7 +48,12 @@ mod tests {
         let winners = |a: Side, b: Side| (a.must_win(b).is_some(), b.must_win(a).is_some());
         assert_eq!(winners(rebooted(1), Side::default()), (true, false));
         assert_eq!(winners(established(1), rebooted(2)), (true, false));
-        assert_eq!(winners(rebooted(1), rebooted(2)), (false, true));
+        let booting = Side {
+            is_serving: false,
+            ..rebooted(1)
+        };
+        assert_eq!(winners(booting, rebooted(2)), (false, true));
+        assert_eq!(winners(rebooted(1), rebooted(2)), (false, false));
         assert_eq!(winners(established(1), established(2)), (false, false));
     }
 }
