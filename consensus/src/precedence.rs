@@ -2,6 +2,9 @@
 
 use std::cmp::Ordering;
 
+/// Two sides that have both served throughout a split count nearly the same time, so a smaller lead decides nothing.
+const SERVED_MARGIN_MINUTES: u64 = 10;
+
 /// How a side has been serving clients. A later variant takes precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Service {
@@ -26,6 +29,9 @@ pub struct Side {
     /// With a router: the wall-clock second until which it continued to serve after it lost its peer, or 0. It is the first tie rule for two
     /// servers that have both rebooted early in a split.
     pub continued_until_s: u64,
+    /// The minutes that it has served alone, across reboots, apart from those in which it had just booted. It is the first tie rule for two
+    /// servers that are both serving: one of them may have been off for weeks, and then unable to reach its peer.
+    pub served_minutes: u64,
 }
 
 impl Side {
@@ -33,6 +39,19 @@ impl Side {
     #[must_use]
     pub fn precedence(self, other: Side) -> Ordering {
         (self.has_written, self.service).cmp(&(other.has_written, other.service))
+    }
+
+    /// True when this side has served clearly longer than `other`, whose [`Side::precedence`] is equal.
+    #[must_use]
+    pub fn has_served_longer(self, other: Side) -> bool {
+        match self.service {
+            Service::Ongoing => {
+                self.served_minutes > other.served_minutes.saturating_add(SERVED_MARGIN_MINUTES)
+            }
+            Service::Idle | Service::JustBooted | Service::Until(_) => {
+                self.continued_until_s > other.continued_until_s
+            }
+        }
     }
 }
 

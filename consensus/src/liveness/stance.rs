@@ -96,11 +96,7 @@ impl Stance {
     pub fn takes_precedence(&self, theirs: &Stance) -> bool {
         let sides = self.side_against(theirs).zip(theirs.side_against(self));
         sides.is_some_and(|(own, their)| match own.precedence(their) {
-            Ordering::Equal
-                if own.service != Service::Ongoing && self.lineage == theirs.lineage =>
-            {
-                own.continued_until_s > their.continued_until_s
-            }
+            Ordering::Equal => self.lineage == theirs.lineage && own.has_served_longer(their),
             order => order.is_gt(),
         })
     }

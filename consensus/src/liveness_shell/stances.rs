@@ -93,6 +93,7 @@ fn encode_side(side: Side) -> proto::Side {
     proto::Side {
         has_written: side.has_written,
         continued_until_s: side.continued_until_s,
+        served_minutes: side.served_minutes,
         service: match side.service {
             Service::Idle => None,
             Service::JustBooted => Some(side::Service::JustBooted(true)),
@@ -106,6 +107,7 @@ fn decode_side(side: proto::Side) -> Side {
     Side {
         has_written: side.has_written,
         continued_until_s: side.continued_until_s,
+        served_minutes: side.served_minutes,
         service: match side.service {
             None => Service::Idle,
             Some(side::Service::JustBooted(_)) => Service::JustBooted,

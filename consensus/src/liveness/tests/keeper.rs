@@ -54,6 +54,7 @@ fn of_two_rebooted_servers_the_one_that_continued_longer_wins() {
             has_written: true,
             service,
             continued_until_s,
+            ..Side::default()
         }),
         ..Stance::default()
     };
@@ -68,4 +69,29 @@ fn of_two_rebooted_servers_the_one_that_continued_longer_wins() {
         );
         assert!(!stance(service, 8).takes_precedence(&stance(service, 9)));
     }
+}
+
+/// Goal: a server that was off for weeks does not win by the tie rules after it has been cut off for longer than it counts as just booted.
+#[test]
+fn regression_of_two_serving_sides_the_one_that_served_longer_wins() {
+    let stance = |served_minutes, seizures| Stance {
+        lineage: Lineage {
+            seizures,
+            ..Lineage::default()
+        },
+        side: Some(Side {
+            has_written: true,
+            service: Service::Ongoing,
+            served_minutes,
+            ..Side::default()
+        }),
+        ..Stance::default()
+    };
+    assert!(stance(30_000, 0).takes_precedence(&stance(60, 0)));
+    assert!(!stance(60, 0).takes_precedence(&stance(30_000, 0)));
+    assert!(!stance(61, 0).takes_precedence(&stance(60, 0)), "one split");
+    assert!(
+        !stance(30_000, 0).takes_precedence(&stance(60, 1)),
+        "an operator has chosen the other side"
+    );
 }

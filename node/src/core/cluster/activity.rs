@@ -28,6 +28,8 @@ pub struct ActivityRecord {
     served_until_unix_ms: Option<u64>,
     /// See [`Side::continued_until_s`]. It stops advancing when `served_until_unix_ms` starts to.
     continued_until_s: u64,
+    /// See [`Side::served_minutes`]. It counts the steps of `served_until_unix_ms`, so a jump of the clock adds only one.
+    served_minutes: u64,
 }
 
 /// The situation of the daemon at one moment.
@@ -95,6 +97,7 @@ impl Activity {
             has_written: !self.record.written.is_empty() || state.modules.values().any(is_unproven),
             service: self.service(situation),
             continued_until_s: self.record.continued_until_s,
+            served_minutes: self.record.served_minutes,
         }
     }
 
@@ -125,11 +128,12 @@ impl Activity {
         let mut is_established = situation.has_met_peer;
         if !situation.is_alone {
             (self.serves_alone_since, *served_until) = (None, None);
-            self.record.continued_until_s = 0;
+            (self.record.continued_until_s, self.record.served_minutes) = (0, 0);
         } else if situation.is_serving {
             let since = *self.serves_alone_since.get_or_insert(situation.now);
             if Duration::from_nanos(situation.now.ns_since(since)) >= JUST_BOOTED {
-                *served_until = Some(situation.unix_ms - situation.unix_ms % SERVICE_STEP_MS);
+                let step = situation.unix_ms - situation.unix_ms % SERVICE_STEP_MS;
+                self.record.served_minutes += u64::from(served_until.replace(step) != Some(step));
                 is_established = true;
             } else if is_established && tiebreaker == Some(TiebreakerKind::Router) {
                 self.record.continued_until_s = situation.unix_ms / 1000;
@@ -198,11 +202,13 @@ mod tests {
         assert_eq!(side(activity, &alone, 11).service, Service::Ongoing);
         let rebooted = &mut Activity::resume(activity.record().clone(), Incarnation(1));
         assert_eq!(side(rebooted, &alone, 20).service, Service::Until(660_000));
+        let served = [29, 30, 30, 31].map(|minutes| side(rebooted, &alone, minutes).served_minutes);
+        assert_eq!(served, [1, 2, 2, 3]);
     }
 
     #[test]
     fn the_stored_record_counts_only_in_the_next_run() {
-        let stored = r#"{"run":4,"unchanged":["web"],"written":{"db":7},"served_until_unix_ms":60000,"continued_until_s":59}"#;
+        let stored = r#"{"run":4,"unchanged":["web"],"written":{"db":7},"served_until_unix_ms":60000,"continued_until_s":59,"served_minutes":1}"#;
         let record: ActivityRecord = serde_json::from_str(stored).unwrap();
         assert_eq!(serde_json::to_string(&record).unwrap(), stored);
         let resumed = |run| Activity::resume(record.clone(), Incarnation(run)).record;
