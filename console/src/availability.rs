@@ -6,6 +6,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::console::v1::Event;
+use evidence::{Evidence, LastHeard, StoppedBy};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -207,7 +208,7 @@ impl<'a> Timeline<'a> {
         let server = field(event, "server");
         match event.kind.as_str() {
             "declared" => {
-                if let Some(age_ms) = heard_age_ms(&event.evidence) {
+                if let Some(age_ms) = LastHeard::age_ms(&event.evidence) {
                     let heard_ms = self.heard_ms.entry(server).or_default();
                     *heard_ms = event.at_unix_ms.saturating_sub(age_ms).max(*heard_ms);
                 }
@@ -306,7 +307,7 @@ impl<'a> Timeline<'a> {
                 } else {
                     server
                 };
-                let stop_ms = stop_ms(&event.evidence).unwrap_or(0);
+                let stop_ms = Evidence::read(&event.evidence).stop_ms().unwrap_or(0);
                 self.end(former, at_ms.saturating_sub(stop_ms), event);
             }
             "failed_over" | "handed_over" | "primary_resumed" | "primary_forced" | "took_over" => {
@@ -358,12 +359,11 @@ impl<'a> Timeline<'a> {
         }
         self.started.remove(server);
         self.end(server, event.at_unix_ms, event);
-        // Apart from these two cases, a daemon stops a module because it has given it up.
-        let is_last = event
-            .evidence
-            .starts_with("the module is stopped everywhere");
-        let is_planned =
-            is_last || event.evidence.starts_with("boot=") || !event.author.starts_with("server ");
+        let stopped_by = StoppedBy::read(&event.author, &event.evidence);
+        let (is_last, is_planned) = (
+            stopped_by == StoppedBy::LastOfAll,
+            stopped_by != StoppedBy::Failure,
+        );
         if !is_planned || !self.started.is_empty() || !self.serving.is_empty() {
             return;
         }
@@ -421,19 +421,4 @@ impl<'a> Timeline<'a> {
 
 fn field<'a>(event: &'a Event, name: &str) -> &'a str {
     event.fields.get(name).map_or("", String::as_str)
-}
-
-/// The least of "; last on LAN 1 1.9 s ago".
-fn heard_age_ms(evidence: &str) -> Option<u64> {
-    let ages = evidence.split("; last on LAN ").skip(1).filter_map(|lan| {
-        let (seconds, tenths) = lan.split(' ').nth(1)?.split_once('.')?;
-        format!("{seconds}{tenths}00").parse::<u64>().ok()
-    });
-    ages.min()
-}
-
-/// How long the former primary took to end.
-fn stop_ms(evidence: &str) -> Option<u64> {
-    let (_, rest) = evidence.rsplit_once("unmounted in ")?;
-    rest.split_once(" ms")?.0.parse().ok()
 }

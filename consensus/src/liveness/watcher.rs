@@ -586,12 +586,11 @@ impl fmt::Display for Evidence<'_> {
             return write!(f, "; never heard since {voter} watches it");
         }
         for (lan, at) in &self.watched.lans {
-            write!(
-                f,
-                "; last on LAN {} {:.1} s ago",
-                lan + 1,
-                seconds(now.ns_since(*at))
-            )?;
+            let heard = evidence::LastHeard {
+                lan: lan + 1,
+                seconds_ago: seconds(now.ns_since(*at)),
+            };
+            write!(f, "{heard}")?;
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use consensus::state::command::SetWanted;
 use consensus::state::{Command, MirrorRecord, ModuleName, PackageHash, ServerId, Wanted};
+use evidence::Cause;
 use module::{Boot, Service};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
@@ -15,7 +16,6 @@ use tokio::time::timeout;
 
 use super::PROPOSAL_DEADLINE;
 use super::checks::remote::{AskServer, RemoteStatus};
-use crate::core::troubles::past::BY_BOOT;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
 use crate::shell::durable_file::replace_durably;
@@ -105,7 +105,7 @@ async fn decide(
     });
     let proposal = member.proposal(
         command,
-        &format!("{BY_BOOT}\"{word}\" of the configuration"),
+        &Cause::Boot(format!("\"{word}\" of the configuration")).to_string(),
     );
     let noted = member
         .consensus

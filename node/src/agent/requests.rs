@@ -78,8 +78,8 @@ pub struct Asker {
     pub is_script: bool,
     /// The request is refused at another epoch.
     pub expected: Option<Epoch>,
-    /// Ends the evidence of the switchover.
-    pub postscript: String,
+    /// The number that the evidence of the switchover records.
+    pub errand: Option<String>,
 }
 
 impl Asker {

@@ -286,7 +286,7 @@ async fn commit(
     what: &str,
 ) -> Result<(), Refusal> {
     let author = if author.is_empty() { "unknown" } else { author };
-    let proposal = member.proposal_by(command, author, "command");
+    let proposal = member.proposal_by(command, author, evidence::Cause::COMMAND);
     member
         .consensus
         .propose(proposal, CHANGE_DEADLINE)

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use consensus::state::command::SetWanted;
 use consensus::state::{Command, Wanted};
+use evidence::Cause;
 use tokio::sync::oneshot;
 
 use super::context::Context;
 use crate::agent::PROPOSAL_DEADLINE;
 use crate::core::mirror::planner::Planner;
 use crate::core::mirror::stop_order::StopLast;
-use crate::core::troubles::past::STOPPED_LAST;
 use crate::shell::durable_file::replace_durably;
 
 /// How long the log may take to commit the stop of the primary.
@@ -84,7 +84,7 @@ pub(super) async fn propose_stop(cx: &Context) {
         server: cx.me(),
         wanted: Wanted::Stopped,
     });
-    let proposal = cx.member.proposal(command, STOPPED_LAST);
+    let proposal = cx.member.proposal(command, &Cause::StoppedLast.to_string());
     if let Err(error) = cx
         .member
         .consensus

@@ -1,15 +1,14 @@
 //! A switchover from its request to its record: who asked for it and why, and how long the stop took.
 
 use consensus::state::{Command, Epoch, MirrorRecord, Proposal};
+use evidence::{Cause, Evidence, Shutdown};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::context::Context;
 use crate::agent::app::supervisor::Supervision;
 use crate::agent::requests::{Asker, SwapRefused, answer};
-use crate::core::mirror::failback::MOVED_BY_FAILURE;
 use crate::core::mirror::hand_over::Ending;
-use crate::core::troubles::past::ENDED_IN_ORDER;
 
 type Done = oneshot::Sender<Result<Epoch, SwapRefused>>;
 
@@ -20,7 +19,7 @@ pub(super) struct Switchover {
     pending: Option<(Epoch, Done)>,
     asked: Option<(Epoch, Asker)>,
     /// Why this server gives away the role that it has at this epoch, when no person has asked.
-    cause: Option<(Epoch, String)>,
+    cause: Option<(Epoch, Cause)>,
     /// When the application was told to stop; `None` once it is started again.
     stop_began: Option<Instant>,
 }
@@ -61,7 +60,7 @@ impl Switchover {
             },
             Some(record) => {
                 let script = asker.script();
-                let cause = |script: &String| format!("{MOVED_BY_FAILURE}the script {script} asks");
+                let cause = |script: &String| Cause::Failure(format!("the script {script} asks"));
                 self.cause = script.as_ref().map(|script| (record.epoch, cause(script)));
                 if supervision.counts(script, "the other server takes over") {
                     self.pending = Some((record.epoch, done));
@@ -89,7 +88,7 @@ impl Switchover {
         }
     }
 
-    pub(super) fn set_cause(&mut self, epoch: Epoch, cause: String) {
+    pub(super) fn set_cause(&mut self, epoch: Epoch, cause: Cause) {
         self.cause = Some((epoch, cause));
     }
 
@@ -100,7 +99,7 @@ impl Switchover {
         }
     }
 
-    pub(super) fn cause(&self, epoch: Epoch) -> Option<String> {
+    pub(super) fn cause(&self, epoch: Epoch) -> Option<Cause> {
         let (at, cause) = self.cause.as_ref()?;
         (*at == epoch).then(|| cause.clone())
     }
@@ -122,24 +121,23 @@ impl Switchover {
         command: Command,
         epoch: Epoch,
         ending: Ending,
-        cause: Option<String>,
+        cause: Option<Cause>,
     ) -> Proposal {
-        let ended = match self.stop_began {
-            _ if !ending.is_confirmed && !ending.is_clean => {
-                "nothing of the module runs here any more".to_owned()
-            }
-            Some(began) => format!("{ENDED_IN_ORDER} in {} ms", began.elapsed().as_millis()),
-            None => ENDED_IN_ORDER.to_owned(),
+        let stop_ms = self
+            .stop_began
+            .map(|began| began.elapsed().as_millis() as u64);
+        let asker = self.person(epoch);
+        let evidence = Evidence {
+            cause: cause.unwrap_or_default(),
+            shutdown: Some(match ending.is_confirmed || ending.is_clean {
+                true => Shutdown::Orderly(stop_ms),
+                false => Shutdown::Abrupt,
+            }),
+            errand: asker.and_then(|asker| asker.errand.clone()),
         };
-        let evidence = match cause {
-            Some(cause) => format!("{cause}; {ended}"),
-            None => ended,
-        };
-        match self.person(epoch) {
-            Some(asker) => {
-                let evidence = format!("{evidence}{}", asker.postscript);
-                cx.member.proposal_by(command, &asker.author, &evidence)
-            }
+        let evidence = evidence.to_string();
+        match asker {
+            Some(asker) => cx.member.proposal_by(command, &asker.author, &evidence),
             None => cx.member.proposal(command, &evidence),
         }
     }

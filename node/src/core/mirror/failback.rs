@@ -3,17 +3,13 @@
 use std::time::Duration;
 
 use consensus::state::{Epoch, Event, EventKind, MirrorRecord, ServerId};
+use evidence::{Cause, Evidence};
 
 /// The named server must have been a secondary in sync, and ready, for this time without a break.
 pub const READY_FOR: Duration = Duration::from_secs(15);
 /// A role that left the named server on purpose, or came back, stays where it is for this time. Otherwise a failover rule or an operator and
 /// `defaultprim` would move it to and fro.
 pub const STAYS_FOR: Duration = Duration::from_secs(600);
-/// The beginning of the evidence when a failover rule makes a primary step down. The record has no other word for it.
-pub const GIVEN_AWAY: &str = "a failover rule forbids this server to lead: ";
-
-/// The same when a rule, a script or `maxloop` moves the role.
-pub const MOVED_BY_FAILURE: &str = "a failure on the primary: ";
 
 /// The history may have dropped what led to so many of its oldest events.
 pub const EVENTS_WITHOUT_PAST: usize = 100;
@@ -127,7 +123,7 @@ pub fn stays<'a>(
         EventKind::SwitchedOver { .. } => true,
         EventKind::SteppedDown { server, reason, .. } if server.id == named => {
             *reason != consensus::state::StepDownReason::Stopped
-                || event.evidence.starts_with(GIVEN_AWAY)
+                || matches!(Evidence::read(&event.evidence).cause, Cause::Rule(_))
         }
         _ => false,
     };
@@ -233,7 +229,8 @@ mod tests {
             from: who(NAMED),
             to: who(OTHER),
         };
-        let by_rule = format!("{GIVEN_AWAY}p_gateway: ping.gateway has been down for 15 s");
+        let by_rule =
+            Cause::Rule("p_gateway: ping.gateway has been down for 15 s".into()).to_string();
         let stopped = || stepped_down(NAMED, StepDownReason::Stopped);
         let gave_up = |server| stepped_down(server, StepDownReason::ApplicationFailed);
         let table = [

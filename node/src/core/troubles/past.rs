@@ -5,19 +5,7 @@ use std::collections::BTreeMap;
 use consensus::state::{
     ClusterState, Event, EventKind, ModuleName, ServerId, StepDownReason, Wanted,
 };
-
-use crate::core::mirror::failback::{GIVEN_AWAY, MOVED_BY_FAILURE};
-
-/// The evidence of a hand-over. " in N ms" follows when the time is known.
-pub const ENDED_IN_ORDER: &str = "application stopped, drained, unmounted";
-
-/// Ends the evidence of a switchover, before the number by which a repeated request is recognized.
-pub const ERRAND: &str = "; errand ";
-
-/// The evidence of the stop of a secondary that has waited for its primary.
-pub const STOPPED_LAST: &str = "the module is stopped everywhere, and its primary has ended";
-/// Begins the evidence of a start or stop after a boot.
-pub const BY_BOOT: &str = "boot=";
+use evidence::{Evidence, StoppedBy};
 
 /// The events that the state keeps, by their subject.
 #[derive(Default)]
@@ -96,7 +84,7 @@ impl<'a> Past<'a> {
             .or_else(|| self.since_mirrored(module).filter(leads_alone).last())
     }
 
-    /// Why `server` gave the module up, if that was its last start or stop. A daemon has only two other reasons to stop a module.
+    /// Why `server` gave the module up, if that was its last start or stop.
     pub fn why_given_up(&self, module: &ModuleName, server: ServerId) -> Option<&'a str> {
         let (event, wanted) = self.of_module(module).find_map(|event| match &event.kind {
             EventKind::WantedChanged {
@@ -105,9 +93,8 @@ impl<'a> Past<'a> {
             } if who.id == server => Some((event, *wanted)),
             _ => None,
         })?;
-        let why = event.evidence.as_str();
-        let is_planned = why == STOPPED_LAST || why.starts_with(BY_BOOT);
-        (wanted == Wanted::Stopped && is_by_daemon(event) && !is_planned).then_some(why)
+        let has_failed = wanted == Wanted::Stopped && stopped_by(event) == StoppedBy::Failure;
+        has_failed.then_some(&event.evidence)
     }
 
     /// The stops since the last start, each with its server, newest first.
@@ -145,14 +132,14 @@ pub fn is_move<'a>(event: &Event, newest_first: impl Iterator<Item = &'a Event>)
     )
 }
 
-/// True when a daemon is the author, and not a person or a script.
-pub fn is_by_daemon(event: &Event) -> bool {
-    event.author.starts_with("server ") || event.author.starts_with("witness ")
+/// Who has made the stop that `event` records.
+pub fn stopped_by(event: &Event) -> StoppedBy {
+    StoppedBy::read(&event.author, &event.evidence)
 }
 
 /// True for a hand-over in order that a failure or a rule has caused.
 pub fn is_unplanned(event: &Event) -> bool {
-    event.evidence.starts_with(GIVEN_AWAY) || event.evidence.starts_with(MOVED_BY_FAILURE)
+    Evidence::read(&event.evidence).cause.is_unplanned()
 }
 
 /// True for a change of the primary that nobody asked for.
@@ -186,16 +173,7 @@ pub fn moved(event: &Event) -> Option<(&str, &str)> {
     Some((from.name.as_str(), to.name.as_str()))
 }
 
-/// The evidence of an event without what only daemons read.
-pub fn evidence_for_people(event: &Event) -> &str {
-    match event.evidence.rsplit_once(ERRAND) {
-        Some((told, number)) if number.bytes().all(|digit| digit.is_ascii_hexdigit()) => told,
-        Some(_) | None => &event.evidence,
-    }
-}
-
 /// How long the former primary took to end before this hand-over.
 pub fn stop_ms(event: &Event) -> Option<u64> {
-    let (_, rest) = event.evidence.rsplit_once(ENDED_IN_ORDER)?;
-    rest.strip_prefix(" in ")?.split_once(" ms")?.0.parse().ok()
+    Evidence::read(&event.evidence).stop_ms()
 }

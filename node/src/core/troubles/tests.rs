@@ -14,7 +14,7 @@ use api::v1::{ModuleState, Quality, ServerModuleReply};
 use consensus::state::command::{Declare, DropSecondary, InstallFarm, Switchover, UninstallModule};
 use consensus::state::{Command, FarmSettings, Incarnation, PackageHash, Round, ServerId, Wanted};
 
-use super::past::{Past, STOPPED_LAST};
+use super::past::Past;
 use super::*;
 use crate::services::story::{S1, S2, Story};
 
@@ -224,7 +224,12 @@ fn what_people_asked_for_raises_no_alarm() {
             "off: all modules are stopped | off |",
         ),
         (
-            |scene| scene.stop_by_daemon(STOPPED_LAST),
+            |scene| scene.stop_by_daemon(&evidence::Cause::StoppedLast.to_string()),
+            "off: all modules are stopped | off |",
+        ),
+        (
+            // An operator may have the name of a daemon.
+            |scene| scene.stop_by_daemon(evidence::Cause::COMMAND),
             "off: all modules are stopped | off |",
         ),
         (|_| {}, "ready: all is well | ready |"),

@@ -259,7 +259,7 @@ pub(in crate::services) fn note_on_module(
     let proposal = member.proposal_by(
         Command::NoteOnModule(NoteOnModule { module, note }),
         author,
-        "command",
+        evidence::Cause::COMMAND,
     );
     tokio::spawn(async move {
         if let Err(error) = member

@@ -10,7 +10,6 @@ use futures_util::Stream;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::core::troubles::past::evidence_for_people;
 use crate::daemon::Daemon;
 use crate::services::module::status::explain::headline;
 use crate::services::rpc::arguments::parse;
@@ -95,7 +94,7 @@ fn reply(event: &Event) -> EventReply {
         epoch: event.epoch.map_or(0, |epoch| epoch.0),
         text: headline(event),
         author: event.author.clone(),
-        evidence: evidence_for_people(event).to_owned(),
+        evidence: evidence::for_people(&event.evidence).to_owned(),
         cause: event.cause.map_or(0, |cause| cause.0),
         entry: event.entry,
     }

@@ -23,7 +23,6 @@ use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::{Epoch, ServerId};
 
 use crate::agent::Asker;
-use crate::core::troubles::past::ERRAND;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::rpc::dedup::Dedup;
@@ -147,14 +146,12 @@ fn asker(request: &ControlRequest) -> Asker {
         author: request.author.clone(),
         is_script: request.from_script,
         expected: (request.expected_epoch != 0).then_some(Epoch(request.expected_epoch)),
-        postscript: postscript(request).unwrap_or_default(),
+        errand: recorded_errand(request),
     }
 }
 
-fn postscript(request: &ControlRequest) -> Option<String> {
-    request
-        .records_errand
-        .then(|| format!("{ERRAND}{}", hex::encode(&request.errand)))
+fn recorded_errand(request: &ControlRequest) -> Option<String> {
+    request.records_errand.then(|| hex::encode(&request.errand))
 }
 
 /// Runs the verb on this server, unless its errand has come before.

@@ -5,9 +5,10 @@ use api::v1::ModuleState;
 use consensus::state::{
     Event, EventKind, FarmRecord, Member, MemberKind, MirrorRecord, Outline, ServerId, Wanted,
 };
+use evidence::StoppedBy;
 
 use crate::core::farm::table::group_of;
-use crate::core::troubles::past::{is_by_daemon, stop_ms};
+use crate::core::troubles::past::{stop_ms, stopped_by};
 use crate::core::troubles::{HealthInput, Sign, sign_of_member, sign_of_server};
 use crate::services::module::status::explain::gap_ms;
 use crate::services::module::status::state::word;
@@ -115,7 +116,7 @@ fn stopped<'a>(input: &HealthInput<'a>, record: &Outline, sign: Sign) -> Option<
     }
     let stops = || input.past.stops(&record.name).map(|(event, _)| event);
     stops()
-        .find(|event| sign != Sign::Down && !is_by_daemon(event))
+        .find(|event| sign != Sign::Down && stopped_by(event) == StoppedBy::Request)
         .or_else(|| stops().next())
 }
 

@@ -108,7 +108,7 @@ impl<'a> VerbChange<'a> {
             member,
             what,
             author: if author.is_empty() { "unknown" } else { author },
-            evidence: "command",
+            evidence: evidence::Cause::COMMAND,
             trial: is_dry_run.then(|| Trial::on(&applied)),
             before: applied.state,
             awaits: false,

@@ -6,7 +6,7 @@ use api::console::v1 as console;
 use consensus::state::{Event, EventKind, FarmEvent, Rejection};
 use serde_json::Value;
 
-use crate::core::troubles::past::{evidence_for_people, is_unplanned};
+use crate::core::troubles::past::is_unplanned;
 
 /// Fields that hold the variant of an enum, each with its kind. Serde does not tell them from the text of people.
 const ENUM_FIELDS: &[(&str, &str)] = &[
@@ -111,7 +111,7 @@ pub(crate) fn event(event: &Event) -> console::Event {
         module: event.module.clone().map(String::from).unwrap_or_default(),
         epoch: event.epoch.map_or(0, |epoch| epoch.0),
         author: event.author.clone(),
-        evidence: evidence_for_people(event).to_owned(),
+        evidence: evidence::for_people(&event.evidence).to_owned(),
         cause: event.cause.map_or(0, |cause| cause.0),
         line: 0,
     }

@@ -7,10 +7,10 @@ use consensus::state::command::{
     ApplicationStarted, DropSecondary, StepDown, Switchover, TakeOver,
 };
 use consensus::state::{Command, Epoch, MirrorRecord, ServerId, StepDownReason, Wanted};
+use evidence::Cause;
 
 use super::MirrorAgent;
 use crate::agent::PROPOSAL_DEADLINE;
-use crate::core::mirror::failback::{GIVEN_AWAY, MOVED_BY_FAILURE};
 use crate::core::mirror::hand_over::{HandOver, hand_over};
 use crate::core::mirror::planner::{MayLead, STEP_RETRY};
 
@@ -62,17 +62,17 @@ impl MirrorAgent {
     }
 
     /// Why the role of `epoch` leaves this server; `None`: it was planned.
-    fn cause_of_move(&self, epoch: Epoch) -> Option<String> {
+    fn cause_of_move(&self, epoch: Epoch) -> Option<Cause> {
         if let Some(rule) = self.installed.checks.waits()
             && self.may_lead() == MayLead::No
         {
-            return Some(format!("{GIVEN_AWAY}{rule}"));
+            return Some(Cause::Rule(rule));
         }
         if self.installed.supervisor.reboot.is_wanted() {
-            return Some(format!("{GIVEN_AWAY}automatic_reboot"));
+            return Some(Cause::Rule("automatic_reboot".to_owned()));
         }
         if let Some(why) = self.installed.supervisor.why_given_up() {
-            return Some(format!("{MOVED_BY_FAILURE}{why}"));
+            return Some(Cause::Failure(why.to_owned()));
         }
         self.switchover.cause(epoch)
     }

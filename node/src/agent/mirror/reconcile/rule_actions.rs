@@ -2,13 +2,13 @@
 
 use checkers::Moment;
 use consensus::state::MirrorRecord;
+use evidence::Cause;
 
 use super::MirrorAgent;
 use crate::agent::app::supervisor::Remedy;
 use crate::agent::mirror::failback::default_primary;
 use crate::agent::mirror::{resources, script_states};
 use crate::core::app::script_order::StopAction;
-use crate::core::mirror::failback::{GIVEN_AWAY, MOVED_BY_FAILURE};
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::plan::{Running, Stage};
 use crate::core::mirror::planner::View;
@@ -56,7 +56,7 @@ impl MirrorAgent {
             self.switchover.forget_cause();
         }
         if begins && let Some((record, rule)) = record.zip(installed.checks.waits()) {
-            let cause = format!("{GIVEN_AWAY}{rule}");
+            let cause = Cause::Rule(rule);
             installed.application.stop_for(StopAction::StopWait);
             installed.application.note(&format!("warning: {cause}"));
             self.switchover.set_cause(record.epoch, cause);
@@ -102,7 +102,7 @@ impl MirrorAgent {
             (Remedy::Swap, None) => return false,
             (Remedy::StopStart | Remedy::Swap, Some(record)) => {
                 if supervision.count_failure(because, TAKES_OVER) {
-                    let cause = format!("{MOVED_BY_FAILURE}{because}");
+                    let cause = Cause::Failure(because.to_owned());
                     self.switchover.set_cause(record.epoch, cause);
                     self.switchover.begin(record.epoch);
                 }
@@ -135,7 +135,7 @@ impl MirrorAgent {
             && word.is_some_and(|word| word.copy.is_ready && word.excluded_by.is_none());
         if is_due {
             let cause = format!("{module} of the same exclusive group runs here");
-            self.switchover.set_cause(record.epoch, cause);
+            self.switchover.set_cause(record.epoch, Cause::Other(cause));
             self.switchover.begin(record.epoch);
         }
         is_due

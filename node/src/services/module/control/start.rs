@@ -56,7 +56,7 @@ pub(super) async fn set_wanted(
     let mut servers = servers_named(member.id(), &state, what, &record, &request.server)?;
     let mut change = VerbChange::new(&member, what, &request.author, request.dry_run).awaited();
     if request.from_script {
-        change = change.because(stop::BY_SCRIPT);
+        change = change.because(evidence::Cause::SCRIPT);
     }
     let (mut lines, mut done) = (Vec::new(), Vec::new());
     let mirror = state.modules.get(&record.name);

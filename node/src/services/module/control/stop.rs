@@ -19,9 +19,6 @@ use crate::shell::blocking::blocking;
 
 const WHAT: &str = "the secondary does not wait for the primary";
 
-/// The evidence of a start or a stop that a script has asked for; the author is that script.
-pub(super) const BY_SCRIPT: &str = "command of a script";
-
 pub(crate) async fn stop(
     daemon: &Arc<Daemon>,
     request: ModuleRequest,
@@ -46,7 +43,7 @@ pub(crate) fn with_script(
         event.module.as_ref() == Some(module)
             && matches!(&event.kind, EventKind::WantedChanged { server, .. } if server.id == on)
     });
-    match last.filter(|event| event.evidence == BY_SCRIPT) {
+    match last.filter(|event| event.evidence == evidence::Cause::SCRIPT) {
         Some(event) => format!(
             "{detail}; the script {} asked for the stop: skcli module log -m {module}",
             event.author

@@ -7,9 +7,10 @@ use api::peer::v1::{ControlRequest, Verb};
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::Switchover;
 use consensus::state::{ClusterState, Command, Epoch, ModuleName, VACANT};
+use evidence::Evidence;
 use tokio::sync::oneshot;
 
-use super::{CONTROL_DEADLINE, asker, at_primary, copy_check, postscript};
+use super::{CONTROL_DEADLINE, asker, at_primary, copy_check, recorded_errand};
 use crate::agent::{self, SwapRefused};
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -153,11 +154,11 @@ pub(super) fn done_before(
     module: &ModuleName,
     request: &ControlRequest,
 ) -> Option<ChangeReply> {
-    let postscript = postscript(request)?;
+    let errand = recorded_errand(request)?;
     let epoch = state
         .events
         .iter()
-        .rfind(|event| event.evidence.ends_with(&postscript))?
+        .rfind(|event| Evidence::read(&event.evidence).errand.as_ref() == Some(&errand))?
         .epoch?;
     Some(ChangeReply {
         lines: vec![swapped(state, module, epoch)],

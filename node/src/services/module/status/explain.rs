@@ -10,9 +10,10 @@ use api::v1::{
     ExplainReply, ExplainStep, ModuleState, ModuleStateReply, Quality, ServerModuleReply,
 };
 use consensus::state::{ClusterState, Event, EventId, EventKind, ModuleName};
+use evidence::Cause;
 
 use super::{log, state};
-use crate::core::troubles::past::{evidence_for_people, is_move, is_unplanned};
+use crate::core::troubles::past::{is_move, is_unplanned};
 use crate::daemon::Daemon;
 use crate::services::rpc::disk_threads::STATE;
 use crate::services::rpc::lookup::{require_member, require_outline};
@@ -142,8 +143,8 @@ fn because(state: &ClusterState, event: &Event) -> Vec<String> {
 
 /// The evidence of an event, one line for each server that saw something.
 fn seen(event: &Event) -> Vec<String> {
-    let evidence = evidence_for_people(event);
-    let is_said = evidence.is_empty() || evidence == "command";
+    let evidence = evidence::for_people(&event.evidence);
+    let is_said = evidence.is_empty() || evidence == Cause::COMMAND;
     if is_said {
         return Vec::new();
     }
@@ -344,9 +345,7 @@ mod tests {
             assert_eq!(gap_ms(&story.state, &event), Some(expected));
         }
         // The application had died at an unknown time before this stop.
-        event
-            .evidence
-            .insert_str(0, crate::core::mirror::failback::MOVED_BY_FAILURE);
+        event.evidence = format!("{}; {}", Cause::Failure("exit 1".into()), event.evidence);
         assert_eq!(gap_ms(&story.state, &event), None);
     }
 

@@ -1,6 +1,7 @@
 //! How long a module was without service around a change of its primary. A length that the events do not tell is unknown, never short.
 
 use consensus::state::{ClusterState, Event, EventKind, ServerId};
+use evidence::LastHeard;
 
 use crate::core::troubles::past::{follows_failure, stop_ms};
 
@@ -57,19 +58,10 @@ fn last_heard_unix_ms(
             let EventKind::Declared { voter, server } = &each.kind else {
                 return None;
             };
-            let age_ms = heard_age_ms(&each.evidence).filter(|_| server.id == lost)?;
+            let age_ms = LastHeard::age_ms(&each.evidence).filter(|_| server.id == lost)?;
             Some((voter.id == heir, each.at_unix_ms.checked_sub(age_ms)?))
         });
     heard.max().map(|(_, at_unix_ms)| at_unix_ms)
-}
-
-/// The least of "; last on LAN 1 1.9 s ago". A voter that has started since the loss has no such age.
-fn heard_age_ms(evidence: &str) -> Option<u64> {
-    let ages = evidence.split("; last on LAN ").skip(1).filter_map(|lan| {
-        let (seconds, tenths) = lan.split(' ').nth(1)?.split_once('.')?;
-        format!("{seconds}{tenths}00").parse().ok()
-    });
-    ages.min()
 }
 
 /// True when `server` started or was heard again with this event.
