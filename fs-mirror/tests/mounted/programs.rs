@@ -92,8 +92,9 @@ fn permissions_of_another_user() {
         r#"
         chmod 755 .. .; as() { setpriv --reuid 1000 --regid 1000 --clear-groups -- "$@"; }
         mkdir -m 1777 tmp; mkdir -m 700 private; echo secret > private/f; echo public > tmp/f; chmod 644 tmp/f
-        as cat tmp/f > /dev/null; ! as cat private/f 2> /dev/null; ! as rm -f tmp/f 2> /dev/null
-        ! as sh -c 'echo x >> tmp/f' 2> /dev/null; ! as mkdir d 2> /dev/null; ! as chown 1000 tmp/f 2> /dev/null
+        denied() { if as "$@" 2> /dev/null; then exit 1; fi; }
+        as cat tmp/f > /dev/null; denied cat private/f; denied rm -f tmp/f
+        denied sh -c 'echo x >> tmp/f'; denied mkdir d; denied chown 1000 tmp/f
         as sh -c 'umask 022; echo x > tmp/mine; mkdir tmp/dir; ln -s a tmp/link; mkfifo tmp/pipe'
         [ "$(cd tmp; stat -c %u:%g:%a mine dir link pipe | xargs)" = '1000:1000:644 1000:1000:755 1000:1000:777 1000:1000:644' ]
         mkdir -m 2777 tmp/shared; chgrp 77 tmp/shared; chmod 2777 tmp/shared; as sh -c 'echo > tmp/shared/f; mkdir tmp/shared/d'
