@@ -4,7 +4,7 @@ CARGO ?= cargo
 BIN   := $(or $(CARGO_TARGET_DIR),target)/debug
 FAST  := $(or $(CARGO_TARGET_DIR),target)/release
 
-.PHONY: setup build demo check test test-templates bench deb dist lint doc clean
+.PHONY: setup build demo check test test-long test-templates bench deb dist lint doc clean
 
 setup:
 	@tools/setup
@@ -28,6 +28,15 @@ check: lint
 test:
 	@tools/setup test
 	@tools/test
+
+# Every scenario and test of the console that `make test` leaves out. RESUME=1 runs only those that have not passed yet.
+test-long:
+	@tools/setup test
+	@tools/setup templates
+	tools/build-release 0a1e0b1
+	tools/build-release 6e1c99f6
+	$(CARGO) build --locked --release --workspace --bins
+	@tools/test --long $(if $(RESUME),--resume)
 
 # The templates with the applications that they start, also the large ones that `make test` leaves out. One that is missing fails.
 test-templates:

@@ -32,7 +32,14 @@ fn earlier_release(arena: &mut Arena) -> anyhow::Result<Figures> {
     let this = crate::lab::program("sknode")?;
     let program_of = |server: &str| if server == "s2" { &earlier } else { &this };
     restart(arena, "s2", &earlier)?;
-    new_words_are_refused(arena)?;
+    if std::process::Command::new(&earlier)
+        .arg("--version")
+        .output()?
+        .stdout
+        == b"sknode 0.1.0\n"
+    {
+        new_words_are_refused(arena)?;
+    }
     for _each_way in 0..2 {
         let other = arena.cluster().other(&arena.ready()?)?;
         let began = wait::boot_ns();

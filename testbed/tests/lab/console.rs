@@ -2,20 +2,39 @@
 
 use testbed::console::{Options, perform};
 
-fn file(name: &str) {
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../console/tests");
+
+pub(crate) fn path_of(name: &str) -> String {
+    format!("{FOLDER}/{name}.test.js")
+}
+
+pub(crate) fn file(name: &str) {
     needs::skip_if(testbed::cluster::missing());
     needs::programs(&["node"]);
-    let path = format!(
-        "{}/../console/tests/{name}.test.js",
-        env!("CARGO_MANIFEST_DIR")
-    );
     let options = Options {
-        fresh: name.starts_with("fresh"),
-        command: vec!["node".to_owned(), path],
+        fresh: name.trim_start_matches("long/").starts_with("fresh"),
+        command: vec!["node".to_owned(), path_of(name)],
     };
     match perform(&options) {
         Ok(skipped) => needs::skip_if(skipped),
         Err(error) => panic!("{error:#}"),
+    }
+}
+
+#[test]
+fn every_file_has_a_tier() {
+    let tests = crate::long::all_tests();
+    for (folder, module) in [("", "console"), ("long", "long::console")] {
+        for entry in std::fs::read_dir(format!("{FOLDER}/{folder}")).unwrap() {
+            let file = entry.unwrap().file_name().into_string().unwrap();
+            if let Some(name) = file.strip_suffix(".test.js") {
+                let test = format!("{module}::{}", name.replace('-', "_"));
+                assert!(
+                    tests.contains(&test),
+                    "no command runs {file}: add the test {test}"
+                );
+            }
+        }
     }
 }
 

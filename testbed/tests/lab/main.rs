@@ -12,4 +12,5 @@ mod daemon;
 mod faults;
 mod identity;
 mod life;
+mod long;
 mod scenarios;

@@ -1,4 +1,4 @@
-//! Short runs of the scenarios with the ledger. The long ones are for `testbed scenario run NAME --repeat N`.
+//! Short runs of the scenarios with the ledger. The others are in [`crate::long`].
 //!
 //! Most scenarios wait for leases and scripts, and their client only has to show who serves. It rests between its writes, so
 //! that more labs run side by side (`.config/nextest.toml`).
@@ -53,6 +53,23 @@ macro_rules! one_round_of {
             }
         )*
     };
+}
+
+#[test]
+fn every_scenario_has_a_tier() {
+    let tests = crate::long::all_tests();
+    let has_tier = |name: &&str| {
+        let modules = ["scenarios", "scenarios::full_load", "long::scenarios"];
+        modules
+            .iter()
+            .any(|module| tests.contains(&format!("{module}::{name}")))
+    };
+    let names = testbed::scenario::all().map(|scenario| scenario.name);
+    let lacking = Vec::from_iter(names.filter(|name| !has_tier(name)));
+    assert!(
+        lacking.is_empty(),
+        "no command runs {lacking:?}: name them in scenarios.rs or long.rs"
+    );
 }
 
 one_round_of! { light:
@@ -127,6 +144,7 @@ one_round_of! { light:
     store_holder_lost
     store_is_unfit
     store_link_cut
+    store_misbehaves
     store_records_takeover
     store_records_takeover_cut
     switch_takeover
@@ -164,11 +182,6 @@ fn saved_tree_postgresql() {
         app: Application::Postgresql,
         ..light("saved_tree_postgresql")
     });
-}
-
-#[test]
-fn store_is_gone() {
-    run(light("store_misbehaves"));
 }
 
 #[test]

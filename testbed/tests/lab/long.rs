@@ -1,0 +1,177 @@
+//! The tests of `make test-long`. A test's place states its tier: `make test` runs all but those in this module (`.config/nextest.toml`).
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Runs a command of `testbed`. Its exit status 77 is a skip.
+fn run(command: &mut Command) {
+    let ended = command.output().unwrap();
+    let said = String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).into_owned();
+    if ended.status.code() == Some(77) {
+        let why = said.lines().find_map(|line| line.strip_prefix("skipped: "));
+        needs::skip(why.unwrap());
+    }
+    assert!(ended.status.success(), "{said}");
+}
+
+/// A program below the target directory that `make test-long` builds.
+fn built(path: &str) -> PathBuf {
+    let debug = Path::new(env!("CARGO_BIN_EXE_testbed")).parent().unwrap();
+    let program = debug.with_file_name(path);
+    needs::that(
+        program.is_file(),
+        &format!("{path}, which make test-long builds"),
+    );
+    program
+}
+
+mod scenarios {
+    use super::*;
+
+    fn scenario(name: &str, options: &str) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_testbed"));
+        command
+            .args(["scenario", "run", name])
+            .args(options.split_whitespace());
+        command
+    }
+
+    /// A test for each of these scenarios, with its options.
+    macro_rules! scenarios {
+        ($($name:ident $($options:literal)?)*) => {
+            $(
+                #[test]
+                fn $name() {
+                    run(&mut scenario(stringify!($name), concat!("" $(, $options)?)));
+                }
+            )*
+        };
+    }
+
+    scenarios! {
+        active_active_power_cut
+        behind_haproxy
+        blackout_every_order
+        farm_daemon_frozen_directed
+        farm_mirror_power_cut
+        farm_of_apache
+        farm_server_cut_off_directed
+        farm_server_drained_directed
+        farm_server_joins
+        farm_server_power_cut
+        faulty_copy_of_primary
+        faulty_copy_of_secondary
+        faulty_state_of_primary
+        faulty_state_of_secondary
+        last_primary
+        n_1_power_cut
+        n_1_second_loss
+        old_disk_of_secondary
+        operator_sequences "--minutes 5"
+        operator_sequences_witness
+        router_power_cut "--repeat 8"
+        rules_in_time
+        stop_outlasts_daemon
+        store_link_cut "--repeat 4"
+        store_misbehaves "--repeat 6"
+        store_power_cut "--repeat 8"
+        store_server_replaced
+        storm
+        templates_further
+        templates_large
+        tiebreaker_changes
+        trees_tar
+        upgrade_active_active
+        upgrade_bad_program
+        upgrade_farm_mirror
+        upgrade_pair
+        upgrade_power_cuts
+        verified_and_scheduled
+        virtual_machine_by_virsh
+        virtual_machine_with_uefi
+        watch_words
+    }
+
+    fn beside(release: &str, name: &str, options: &str) {
+        let earlier = built(&format!("earlier/{release}/sknode"));
+        run(scenario(name, options).env("SIDEKICK_EARLIER_SKNODE", earlier));
+    }
+
+    #[test]
+    fn earlier_release() {
+        beside("6e1c99f6", "earlier_release", "");
+    }
+
+    #[test]
+    fn earlier_split() {
+        beside("6e1c99f6", "earlier_split", "--repeat 2");
+    }
+
+    #[test]
+    fn earlier_pair() {
+        beside("0a1e0b1", "earlier_pair", "");
+    }
+
+    #[test]
+    fn earlier_release_without_newer_words() {
+        beside("0a1e0b1", "earlier_release", "");
+    }
+}
+
+mod console {
+    use super::*;
+
+    /// A test for each of these files in `console/tests/long`, whose names have `-` for `_`.
+    macro_rules! files {
+        ($($name:ident)*) => {
+            $(
+                #[test]
+                fn $name() {
+                    crate::console::file(&format!("long/{}", stringify!($name).replace('_', "-")));
+                }
+            )*
+        };
+    }
+
+    files! {
+        fleet
+        fresh_page
+        fresh_page_rare
+        graphs
+        isolation
+        logins
+        page_faults
+        page_logins
+        page_module
+        page_pictures
+        page_reintegration
+        page_screens
+        page_speed
+        page_tasks
+        page_together
+        page_topology
+        rest_flood
+        rest_stopped
+        storm
+    }
+
+    /// It measures memory and processor time.
+    #[test]
+    fn rest_tabs() {
+        let file = crate::console::path_of("long/rest-tabs");
+        run(Command::new(built("release/testbed")).args(["console", "--", "node", &file]));
+    }
+}
+
+/// The full names of the tests of this program.
+pub(crate) fn all_tests() -> BTreeSet<String> {
+    let listed = Command::new(std::env::current_exe().unwrap())
+        .arg("--list")
+        .output();
+    let listed = String::from_utf8(listed.unwrap().stdout).unwrap();
+    let names = listed
+        .lines()
+        .filter_map(|line| line.strip_suffix(": test"));
+    names.map(str::to_owned).collect()
+}
