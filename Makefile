@@ -69,6 +69,7 @@ lint:
 	@tools/setup lint
 	tools/lint-scripts
 	tools/check-docs
+	$(CARGO) deny --locked --log-level error check licenses bans sources
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	cd console && npm run --silent lint
