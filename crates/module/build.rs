@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 fn main() -> io::Result<()> {
-    let modules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../modules");
+    let modules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../modules");
     let mut code = String::from("&[\n");
     for template in sorted(&modules)? {
         let mut files = String::new();

@@ -66,12 +66,12 @@ fn every_verb_that_changes_something_can_be_tried() {
 
 /// Sources and manuals that tell people what to type.
 const TEXTS: &[&str] = &[
-    "api",
     "cli/src",
     "consensus/src",
+    "crates/api",
+    "crates/module/src",
     "docs",
     "fs-mirror/src",
-    "module/src",
     "modules",
     "node/src",
     "packaging",

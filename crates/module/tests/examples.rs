@@ -15,7 +15,7 @@ const PLACEHOLDERS: [(&str, &str); 4] = [
 /// A copy of an example with its placeholders filled.
 fn filled(name: &str, place: &Path) -> PathBuf {
     let from = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../testbed/modules")
+        .join("../../testbed/modules")
         .join(name);
     let to = place.join(name);
     for part in ["conf", "bin"] {

@@ -20,7 +20,7 @@ use trial::{Trial, allowed_attributes, allowed_children};
 
 fn document(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../docs")
+        .join("../../docs")
         .join(name)
 }
 
@@ -63,7 +63,7 @@ fn the_place_of_the_schema_is_accepted() {
 #[test]
 fn the_example_modules_follow_the_schema() {
     needs::programs(&["xmllint"]);
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let folders = ["testbed/modules", "modules"].map(|folder| repository.join(folder));
     let modules = folders.iter().filter_map(|folder| folder.read_dir().ok());
     let files: Vec<PathBuf> = modules
