@@ -52,6 +52,7 @@ pub(super) struct Question {
     pub(super) ask: Ask,
     /// A take does not wait for it.
     is_patrol: bool,
+    asked_at: BootTime,
 }
 
 impl VoteKeeper {
@@ -75,9 +76,11 @@ impl VoteKeeper {
             }
             (Ask::Status, Answer::Off) => self.switch_from = Some(now),
             (Ask::Status, Answer::On { delay_ns }) => {
-                // Counted from the first response: an outage of the switch has held up the other server too.
+                // A late response means an outage of the switch, which has held up the other server too.
+                let is_prompt = now <= question.asked_at.plus_ns(SWITCH_QUIET_NS);
+                let start = if is_prompt { question.asked_at } else { now };
                 let left_ns = delay_ns.saturating_sub(SWITCH_QUIET_NS);
-                let from = *self.switch_from.get_or_insert(now.plus_ns(left_ns));
+                let from = *self.switch_from.get_or_insert(start.plus_ns(left_ns));
                 let (other, seconds) = (self.view.other_name(), delay_ns / SECOND_NS);
                 let why = format!(
                     "{other} is still on, and has a head start of {seconds} s at the switch"
@@ -161,7 +164,11 @@ impl VoteKeeper {
             return None;
         }
         self.questions += 1;
-        self.question = Some(Question { ask, is_patrol });
+        self.question = Some(Question {
+            ask,
+            is_patrol,
+            asked_at: now,
+        });
         Some(KeeperAction::Ask(self.questions, ask))
     }
 

@@ -9,6 +9,14 @@ const SLOW: Answer = Answer::On {
 
 /// The second at which s2 orders "off", within two minutes. It hears s1 at the times of `heard`.
 fn switches_off_at(heard: &[u64], status: impl Fn(u64) -> Answer) -> Option<u64> {
+    with_response_time(0, heard, status)
+}
+
+fn with_response_time(
+    response_ms: u64,
+    heard: &[u64],
+    status: impl Fn(u64) -> Answer,
+) -> Option<u64> {
     let mut script = Script::new();
     script.set_up("cluster s1 s2");
     let mut state = script.state;
@@ -24,6 +32,7 @@ fn switches_off_at(heard: &[u64], status: impl Fn(u64) -> Answer) -> Option<u64>
         has_third_voter: true,
         ..LogFacts::default()
     };
+    let mut pending = None;
     for now in (0..120_000).step_by(100) {
         if heard.contains(&now) {
             keeper.on_answer(S1, &Stance::default(), ms(now), true, ms(now));
@@ -31,9 +40,12 @@ fn switches_off_at(heard: &[u64], status: impl Fn(u64) -> Answer) -> Option<u64>
         for action in keeper.on_tick(log, ms(now)) {
             match action {
                 KeeperAction::Ask(_, Ask::Permit) => return Some(now / 1000),
-                KeeperAction::Ask(number, _) => keeper.on_tiebreaker(number, status(now), ms(now)),
+                KeeperAction::Ask(number, _) => pending = Some((number, now + response_ms)),
                 _ => {}
             }
+        }
+        if let Some((number, _)) = pending.take_if(|(_, due)| now >= *due) {
+            keeper.on_tiebreaker(number, status(now), ms(now));
         }
     }
     None
@@ -42,6 +54,12 @@ fn switches_off_at(heard: &[u64], status: impl Fn(u64) -> Answer) -> Option<u64>
 #[test]
 fn regression_the_second_server_waits_as_long_as_the_switch_may_take() {
     assert_eq!(switches_off_at(&[0], |_| SLOW), Some(33));
+}
+
+#[test]
+fn regression_only_a_late_response_extends_the_delay() {
+    assert_eq!(with_response_time(2_000, &[0], |_| SLOW), Some(33));
+    assert_eq!(with_response_time(10_000, &[0], |_| SLOW), Some(43));
 }
 
 #[test]
