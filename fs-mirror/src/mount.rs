@@ -32,6 +32,7 @@ use rustix::process::{getgid, getuid};
 use crate::copy::mount_table;
 use crate::fs::{Fs, MountAccess};
 use crate::mount::fuse::{Answer, Frontend};
+use control::AbortHandle;
 pub(crate) use cover::{Cover, open_below_cover};
 pub use cover::{cover, uncover};
 pub use served::abort_all;
@@ -44,8 +45,6 @@ pub const THREADS_DEFAULT: usize = 4;
 
 /// How soon the threads of a session end when the mount was the only one.
 const THREADS_END_AT_ONCE: Duration = Duration::from_millis(50);
-/// How often the threads of a mount that somebody else took off are looked at.
-const THREADS_LOOKED_AT_EVERY: Duration = Duration::from_millis(2);
 /// How long they may take once the connection is aborted.
 const THREADS_END_WITHIN: Duration = Duration::from_secs(2);
 /// How often a busy mount is tried again.
@@ -119,6 +118,7 @@ pub struct Mount {
     directory: PathBuf,
     /// Under this number the kernel lists the connection.
     connection: Option<u32>,
+    abort_handle: AbortHandle,
     session: thread::JoinHandle<io::Result<()>>,
     watch: Option<MountWatch>,
     fs: Arc<Fs<Answer>>,
@@ -169,9 +169,11 @@ impl Mount {
             .name("mirror-fuse".into())
             .spawn(move || session.run());
         let session = session.map_err(|error| given_up(directory, failed(error)))?;
+        let connection = mount_table::connection_of(directory);
         let mut mount = Mount {
             directory: directory.to_owned(),
-            connection: mount_table::connection_of(directory),
+            connection,
+            abort_handle: AbortHandle::open(connection),
             session,
             watch: None,
             _served: served::Served::note(directory),
@@ -224,14 +226,15 @@ impl Mount {
                 self.unbind_inner();
                 unmount_when_unused(&self.directory, within)
             }
-            (MountEnd::Abort, true) => abort(&self.directory, self.connection),
+            (MountEnd::Abort, true) => abort(&self.directory, &self.abort_handle),
             // Applications may have written to the directory without this file system.
             (MountEnd::Clean(_), false) => {
                 let error = UnmountError::TakenOff(self.directory.clone());
                 return Err((error, Box::new(self)));
             }
             (MountEnd::Abort, false) => {
-                self.abort_if_alive();
+                // It may still be in use elsewhere.
+                self.abort_handle.abort();
                 mount_table::device_of(&self.directory).map(drop)
             }
         };
@@ -255,18 +258,6 @@ impl Mount {
                 self.end_threads(how == MountEnd::Abort);
                 Ok(())
             }
-        }
-    }
-
-    /// Aborts the connection of a mount that somebody else took off, because it may still be in use anywhere. If it is
-    /// not, its threads end, and the kernel may have given the number of its connection to another mount.
-    fn abort_if_alive(&self) {
-        let until = Instant::now() + THREADS_END_AT_ONCE;
-        while !self.has_ended() && Instant::now() < until {
-            thread::sleep(THREADS_LOOKED_AT_EVERY);
-        }
-        if !self.has_ended() {
-            abort_connection(self.connection);
         }
     }
 
@@ -294,7 +285,7 @@ impl Mount {
     fn end_threads(self, is_aborted: bool) {
         let Mount {
             directory,
-            connection,
+            abort_handle,
             session,
             ..
         } = self;
@@ -310,7 +301,7 @@ impl Mount {
         }
         if !is_aborted {
             tracing::info!(directory = %directory.display(), "another mount namespace still holds the mount: aborting its connection");
-            abort_connection(connection);
+            abort_handle.abort();
         }
         if ended.recv_timeout(THREADS_END_WITHIN).is_err() {
             tracing::error!(directory = %directory.display(), "threads of the mount did not end");
@@ -389,21 +380,13 @@ fn unmount_when_unused(directory: &Path, within: Duration) -> Result<(), Errno> 
     }
 }
 
-/// Aborts the connection before it detaches the mount: nothing waits for us meanwhile, and the number is still ours.
-fn abort(directory: &Path, connection: Option<u32>) -> Result<(), Errno> {
-    abort_connection(connection);
+/// Aborts the connection before it detaches the mount: nothing waits for us meanwhile.
+fn abort(directory: &Path, handle: &AbortHandle) -> Result<(), Errno> {
+    handle.abort();
     let flags = UnmountFlags::FORCE | UnmountFlags::DETACH | UnmountFlags::NOFOLLOW;
     match unmount(directory, flags) {
         // Not mounted any more: somebody else took it off.
         Err(Errno::INVAL) => Ok(()),
         other => other,
-    }
-}
-
-fn abort_connection(connection: Option<u32>) {
-    let Some(connection) = connection else { return };
-    if let Err(error) = control::abort(connection) {
-        // Most often the connection is gone already.
-        tracing::debug!(%error, "connection not aborted");
     }
 }

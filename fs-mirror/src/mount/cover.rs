@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, open};
 
-use super::{MountError, abort_connection, given_up, mount_over, watch};
+use super::{AbortHandle, MountError, given_up, mount_over, watch};
 use crate::copy::mount_table::{self, OwnCover};
 use crate::copy::{self, Copy, CopyConfig, OpenError};
 use crate::fs::{MountAccess, covered};
@@ -68,7 +68,7 @@ pub fn cover(directory: &Path) -> Result<(), MountError> {
         return Err(given_up(directory, error));
     };
     // A child that has not begun its program yet may still hold the device.
-    abort_connection(Some(connection));
+    AbortHandle::open(Some(connection)).abort();
     Ok(())
 }
 

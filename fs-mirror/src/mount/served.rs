@@ -11,7 +11,7 @@ static DIRECTORIES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 /// Fails every request of every mount, before the process ends. Its end alone does not do that while one thread waits for a disk.
 pub fn abort_all() {
     for directory in DIRECTORIES.lock().iter() {
-        super::abort_connection(mount_table::connection_of(directory));
+        super::AbortHandle::open(mount_table::connection_of(directory)).abort();
     }
 }
 
