@@ -65,7 +65,7 @@ pub(crate) async fn seize(daemon: &Daemon, request: SeizeRequest) -> Result<Chan
     )];
     lines.extend(fates(&state, me, &fails_over));
     lines.extend(missing);
-    lines.extend(is_behind.then(|| stale_copies(&other_server(&state, me))));
+    lines.push(missing_writes(&other_server(&state, me), is_behind));
     lines.push(boot_condition(&state, me));
     Ok(ChangeReply { lines, epoch: 0 })
 }
@@ -125,12 +125,7 @@ fn plan(
         format!(
             "if {other} is not really off, both servers serve and own the virtual addresses until they hear each other"
         ),
-        match is_behind {
-            true => stale_copies(&other),
-            false => format!(
-                "writes that {other} has acknowledged alone, if any, are not here; when it returns, its copy is saved (skcli module diverged), or wins if nothing was written here"
-            ),
-        },
+        missing_writes(&other, is_behind),
         boot_condition(state, me),
         format!("modules, settings and users that were changed on {other} meanwhile are lost"),
     ];
@@ -140,9 +135,15 @@ fn plan(
         .collect()
 }
 
-fn stale_copies(other: &str) -> String {
+fn missing_writes(other: &str, is_behind: bool) -> String {
+    let missing = match is_behind {
+        true => format!(
+            "the data here is STALE: {other} is known to have continued without this server, and everything that it wrote since is missing"
+        ),
+        false => format!("writes that {other} has acknowledged alone, if any, are not here"),
+    };
     format!(
-        "the data here is STALE: {other} is known to have continued without this server, and everything that it wrote since is missing; when it returns, its copy is saved (skcli module diverged), or wins if nothing was written here"
+        "{missing}; when it returns, its copy is saved (skcli module diverged), or wins if no file was written here, which most applications do at their start"
     )
 }
 
