@@ -11,6 +11,7 @@ use std::fmt;
 const COMMAND: &str = "command";
 const SCRIPT: &str = "command of a script";
 const STOPPED_LAST: &str = "the module is stopped everywhere, and its primary has ended";
+const MODIFIED: &str = "only its copy was modified while the module was stopped";
 const BOOT: &str = "boot=";
 const RULE: &str = "a failover rule forbids this server to lead: ";
 const FAILURE: &str = "a failure on the primary: ";
@@ -28,6 +29,8 @@ pub enum Cause {
     Script,
     /// The secondary has waited for its primary to stop.
     StoppedLast,
+    /// The server is promoted instead of the last primary, because its copy was modified while the module was stopped.
+    Modified,
     /// The `boot` attribute of the module, with the text that follows `boot=`.
     Boot(String),
     /// This failover rule forbids the server to be primary.
@@ -56,6 +59,7 @@ impl Cause {
             COMMAND => Cause::Command,
             SCRIPT => Cause::Script,
             STOPPED_LAST => Cause::StoppedLast,
+            MODIFIED => Cause::Modified,
             _ => (after(BOOT).map(Cause::Boot))
                 .or_else(|| after(RULE).map(Cause::Rule))
                 .or_else(|| after(FAILURE).map(Cause::Failure))
@@ -76,6 +80,7 @@ impl fmt::Display for Cause {
             Cause::Command => f.write_str(COMMAND),
             Cause::Script => f.write_str(SCRIPT),
             Cause::StoppedLast => f.write_str(STOPPED_LAST),
+            Cause::Modified => f.write_str(MODIFIED),
             Cause::Boot(setting) => write!(f, "{BOOT}{setting}"),
             Cause::Rule(rule) => write!(f, "{RULE}{rule}"),
             Cause::Failure(failure) => write!(f, "{FAILURE}{failure}"),
@@ -212,16 +217,13 @@ impl StoppedBy {
         match Evidence::read(evidence).cause {
             Cause::StoppedLast => StoppedBy::LastOfAll,
             Cause::Boot(_) => StoppedBy::Boot,
-            Cause::Rule(_) | Cause::Failure(_) | Cause::Other(_)
-                if author.starts_with("server ") =>
-            {
-                StoppedBy::Failure
+            Cause::Command | Cause::Script | Cause::Modified => StoppedBy::Request,
+            Cause::Rule(_) | Cause::Failure(_) | Cause::Other(_) => {
+                match author.starts_with("server ") {
+                    true => StoppedBy::Failure,
+                    false => StoppedBy::Request,
+                }
             }
-            Cause::Command
-            | Cause::Script
-            | Cause::Rule(_)
-            | Cause::Failure(_)
-            | Cause::Other(_) => StoppedBy::Request,
         }
     }
 }

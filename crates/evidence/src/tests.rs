@@ -45,6 +45,11 @@ fn the_evidence_of_every_release_is_read_and_written_unchanged() {
                 None,
             ),
         ),
+        // Since 0.3.0.
+        (
+            "only its copy was modified while the module was stopped",
+            plain(Cause::Modified),
+        ),
         (
             "drill; errand of the night",
             plain(Cause::Other("drill; errand of the night".into())),

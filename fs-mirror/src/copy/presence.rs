@@ -20,6 +20,8 @@ pub struct Presence {
     pub has_files: bool,
     /// It was changed while replication did not use it. `None`: there was no search, or it timed out.
     pub is_modified: Option<bool>,
+    /// The same for all but directories. Removing files changes only directories.
+    pub has_modified_files: Option<bool>,
 }
 
 impl Copy {
@@ -49,13 +51,16 @@ impl Copy {
             path: self.directory.clone(),
             source: errno.into(),
         };
-        Ok(Presence {
+        let mut presence = Presence {
             has_files: any(tree, is_file).map_err(unreadable)?,
-            is_modified: match search_until {
-                Some(until) => self.is_modified(tree, until).map_err(unreadable)?,
-                None => None,
-            },
-        })
+            is_modified: None,
+            has_modified_files: None,
+        };
+        if let Some(until) = search_until {
+            self.search(tree, until, &mut presence)
+                .map_err(unreadable)?;
+        }
+        Ok(presence)
     }
 
     /// Like [`Copy::is_in_place`], but also safe and true if the agent mounts the directory at this moment.
@@ -71,15 +76,23 @@ impl Copy {
         is_same || mount_table::is_mirror(&self.directory)
     }
 
-    fn is_modified(&self, tree: ReplicatedTree<'_>, until: Instant) -> Result<Option<bool>, Errno> {
+    fn search(
+        &self,
+        tree: ReplicatedTree<'_>,
+        until: Instant,
+        found: &mut Presence,
+    ) -> Result<(), Errno> {
         let foreign = self.custody.foreign_now();
-        let mut is_late = false;
-        let is_found = foreign.is_foreign(&fstat(tree.root)?)
-            || any(tree, |stat| {
-                is_late = Instant::now() >= until;
-                is_late || foreign.is_foreign(stat)
-            })?;
-        Ok((!is_late).then_some(is_found))
+        let (mut is_modified, mut is_late) = (foreign.is_foreign(&fstat(tree.root)?), false);
+        let has_modified_file = any(tree, |stat| {
+            let is_foreign = foreign.is_foreign(stat);
+            is_modified |= is_foreign;
+            is_late = Instant::now() >= until;
+            is_late || is_foreign && is_file(stat)
+        })?;
+        found.has_modified_files = (!is_late).then_some(has_modified_file);
+        found.is_modified = (is_modified || !is_late).then_some(is_modified);
+        Ok(())
     }
 }
 

@@ -51,6 +51,8 @@ pub struct Report {
     pub failures: Failures,
     /// Files of this copy that were set aside.
     pub aside: Option<AsideGroup>,
+    /// The epoch since which this copy must be saved before its resync.
+    pub diverged_since: Option<Epoch>,
     /// The directory of this copy.
     pub copy: CopyReport,
     /// This server was stopped without its copy, and the record goes on naming it primary.
@@ -119,6 +121,7 @@ impl Default for Report {
             is_peer_slow: false,
             failures: Failures::default(),
             aside: None,
+            diverged_since: None,
             copy: CopyReport::Unknown,
             keeps_role: false,
             copies: Weak::new(),
@@ -184,9 +187,9 @@ impl Report {
         }
     }
 
-    /// Why the diverged copy of this server, `me`, is not saved yet.
-    pub fn unsaved(&self, record: &MirrorRecord, me: ServerId) -> Option<Unsaved> {
-        let since = fs_mirror::Epoch(record.diverged.get(&me)?.0);
+    /// Why the diverged copy of this server is not saved yet.
+    pub fn unsaved(&self) -> Option<Unsaved> {
+        let since = fs_mirror::Epoch(self.diverged_since?.0);
         self.aside.as_ref()?.unsaved(since)
     }
 
@@ -329,7 +332,7 @@ impl Report {
         if is_outdated && let Some(trouble) = &self.copy_trouble {
             return (ModuleState::Second, Quality::NotReady, trouble.clone());
         }
-        if is_outdated && let Some(unsaved) = self.unsaved(record, me) {
+        if is_outdated && let Some(unsaved) = self.unsaved() {
             let quality = match unsaved {
                 Unsaved::InProgress => Quality::Transient,
                 Unsaved::NoSpace { .. } | Unsaved::Failed(..) => Quality::NotReady,

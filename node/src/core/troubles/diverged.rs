@@ -1,4 +1,4 @@
-//! Alerts for acknowledged writes that a split-brain or a force has taken out of service.
+//! Alerts for acknowledged writes that a split-brain, a force or a modified copy has taken out of service.
 //!
 //! The source of truth is the disk of the server that has them. The document [`SAVED_TREES`] stands in while that server is unreachable.
 
@@ -8,6 +8,7 @@ use prost::Message as _;
 
 use super::readiness::offer_acceptance;
 use super::{Finding, Findings, HealthInput, Sign, acceptances, sentence};
+use crate::core::mirror::start_choice::diverged_since;
 
 /// The document with the saved trees of all servers. It is not sealed, so a witness shows them too.
 pub const SAVED_TREES: &str = "saved-trees";
@@ -59,7 +60,7 @@ fn saved(module: &str, member: &str, tree: &SavedTree) -> Finding {
 }
 
 fn unsaved(input: &HealthInput<'_>, record: &MirrorRecord, server: ServerId) -> Option<Finding> {
-    let set = record.diverged.get(&server)?.0;
+    let set = diverged_since(input.state, record, server)?.0;
     let unsaved = input.last_report(&record.name, server)?.unsaved.as_ref()?;
     let (module, member) = (record.name.as_str(), input.state.name_of(server));
     let fields = [

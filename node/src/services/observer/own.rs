@@ -233,7 +233,7 @@ fn module_report(
     ModuleReport {
         epoch: epoch.0,
         saved: mirror.and_then(|it| saved_trees::saved(it, member.id(), &report)),
-        unsaved: mirror.and_then(|it| saved_trees::unsaved(it, member.id(), &report)),
+        unsaved: saved_trees::unsaved(&report),
         takes_clients: report.takes_clients(),
         is_given_up: report.is_given_up(),
         waits_for_schedule: shown.detail.starts_with(Report::WAITS_FOR_SYNC),

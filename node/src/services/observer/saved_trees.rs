@@ -45,8 +45,8 @@ pub(super) fn saved(record: &MirrorRecord, me: ServerId, report: &Report) -> Opt
     })
 }
 
-pub(super) fn unsaved(record: &MirrorRecord, me: ServerId, report: &Report) -> Option<UnsavedTree> {
-    let unsaved = report.unsaved(record, me)?;
+pub(super) fn unsaved(report: &Report) -> Option<UnsavedTree> {
+    let unsaved = report.unsaved()?;
     Some(UnsavedTree {
         detail: unsaved.to_string(),
         has_failed: !matches!(unsaved, Unsaved::InProgress),

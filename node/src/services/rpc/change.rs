@@ -140,9 +140,18 @@ impl<'a> VerbChange<'a> {
     /// # Errors
     /// The cluster refuses the command, or would refuse it.
     pub(crate) async fn make(&mut self, command: Command) -> Result<(), Refusal> {
+        self.make_because(command, self.evidence).await
+    }
+
+    /// As [`VerbChange::make`], with a reason for this command alone.
+    pub(crate) async fn make_because(
+        &mut self,
+        command: Command,
+        evidence: &str,
+    ) -> Result<(), Refusal> {
         self.risks
             .extend(risk_of(&command, |server| self.before.name_of(server)));
-        let proposal = self.member.proposal_by(command, self.author, self.evidence);
+        let proposal = self.member.proposal_by(command, self.author, evidence);
         match &mut self.trial {
             None => self.propose(proposal).await,
             Some(trial) => trial

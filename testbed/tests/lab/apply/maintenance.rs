@@ -33,7 +33,8 @@ fn script(path: &Path, text: &str) {
     fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// Goal: a start serves the restored files, and no command promotes a directory that is not the copy.
+/// Goal: a start serves the restored files, saves the data that they replace on the last primary,
+/// and no command promotes a directory that is not the copy.
 #[test]
 fn regression_a_start_chooses_the_copy_by_its_changes() {
     let site = Site::skipped_or_new();
@@ -60,6 +61,34 @@ fn regression_a_start_chooses_the_copy_by_its_changes() {
             assert_eq!(fs::read_to_string(orders(server)).unwrap(), winner);
         }
     }
+
+    // The last start has replaced the copy of the last primary. The one before it has not.
+    let status = site.run("s1", "status");
+    assert_eq!(
+        status.matches("accept writes_diverged:app:s2:").count(),
+        1,
+        "{status}"
+    );
+    let sets = fs::read_dir(directory("s2").with_file_name(".app.sidekick-diverged")).unwrap();
+    let saved =
+        sets.filter_map(|set| fs::read_to_string(set.unwrap().path().join("tree/orders")).ok());
+    assert_eq!(Vec::from_iter(saved), ["s2"]);
+
+    // A removal on the secondary is no restore.
+    fs::write(directory("s1").join("lock"), "").unwrap();
+    site.run("s1", stop);
+    fs::remove_file(orders("s2")).unwrap();
+    site.refuses("module start app --server s2", "by removing files");
+    assert_says(&site.run("s1", start), "s1 starts first");
+    assert_eq!(fs::read_to_string(orders("s2")).unwrap(), "s1");
+    site.run("s1", stop);
+    fs::write(orders("s1"), "restored").unwrap();
+    site.refuses(
+        "module start app --server s2",
+        "only the copy of s1 was modified",
+    );
+    site.run("s1", start);
+    fs::remove_file(directory("s1").join("lock")).unwrap();
 
     site.run("s1", stop);
     fs::remove_file(orders("s2")).unwrap();

@@ -116,8 +116,14 @@ impl CopyHealth {
         self.trouble.is_fresh()
     }
 
-    /// See [`CopyGroup::save_diverged`].
-    pub(super) fn save_diverged(&self, since: fs_mirror::Epoch) -> bool {
+    /// See [`CopyGroup::save_diverged`]. If the other copy was modified, the journals of this one cannot show that it has nothing to lose.
+    pub(super) fn save_diverged(&self, since: fs_mirror::Epoch, is_peer_modified: bool) -> bool {
+        if is_peer_modified
+            && let Err(error) = tokio::task::block_in_place(|| self.copy.give_up_journals())
+        {
+            self.note_refused(&format!("could not remove the journal: {error}"));
+            return false;
+        }
         self.copy.save_diverged(since)
     }
 

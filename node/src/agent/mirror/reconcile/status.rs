@@ -10,6 +10,7 @@ use super::MirrorAgent;
 use crate::agent::CopyReport;
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::right::Right;
+use crate::core::mirror::start_choice::diverged_since;
 
 impl MirrorAgent {
     /// Writes the report, and puts the warning of the last verification into the log of the module.
@@ -34,6 +35,7 @@ impl MirrorAgent {
             let waits = self.role.secondary().is_some_and(|it| !it.has_session());
             waits.then(|| schedule.next_text(SystemTime::now()))
         });
+        let diverged_since = record.and_then(|it| diverged_since(&cx.member.state(), it, cx.me()));
         let checks = &installed.checks;
         cx.report.send_modify(|report| {
             report.look(self.role.running(), wanted);
@@ -56,6 +58,7 @@ impl MirrorAgent {
             report.copies = Arc::downgrade(&installed.copy);
             report.service = Some(installed.service().clone());
             report.aside = Some(installed.copy.aside());
+            report.diverged_since = diverged_since;
             report.copy = match installed.copy.was_equal() {
                 true => CopyReport::Equal,
                 false => CopyReport::Open,

@@ -157,17 +157,22 @@ fn read(
     configs: &[CopyConfig],
     search_until: Option<Instant>,
 ) -> Result<CopyCheck, String> {
-    let (mut has_files, mut is_modified) = (false, Some(false));
+    let (mut has_files, mut is_modified, mut has_modified_files) =
+        (false, Some(false), Some(false));
+    let either = |one, other| match (one, other) {
+        (Some(true), _) | (_, Some(false)) => one,
+        _ => other,
+    };
     for (copy, config) in group.copies().iter().zip(configs) {
         let found = copy.presence(config, search_until).map_err(chain)?;
         has_files |= found.has_files;
-        if is_modified != Some(true) && found.is_modified != Some(false) {
-            is_modified = found.is_modified;
-        }
+        is_modified = either(is_modified, found.is_modified);
+        has_modified_files = either(has_modified_files, found.has_modified_files);
     }
     Ok(CopyCheck {
         failure: None,
         has_files: Some(has_files),
         is_modified,
+        has_modified_files,
     })
 }

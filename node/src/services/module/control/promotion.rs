@@ -14,12 +14,15 @@ use crate::member::Member;
 use crate::services::rpc::refusal::Refusal;
 
 const EMPTIED: &str = "it has no files, but the other copy has";
+const MODIFIED: &str = "only its copy was modified while the module was stopped";
 
 /// The server that is to become primary.
 pub(super) struct Choice {
     pub(super) server: ServerId,
     /// The copies may differ, so the other server must not be promoted instead.
     pub(super) is_binding: bool,
+    /// It wins because its copy was modified, so the other copy is saved whole.
+    pub(super) replaces_last_primary: bool,
     /// The reason and the risks.
     pub(super) lines: Vec<String>,
 }
@@ -47,7 +50,14 @@ impl Start<'_> {
         match eligible[..] {
             [first, second] if is_new => self.choose_first([first, second]).await.map(Some),
             [first, second] => self.choose_again([first, second]).await.map(Some),
-            [server] if !is_new => self.require_copy(server).await.map(|()| None),
+            [server] if !is_new => {
+                self.require_copy(server).await?;
+                let last = start_choice::last_primary(self.state, record);
+                match last.filter(|it| *it != server && is_up(it) && record.in_sync.contains(it)) {
+                    Some(last) => self.start_secondary_first(server, last).await,
+                    None => Ok(None),
+                }
+            }
             _ => Ok(None),
         }
     }
@@ -66,6 +76,40 @@ impl Start<'_> {
             return Err(self.use_other(server, peer, why));
         }
         Ok(())
+    }
+
+    /// Only the last secondary is started. If exactly one copy has changed since the stop, the start must not lose files silently.
+    async fn start_secondary_first(
+        &self,
+        server: ServerId,
+        last: ServerId,
+    ) -> Result<Option<Choice>, Refusal> {
+        let Ok([own, other]) = self.check_both([server, last]).await else {
+            return Ok(None);
+        };
+        let (module, name) = (&self.record.name, |id| self.state.name_of(id));
+        let why = match (own.has_modified_files, other.has_modified_files) {
+            (Some(true), Some(false)) => {
+                return Ok(Some(
+                    self.replacing(self.choice(server, true, MODIFIED), last),
+                ));
+            }
+            (Some(false), Some(true)) => format!("only the copy of {} was modified", name(last)),
+            (Some(false), _)
+                if (own.is_modified, other.is_modified) == (Some(true), Some(false)) =>
+            {
+                format!(
+                    "directories of {} were modified, for example by removing files,",
+                    name(server)
+                )
+            }
+            _ => return Ok(None),
+        };
+        let why = format!("{why} while {module} was stopped");
+        Err(Refusal::not_now(self.what, why).kind(api::KIND_CHOOSE_COPY).next(format!(
+            "skcli module start {module} --all    # to serve the files of {}; `skcli module prim` overrides that",
+            name(last)
+        )))
     }
 
     /// The very first start.
@@ -126,22 +170,34 @@ impl Start<'_> {
                 .is_modified
                 .or((!self.record.has_files()).then_some(false)),
         });
-        let winner = start_choice::choose(candidates, last).ok_or_else(|| {
+        // A secondary from which files were only removed has nothing that the last primary lacks.
+        let contenders = [0, 1].map(|at| match checks[at].has_modified_files {
+            Some(false) if last == Some(servers[1 - at]) => Candidate {
+                has_written: Some(false),
+                ..candidates[at]
+            },
+            _ => candidates[at],
+        });
+        let winner = start_choice::choose(contenders, last).ok_or_else(|| {
             self.undecided(format!("both copies of {module} may have been modified while it was stopped, and its last primary is not known"))
         })?;
         let reason = match winner.has_written {
             _ if last == Some(winner.server) => "it was the last primary",
             Some(false) => "either server could",
-            Some(true) | None => "only its copy was modified while the module was stopped",
+            Some(true) | None => MODIFIED,
         };
         let is_binding = candidates.iter().any(|it| it.has_written != Some(false));
         let mut choice = self.choice(winner.server, is_binding, reason);
+        if last != Some(winner.server) && winner.has_written != Some(false) {
+            let loser = servers[usize::from(servers[0] == winner.server)];
+            choice = self.replacing(choice, loser);
+        }
         for loser in candidates
             .iter()
             .filter(|it| it.server != winner.server && it.has_written != Some(false))
         {
             choice.lines.push(format!(
-                "risk: changes on {} since the stop are not served; they are saved (skcli module diverged {module})",
+                "risk: changes on {} since the stop are not served; files that were written there are saved (skcli module diverged {module})",
                 self.state.name_of(loser.server)
             ));
         }
@@ -170,10 +226,21 @@ impl Start<'_> {
         Choice {
             server,
             is_binding,
+            replaces_last_primary: false,
             lines: vec![format!(
                 "module {module}: {name} starts first, because {reason}"
             )],
         }
+    }
+
+    fn replacing(&self, mut choice: Choice, last: ServerId) -> Choice {
+        choice.replaces_last_primary = true;
+        choice.lines.push(format!(
+            "risk: the modified files replace the data that {} last served; {} saves its copy first, and a critical alert names it",
+            self.record.name,
+            self.state.name_of(last)
+        ));
+        choice
     }
 
     fn missing(&self, server: ServerId, why: &str) -> Refusal {

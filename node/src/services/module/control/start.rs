@@ -131,13 +131,19 @@ async fn start_first(
 ) -> Result<(), Refusal> {
     let (module, epoch, server) = (record.name.clone(), record.epoch, choice.server);
     if choice.is_binding {
-        return change
-            .make(Command::ClaimFirst(ClaimFirst {
-                module,
-                epoch,
-                server,
-            }))
-            .await;
+        let claim = Command::ClaimFirst(ClaimFirst {
+            module,
+            epoch,
+            server,
+        });
+        return match choice.replaces_last_primary {
+            true => {
+                change
+                    .make_because(claim, &evidence::Cause::Modified.to_string())
+                    .await
+            }
+            false => change.make(claim).await,
+        };
     }
     // Its agent takes the role unless a failover rule or an exclusive group forbids that. Then the other copy is as good.
     let wanted = Wanted::Started;

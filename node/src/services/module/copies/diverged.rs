@@ -12,6 +12,7 @@ use api::v1::{
 use consensus::state::{ClusterState, Epoch, EventKind, MirrorRecord, ServerId};
 use fs_mirror::{Amount, AsideFile, AsideGroup, AsideSet};
 
+use crate::core::mirror::start_choice::diverged_since;
 use crate::core::replication::amounts::size;
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -84,7 +85,7 @@ pub(crate) async fn ask(
         Ok(None) | Err(_) => DivergedServer {
             server: state.name_of(server),
             answers: false,
-            pending: pending(record, server),
+            pending: pending(state, record, server),
             ..DivergedServer::default()
         },
     }
@@ -110,7 +111,7 @@ pub(crate) async fn here(
         // An earlier `skcli` would take the missing sets for none.
         answers: !copy_is_closed,
         copy_is_closed,
-        pending: pending(record, me),
+        pending: pending(state, record, me),
         sets: sets
             .into_iter()
             .map(|set| shown(state, record, set))
@@ -202,8 +203,8 @@ pub(super) fn aside_of(daemon: &Daemon, record: &MirrorRecord) -> Option<AsideGr
         .and_then(|agent| agent.report().borrow().aside.clone())
 }
 
-fn pending(record: &MirrorRecord, server: ServerId) -> u64 {
-    record.diverged.get(&server).map_or(0, |since| since.0)
+fn pending(state: &ClusterState, record: &MirrorRecord, server: ServerId) -> u64 {
+    diverged_since(state, record, server).map_or(0, |since| since.0)
 }
 
 fn shown(state: &ClusterState, record: &MirrorRecord, set: AsideSet) -> DivergedSet {
@@ -217,7 +218,7 @@ fn shown(state: &ClusterState, record: &MirrorRecord, set: AsideSet) -> Diverged
         id: set.since.0,
         directory: set.directory.display().to_string(),
         why: match force {
-            _ if set.is_foreign => "replication did not put these files there: they were there before, changed while the module was stopped, or belong to <notreplicated>".to_owned(),
+            _ if set.is_foreign => "the resync replaced or removed these files, because one copy had files before the first start or was modified while the module was stopped, or they belong to <notreplicated>".to_owned(),
             Some(event) => format!("{} (by {})", event.kind, event.author),
             None => String::new(),
         },
