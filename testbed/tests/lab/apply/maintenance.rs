@@ -55,6 +55,7 @@ fn regression_a_start_chooses_the_copy_by_its_changes() {
         site.run("s1", stop);
         for server in restored {
             fs::write(orders(server), server).unwrap();
+            fs::write(directory(server).join("lock"), "").unwrap();
         }
         site.run("s1", command);
         for server in ["s1", "s2"] {
@@ -75,7 +76,6 @@ fn regression_a_start_chooses_the_copy_by_its_changes() {
     assert_eq!(Vec::from_iter(saved), ["s2"]);
 
     // A removal on the secondary is no restore.
-    fs::write(directory("s1").join("lock"), "").unwrap();
     site.run("s1", stop);
     fs::remove_file(orders("s2")).unwrap();
     site.refuses("module start app --server s2", "by removing files");
@@ -88,9 +88,9 @@ fn regression_a_start_chooses_the_copy_by_its_changes() {
         "only the copy of s1 was modified",
     );
     site.run("s1", start);
-    fs::remove_file(directory("s1").join("lock")).unwrap();
 
     site.run("s1", stop);
+    fs::remove_file(directory("s2").join("lock")).unwrap();
     fs::remove_file(orders("s2")).unwrap();
     site.refuses("module start app --server s2", "it has no files");
     assert_says(
