@@ -51,8 +51,20 @@ mod scenarios {
 
     scenarios! {
         active_active_power_cut
+        addition_open_over_restart "--light"
+        bad_input "--light"
         behind_haproxy
         blackout_every_order
+        boot_clocks_differ "--light"
+        boot_decides "--light"
+        change_below_mount "--light"
+        clock_steps "--light"
+        command_relayed "--light"
+        default_primary "--light"
+        failed_disk_of_secondary
+        failover_off "--light"
+        farm_bad_input "--light"
+        farm_daemon_frozen "--light"
         farm_daemon_frozen_directed
         farm_mirror_power_cut
         farm_of_apache
@@ -64,24 +76,33 @@ mod scenarios {
         faulty_copy_of_secondary
         faulty_state_of_primary
         faulty_state_of_secondary
+        fence_all_rungs_broken "--light"
+        fence_stop_script_hangs "--light"
         last_primary
         n_1_power_cut
         n_1_second_loss
+        old_disk_of_primary "--light"
         old_disk_of_secondary
         operator_sequences "--minutes 5"
         operator_sequences_witness
         router_power_cut "--repeat 8"
         rules_in_time
+        seven_members "--light"
         stop_outlasts_daemon
+        store_blackout "--light"
+        store_farm "--light"
+        store_is_unfit "--light"
         store_link_cut "--repeat 4"
         store_misbehaves "--repeat 6"
         store_power_cut "--repeat 8"
+        store_records_takeover_cut "--light"
         store_server_replaced
         storm
         templates_further
         templates_large
         tiebreaker_changes
         trees_tar
+        unfit_disk_of_secondary
         upgrade_active_active
         upgrade_bad_program
         upgrade_farm_mirror
@@ -91,6 +112,7 @@ mod scenarios {
         virtual_machine_by_virsh
         virtual_machine_with_uefi
         watch_words
+        watchdog_silent "--light"
     }
 
     fn beside(release: &str, name: &str, options: &str) {

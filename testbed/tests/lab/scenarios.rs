@@ -74,29 +74,18 @@ fn every_scenario_has_a_tier() {
 
 one_round_of! { light:
     addition_cannot_be_noted
-    addition_open_over_restart
     address_taken
     alone_without_quorum
     application_dies
     as_in_safekit
-    bad_input
     blackout_disk_missing
-    boot_clocks_differ
-    boot_decides
     both_wait
     cached_reads_end
-    change_below_mount
     checkers_act
-    clock_steps
-    command_relayed
     cover_holds
-    default_primary
     disk_not_mounted
     dry_runs
-    failover_off
-    farm_bad_input
     farm_beside_others
-    farm_daemon_frozen
     farm_firewalls
     farm_server_cut_off
     farm_server_drained
@@ -104,9 +93,7 @@ one_round_of! { light:
     farm_server_power_cut_directed
     farm_shares
     fence_address_stays
-    fence_all_rungs_broken
     fence_processes_survive
-    fence_stop_script_hangs
     force_on_the_wrong_side
     forced_unmount
     foreign_files
@@ -115,7 +102,6 @@ one_round_of! { light:
     mirror_without_files
     mount_inside
     n_1_double_loss
-    old_disk_of_primary
     old_disks
     one_lan_lost
     outside_writers
@@ -132,21 +118,14 @@ one_round_of! { light:
     secondary_does_not_confirm
     server_moves
     server_replaced
-    seven_members
     several_directories
     stale_server_starts_first
     start_words
     status_and_troubles
     stop_script_defies
     stopped_everywhere
-    store_blackout
-    store_farm
     store_holder_lost
-    store_is_unfit
-    store_link_cut
-    store_misbehaves
     store_records_takeover
-    store_records_takeover_cut
     switch_takeover
     takeover_by_hand
     upgrade_mirror
@@ -155,7 +134,6 @@ one_round_of! { light:
     unfit_disks
     ups_shutdown
     virtual_machine
-    watchdog_silent
     witness_by_token
     witness_lost
     witness_of_two_clusters
@@ -197,7 +175,6 @@ mod full_load {
     one_round_of! { full:
         blackout
         failed_disk_of_primary
-        failed_disk_of_secondary
         heart_timeout
         pair_link_cut
         pair_under_load
@@ -211,7 +188,6 @@ mod full_load {
         trees_git_build
         trees_sqlite
         unfit_disk_of_primary
-        unfit_disk_of_secondary
     }
 
     #[test]
