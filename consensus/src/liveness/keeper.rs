@@ -385,7 +385,7 @@ impl VoteKeeper {
         self.view.kind.is_none() || contact.unheard_ns(now) > gap_ns || is_told && is_done
     }
 
-    /// True when this run has learned of a log that outdates its own. It must end its modules, and start anew once the note is saved.
+    /// True when this run has learned of a log that outdates its own. It must stop its modules, and restart once the note is saved.
     #[must_use]
     pub fn has_yielded(&self) -> bool {
         self.has_yielded

@@ -127,7 +127,7 @@ impl Directories {
     }
 
     /// Covers them, then makes sure that nothing leads past the cover. A secondary that takes over does not search again, because the
-    /// cover has stayed. With `needs_helpers`, those go on that do not use them.
+    /// cover has stayed. With `needs_helpers`, helpers that do not use them keep running.
     pub(crate) async fn check(
         &mut self,
         cx: &Context,
