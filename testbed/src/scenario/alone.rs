@@ -40,18 +40,26 @@ pub(super) fn alone_without_quorum(arena: &mut Arena) -> anyhow::Result<Figures>
         arena.recorder()?.longest_gap_ms(cut, wait::boot_ns()),
     );
     // A start that is decided later, once the others are back, changes nothing.
-    let refused = arena.cluster().skcli(&primary)?.try_run(&[
-        "module",
-        "start",
-        "-m",
-        crate::cluster::MODULE,
-    ])?;
-    ensure!(
-        refused.status.and_then(|status| status.code()) == Some(NO_ANSWER)
-            && refused.stderr.contains("no majority of the voters"),
-        "a change without a majority: {}",
-        refused.summary()
-    );
+    let skcli = arena.cluster().skcli(&primary)?;
+    let commands: [&[&str]; 3] = [&["start"], &["start", "--dry-run"], &["stop", "--dry-run"]];
+    // Side by side, because each waits for a quorum.
+    std::thread::scope(|scope| {
+        let runs = commands.map(|words| {
+            let (skcli, module) = (&skcli, ["-m", crate::cluster::MODULE]);
+            scope.spawn(move || {
+                let refused = skcli.try_run(&[&["module"], words, &module].concat())?;
+                ensure!(
+                    refused.status.and_then(|status| status.code()) == Some(NO_ANSWER)
+                        && refused.stderr.contains("no majority of the voters"),
+                    "{words:?} without a quorum: {}",
+                    refused.summary()
+                );
+                Ok(())
+            })
+        });
+        runs.into_iter()
+            .try_for_each(|run| run.join().expect("no panic"))
+    })?;
     // No other server can have been promoted meanwhile, so this one needs no majority to serve again.
     arena.lab_mut().kill_daemon(&primary)?;
     let restarted = wait::boot_ns();

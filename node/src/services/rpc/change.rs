@@ -16,7 +16,7 @@ use consensus::state::{
 };
 use consensus::{Applied, ProposeError};
 
-use super::lookup::{APPLIED_HERE_MAX, CHANGE_DEADLINE};
+use super::lookup::{APPLIED_HERE_MAX, CHANGE_DEADLINE, state_for_change};
 use super::refusal::{NO_MAJORITY, Refusal, not_proposed};
 use crate::core::troubles::stopped_by_voter;
 use crate::daemon::Daemon;
@@ -152,12 +152,16 @@ impl<'a> VerbChange<'a> {
         self.risks
             .extend(risk_of(&command, |server| self.before.name_of(server)));
         let proposal = self.member.proposal_by(command, self.author, evidence);
-        match &mut self.trial {
-            None => self.propose(proposal).await,
-            Some(trial) => trial
-                .apply(&proposal)
-                .map_err(|rejection| Refusal::rejected(self.what, &rejection)),
+        let Some(trial) = &mut self.trial else {
+            return self.propose(proposal).await;
+        };
+        // A lease proves the quorum that the real run needs.
+        if self.member.lease_remaining().is_none() {
+            state_for_change(self.member, self.what).await?;
         }
+        trial
+            .apply(&proposal)
+            .map_err(|rejection| Refusal::rejected(self.what, &rejection))
     }
 
     /// In a dry run, asks the servers that the primary would bring up to date how many of their files are at risk.

@@ -129,8 +129,16 @@ pub(crate) async fn newest_outline(
     name: &str,
 ) -> Result<(Arc<ClusterState>, Outline), Refusal> {
     let (_, known) = require_outline(member, what, name).await?;
+    module_in(state_for_change(member, what).await?, what, &known.name)
+}
+
+/// Like [`newest_state`]. Without a quorum, the refusal is the one that a proposal gets.
+pub(crate) async fn state_for_change(
+    member: &Member,
+    what: &str,
+) -> Result<Arc<ClusterState>, Refusal> {
     match member.consensus.read_index(CHANGE_DEADLINE).await {
-        Ok(newest) => module_in(newest, what, &known.name),
+        Ok(newest) => Ok(newest),
         Err(ReadError::NoLeader { waited }) if member.lease_remaining().is_none() => {
             let last_leader = member.consensus.status().leader;
             let no_leader = ProposeError::NoLeader {
