@@ -83,10 +83,10 @@ fn regression_a_start_chooses_the_copy_by_its_changes() {
     assert_eq!(fs::read_to_string(orders("s2")).unwrap(), "s1");
     site.run("s1", stop);
     fs::write(orders("s1"), "restored").unwrap();
-    site.refuses(
-        "module start app --server s2",
-        "only the copy of s1 was modified",
-    );
+    let modified = "the last primary, s1, was modified";
+    site.refuses("module start app --server s2", modified);
+    fs::write(orders("s2"), "restored too").unwrap();
+    site.refuses("module start app --server s2", modified);
     site.run("s1", start);
 
     site.run("s1", stop);
@@ -107,6 +107,49 @@ fn regression_a_start_chooses_the_copy_by_its_changes() {
         "module prim app --server s2 --force --dry-run",
         "mount its disk",
     );
+}
+
+/// Goal: if a modified secondary starts while the last primary is off, that server saves its whole copy when it returns.
+#[test]
+fn regression_an_absent_last_primary_saves_what_a_restore_replaces() {
+    let mut site = Site::skipped_or_new();
+    let apply = site.apply_with(SECRET);
+    site.run("s1", &apply);
+    site.run("s2", &apply);
+    let [last, modified] = ["s1", "s2"].map(|server| site.lab.data_below(server).join("app"));
+    let orders = site.lab.data_path().join("app/orders");
+    site.shell("s1", &format!("printf served >{}", orders.display()));
+    site.run("s1", "module stop app --all --wait 30");
+    site.lab.power_cut("s1").unwrap();
+    fs::write(modified.join("orders"), "restored").unwrap();
+    let says = |site: &Site, command, words| {
+        let said = site.try_run("s2", command).stdout;
+        said.contains(words).then_some(()).ok_or(said)
+    };
+    wait::until("a quorum without s1", DEADLINE, || {
+        says(&site, "module start app --dry-run", "s2 starts first")
+    })
+    .unwrap();
+    let said = site.run("s2", "module start app --wait 30");
+    assert_says(&said, "s1 saves its copy first");
+
+    site.lab.power_on("s1").unwrap();
+    site.lab.start_daemon("s1").unwrap();
+    site.wait_daemon("s1");
+    site.run("s2", "module start app --server s1");
+    wait::until("the resync", DEADLINE, || {
+        let now = fs::read_to_string(last.join("orders")).unwrap_or_default();
+        (now == "restored").then_some(()).ok_or(now)
+    })
+    .unwrap();
+    let sets = fs::read_dir(last.with_file_name(".app.sidekick-diverged")).unwrap();
+    let saved =
+        sets.filter_map(|set| fs::read_to_string(set.unwrap().path().join("tree/orders")).ok());
+    assert_eq!(Vec::from_iter(saved), ["served"]);
+    wait::until("the alert", DEADLINE, || {
+        says(&site, "status", "accept writes_diverged:app:s1:")
+    })
+    .unwrap();
 }
 
 /// Goal: `apply` refuses before it changes or stops anything, in a dry run too, and names a pending restart. Method: each daemon finds a

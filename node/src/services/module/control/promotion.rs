@@ -53,9 +53,11 @@ impl Start<'_> {
             [server] if !is_new => {
                 self.require_copy(server).await?;
                 let last = start_choice::last_primary(self.state, record);
-                match last.filter(|it| *it != server && is_up(it) && record.in_sync.contains(it)) {
-                    Some(last) => self.start_secondary_first(server, last).await,
-                    None => Ok(None),
+                match last.filter(|it| *it != server && record.in_sync.contains(it)) {
+                    Some(last) if record.primary.is_none() => {
+                        self.start_secondary_first(server, last).await
+                    }
+                    _ => Ok(None),
                 }
             }
             _ => Ok(None),
@@ -78,30 +80,30 @@ impl Start<'_> {
         Ok(())
     }
 
-    /// Only the last secondary is started. If exactly one copy has changed since the stop, the start must not lose files silently.
+    /// Only the last secondary is started. Changes since the stop, on either server, must not cost files silently.
     async fn start_secondary_first(
         &self,
         server: ServerId,
         last: ServerId,
     ) -> Result<Option<Choice>, Refusal> {
-        let Ok([own, other]) = self.check_both([server, last]).await else {
-            return Ok(None);
-        };
+        let [own, other] = [server, last].map(|it| self.check(it, CopyCheckDepth::Changes));
+        let (own, other) = tokio::join!(own, other);
+        // The start does not need the last primary. Without its response, its changes are unknown.
+        let (own, other) = (own?, other.unwrap_or_default());
         let (module, name) = (&self.record.name, |id| self.state.name_of(id));
-        let why = match (own.has_modified_files, other.has_modified_files) {
-            (Some(true), Some(false)) => {
-                return Ok(Some(
-                    self.replacing(self.choice(server, true, MODIFIED), last),
-                ));
+        let why = match (own.has_modified_files, own.is_modified) {
+            _ if other.has_modified_files == Some(true) => {
+                format!("the copy of the last primary, {}, was modified", name(last))
             }
-            (Some(false), Some(true)) => format!("only the copy of {} was modified", name(last)),
-            (Some(false), _)
-                if (own.is_modified, other.is_modified) == (Some(true), Some(false)) =>
-            {
-                format!(
-                    "directories of {} were modified, for example by removing files,",
-                    name(server)
-                )
+            (Some(false), Some(true)) if other.is_modified == Some(false) => format!(
+                "directories of {} were modified, for example by removing files,",
+                name(server)
+            ),
+            (_, Some(true)) => {
+                let reason = "its copy was modified while the module was stopped";
+                return Ok(Some(
+                    self.replacing(self.choice(server, true, reason), last),
+                ));
             }
             _ => return Ok(None),
         };
