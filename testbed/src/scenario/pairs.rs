@@ -111,10 +111,17 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "switch_takeover",
-        about: "a primary that is cut off is switched off; a daemon that stops in order is not; a dead switch promotes nobody",
+        about: "a primary that is cut off is switched off",
         start: Start::Pair(Some(Switch)),
         bounds: &[SWITCH_TAKEOVER],
         round: switches::takeover,
+    },
+    Scenario {
+        name: "switch_unused",
+        about: "a daemon that stops in order is not switched off; an unreachable switch promotes nobody",
+        start: Start::Pair(Some(Switch)),
+        bounds: &[],
+        round: switches::unused,
     },
     Scenario {
         name: "takeover_by_hand",

@@ -127,6 +127,7 @@ one_round_of! { light:
     store_holder_lost
     store_records_takeover
     switch_takeover
+    switch_unused
     takeover_by_hand
     upgrade_mirror
     takeover_by_mistake

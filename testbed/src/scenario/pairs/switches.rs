@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Longer than the waits of a takeover and the 20 s after which the fence agent gives up.
 const AGENT_GAVE_UP: Duration = Duration::from_secs(32);
 
-/// Goal: the other server takes over only from one that is surely off, or that has said that it stops.
+/// Goal: the other server takes over only from one that is surely off.
 pub(super) fn takeover(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
     let first = arena.ready()?;
@@ -26,8 +26,16 @@ pub(super) fn takeover(arena: &mut Arena) -> anyhow::Result<Figures> {
     arena.lab_mut().wait_switched_off(&first)?;
     arena.lab().heal()?;
     arena.bring_back(&first, &mut figures)?;
+    Ok(figures)
+}
 
-    arena.ready()?;
+/// Goal: a server that has said that it stops is replaced without the switch. One that is silent is not replaced while the switch is
+/// unreachable.
+pub(super) fn unused(arena: &mut Arena) -> anyhow::Result<Figures> {
+    let mut figures = Figures::default();
+    let second = arena.ready()?;
+    let first = arena.cluster().other(&second)?;
+    let expected = arena.lab_mut().switches()?.switched_off();
     let asked = arena
         .lab_mut()
         .terminate_daemon(&second, CONVERGE_DEADLINE)?;
