@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::{EmptyNode, Instant as _};
@@ -201,6 +202,10 @@ impl RunningTasks {
     }
 }
 
+/// The outcome of a proposal, and a state that contains it if it was applied here in time.
+type Committed = (Accepted, Option<Arc<ClusterState>>);
+
+// Calls with many callers return boxed futures. The compiler would otherwise prove openraft's futures `Send` again for each caller.
 impl Consensus {
     /// Opens the store, recovers the state and takes part.
     ///
@@ -392,12 +397,12 @@ impl Consensus {
     /// # Errors
     /// [`ProposeError::Rejected`] is final. After [`ProposeError::NoLeader`] and [`ProposeError::Removed`] nothing was proposed. After
     /// [`ProposeError::TimedOut`] the entry may still be committed.
-    pub async fn propose(
+    pub fn propose(
         &self,
         proposal: Proposal,
         deadline: Duration,
-    ) -> Result<Accepted, ProposeError> {
-        self.inner.proposer.propose(proposal, deadline).await
+    ) -> BoxFuture<'_, Result<Accepted, ProposeError>> {
+        Box::pin(self.inner.proposer.propose(proposal, deadline))
     }
 
     /// As [`Consensus::propose`], then waits up to `patience` until this member has applied the entry, too. The state contains the change,
@@ -405,16 +410,14 @@ impl Consensus {
     ///
     /// # Errors
     /// As [`Consensus::propose`].
-    pub async fn propose_and_apply(
+    pub fn propose_and_apply(
         &self,
         proposal: Proposal,
         deadline: Duration,
         patience: Duration,
-    ) -> Result<(Accepted, Option<Arc<ClusterState>>), ProposeError> {
+    ) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         let proposer = &self.inner.proposer;
-        proposer
-            .propose_and_apply(proposal, deadline, patience)
-            .await
+        Box::pin(proposer.propose_and_apply(proposal, deadline, patience))
     }
 
     /// The state that this member has applied, however old.
@@ -431,8 +434,11 @@ impl Consensus {
     ///
     /// # Errors
     /// [`ReadError`].
-    pub async fn read_index(&self, deadline: Duration) -> Result<Arc<ClusterState>, ReadError> {
-        self.inner.proposer.read_index(deadline).await
+    pub fn read_index(
+        &self,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Arc<ClusterState>, ReadError>> {
+        Box::pin(self.inner.proposer.read_index(deadline))
     }
 
     /// Lets this member take part, because its log reaches as far as the others remember.

@@ -12,6 +12,7 @@ mod retry;
 mod shutdown;
 pub mod stop_signal;
 mod streams;
+pub(crate) mod thread_safe;
 
 use consensus::state::command::InitCluster;
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,6 +117,11 @@ pub struct Daemon {
     ended: watch::Sender<bool>,
     // Kept open for its lock.
     _lock: File,
+}
+
+thread_safe::thread_safe! { Daemon:
+    paths started_as_witness services watchdog member has_joined agents stopping unfit renumbered is_leaving_cluster must_restart
+    asked_to_leave out is_one_of_many failed ended _lock
 }
 
 /// How a daemon ended.

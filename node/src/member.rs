@@ -16,6 +16,7 @@ use fs_mirror::stream::link::LinkError;
 use tokio::sync::watch;
 
 use crate::core::troubles::Reported;
+use crate::daemon::thread_safe::thread_safe;
 use crate::listener::MemberDialer;
 use crate::membership::activity::ActivityFile;
 use crate::membership::lease_watch::LeaseWatch;
@@ -66,6 +67,11 @@ pub struct Member {
     start_is_applied: watch::Sender<bool>,
     is_excluded: watch::Sender<bool>,
     sessions: AtomicU64,
+}
+
+thread_safe! { Member:
+    paths identity consensus security dialer tiebreakers incarnation watchdog lease_watch start_times exclusive_locks reported survey
+    surveys_asked tiebreaker_check activity start_is_applied is_excluded sessions
 }
 
 /// The last check of the tie-breaker from this server.

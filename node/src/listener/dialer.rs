@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use consensus::state::ServerId;
 use consensus::{BoxStream, Dialer};
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::future::select_ok;
 use futures_util::stream::FuturesUnordered;
 use hyper_util::rt::TokioIo;
@@ -124,7 +125,16 @@ impl MemberDialer {
     ///
     /// # Errors
     /// The error of the address that failed last.
-    pub async fn channel(
+    pub fn channel<'a>(
+        &'a self,
+        peer: ServerId,
+        addresses: &'a [SocketAddr],
+    ) -> BoxFuture<'a, Result<Channel, DialError>> {
+        // Boxed for a shorter build: it has many callers.
+        Box::pin(self.open_channel(peer, addresses))
+    }
+
+    async fn open_channel(
         &self,
         peer: ServerId,
         addresses: &[SocketAddr],

@@ -11,6 +11,7 @@ use api::peer::v1::relay_request::Call;
 use api::peer::v1::{NotReached, Refused, RelayRequest};
 use api::v1::{ChangeReply, Explained};
 use consensus::state::ServerId;
+use futures_util::future::{BoxFuture, FutureExt as _};
 use prost::Message as _;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
@@ -45,7 +46,7 @@ pub(crate) async fn ask(
                 "directly".to_owned(),
             ),
             Way::Over(via) => (
-                over(member, via, to, call.clone()).await,
+                over(member, via, to, call.clone()).boxed().await,
                 format!("over {}", member.name_of(via)),
             ),
         };
@@ -119,12 +120,18 @@ fn ways(hears_it: bool, others: impl Iterator<Item = (ServerId, bool)>) -> Vec<W
 }
 
 /// Calls `to` without a relay, for this server or for `origin`.
-pub(crate) async fn directly(
+///
+/// The future is boxed, so that the compiler does not prove the futures of every RPC `Send` again for each caller.
+pub(crate) fn directly(
     member: &Member,
     to: ServerId,
     call: Call,
     origin: Option<ServerId>,
-) -> Outcome {
+) -> BoxFuture<'_, Outcome> {
+    Box::pin(send(member, to, call, origin))
+}
+
+async fn send(member: &Member, to: ServerId, call: Call, origin: Option<ServerId>) -> Outcome {
     let channel = match dial(member, to).await {
         Ok(channel) => channel,
         Err(missed) => return missed,

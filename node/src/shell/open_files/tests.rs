@@ -1,4 +1,3 @@
-
 use std::process::{Child, Command, Stdio};
 
 use super::*;
