@@ -25,8 +25,9 @@ check: lint
 	@tools/setup test
 	@tools/test --quick
 
-test:
-	@tools/setup test
+# The packages for the tests are installed during the build.
+test: setup
+	@tools/setup test & $(CARGO) build --locked --workspace --bins --tests; built=$$?; wait $$! && exit $$built
 	@tools/test
 
 # Every scenario and test of the console that `make test` leaves out. RESUME=1 runs only those that have not passed yet.
