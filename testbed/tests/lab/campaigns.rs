@@ -11,12 +11,7 @@ fn matrix_slice_of_the_day() {
     matrix_slice(None, false);
 }
 
-#[test]
-fn matrix_slice_with_a_store() {
-    matrix_slice("1/320".parse().ok(), true);
-}
-
-fn matrix_slice(slice: Option<matrix::Slice>, store: bool) {
+pub(crate) fn matrix_slice(slice: Option<matrix::Slice>, store: bool) {
     needs::skip_if(missing_for(store.then_some(Tiebreaker::Bucket)));
     let options = matrix::Options {
         state: None,
@@ -39,12 +34,7 @@ fn chaos_of_two_faults() {
     two_faults(SHORT_FAULTS, false);
 }
 
-#[test]
-fn chaos_of_two_faults_with_a_store() {
-    two_faults(7, true);
-}
-
-fn two_faults(seed: u64, store: bool) {
+pub(crate) fn two_faults(seed: u64, store: bool) {
     needs::skip_if(missing_for(store.then_some(Tiebreaker::Bucket)));
     let options = chaos::Options {
         minutes: 5,

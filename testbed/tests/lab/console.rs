@@ -28,9 +28,11 @@ fn every_file_has_a_tier() {
         for entry in std::fs::read_dir(format!("{FOLDER}/{folder}")).unwrap() {
             let file = entry.unwrap().file_name().into_string().unwrap();
             if let Some(name) = file.strip_suffix(".test.js") {
-                let test = format!("{module}::{}", name.replace('-', "_"));
+                let name = name.replace('-', "_");
+                let test = format!("{module}::{name}");
                 assert!(
-                    tests.contains(&test),
+                    tests.contains(&test)
+                        || tests.contains(&format!("long::{module}::basic::{name}")),
                     "no command runs {file}: add the test {test}"
                 );
             }
@@ -54,36 +56,11 @@ fn remote() {
 }
 
 #[test]
-fn notifications() {
-    file("notifications");
-}
-
-#[test]
 fn fresh_page() {
     file("fresh-page");
 }
 
 #[test]
-fn fresh_pair() {
-    file("fresh-pair");
-}
-
-#[test]
-fn page_faults() {
-    file("page-faults");
-}
-
-#[test]
-fn page_screens() {
-    file("page-screens");
-}
-
-#[test]
 fn page_tasks() {
     file("page-tasks");
-}
-
-#[test]
-fn page_together() {
-    file("page-together");
 }

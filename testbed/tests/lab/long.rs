@@ -64,6 +64,7 @@ mod scenarios {
         failed_disk_of_secondary
         failover_off "--light"
         farm_bad_input "--light"
+        farm_beside_others "--light"
         farm_daemon_frozen "--light"
         farm_daemon_frozen_directed
         farm_mirror_power_cut
@@ -77,17 +78,24 @@ mod scenarios {
         faulty_state_of_primary
         faulty_state_of_secondary
         fence_all_rungs_broken "--light"
+        fence_processes_survive "--light"
         fence_stop_script_hangs "--light"
+        force_on_the_wrong_side "--light"
         last_primary
+        members_come_and_go "--light"
         n_1_power_cut
         n_1_second_loss
         old_disk_of_primary "--light"
         old_disk_of_secondary
+        one_lan_lost "--light"
         operator_sequences "--minutes 5"
         operator_sequences_witness
+        pair_under_load
         router_power_cut "--repeat 8"
         rules_in_time
+        secondary_does_not_confirm "--light"
         seven_members "--light"
+        status_and_troubles "--light"
         stop_outlasts_daemon
         store_blackout "--light"
         store_farm "--light"
@@ -98,10 +106,14 @@ mod scenarios {
         store_records_takeover_cut "--light"
         store_server_replaced
         storm
+        switch_unused "--light"
+        templates "--light"
         templates_further
         templates_large
         tiebreaker_changes
+        trees_pgbench "--app postgresql --seconds 5"
         trees_tar
+        unfit_disk_of_primary
         unfit_disk_of_secondary
         upgrade_active_active
         upgrade_bad_program
@@ -141,22 +153,39 @@ mod scenarios {
     }
 }
 
+mod campaigns {
+    #[test]
+    fn matrix_slice_with_a_store() {
+        crate::campaigns::matrix_slice("1/320".parse().ok(), true);
+    }
+
+    #[test]
+    fn chaos_of_two_faults_with_a_store() {
+        crate::campaigns::two_faults(7, true);
+    }
+}
+
 mod console {
     use super::*;
 
-    /// A test for each of these files in `console/tests/long`, whose names have `-` for `_`.
+    /// A test for each of these files in a folder below `console/tests`, whose names have `-` for `_`.
     macro_rules! files {
-        ($($name:ident)*) => {
+        ($folder:literal: $($name:ident)*) => {
             $(
                 #[test]
                 fn $name() {
-                    crate::console::file(&format!("long/{}", stringify!($name).replace('_', "-")));
+                    crate::console::file(&concat!($folder, stringify!($name)).replace('_', "-"));
                 }
             )*
         };
     }
 
-    files! {
+    /// These judge no times, but take too long for `make test`.
+    mod basic {
+        files! { "": fresh_pair notifications page_faults page_screens page_together }
+    }
+
+    files! { "long/":
         fleet
         fresh_page
         fresh_page_rare

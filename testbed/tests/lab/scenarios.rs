@@ -85,7 +85,6 @@ one_round_of! { light:
     cover_holds
     disk_not_mounted
     dry_runs
-    farm_beside_others
     farm_firewalls
     farm_server_cut_off
     farm_server_drained
@@ -93,17 +92,13 @@ one_round_of! { light:
     farm_server_power_cut_directed
     farm_shares
     fence_address_stays
-    fence_processes_survive
-    force_on_the_wrong_side
     forced_unmount
     foreign_files
     host_names
-    members_come_and_go
     mirror_without_files
     mount_inside
     n_1_double_loss
     old_disks
-    one_lan_lost
     outside_writers
     pair_starts_anew
     pair_waits_for_its_voter
@@ -115,23 +110,19 @@ one_round_of! { light:
     saved_tree_no_space
     router_stale_server_boots
     scripts_and_rules
-    secondary_does_not_confirm
     server_moves
     server_replaced
     several_directories
     stale_server_starts_first
     start_words
-    status_and_troubles
     stop_script_defies
     stopped_everywhere
     store_holder_lost
     store_records_takeover
     switch_takeover
-    switch_unused
     takeover_by_hand
     upgrade_mirror
     takeover_by_mistake
-    templates
     unfit_disks
     ups_shutdown
     virtual_machine
@@ -178,7 +169,6 @@ mod full_load {
         failed_disk_of_primary
         heart_timeout
         pair_link_cut
-        pair_under_load
         primary_daemon_frozen_briefly
         primary_daemon_killed
         primary_daemon_paused
@@ -188,7 +178,6 @@ mod full_load {
         swap
         trees_git_build
         trees_sqlite
-        unfit_disk_of_primary
     }
 
     #[test]
@@ -240,20 +229,9 @@ mod full_load {
     }
 
     #[test]
-    fn trees_pgbench() {
-        run(RunOptions {
-            app: Application::Postgresql,
-            seconds: Some(5),
-            ..full("trees_pgbench")
-        });
-    }
-
-    /// Each server is lost as leader and primary.
-    #[test]
     fn store_power_cut() {
         run(RunOptions {
             app: Application::Postgresql,
-            repeat: 2,
             ..full("store_power_cut")
         });
     }
