@@ -59,8 +59,3 @@ fn remote() {
 fn fresh_page() {
     file("fresh-page");
 }
-
-#[test]
-fn page_tasks() {
-    file("page-tasks");
-}

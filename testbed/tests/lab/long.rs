@@ -61,12 +61,14 @@ mod scenarios {
         clock_steps "--light"
         command_relayed "--light"
         default_primary "--light"
+        dry_runs "--light"
         failed_disk_of_secondary
         failover_off "--light"
         farm_bad_input "--light"
         farm_beside_others "--light"
         farm_daemon_frozen "--light"
         farm_daemon_frozen_directed
+        farm_firewalls "--light"
         farm_mirror_power_cut
         farm_of_apache
         farm_server_cut_off_directed
@@ -81,8 +83,10 @@ mod scenarios {
         fence_processes_survive "--light"
         fence_stop_script_hangs "--light"
         force_on_the_wrong_side "--light"
+        host_names "--light"
         last_primary
         members_come_and_go "--light"
+        mirror_without_files "--light"
         n_1_power_cut
         n_1_second_loss
         old_disk_of_primary "--light"
@@ -99,6 +103,7 @@ mod scenarios {
         stop_outlasts_daemon
         store_blackout "--light"
         store_farm "--light"
+        store_holder_lost "--light"
         store_is_unfit "--light"
         store_link_cut "--repeat 4"
         store_misbehaves "--repeat 6"
@@ -112,6 +117,7 @@ mod scenarios {
         templates_large
         tiebreaker_changes
         trees_pgbench "--app postgresql --seconds 5"
+        trees_sqlite
         trees_tar
         unfit_disk_of_primary
         unfit_disk_of_secondary
@@ -182,7 +188,7 @@ mod console {
 
     /// These judge no times, but take too long for `make test`.
     mod basic {
-        files! { "": fresh_pair notifications page_faults page_screens page_together }
+        files! { "": fresh_pair notifications page_faults page_screens page_tasks page_together }
     }
 
     files! { "long/":

@@ -84,8 +84,6 @@ one_round_of! { light:
     checkers_act
     cover_holds
     disk_not_mounted
-    dry_runs
-    farm_firewalls
     farm_server_cut_off
     farm_server_drained
     farm_server_joins_directed
@@ -94,8 +92,6 @@ one_round_of! { light:
     fence_address_stays
     forced_unmount
     foreign_files
-    host_names
-    mirror_without_files
     mount_inside
     n_1_double_loss
     old_disks
@@ -117,7 +113,6 @@ one_round_of! { light:
     start_words
     stop_script_defies
     stopped_everywhere
-    store_holder_lost
     store_records_takeover
     switch_takeover
     takeover_by_hand
@@ -177,7 +172,6 @@ mod full_load {
         secondary_power_cut
         swap
         trees_git_build
-        trees_sqlite
     }
 
     #[test]
