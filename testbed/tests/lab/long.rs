@@ -186,7 +186,7 @@ mod console {
         };
     }
 
-    /// These judge no times, but take too long for `make test`.
+    /// These take too long for `make test`.
     mod basic {
         files! { "": fresh_pair notifications page_faults page_screens page_tasks page_together }
     }
