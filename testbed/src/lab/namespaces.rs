@@ -102,7 +102,7 @@ pub fn shift_boot_time(seconds: i64) -> anyhow::Result<()> {
     reason = "unshare is unsafe only for the flag FILES, which nobody here passes"
 )]
 fn unshare(flags: UnshareFlags) -> rustix::io::Result<()> {
-    debug_assert!(!flags.contains(UnshareFlags::FILES));
+    assert!(!flags.contains(UnshareFlags::FILES));
     // SAFETY: `FILES` is not in `flags`, so no other thread can lose sight of file descriptors.
     unsafe { rustix::thread::unshare_unsafe(flags) }
 }
