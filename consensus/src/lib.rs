@@ -11,8 +11,6 @@
 
 mod admission;
 mod clock;
-#[cfg(test)]
-mod cluster_tests;
 mod handle;
 mod heard;
 pub mod liveness;
@@ -35,6 +33,16 @@ pub use raft::leadership::better_leader;
 pub use raft::machine::Applied;
 pub use raft::proposals::{ProposeError, ReadError};
 pub use store::{BindError, OpenError, StoreHistory};
+
+/// The messages of a forwarded proposal, for the tests of this package.
+#[doc(hidden)]
+pub mod wire {
+    pub use crate::proto::ProposeRequest;
+    pub use crate::proto::proposals_client::ProposalsClient;
+    pub use crate::raft::codec::{DecodeError, decode, encode};
+    pub use crate::raft::proposals::Attempt;
+    pub use crate::raft::types::Outcome;
+}
 
 #[expect(unreachable_pub, reason = "generated code")]
 pub(crate) mod proto {

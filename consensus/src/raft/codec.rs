@@ -20,7 +20,7 @@ const VERSION_WITH_THIRD_VOTE: u8 = 5;
 
 /// Why bytes could not be decoded.
 #[derive(Debug, Error)]
-pub(crate) enum DecodeError {
+pub enum DecodeError {
     /// The message is empty, without even a version byte.
     #[error("empty message")]
     Empty,
@@ -43,11 +43,13 @@ impl From<DecodeError> for io::Error {
 
 /// # Errors
 /// A value postcard cannot represent: none of our types is one.
-pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, postcard::Error> {
+pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, postcard::Error> {
     postcard::to_extend(value, vec![VERSION])
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
+/// # Errors
+/// [`DecodeError`].
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     match bytes.split_first() {
         None => Err(DecodeError::Empty),
         Some((&VERSION, body)) => Ok(postcard::from_bytes(body)?),

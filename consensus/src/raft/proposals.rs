@@ -87,7 +87,7 @@ pub enum ReadError {
 
 /// The result of one attempt.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-enum Attempt {
+pub enum Attempt {
     /// Committed and applied.
     Decided(Outcome),
     /// The member that was asked does not lead, and has not kept the proposal.

@@ -51,4 +51,4 @@ impl fmt::Display for Record {
 
 /// The result of applying an entry.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Outcome(pub(crate) Result<Accepted, Rejection>);
+pub struct Outcome(pub Result<Accepted, Rejection>);

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::state::command::CreateToken;
-use crate::state::{Command, ServerId};
-use crate::{BindError, StartError, StoreHistory, boot_time};
+use consensus::state::command::CreateToken;
+use consensus::state::{Command, ServerId};
+use consensus::{BindError, StartError, StoreHistory, boot_time};
 
 use super::BOTH;
 use super::harness::{CLUSTER, Cluster, PATIENCE, eventually, proposal};

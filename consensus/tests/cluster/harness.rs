@@ -1,6 +1,6 @@
 //! A cluster in one process: members over plain TCP on loopback, two LANs, links that can be cut, and power that can fail.
 
-use crate::state::command::{
+use consensus::state::command::{
     AddMember, AddSecondary, ClaimFirst, CreateToken, InitCluster, InstallModule, ServerStarted,
     SetWanted,
 };
@@ -14,14 +14,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use crate::state::{
+use async_trait::async_trait;
+use consensus::state::{
     Accepted, AckMode, ClusterInfo, ClusterState, Command, Incarnation, MemberKind, ModuleName,
     NewMember, PackageHash, Proposal, ServerId, Wanted,
 };
-use crate::{
+use consensus::{
     BoxStream, Consensus, Dialer, LogPosition, OpenError, Options, Peer, StartError, StoreHistory,
 };
-use async_trait::async_trait;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};

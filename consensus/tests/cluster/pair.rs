@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::precedence::{Service, Side};
-use crate::state::command::{SeizeVote, SetTiebreaker};
-use crate::state::{Command, MemberName, ModuleName, ServerId, Tiebreaker, TiebreakerKind};
-use crate::{Arbiter, SeizeError};
+use consensus::precedence::{Service, Side};
+use consensus::state::command::{SeizeVote, SetTiebreaker};
+use consensus::state::{Command, MemberName, ModuleName, ServerId, Tiebreaker, TiebreakerKind};
+use consensus::{Arbiter, SeizeError};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -72,7 +72,7 @@ async fn leads_alone(cluster: &Cluster, module: &ModuleName, server: u64) -> Dur
     let node = cluster.node(server);
     eventually("it leads alone", || {
         let record = &node.state().modules[module];
-        let has_lease = node.on().lease().valid_until() > crate::boot_time();
+        let has_lease = node.on().lease().valid_until() > consensus::boot_time();
         record.primary == Some(ServerId(server)) && record.in_sync.len() == 1 && has_lease
     })
     .await
@@ -133,7 +133,7 @@ async fn after_a_blackout_the_first_server_waits_for_the_holder_or_for_an_operat
     cluster.power_off(1).await;
     cluster.power_back(1).await;
     eventually("the holder goes on after its start", || {
-        cluster.node(1).on().lease().valid_until() > crate::boot_time()
+        cluster.node(1).on().lease().valid_until() > consensus::boot_time()
     })
     .await;
     cluster.power_off(1).await;

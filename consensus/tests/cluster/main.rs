@@ -1,18 +1,22 @@
 //! Tests with whole members in one process: elections, proposals, leases, declarations, restarts.
 //!
-//! They are in the library because a program of tests of its own would compile all of openraft once more.
+//! A unit test must not start a member, because the unit tests would then compile all of openraft once more.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod forwarded;
 mod harness;
 mod pair;
 mod stores;
 
-use crate::state::command::{CreateToken, DropSecondary, InstallModule, RemoveMember, SetWanted};
+use consensus::state::command::{
+    CreateToken, DropSecondary, InstallModule, RemoveMember, SetWanted,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::state::{Accepted, AckMode, Command, PackageHash, ServerId, Wanted};
-use crate::{ProposeError, ReadError, boot_time};
+use consensus::state::{Accepted, AckMode, Command, PackageHash, ServerId, Wanted};
+use consensus::{ProposeError, ReadError, boot_time};
 use harness::{Cluster, LANS, PATIENCE, eventually, proposal};
 
 const BOTH: &[usize] = &[0, 1];
@@ -75,7 +79,7 @@ async fn follower_proposes_and_everybody_applies() {
 async fn killed_primary_is_declared_down_and_the_module_moves() {
     let mut cluster = Cluster::start(2, true).await;
     let module = cluster.install("db", 1).await;
-    let in_sync = |state: &crate::state::ClusterState| state.modules[&module].in_sync.len();
+    let in_sync = |state: &consensus::state::ClusterState| state.modules[&module].in_sync.len();
     eventually("record is applied", || {
         in_sync(&cluster.node(2).state()) == 2
     })
