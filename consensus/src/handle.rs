@@ -28,6 +28,7 @@ use crate::position::LogPosition;
 use crate::proto::heartbeats_server::HeartbeatsServer;
 use crate::proto::proposals_server::ProposalsServer;
 use crate::proto::raft_server::RaftServer;
+use crate::raft::candidacy::Candidacy;
 use crate::raft::guard::Guard;
 use crate::raft::log::RaftLog;
 use crate::raft::machine::Applied;
@@ -84,6 +85,7 @@ struct ConsensusInner {
     lease: Lease,
     heard: Arc<Heard>,
     admission: Arc<Admission>,
+    candidacy: Arc<Candidacy>,
     log: RaftLog,
     elections_asked: Arc<AtomicU64>,
     running: Mutex<Option<RunningTasks>>,
@@ -200,6 +202,7 @@ impl Consensus {
             guard: guard.clone(),
             admission: admission.clone(),
             liveness: liveness.clone(),
+            candidacy: self.inner.candidacy.clone(),
         })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);

@@ -3,6 +3,7 @@
 //!
 //! Only this module uses `openraft::` names, because the API of openraft changes between pre-releases.
 
+pub(crate) mod candidacy;
 pub(crate) mod codec;
 pub(crate) mod config;
 pub(crate) mod dial;

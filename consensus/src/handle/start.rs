@@ -23,6 +23,7 @@ use crate::liveness_shell::{
     Arbiter, Beats, Keeping, Liveness, LivenessThread, declare, newest_lineage,
 };
 use crate::position::LogPosition;
+use crate::raft::candidacy::Candidacy;
 use crate::raft::config::{SILENCE_HEARTBEATS, raft_config};
 use crate::raft::dial::{AddressBook, Dialer, Links};
 use crate::raft::flusher::Flusher;
@@ -193,8 +194,10 @@ impl Consensus {
             note,
         );
         let admission = Arc::new(Admission::new(is_admitted));
+        let candidacy = Arc::new(Candidacy::new(&config));
         let network = Network {
             me,
+            candidacy: candidacy.clone(),
             links: links.clone(),
             admission: admission.clone(),
             third: ThirdVoter {
@@ -268,6 +271,7 @@ impl Consensus {
             lease,
             heard,
             admission,
+            candidacy,
             log,
             elections_asked,
             running,

@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
+use super::candidacy::{Candidacy, Candidate};
 use super::codec::{decode, encode};
 use super::dial::{Links, Purpose};
 use super::third_voter::ThirdVoter;
@@ -46,6 +47,7 @@ pub(crate) struct Network {
     pub(crate) links: Arc<Links>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) third: ThirdVoter,
+    pub(crate) candidacy: Arc<Candidacy>,
 }
 
 impl Network {
@@ -57,6 +59,7 @@ impl Network {
             links: self.links.clone(),
             admission: self.admission.clone(),
             third: self.third.clone(),
+            candidacy: self.candidacy.clone(),
         }
     }
 }
@@ -81,6 +84,7 @@ pub(crate) struct PeerClient {
     links: Arc<Links>,
     admission: Arc<Admission>,
     third: ThirdVoter,
+    candidacy: Arc<Candidacy>,
 }
 
 /// The content of a snapshot message.
@@ -243,8 +247,13 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             return Ok(VoteResponse::new(rpc.vote, rpc.last_log_id, true));
         }
         let call = async |mut client: RaftClient<Channel>, request| client.pre_vote(request).await;
-        self.call(Purpose::Leadership, option.hard_ttl(), &rpc, call)
-            .await
+        let answer: VoteResponse<TypeConfig> = self
+            .call(Purpose::Leadership, option.hard_ttl(), &rpc, call)
+            .await?;
+        if answer.vote_granted {
+            self.candidacy.await_turn(Candidate::Local).await;
+        }
+        Ok(answer)
     }
 
     async fn full_snapshot(

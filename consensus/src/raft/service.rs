@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::{Request, Response, Status};
 
+use super::candidacy::{Candidacy, Candidate};
 use super::codec::{decode, encode};
 use super::guard::Guard;
 use super::network::SnapshotMessage;
@@ -23,6 +24,7 @@ pub(crate) struct RaftService {
     pub(crate) guard: Guard,
     pub(crate) admission: Arc<Admission>,
     pub(crate) liveness: Arc<Liveness>,
+    pub(crate) candidacy: Arc<Candidacy>,
 }
 
 impl RaftService {
@@ -69,8 +71,16 @@ impl raft_server::Raft for RaftService {
     }
 
     async fn pre_vote(&self, request: Request<Envelope>) -> Result<Response<Reply>, Status> {
+        let is_rival = request.get_ref().from < self.guard.me.0;
         let message: VoteRequest<TypeConfig> = self.open(request)?;
-        seal(&self.raft.pre_vote(message).await.map_err(stopped)?)
+        if is_rival {
+            self.candidacy.await_turn(Candidate::Rival).await;
+        }
+        let answer = self.raft.pre_vote(message).await.map_err(stopped)?;
+        if is_rival && !answer.vote_granted {
+            self.candidacy.dismiss_rival();
+        }
+        seal(&answer)
     }
 
     async fn snapshot(&self, request: Request<Envelope>) -> Result<Response<Reply>, Status> {

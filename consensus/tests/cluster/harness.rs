@@ -61,6 +61,8 @@ struct Trouble {
 pub(crate) struct Wires {
     cut: Mutex<BTreeSet<(u64, u64, usize)>>,
     open: Mutex<Vec<Open>>,
+    /// New connections are delayed while this is locked.
+    pub(crate) dialling: tokio::sync::Mutex<()>,
 }
 
 impl Wires {
@@ -111,6 +113,7 @@ impl Wires {
         if self.cut.lock().contains(&(from, to, lan)) {
             std::future::pending::<()>().await;
         }
+        drop(self.dialling.lock().await);
         let mut stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         stream.write_u64(from).await?;

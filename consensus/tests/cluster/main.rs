@@ -439,11 +439,9 @@ async fn regression_a_lost_answer_is_learnt_by_asking_again() {
     );
 }
 
-/// Goal: a leader that counts as lost by a module's short lease is replaced before Raft's own timer runs out, which takes 3.6 s and more in
-/// a cluster with a lease of 10 s. Method: a member asked for the election, and none does once there is another leader.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lost_leader_is_replaced_before_the_timer_of_raft_runs_out() {
-    let mut cluster = Cluster::start_with_lease(2, true, 10_000).await;
+/// A cluster with a lease of 10 s, and its leader, whose module asks for 0.5 s.
+async fn led_by_a_server_with_a_short_lease() -> (Cluster, u64) {
+    let cluster = Cluster::start_with_lease(2, true, 10_000).await;
     let install = Command::InstallModule(InstallModule {
         name: "db".parse().unwrap(),
         servers: [ServerId(1), ServerId(2)],
@@ -468,13 +466,40 @@ async fn lost_leader_is_replaced_before_the_timer_of_raft_runs_out() {
         .await;
         cluster.wires.heal();
     }
-    let lost = cluster.leader().await;
-    assert_ne!(lost, 3);
+    let leader = cluster.leader().await;
+    assert_ne!(leader, 3);
+    (cluster, leader)
+}
+
+/// Goal: a leader that counts as lost by a module's short lease is replaced before Raft's own timer runs out, which takes 3.6 s and more in
+/// a cluster with a lease of 10 s. Method: a member asked for the election, and none does once there is another leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_leader_is_replaced_before_the_timer_of_raft_runs_out() {
+    let (mut cluster, lost) = led_by_a_server_with_a_short_lease().await;
     cluster.power_off(lost).await;
     assert_ne!(cluster.leader().await, lost);
     let survivors = (1..=3).filter(|id| *id != lost);
     let asked = survivors.map(|id| cluster.node(id).on().status().elections_asked);
     assert!(asked.sum::<u64>() > 0, "the timer of Raft was waited for");
+}
+
+/// Goal: one election is enough when both survivors ask for pre-votes at the same moment. Method: their first calls need new
+/// connections, which are delayed until both have asked.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn regression_simultaneous_candidates_do_not_split_the_votes() {
+    let (mut cluster, lost) = led_by_a_server_with_a_short_lease().await;
+    let term = cluster.node(lost).on().status().term;
+    let wires = cluster.wires.clone();
+    let delay = wires.dialling.lock().await;
+    cluster.power_off(lost).await;
+    eventually("both have asked", || {
+        let mut survivors = cluster.nodes();
+        survivors.all(|node| node.on().status().elections_asked > 0)
+    })
+    .await;
+    drop(delay);
+    let leader = cluster.leader().await;
+    assert_eq!(cluster.node(leader).on().status().term, term + 1);
 }
 
 /// Goal: a member that waits for its own change sees it, even when it proposed through another member.
