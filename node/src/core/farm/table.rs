@@ -71,9 +71,8 @@ pub fn table_of(farm: &FarmRecord) -> Table {
 
 /// The owners and the stragglers of one group of the filter.
 pub fn group_of(farm: &FarmRecord, group: usize) -> GroupTable {
-    let (granted, next) = (dealt(&farm.granted, group), dealt(&farm.next, group));
-    let owners: [Option<Slot>; BUCKETS] =
-        std::array::from_fn(|bucket| granted[bucket].filter(|owner| next[bucket] == Some(*owner)));
+    let granted = dealt(&farm.granted, group);
+    let owners = owners_of(farm, group);
     let stragglers = farm.servers.values().map(|server| {
         let slot = server.share.slot;
         let told = BucketSet::from_words(server.stragglers.get(group).copied().unwrap_or_default());
@@ -88,6 +87,12 @@ pub fn group_of(farm: &FarmRecord, group: usize) -> GroupTable {
             .collect(),
         owners,
     }
+}
+
+/// A revoked bucket has no owner.
+fn owners_of(farm: &FarmRecord, group: usize) -> [Option<Slot>; BUCKETS] {
+    let (granted, next) = (dealt(&farm.granted, group), dealt(&farm.next, group));
+    std::array::from_fn(|bucket| granted[bucket].filter(|owner| next[bucket] == Some(*owner)))
 }
 
 fn dealt(deal: &Deal, group: usize) -> [Option<Slot>; BUCKETS] {
@@ -130,7 +135,11 @@ pub fn owes_confirmation(farm: &FarmRecord, me: ServerId) -> bool {
 pub fn confirmation(farm: &FarmRecord, me: ServerId, used: &[BucketSet]) -> Option<Command> {
     let known = farm.servers.get(&me)?;
     let foreign = |(group, used): (usize, &BucketSet)| {
-        let owners = group_of(farm, group).owners;
+        // New clients of the revoked buckets wait for this, and most groups are not in use.
+        if used.is_empty() {
+            return BucketBits::default();
+        }
+        let owners = owners_of(farm, group);
         let is_foreign =
             |bucket: &usize| used.contains(*bucket) && owners[*bucket] != Some(known.share.slot);
         (0..BUCKETS)
