@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use evidence::{Cause, Evidence};
+
 use super::super::ClusterState;
 use super::super::command::{
     Accepted, AddSecondary, ClaimFirst, DropSecondary, StepDown, StepDownReason, Switchover,
@@ -47,6 +49,14 @@ impl ClusterState {
             server: self.named(server),
         };
         self.change_roles(entry, module, leads_alone(server, kind, None));
+        // Nothing tells a restore from a wrong `rm`, so the other copy is saved. An earlier release does not set this mark, which is
+        // harmless because no entry is refused or accepted on account of it.
+        if Evidence::read(entry.evidence).cause == Cause::Modified
+            && let Some(record) = self.modules.get_mut(module)
+            && let Some(loser) = record.peer_of(server)
+        {
+            record.diverged.entry(loser).or_insert(record.epoch);
+        }
         Ok(Accepted::Done)
     }
 

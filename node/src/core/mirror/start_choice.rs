@@ -49,35 +49,25 @@ pub fn last_primary(state: &ClusterState, record: &MirrorRecord) -> Option<Serve
     })
 }
 
-/// The epoch since which the copy of `server` has data that its resync would destroy, so that it must be saved first.
-///
-/// Besides a split-brain and a force, that follows a start in which the other copy won because it was modified. Nothing tells a restore
-/// from a wrong `rm`, and either may have removed acknowledged writes.
-pub fn diverged_since(
+/// True when a copy that has diverged `since` this epoch may have lost to one that was modified while the module was stopped. It is then
+/// saved even if it has written nothing, because the winner may lack acknowledged writes.
+pub fn may_have_lost_to_modified(
     state: &ClusterState,
     record: &MirrorRecord,
-    server: ServerId,
-) -> Option<Epoch> {
-    if record.in_sync.contains(&server) || record.diverged.contains_key(&server) {
-        return record.diverged.get(&server).copied();
-    }
-    let mut discarded = Vec::new();
-    for event in events_of(state, record) {
-        match &event.kind {
-            EventKind::SecondaryAdded { .. } | EventKind::CopyPlaced { .. } => break,
-            EventKind::DivergedDiscarded { server: who, since } if who.id == server => {
-                discarded.push(*since)
+    since: Epoch,
+) -> bool {
+    let verdict = events_of(state, record).find_map(|event| match event.epoch?.cmp(&since) {
+        Ordering::Greater => None,
+        Ordering::Equal => match event.kind {
+            EventKind::PrimaryClaimed { .. } | EventKind::PrimaryForced { .. } => {
+                Some(Evidence::read(&event.evidence).cause == Cause::Modified)
             }
-            EventKind::PrimaryClaimed { server: winner }
-                if winner.id != server
-                    && Evidence::read(&event.evidence).cause == Cause::Modified =>
-            {
-                return event.epoch.filter(|since| !discarded.contains(since));
-            }
-            _ => {}
-        }
-    }
-    None
+            _ => None,
+        },
+        Ordering::Less => Some(false),
+    });
+    // The events no longer reach back that far.
+    verdict.unwrap_or(true)
 }
 
 /// The events of the present installation, newest first.
@@ -95,46 +85,34 @@ fn events_of<'a>(
 mod tests {
     use super::*;
     use crate::services::story::{S1, S2, Story};
-    use consensus::state::Command;
-    use consensus::state::command::{AddSecondary, ClaimFirst, DiscardDiverged};
+    use consensus::state::command::ClaimFirst;
+    use consensus::state::{Command, Proposal};
 
     #[test]
-    fn a_copy_that_lost_to_a_modified_one_is_saved_until_it_is_in_sync_or_discarded() {
-        for (cause, is_discarded) in [
-            (Cause::Command, false),
-            (Cause::Modified, false),
-            (Cause::Modified, true),
-        ] {
+    fn a_copy_that_lost_to_a_modified_one_is_saved_even_when_the_events_are_gone() {
+        for cause in [Cause::Command, Cause::Modified] {
             let mut story = Story::mirrored();
             let (module, epoch) = (story.record().name.clone(), story.record().epoch);
             story.state.modules.get_mut(&module).unwrap().primary = None;
-            story.apply(Command::ClaimFirst(ClaimFirst {
-                module: module.clone(),
-                epoch,
-                server: S2,
-            }));
-            story.state.events.back_mut().unwrap().evidence = cause.to_string();
-            let since =
-                |story: &Story| [S1, S2].map(|it| diverged_since(&story.state, story.record(), it));
-            let epoch = story.record().epoch;
-            assert_eq!(
-                since(&story),
-                [(cause == Cause::Modified).then_some(epoch), None]
-            );
-            story.apply(match is_discarded {
-                true => Command::DiscardDiverged(DiscardDiverged {
-                    module,
-                    server: S1,
-                    since: epoch,
-                }),
-                false => Command::AddSecondary(AddSecondary {
+            let claim = Proposal {
+                command: Command::ClaimFirst(ClaimFirst {
                     module,
                     epoch,
-                    primary: S2,
-                    server: S1,
+                    server: S2,
                 }),
-            });
-            assert_eq!(since(&story), [None, None]);
+                author: "root".to_owned(),
+                evidence: cause.to_string(),
+                at_unix_ms: 0,
+            };
+            story.state.apply(1000, &claim).unwrap();
+            let (is_modified, since) = (cause == Cause::Modified, story.record().epoch);
+            let is_saved =
+                |story: &Story| may_have_lost_to_modified(&story.state, story.record(), since);
+            assert_eq!(is_saved(&story), is_modified);
+            story.state.events.clear();
+            assert!(is_saved(&story));
+            let marked = Vec::from_iter(story.record().diverged.clone());
+            assert_eq!(marked, Vec::from_iter(is_modified.then_some((S1, since))));
         }
     }
 

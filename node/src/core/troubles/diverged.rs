@@ -8,7 +8,6 @@ use prost::Message as _;
 
 use super::readiness::offer_acceptance;
 use super::{Finding, Findings, HealthInput, Sign, acceptances, sentence};
-use crate::core::mirror::start_choice::diverged_since;
 
 /// The document with the saved trees of all servers. It is not sealed, so a witness shows them too.
 pub const SAVED_TREES: &str = "saved-trees";
@@ -60,7 +59,7 @@ fn saved(module: &str, member: &str, tree: &SavedTree) -> Finding {
 }
 
 fn unsaved(input: &HealthInput<'_>, record: &MirrorRecord, server: ServerId) -> Option<Finding> {
-    let set = diverged_since(input.state, record, server)?.0;
+    let set = record.diverged.get(&server)?.0;
     let unsaved = input.last_report(&record.name, server)?.unsaved.as_ref()?;
     let (module, member) = (record.name.as_str(), input.state.name_of(server));
     let fields = [

@@ -456,7 +456,9 @@ fn module_risks(
         .filter(|(server, since)| earlier.diverged.get(*server) != Some(*since))
         .map(|(server, _)| *server)
         .collect();
-    if !given_up.is_empty() {
+    // A start on a modified copy that was in sync states its own risk.
+    let is_forced = later.in_sync.is_disjoint(&earlier.in_sync);
+    if is_forced && !given_up.is_empty() {
         let last_whole = later
             .in_sync
             .iter()

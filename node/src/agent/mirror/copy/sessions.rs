@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::directories::Directories;
 use super::health::CopyHealth;
 use crate::agent::mirror::context::Context;
-use crate::core::mirror::start_choice::diverged_since;
+use crate::core::mirror::start_choice::may_have_lost_to_modified;
 
 /// How long a stream may wait until this server has applied the record that its primary has.
 const RECORD_PATIENCE: Duration = Duration::from_millis(700);
@@ -58,10 +58,11 @@ impl Sessions {
             refuse(cx, link);
             return false;
         };
-        let diverged_since = record
-            .and_then(|record| diverged_since(&cx.member.state(), record, me))
-            .map(|since| fs_mirror::Epoch(since.0));
-        let is_peer_modified = record.is_some_and(|record| !record.diverged.contains_key(&me));
+        let since = record.and_then(|record| record.diverged.get(&me).copied());
+        let is_peer_modified = record.zip(since).is_some_and(|(record, since)| {
+            may_have_lost_to_modified(&cx.member.state(), record, since)
+        });
+        let diverged_since = since.map(|since| fs_mirror::Epoch(since.0));
         if begins
             && let Some(since) = diverged_since
             && !health.save_diverged(since, is_peer_modified)

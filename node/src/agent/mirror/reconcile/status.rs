@@ -10,7 +10,6 @@ use super::MirrorAgent;
 use crate::agent::CopyReport;
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::right::Right;
-use crate::core::mirror::start_choice::diverged_since;
 
 impl MirrorAgent {
     /// Writes the report, and puts the warning of the last verification into the log of the module.
@@ -35,7 +34,7 @@ impl MirrorAgent {
             let waits = self.role.secondary().is_some_and(|it| !it.has_session());
             waits.then(|| schedule.next_text(SystemTime::now()))
         });
-        let diverged_since = record.and_then(|it| diverged_since(&cx.member.state(), it, cx.me()));
+        let diverged_since = record.and_then(|it| it.diverged.get(&cx.me()).copied());
         let checks = &installed.checks;
         cx.report.send_modify(|report| {
             report.look(self.role.running(), wanted);

@@ -12,7 +12,6 @@ use api::v1::{
 use consensus::state::{ClusterState, Epoch, EventKind, MirrorRecord, ServerId};
 use fs_mirror::{Amount, AsideFile, AsideGroup, AsideSet};
 
-use crate::core::mirror::start_choice::diverged_since;
 use crate::core::replication::amounts::size;
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -85,7 +84,7 @@ pub(crate) async fn ask(
         Ok(None) | Err(_) => DivergedServer {
             server: state.name_of(server),
             answers: false,
-            pending: pending(state, record, server),
+            pending: pending(record, server),
             ..DivergedServer::default()
         },
     }
@@ -111,7 +110,7 @@ pub(crate) async fn here(
         // An earlier `skcli` would take the missing sets for none.
         answers: !copy_is_closed,
         copy_is_closed,
-        pending: pending(state, record, me),
+        pending: pending(record, me),
         sets: sets
             .into_iter()
             .map(|set| shown(state, record, set))
@@ -203,8 +202,8 @@ pub(super) fn aside_of(daemon: &Daemon, record: &MirrorRecord) -> Option<AsideGr
         .and_then(|agent| agent.report().borrow().aside.clone())
 }
 
-fn pending(state: &ClusterState, record: &MirrorRecord, server: ServerId) -> u64 {
-    diverged_since(state, record, server).map_or(0, |since| since.0)
+fn pending(record: &MirrorRecord, server: ServerId) -> u64 {
+    record.diverged.get(&server).map_or(0, |since| since.0)
 }
 
 fn shown(state: &ClusterState, record: &MirrorRecord, set: AsideSet) -> DivergedSet {
