@@ -121,15 +121,15 @@ fn regression_an_absent_last_primary_saves_what_a_restore_replaces() {
     site.shell("s1", &format!("printf served >{}", orders.display()));
     site.run("s1", "module stop app --all --wait 30");
     site.lab.power_cut("s1").unwrap();
-    fs::write(modified.join("orders"), "restored").unwrap();
     let says = |site: &Site, command, words| {
         let said = site.try_run("s2", command).stdout;
         said.contains(words).then_some(()).ok_or(said)
     };
     wait::until("a quorum without s1", DEADLINE, || {
-        says(&site, "module start app --dry-run", "s2 starts first")
+        says(&site, "module start app --dry-run", "s1, was not checked")
     })
     .unwrap();
+    fs::write(modified.join("orders"), "restored").unwrap();
     let said = site.run("s2", "module start app --wait 30");
     assert_says(&said, "s1 saves its copy first");
 

@@ -105,13 +105,36 @@ impl Start<'_> {
                     self.replacing(self.choice(server, true, reason), last),
                 ));
             }
-            _ => return Ok(None),
+            _ => return Ok(self.unchecked([(server, &own), (last, &other)])),
         };
         let why = format!("{why} while {module} was stopped");
         Err(Refusal::not_now(self.what, why).kind(api::KIND_CHOOSE_COPY).next(format!(
             "skcli module start {module} --all    # to serve the files of {}; `skcli module prim` overrides that",
             name(last)
         )))
+    }
+
+    /// The risks of promoting the last secondary when a copy could not be searched for changes; `None` when both were.
+    fn unchecked(&self, [own, last]: [(ServerId, &CopyCheck); 2]) -> Option<Choice> {
+        let module = &self.record.name;
+        let [name, last_name] = [own.0, last.0].map(|id| self.state.name_of(id));
+        let mut lines = Vec::new();
+        if own.1.is_modified.is_none() {
+            lines.push(format!(
+                "risk: the copy of {name} was not searched completely; any changes there since the stop replace the data that {module} last served on {last_name}"
+            ));
+        }
+        if last.1.is_modified.is_none() {
+            lines.push(format!(
+                "risk: the copy of the last primary, {last_name}, was not checked; a restore there since the stop is not served, and its files are saved (skcli module diverged {module})"
+            ));
+        }
+        (self.record.has_files() && !lines.is_empty()).then_some(Choice {
+            server: own.0,
+            is_binding: false,
+            replaces_last_primary: false,
+            lines,
+        })
     }
 
     /// The very first start.
