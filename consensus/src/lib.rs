@@ -44,7 +44,7 @@ pub mod wire {
     pub use crate::raft::types::Outcome;
 }
 
-#[expect(unreachable_pub, reason = "generated code")]
+#[expect(unreachable_pub, missing_docs, reason = "generated code")]
 pub(crate) mod proto {
     tonic::include_proto!("sidekick.consensus.v1");
 }

@@ -102,7 +102,10 @@ pub enum Attempt {
     Forgotten,
     /// `by` says that the proposer was removed from the cluster for good, and has not kept the proposal. A release that does not know this
     /// answer treats the outcome as unknown.
-    Removed { by: ServerId },
+    Removed {
+        /// The member that reports the removal.
+        by: ServerId,
+    },
 }
 
 /// The member to ask next.
