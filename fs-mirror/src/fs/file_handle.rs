@@ -5,6 +5,7 @@
 )]
 
 use std::os::fd::{AsFd, AsRawFd as _, FromRawFd as _, OwnedFd};
+use std::time::Duration;
 
 use rustix::fs::OFlags;
 
@@ -12,6 +13,9 @@ use crate::copy::errno::Errno;
 
 /// Longest handle the kernel makes (`MAX_HANDLE_SZ`).
 const HANDLE_BYTES_MAX: usize = 128;
+/// The creation of a file may wait for the journal of its file system; these allow it a second.
+const CREATION_WAIT: Duration = Duration::from_millis(1);
+const CREATION_WAITS_MAX: u32 = 1000;
 
 /// The name of one object in its file system; no other object ever gets the same.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -67,6 +71,17 @@ impl FileHandle {
     /// # Errors
     /// ESTALE: the object is gone. EPERM: the process lacks CAP_DAC_READ_SEARCH.
     pub(crate) fn open(&self, mount: impl AsFd, flags: OFlags) -> Result<OwnedFd, Errno> {
+        // ext4 also returns ENOMEM while a new file that reuses the inode number of a removed object is being created.
+        for _ in 0..CREATION_WAITS_MAX {
+            match self.open_once(&mount, flags) {
+                Err(Errno::NOMEM) => std::thread::sleep(CREATION_WAIT),
+                outcome => return outcome,
+            }
+        }
+        self.open_once(&mount, flags)
+    }
+
+    fn open_once(&self, mount: impl AsFd, flags: OFlags) -> Result<OwnedFd, Errno> {
         let mut raw = Raw {
             length: self.bytes.len() as libc::c_uint,
             kind: self.kind,

@@ -108,6 +108,24 @@ fn an_object_that_was_removed_behind_our_back_is_stale() {
 }
 
 #[test]
+fn regression_a_removed_object_is_stale_while_its_inode_number_is_reused() {
+    let (directory, _, held) = with_files(10 * LIMIT);
+    let path = directory.path().join("0");
+    std::fs::remove_file(&path).unwrap();
+    std::thread::scope(|scope| {
+        let creator = scope.spawn(|| {
+            for _ in 0..2000 {
+                std::fs::write(&path, "").unwrap();
+                std::fs::remove_file(&path).unwrap();
+            }
+        });
+        while !creator.is_finished() {
+            assert_eq!(held[0].fd().unwrap_err(), Errno::STALE);
+        }
+    });
+}
+
+#[test]
 fn applications_cannot_take_the_last_quarter() {
     let descriptors = Arc::new(Descriptors::new(LIMIT));
     let seats: Vec<_> = (0..LIMIT - LIMIT / 4)
