@@ -2,6 +2,7 @@
 
 use super::{cgroup, files};
 use std::fs;
+use std::path::Path;
 
 /// Removes directories and cgroups of labs whose process is gone. Returns their names.
 ///
@@ -27,8 +28,10 @@ pub fn remove_dead_labs() -> anyhow::Result<Vec<String>> {
             .any(|(lab, is_alive, _)| lab == name && *is_alive)
     };
     for group in cgroup::labs().iter().filter(|name| !alive(name)) {
-        if files::base().join(group).exists() {
-            continue; // born after we looked
+        // Its lab was created after we looked, or has its files in another directory. The name begins with the pid of its owner.
+        let owner = group.split('-').next().unwrap_or_default();
+        if Path::new("/proc").join(owner).exists() {
+            continue;
         }
         cgroup::remove_lab(group);
     }
