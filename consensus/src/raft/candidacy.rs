@@ -1,8 +1,8 @@
 //! Keeps two voters from splitting the votes of an election (rule R17).
 //!
 //! Two voters that grant each other's pre-vote both vote for themselves, and Raft tries again only after another election timeout. That
-//! delays a takeover by up to a second. So the voter with the higher number holds back the answers to its own pre-vote while one with a
-//! lower number asks, and the reverse once it has passed an answer on. By then the election of the other has made the held message void.
+//! delays a takeover by up to a second. So a member that is asked by one with a lower number delays the responses to its own pre-vote.
+//! If it has already received a grant, it delays that request instead. The first candidate wins during the delay.
 //! Messages are only delayed, so Raft's safety does not depend on this, and a rival that cannot win blocks nobody.
 
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl Candidacy {
         }
     }
 
-    /// Returns when `candidate` may go on: at once, or after the head start of the other one.
+    /// Returns when `candidate` may continue: at once, or after the head start of the other one.
     pub(crate) async fn await_turn(&self, candidate: Candidate) {
         if let Some(until) = self.claim(candidate, Instant::now()) {
             sleep_until(until).await;
