@@ -450,6 +450,18 @@ fn module_risks(
             "a write of {name} is acknowledged when the secondary has received it, before it is on its disk"
         ));
     }
+    let is_started = |record: &MirrorRecord, server| record.wanted_on(server) == Wanted::Started;
+    for server in earlier.diverged.keys().copied() {
+        if is_started(later, server)
+            && !is_started(earlier, server)
+            && later.diverged.contains_key(&server)
+        {
+            risks.push(format!(
+                "the copy of {name} on {} may have acknowledged writes that are not served; it is saved, then replaced by the resync (skcli module diverged {name})",
+                one(server)
+            ));
+        }
+    }
     let given_up: BTreeSet<ServerId> = later
         .diverged
         .iter()

@@ -116,7 +116,10 @@ impl Refusal {
 
     /// Adds a reason.
     pub fn also(mut self, why: &str) -> Self {
-        self.why = format!("{}; {why}", self.why);
+        if !self.why.is_empty() {
+            self.why.push_str("; ");
+        }
+        self.why.push_str(why);
         self
     }
 

@@ -130,8 +130,14 @@ fn regression_an_absent_last_primary_saves_what_a_restore_replaces() {
     })
     .unwrap();
     fs::write(modified.join("orders"), "restored").unwrap();
-    let said = site.run("s2", "module start app --wait 30");
-    assert_says(&said, "s1 saves its copy first");
+    // The wait for s1 fails, which must not hide the risk.
+    let finished = site.try_run("s2", "module start app --all --wait 1");
+    assert!(!finished.is_success(), "{}", finished.summary());
+    assert_says(&finished.stderr, "s1 saves its copy first");
+    site.run("s2", "module stop app --server s1");
+    site.run("s2", "module start app --wait 30");
+    let plan = site.run("s2", "module start app --server s1 --dry-run");
+    assert_says(&plan, "on s1 may have acknowledged writes");
 
     site.lab.power_on("s1").unwrap();
     site.lab.start_daemon("s1").unwrap();

@@ -100,7 +100,11 @@ pub(crate) async fn settled(
     let mut epoch = change.epoch_of(goal.module);
     if request.wait_s > 0 && !request.dry_run {
         let deadline = Duration::from_secs(request.wait_s);
-        lines.extend(wait_until(daemon, member, goal, deadline).await?);
+        // The change stands although the wait fails, so the refusal says what was done, and at what risk.
+        let with_lines = |refusal: Refusal| lines.iter().fold(refusal, |it, line| it.also(line));
+        let reached = wait_until(daemon, member, goal, deadline).await;
+        let reached = reached.map_err(with_lines)?;
+        lines.extend(reached);
         // The roles may have changed again while this waited.
         let now = member.state();
         let now = now.outline(goal.module);
@@ -130,10 +134,14 @@ pub(crate) async fn wait_until(
             let Some(record) = &state.outline(goal.module) else {
                 return Ok(Vec::new());
             };
-            looks.begin();
+            // The deadline may pass while a server is asked. The last complete look then gives the reason.
+            let mut replies = Vec::new();
             for server in goal.servers {
-                let reply = of_server(daemon, member, &state, record, *server).await;
-                looks.see(record, *server, &reply);
+                replies.push(of_server(daemon, member, &state, record, *server).await);
+            }
+            looks.begin();
+            for (server, reply) in goal.servers.iter().zip(&replies) {
+                looks.see(record, *server, reply);
             }
             if let Some(ended) = looks.end() {
                 return ended;
@@ -154,7 +162,7 @@ pub(crate) async fn wait_until(
                 goal.until.name(),
                 deadline.as_secs()
             );
-            (what, looks.missing.join("; "))
+            (what, [looks.missing, looks.reached].concat().join("; "))
         }
     };
     Err(Refusal::unavailable(what, why).next(format!("skcli module state -m {}", goal.module)))
