@@ -17,7 +17,7 @@ use crate::error::OpenError;
 /// Page cache in bytes. The cluster state and the log's tail fit; a witness must stay below 30 MiB resident.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;
 
-/// How long to wait for a lock that is held: sled gives it back a moment after the last handle is dropped, when its own
+/// How long to wait for a lock that is held: sled releases it a moment after the last handle is dropped, when its own
 /// threads have ended, and a daemon that restarts at once may find its dying predecessor.
 const LOCK_PATIENCE: Duration = Duration::from_secs(1);
 /// How often the lock is tried. sled offers no way to wait for it.
@@ -40,6 +40,32 @@ pub(crate) fn open_database(directory: &Path) -> Result<sled::Db, OpenError> {
         match try_open_database(directory) {
             Err(OpenError::InUse(_)) if Instant::now() < deadline => std::thread::sleep(LOCK_RETRY),
             outcome => return outcome,
+        }
+    }
+}
+
+/// Waits, when it is dropped, until sled has released the lock of a database whose last handle is gone.
+///
+/// sled's threads may outlive that handle and still use the files. The wait ends after `LOCK_PATIENCE`, because the lock may
+/// already belong to the next user of the store.
+pub(crate) struct CloseBarrier {
+    data: fs::File,
+}
+
+impl CloseBarrier {
+    pub(crate) fn new(directory: &Path) -> io::Result<Self> {
+        let data = fs::File::open(directory.join(DATA_FILE))?;
+        Ok(CloseBarrier { data })
+    }
+}
+
+impl Drop for CloseBarrier {
+    fn drop(&mut self) {
+        let deadline = Instant::now() + LOCK_PATIENCE;
+        while flock(&self.data, FlockOperation::NonBlockingLockShared) == Err(Errno::WOULDBLOCK)
+            && Instant::now() < deadline
+        {
+            std::thread::sleep(LOCK_RETRY);
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::batch::Batch;
 use crate::durability::Durability;
 use crate::error::{OpenError, StoreError};
 use crate::identity::FORMAT_VERSION;
-use crate::open::open_database;
+use crate::open::{CloseBarrier, open_database};
 use crate::tree::Tree;
 
 /// An open store. A cheap handle; the last one dropped closes it. All calls block: from async code call them on a thread
@@ -21,6 +21,8 @@ pub struct Store {
 struct Inner {
     database: sled::Db,
     durability: Durability,
+    /// Last, because fields are dropped in order.
+    _closed: CloseBarrier,
 }
 
 impl fmt::Debug for Store {
@@ -45,6 +47,7 @@ impl Store {
             inner: Arc::new(Inner {
                 database,
                 durability,
+                _closed: CloseBarrier::new(directory).map_err(io_error)?,
             }),
         };
         match store.format()? {

@@ -1,8 +1,9 @@
 //! The store as its users see it: trees, batches, owners, damage, group commit.
 
 use std::fs;
-use std::sync::Barrier;
+use std::sync::{Barrier, mpsc};
 use std::thread;
+use std::time::Duration;
 
 use store::{
     Batch, BindError, FORMAT_VERSION, OpenError, Store, StoreError, StoreHistory, StoreIdentity,
@@ -108,6 +109,28 @@ fn second_process_on_one_store_is_refused() {
         Store::open(directory.path()),
         Err(OpenError::InUse(_))
     ));
+}
+
+/// Goal: the files of a closed store are free for any other program. Method: an iterator in another thread stands for the
+/// threads of sled that outlive the last handle.
+#[test]
+fn regression_closing_waits_until_sled_has_released_the_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = Store::open(directory.path()).unwrap();
+    let (held, is_held) = mpsc::channel();
+    let tree = store.tree("t");
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            let _records = tree.range(..);
+            drop(tree);
+            held.send(()).unwrap();
+            thread::sleep(Duration::from_millis(100));
+        });
+        is_held.recv().unwrap();
+        drop(store);
+        let data = fs::File::open(directory.path().join("db")).unwrap();
+        data.try_lock().unwrap();
+    });
 }
 
 #[test]
