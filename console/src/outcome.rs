@@ -1,5 +1,6 @@
 //! The answer to a change, or to its dry run.
 
+use api::plan::{self, Kind, Line};
 use api::v1::ChangeReply;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
@@ -17,6 +18,8 @@ pub(crate) enum Outcome {
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct Done {
     pub(crate) lines: Vec<String>,
+    /// One of the lines is a risk or a notice.
+    pub(crate) has_warnings: bool,
     /// Of the module, after the change. 0: there is none, or it is not known yet.
     pub(crate) epoch: u64,
     /// The secret of a new token. It is not shown again.
@@ -33,9 +36,14 @@ pub(crate) struct Done {
 /// What a change would do.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct Plan {
+    /// As `skcli` prints it.
     pub(crate) plan: Vec<String>,
+    /// The same without labels and commands.
+    pub(crate) steps: Vec<String>,
     /// Empty: none was seen.
     pub(crate) risks: Vec<String>,
+    /// One of the risks could not be assessed. A later dry run may succeed in that.
+    pub(crate) has_unknown_risk: bool,
     pub(crate) notices: Vec<String>,
     /// Of the module, for `If-Match`. 0: there is none.
     pub(crate) epoch: u64,
@@ -54,41 +62,51 @@ pub(crate) struct Plan {
 impl Outcome {
     /// `command` holds the words behind `skcli`, or none.
     pub(crate) fn new(reply: ChangeReply, is_dry_run: bool, command: &[&str]) -> Outcome {
-        let ChangeReply { lines, epoch } = reply;
+        let epoch = reply.epoch;
+        let lines = reply.into_plan().into_iter();
         if !is_dry_run {
-            return Outcome::Done(Done {
-                lines,
+            let mut done = Done {
                 epoch,
                 ..Done::default()
-            });
+            };
+            lines.for_each(|line| done.add(&line));
+            return Outcome::Done(done);
         }
         let mut plan = Plan {
             epoch,
             command: skcli(command),
             ..Plan::default()
         };
-        lines.into_iter().for_each(|line| plan.add(line));
+        lines.for_each(|line| plan.add(line));
         Outcome::Plan(plan)
     }
 
     /// For a change that is about no module.
-    pub(crate) fn of_lines(lines: Vec<String>, is_dry_run: bool, command: &[&str]) -> Outcome {
-        Outcome::new(ChangeReply { lines, epoch: 0 }, is_dry_run, command)
+    pub(crate) fn of_lines(lines: plan::Plan, is_dry_run: bool, command: &[&str]) -> Outcome {
+        Outcome::new(ChangeReply::new(lines, 0), is_dry_run, command)
+    }
+}
+
+impl Done {
+    pub(crate) fn add(&mut self, line: &Line) {
+        self.has_warnings |= line.is_risk() || line.kind() == Kind::Notice;
+        self.lines.push(line.to_string());
     }
 }
 
 impl Plan {
-    /// Sorts a line of the daemon by its first word.
-    fn add(&mut self, line: String) {
-        let is_of_file = ["conf/", "bin/", "web/", "  "]
-            .iter()
-            .any(|start| line.starts_with(start));
-        match line.split_once(": ") {
-            Some(("risk", "none seen")) => {}
-            Some(("risk", risk)) => self.risks.push(risk.to_owned()),
-            Some(("notice", notice)) => self.notices.push(notice.to_owned()),
-            _ if is_of_file && self.plan.is_empty() => self.difference.push(line),
-            _ => self.plan.push(line),
+    fn add(&mut self, line: Line) {
+        self.has_unknown_risk |= line.kind() == Kind::UnknownRisk;
+        match line.kind() {
+            Kind::Risk | Kind::UnknownRisk => self.risks.push(line.text),
+            Kind::NoRisk if line.text.is_empty() => {}
+            Kind::NoRisk | Kind::Notice => self.notices.push(line.text),
+            Kind::Difference => self.difference.push(line.text),
+            Kind::Command => self.plan.push(line.to_string()),
+            Kind::Info | Kind::Step => {
+                self.plan.push(line.to_string());
+                self.steps.push(line.text);
+            }
         }
     }
 }
@@ -122,24 +140,32 @@ mod tests {
 
     #[test]
     fn a_dry_run_is_sorted_into_its_parts() {
-        let lines = [
-            "bin/a: changed",
-            "  + risk: no",
-            "notice: b",
-            "would be: c",
-            "risk: none seen",
-            "risk: d: e",
-        ];
-        let lines = lines.map(String::from).to_vec();
+        let lines = plan::Plan::from_iter([
+            Line::new(Kind::Difference, "bin/a: changed"),
+            Line::new(Kind::Difference, "  + risk: no"),
+            Line::notice("b"),
+            Line::step("c"),
+            Line::risk("d: e"),
+        ]);
         let Outcome::Plan(plan) = Outcome::of_lines(lines, true, &["--reason", "it's $gone"])
         else {
             panic!("a dry run has a plan");
         };
         assert_eq!(plan.difference, ["bin/a: changed", "  + risk: no"]);
         assert_eq!(
-            [plan.notices, plan.plan, plan.risks],
-            [["b"], ["would be: c"], ["d: e"]]
+            [plan.notices, plan.plan, plan.steps, plan.risks],
+            [["b"], ["would be: c"], ["c"], ["d: e"]]
         );
         assert_eq!(plan.command, r"skcli --reason 'it'\''s $gone'");
+    }
+
+    #[test]
+    fn regression_a_remark_on_the_absence_of_risk_is_no_risk() {
+        let lines = plan::Plan::from_iter([Line::new(Kind::NoRisk, "files are saved")]);
+        let Outcome::Plan(plan) = Outcome::of_lines(lines, true, &[]) else {
+            panic!("a dry run has a plan");
+        };
+        assert!(plan.risks.is_empty(), "{:?}", plan.risks);
+        assert_eq!(plan.notices, ["files are saved"]);
     }
 }

@@ -131,8 +131,12 @@ impl Problem {
 
     /// Replaces the general type of the status.
     pub(crate) fn kind(mut self, kind: &str) -> Problem {
-        self.kind = format!("urn:sidekick:{}", kind.replace('_', "-")).into();
+        self.kind = urn(kind).into();
         self
+    }
+
+    pub(crate) fn has_kind(&self, kind: &str) -> bool {
+        *self.kind == urn(kind)
     }
 
     /// Replaces the general advice of the status.
@@ -140,6 +144,10 @@ impl Problem {
         self.next = cut(next.as_ref(), PART_CHARS_MAX);
         self
     }
+}
+
+fn urn(kind: &str) -> String {
+    format!("urn:sidekick:{}", kind.replace('_', "-"))
 }
 
 /// The first characters of a text, with dots if there were more.
@@ -161,10 +169,10 @@ impl From<Status> for Problem {
             _ => http_status(status.code()),
         };
         let mut problem = Problem::of(code, &explained.what, &explained.why);
-        problem.fields.extend(explained.fields);
-        if !explained.kind.is_empty() {
-            problem = problem.kind(&explained.kind);
+        if !explained.stable_kind().is_empty() {
+            problem = problem.kind(explained.stable_kind());
         }
+        problem.fields.extend(explained.fields);
         if !explained.next_command.is_empty() {
             problem = problem.next(explained.next_command);
         }

@@ -108,7 +108,7 @@ impl Follower {
         loop {
             match self.copy(waiting.take()).await {
                 Ok(asked) => waiting = Some(asked),
-                Err(problem) if problem.status == 409 && problem.detail.contains("witness") => {
+                Err(problem) if problem.has_kind(api::KIND_WITNESS) => {
                     self.witness.notify_one();
                     return;
                 }

@@ -144,6 +144,7 @@ export interface DivergedSet {
 export interface Done {
   command?: string | null;
   epoch: number;
+  has_warnings: boolean;
   hash?: string | null;
   lines: Array<string>;
   token?: string | null;
@@ -487,12 +488,14 @@ export interface Plan {
   command: string;
   difference: Array<string>;
   epoch: number;
+  has_unknown_risk: boolean;
   hash?: string | null;
   notices: Array<string>;
   pause_ms?: number | null;
   plan: Array<string>;
   risks: Array<string>;
   scripts: Array<string>;
+  steps: Array<string>;
 }
 
 export interface Problem {

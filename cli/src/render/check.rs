@@ -3,6 +3,7 @@
 mod watching;
 
 use super::time;
+use api::plan::{Line, Plan};
 use module::{AckMode, Configuration, Group, Mode, Notice, Replication, VirtualAddress};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -176,12 +177,12 @@ pub(crate) fn pack_plan(packed: &Packed<'_>, replaces_file: bool) -> Vec<String>
     let Packed { file, bytes, hash } = packed;
     let (file, size) = (file.display(), time::bytes(*bytes as u64));
     let risk = if replaces_file {
-        format!("risk: {file} exists and will be replaced")
+        Line::risk(format!("{file} exists and will be replaced"))
     } else {
-        "risk: none seen".to_owned()
+        Line::no_risk()
     };
-    let plan = format!("would be: {file} with {size}, package {}", hex(hash));
-    vec![plan, risk]
+    let plan = Line::step(format!("{file} with {size}, package {}", hex(hash)));
+    Plan::from_iter([plan, risk]).printed()
 }
 
 pub(super) fn hex(hash: &[u8; 32]) -> String {

@@ -3,6 +3,7 @@
 use super::table::table;
 use super::tiebreaker::{CHOICES, brief};
 use super::time::{age, duration, moment, old};
+use api::plan::Line;
 use api::v1::{
     ClusterStateReply, CreateTokenReply, EventReply, InitReply, InitRequest, JoinReply,
     JoinRequest, MemberReply,
@@ -29,10 +30,8 @@ pub(crate) fn init(request: &InitRequest, reply: &InitReply) -> String {
 
 /// A line for the plan of a token.
 pub(crate) fn good_until(reply: &CreateTokenReply) -> String {
-    format!(
-        "would be: a token, good once, until {}",
-        moment(reply.expires_at_unix_s.saturating_mul(1000))
-    )
+    let until = moment(reply.expires_at_unix_s.saturating_mul(1000));
+    Line::step(format!("a token, good once, until {until}")).to_string()
 }
 
 pub(crate) fn token(reply: &CreateTokenReply, witness: bool) -> String {

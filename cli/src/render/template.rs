@@ -1,5 +1,6 @@
 //! Results of `module new`, for people.
 
+use api::plan::Line;
 use module::template::{Template, Word};
 use std::path::Path;
 
@@ -24,10 +25,9 @@ fn line(word: &Word) -> String {
     format!("  {:<10}{default:<18}{}\n", word.name, word.meaning)
 }
 
-/// The plan of `module new --dry-run`, and its risk.
-pub(crate) fn plan(directory: &Path, files: &[&str]) -> Vec<String> {
-    let plan = format!("would be: {} with {}", directory.display(), files.join(" "));
-    vec![plan, "risk: none seen".to_owned()]
+/// The step of `module new --dry-run`.
+pub(crate) fn step(directory: &Path, files: &[&str]) -> Line {
+    Line::step(format!("{} with {}", directory.display(), files.join(" ")))
 }
 
 /// A module that was written, and the next two commands.

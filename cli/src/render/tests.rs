@@ -188,10 +188,7 @@ files   mirror  none     none     s1 WAIT (NotReady), s2 UNKNOWN        0.0 s
 
 #[test]
 fn changes_say_what_was_done() {
-    let reply = ChangeReply {
-        lines: vec!["s2 becomes primary".into()],
-        epoch: 8,
-    };
+    let reply = ChangeReply::new(["s2 becomes primary".to_owned()], 8);
     assert_eq!(module::change(false, &reply), "s2 becomes primary\n");
     assert_eq!(
         module::change(true, &reply),
@@ -203,6 +200,7 @@ fn changes_say_what_was_done() {
         package_hash: "ab12".into(),
         notices: vec!["line 1, column 2: x".into()],
         plan: Vec::new(),
+        typed: None,
         is_without_files: false,
         both_have_files: false,
     };

@@ -59,7 +59,7 @@ async fn certificate(
         author: author(),
     };
     let reply = answer(0, daemon.access().await?.certificate(request)).await?;
-    if !args.names.is_empty() && !reply.lines.iter().any(|line| line.starts_with("names: ")) {
+    if !args.names.is_empty() && !reply.has_set_names() {
         return Err(Failure::Usage {
             what: "the daemon runs an earlier release, which has ignored --names".to_owned(),
             next: "systemctl restart sidekick".to_owned(),
@@ -69,13 +69,7 @@ async fn certificate(
         || console::certificate_json(args.dry_run, &reply),
         || match reply.lines.as_slice() {
             [] => reply.certificate_pem.clone(),
-            lines => text::change(
-                args.dry_run,
-                &ChangeReply {
-                    lines: lines.to_vec(),
-                    epoch: 0,
-                },
-            ),
+            lines => text::change(args.dry_run, &ChangeReply::new(lines.to_vec(), 0)),
         },
     )
 }

@@ -10,6 +10,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::package;
 use crate::render::{cluster as text, json};
+use api::plan::{Line, Plan};
 use api::v1::{ClusterStateRequest, InitRequest, LeaseProfile};
 use module::{Cluster, Notice, Server};
 use nix::ifaddrs::getifaddrs;
@@ -177,18 +178,22 @@ fn steps(name: &str, servers: &[Server], here: Option<usize>, has_cluster: bool)
 
 /// What this very command would do besides printing.
 fn plan(is_first: bool) -> Vec<String> {
-    let lines: &[&str] = if is_first {
-        &[
-            "would be: the first of these commands, unless this server has a cluster",
-            "risk: until a second server and a witness have joined, nothing survives the loss of this one",
+    let lines = if is_first {
+        [
+            Line::step("the first of these commands, unless this server has a cluster"),
+            Line::risk(
+                "until a second server and a witness have joined, nothing survives the loss of this one",
+            ),
         ]
     } else {
-        &[
-            "nothing would change on this machine: only the first server of the file makes the cluster",
-            "risk: none seen",
+        [
+            Line::info(
+                "nothing would change on this machine: only the first server of the file makes the cluster",
+            ),
+            Line::no_risk(),
         ]
     };
-    lines.iter().map(|line| (*line).to_owned()).collect()
+    Plan::from_iter(lines).printed()
 }
 
 fn remark(file: &Path, notice: &Notice) -> String {

@@ -7,6 +7,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::render::{cluster::planned, json, template as text};
 use crate::safekit::typed;
+use api::plan::{Line, Plan};
 use module::template::{ALL, Filling, Template, TemplateError};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -31,8 +32,9 @@ pub(super) async fn new(args: &New, daemon: &DaemonClient, output: &Output) -> R
         });
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
-    let mut plan = text::plan(directory, &names);
+    let step = text::step(directory, &names);
     if args.dry_run && !args.install {
+        let plan = Plan::from_iter([step, Line::no_risk()]).printed();
         return output.answer(|| json::planned(&plan), || planned(&plan));
     }
     if !args.dry_run && !is_written {
@@ -43,8 +45,7 @@ pub(super) async fn new(args: &New, daemon: &DaemonClient, output: &Output) -> R
         })?;
     }
     if args.install {
-        // Its risk speaks of the files alone.
-        plan.retain(|line| !is_written && !line.starts_with("risk:"));
+        let plan = Plan::from_iter((!is_written).then_some(step)).printed();
         let new = NewModule {
             filling: &filling,
             servers: &args.servers,

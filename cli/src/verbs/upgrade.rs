@@ -41,7 +41,7 @@ pub(super) async fn upgrade(
     }
     if reply.plan == 0 {
         let lines = reply.lines;
-        return changed(&ChangeReply { lines, epoch: 0 }, output);
+        return changed(&ChangeReply::new(lines, 0), output);
     }
     output.hint("it goes on without this command; on any member: skcli cluster upgrade --follow");
     follow(reply, daemon, output).await

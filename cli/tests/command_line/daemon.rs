@@ -69,8 +69,5 @@ fn stream<T>(items: Vec<T>) -> Response<Stream<T>> {
 
 /// A reply to a change, with one line.
 fn said(line: String) -> Result<Response<ChangeReply>, Status> {
-    Ok(Response::new(ChangeReply {
-        lines: vec![line],
-        epoch: 0,
-    }))
+    Ok(Response::new(ChangeReply::new([line], 0)))
 }

@@ -142,7 +142,9 @@ impl Person {
         match self.credential {
             Credential::Ticket(_) => author_at_console(&self.id(), self.address),
             Credential::Token { .. } => match &self.acts_for {
-                Some(name) => format!("{} for {name}, console, {}", self.id(), self.address),
+                Some(name) => {
+                    evidence::author_at_console(&format!("{} for {name}", self.id()), self.address)
+                }
                 None => format!("{}, REST, {}", self.id(), self.address),
             },
         }
@@ -179,7 +181,7 @@ impl Person {
 }
 
 pub(crate) fn author_at_console(name: &str, address: IpAddr) -> String {
-    format!("{}, console, {address}", cut(name, 80))
+    evidence::author_at_console(&cut(name, 80), address)
 }
 
 #[cfg(test)]

@@ -54,6 +54,9 @@ pub(super) struct Fact {
     pub at_unix_ms: u64,
     /// When a trouble was over.
     pub ended_unix_ms: Option<u64>,
+    /// The kind of the sentence, if it differs from that of the trouble.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub variant: String,
     /// The daemon's English sentence.
     pub text: String,
     pub fields: BTreeMap<String, String>,
@@ -76,6 +79,10 @@ impl Fact {
             module: trouble.module.clone(),
             member: trouble.member.clone(),
             at_unix_ms: trouble.since_unix_ms,
+            variant: match what.kind == trouble.kind {
+                true => String::new(),
+                false => what.kind.clone(),
+            },
             text: cut(&what.text),
             fields: cut_all(&what.fields),
             next_command: cut(&trouble.next_command),

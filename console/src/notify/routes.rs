@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api::console::v1::edit_request::Edit;
 use api::console::v1::{Channel, Notifications, QuietRequest, QuietTime};
+use api::plan::Line;
 use axum::Json;
 use axum::extract::{Path, State};
 use serde::{Deserialize, Serialize};
@@ -126,7 +127,7 @@ async fn put_channel(
     let mut outcome = change.edit(Edit::PutChannel(channel)).await?;
     match &mut outcome {
         Outcome::Plan(plan) => plan.risks.extend(risk),
-        Outcome::Done(done) => done.lines.extend(risk.map(|risk| format!("risk: {risk}"))),
+        Outcome::Done(done) => risk.into_iter().for_each(|it| done.add(&Line::risk(it))),
     }
     Ok(outcome)
 }

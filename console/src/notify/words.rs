@@ -241,13 +241,7 @@ impl<'a> Writer<'a> {
 
     fn sentence(&self, fact: &Fact) -> String {
         let variant = fact.fields.get("is_planned").or(fact.fields.get("reason"));
-        // Only its sentence tells a mirror without files from one with a single copy.
-        let variant = if fact.kind == "one_copy" && fact.text.contains(" has no standby ") {
-            "no_standby"
-        } else {
-            variant.map_or("", String::as_str)
-        };
-        let variant = format!("{}.{variant}", fact.kind);
+        let variant = format!("{}.{}", fact.kind, variant.unwrap_or(&fact.variant));
         let mut rows = PATTERNS.lines().filter_map(|row| row.split_once('|'));
         let patterns = rows
             .find(|(kind, _)| *kind == variant || *kind == fact.kind)

@@ -8,6 +8,7 @@ use crate::extract::{JsonBody, flag};
 use crate::gate::JOIN_TOKEN_VALID_MAX_S;
 use crate::outcome::{Done, Outcome, option, skcli};
 use crate::problem::Problem;
+use api::plan::Plan;
 use api::v1::{CreateTokenRequest, DrainRequest, RemoveRequest, SetMemberRequest};
 use axum::extract::Path;
 use http::Uri;
@@ -72,7 +73,8 @@ async fn invite(change: Change, JsonBody(body): JsonBody<Invitation>) -> Result<
             .unwrap_or_default();
         let mut command = [vec!["cluster", "token"], option("--valid", &valid)].concat();
         command.extend(witness.then_some("--witness"));
-        return Ok(Outcome::of_lines(reply.plan, true, &command));
+        let plan = Plan::received(reply.typed, &reply.plan);
+        return Ok(Outcome::of_lines(plan, true, &command));
     }
     let address = member(&overview.answered_by).and_then(|me| me.addresses.first());
     let join = vec![

@@ -7,6 +7,7 @@ use crate::extract::{Upload, parameter};
 use crate::outcome::{Outcome, option};
 use crate::package::{self, Summary};
 use crate::problem::Problem;
+use api::plan::{Line, Plan};
 use api::v1::InstallRequest;
 use axum::Json;
 use bytes::Bytes;
@@ -105,16 +106,11 @@ async fn install(change: Change, uri: Uri, upload: Upload) -> Result<Outcome, Pr
     });
     let reply = answer_within(CHANGE_DEADLINE, change.app.daemon.module().install(request)).await?;
     let mut lines = if change.is_dry_run {
-        reply.plan
+        Plan::received(reply.typed, &reply.plan)
     } else {
-        vec![format!("module {module} is installed")]
+        Plan::from_iter([format!("module {module} is installed")])
     };
-    lines.extend(
-        reply
-            .notices
-            .iter()
-            .map(|notice| format!("notice: {notice}")),
-    );
+    lines.extend(reply.notices.iter().map(Line::notice));
     let source = if filling.is_some() {
         &module
     } else {

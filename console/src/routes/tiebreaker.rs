@@ -7,6 +7,7 @@ use crate::extract::JsonBody;
 use crate::login::person::Person;
 use crate::outcome::{Outcome, option};
 use crate::problem::Problem;
+use api::plan::Plan;
 use api::v1::{
     SeizeRequest, SetTiebreakerRequest, TestTiebreakerRequest, TiebreakerServer,
     TiebreakerStateRequest, TiebreakerView, UnsetTiebreakerRequest,
@@ -123,7 +124,8 @@ async fn test_tiebreaker(change: Change) -> Result<Outcome, Problem> {
     let reply = answer_within(CHANGE_DEADLINE, cluster.test_tiebreaker(request)).await?;
     if dry_run {
         let command = ["cluster", "tiebreaker", "test"];
-        return Ok(Outcome::of_lines(reply.plan, true, &command));
+        let plan = Plan::received(reply.typed, &reply.plan);
+        return Ok(Outcome::of_lines(plan, true, &command));
     }
     let servers = reply.found.unwrap_or_default().servers;
     let line = |each: &TiebreakerServer| format!("{}: {}", each.server, each.detail);
@@ -132,7 +134,7 @@ async fn test_tiebreaker(change: Change) -> Result<Outcome, Problem> {
         let problem = Problem::not_now("the tie-breaker failed its test", lines.join("; "));
         return Err(problem.next("skcli cluster tiebreaker state"));
     }
-    Ok(Outcome::of_lines(lines, false, &[]))
+    Ok(Outcome::of_lines(Plan::from_iter(lines), false, &[]))
 }
 
 #[derive(Default, Deserialize, ToSchema)]

@@ -11,6 +11,7 @@ use crate::outcome::{Outcome, option};
 use crate::problem::{Problem, cut};
 use crate::session::Session;
 use api::console::v1::{PasswordRequest, caller::Who};
+use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, InitRequest, JoinRequest, LeaseProfile};
 use axum::Json;
 use axum::extract::State;
@@ -158,7 +159,8 @@ async fn init(
         dry_run,
     });
     let reply = answer_within(CHANGE_DEADLINE, app.daemon.cluster().init(request)).await;
-    let mut lines = reply.inspect_err(|problem| visitor.note(problem))?.plan;
+    let reply = reply.inspect_err(|problem| visitor.note(problem))?;
+    let mut lines = Plan::received(reply.typed, &reply.plan);
     if !dry_run {
         app.setup.refresh().await;
         lines.push(format!("this server is {server} of cluster {}", body.name));
@@ -217,7 +219,7 @@ async fn join(
     });
     let reply = answer_within(CHANGE_DEADLINE, app.daemon.cluster().join(request)).await;
     let reply = reply.inspect_err(|problem| visitor.note(problem))?;
-    let mut lines = reply.plan;
+    let mut lines = Plan::received(reply.typed, &reply.plan);
     if !dry_run {
         app.setup.refresh().await;
         lines.push(format!(
@@ -225,12 +227,7 @@ async fn join(
             reply.cluster
         ));
     }
-    lines.extend(
-        reply
-            .notices
-            .iter()
-            .map(|notice| format!("notice: {notice}")),
-    );
+    lines.extend(reply.notices.iter().map(Line::notice));
     let command = [
         vec!["cluster", "join", &body.address, &body.token],
         option("--server", &server),

@@ -55,7 +55,7 @@ pub(super) fn names(setup: &Setup, overview: &Overview, history: &[Event]) -> Na
     // The history also knows former members, and people from directories.
     for event in history.iter().chain(&overview.events) {
         // The name in a refused login is not in the file, and may be any word.
-        if let Some((person, _)) = event.author.split_once(", console, ")
+        if let Some(person) = evidence::user_at_console(&event.author)
             && event.kind != "login_refused"
         {
             names.learn("user", without_directory(person));

@@ -103,7 +103,7 @@ export async function startSecondary(name, server) {
   const order = { method: "POST", path: `/modules/${name}/second`, query: { wait: "0" }, json: { server } };
   const end = Date.now() + COPY_OPENS_WITHIN_MS;
   let plan = await dryRun(order);
-  while (plan.risks.some((risk) => risk.startsWith("it is unknown")) && Date.now() < end) {
+  while (plan.has_unknown_risk && Date.now() < end) {
     await new Promise((wake) => setTimeout(wake, LOOK_EVERY_MS));
     plan = await dryRun(order);
   }

@@ -39,8 +39,6 @@ import Refused from "./refusal.js";
 const TYPING_PAUSE_MS = 300;
 const HTTP_GOES_ON = 202;
 const WAIT_S_MAX = "600";
-/** An answer with such a line stays until it is closed. */
-const LEFT_TO_DO = /^(risk|notice): (?!none seen)|skcli /;
 
 /**
  * @template V
@@ -111,7 +109,8 @@ async function carryOut(change, values, errand, close) {
   await change.after?.(done, values);
   const asksAgain = dialog.value && dialog.value !== own;
   const news = !asksAgain && html`<div><strong>${t("done")}</strong><${Lines} lines=${done.lines} /></div>`;
-  if (done.lines.some((line) => LEFT_TO_DO.test(line))) notice.value = news;
+  // A warning or a command to copy stays until it is closed.
+  if (done.has_warnings || done.lines.some((line) => line.includes("skcli "))) notice.value = news;
   else tellBriefly(news);
 }
 

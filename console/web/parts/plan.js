@@ -38,8 +38,7 @@ function differenceLine(line) {
 
 /** @param {{plan: Plan}} props */
 export function PlanView({ plan }) {
-  const effects = plan.plan.filter((line) => !line.startsWith("to do it: "));
-  const steps = [...effects.map((line) => line.replace(/^would be: /, "")), ...plan.notices];
+  const steps = [...(plan.steps ?? plan.plan), ...plan.notices];
   return html`
     ${plan.difference.length > 0 && html`<pre class="difference" lang="en">${plan.difference.map(differenceLine)}</pre>`}
     ${steps.length > 0 && html`<div><h3>${t("plan")}</h3><${Lines} lines=${steps} /></div>`}

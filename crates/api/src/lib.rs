@@ -2,6 +2,8 @@
 //!
 //! The messages are generated from `proto/`. [`rights`] says who may make which call.
 
+pub mod plan;
+mod released;
 pub mod rights;
 
 /// Administration, version 1.
@@ -35,3 +37,7 @@ pub use admin::v1;
 
 /// The `kind` of the refusal to start a mirror until an operator has chosen a copy.
 pub const KIND_CHOOSE_COPY: &str = "choose_copy";
+/// The `kind` of the refusal of a witness's token to a server.
+pub const KIND_TOKEN_FOR_WITNESS: &str = "token_for_witness";
+/// The `kind` of the refusal of a witness to serve a console.
+pub const KIND_WITNESS: &str = "witness";

@@ -3,6 +3,7 @@
 //! The log and the history store both as text, and servers of different releases read each other's events. So the phrases in this file are a
 //! stored format: no other code may write or search for them, and none may be reworded. Other text in an event decides nothing.
 
+pub mod notes;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +20,7 @@ const ORDERLY: &str = "application stopped, drained, unmounted";
 const ABRUPT: &str = "nothing of the module runs here any more";
 const ERRAND: &str = "; errand ";
 const LAST_HEARD: &str = "; last on LAN ";
+const AT_CONSOLE: &str = ", console, ";
 
 /// Why a module was started, stopped or moved.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -253,4 +255,16 @@ impl fmt::Display for LastHeard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{LAST_HEARD}{} {:.1} s ago", self.lan, self.seconds_ago)
     }
+}
+
+/// The author of a change that `user` has made in the console, from `address`.
+#[must_use]
+pub fn author_at_console(user: &str, address: impl fmt::Display) -> String {
+    format!("{user}{AT_CONSOLE}{address}")
+}
+
+/// The user of such an author.
+#[must_use]
+pub fn user_at_console(author: &str) -> Option<&str> {
+    author.rsplit_once(AT_CONSOLE).map(|(user, _)| user)
 }

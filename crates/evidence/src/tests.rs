@@ -106,3 +106,23 @@ fn the_least_age_of_a_declaration_counts() {
         None
     );
 }
+
+#[test]
+fn the_notes_and_authors_of_0_2_are_written_and_read() {
+    let stored = "stopped on this server: exit status: 1; mend that, then type: skcli module start";
+    assert_eq!(
+        notes::failure("exit status: 1", "skcli module start"),
+        stored
+    );
+    assert_eq!(notes::failure_reason(stored), "exit status: 1");
+
+    let stored =
+        "this machine is a clone or a restored snapshot of a member that runs: s2 hears it";
+    assert_eq!(notes::clone_found("s2 hears it"), stored);
+    assert!(notes::is_clone(stored) && !notes::is_clone("s2 says that this server was removed"));
+
+    let stored = "night (ldap), console, 10.0.0.7";
+    assert_eq!(author_at_console("night (ldap)", "10.0.0.7"), stored);
+    assert_eq!(user_at_console(stored), Some("night (ldap)"));
+    assert_eq!(user_at_console("backup, REST, 10.0.0.7"), None);
+}

@@ -65,6 +65,8 @@ pub struct Report {
     pub trouble: Option<String>,
     /// Why the application does not run; cleared when it runs, or when an operator starts the module again.
     pub application_trouble: Option<String>,
+    /// That trouble has made this server stop the module.
+    pub is_trouble_final: bool,
     /// The operators' wish: the module is started or stopped here.
     pub wanted: Wanted,
     /// A start or stop script is under way.
@@ -128,6 +130,7 @@ impl Default for Report {
             service: None,
             trouble: None,
             application_trouble: None,
+            is_trouble_final: false,
             wanted: Wanted::Stopped,
             is_script_running: false,
             has_left_nothing: false,
@@ -165,14 +168,17 @@ pub struct ShownState {
 }
 
 impl Report {
-    /// Begins the detail of a secondary that waits for its schedule.
-    pub const WAITS_FOR_SYNC: &str = "not up to date: waits by syncat until";
-    /// Begins the detail of a stopped server that keeps its role.
-    pub const KEEPS_ROLE: &str = "stopped, but stays the primary on record";
-
     /// True when the mirror runs here as a secondary, whatever a failover rule says.
     pub fn follows(&self) -> bool {
         self.running == Running::Following && self.trouble.is_none()
+    }
+
+    /// True when the application is being stopped here.
+    pub fn is_stopping(&self) -> bool {
+        match &self.farm {
+            Some(farm) => farm.is_stopping,
+            None => self.is_leaving && matches!(self.running, Running::Leading(_)),
+        }
     }
 
     /// True when a balancer may send clients here.
@@ -195,8 +201,25 @@ impl Report {
 
     /// True when this server has stopped the module, because the application failed too often.
     pub fn is_given_up(&self) -> bool {
-        let said = self.application_trouble.as_ref();
-        said.is_some_and(|said| said.starts_with(super::app::supervisor::GIVEN_UP))
+        self.application_trouble.is_some() && self.is_trouble_final
+    }
+
+    /// True when this server, which is shown in `state`, has stopped, and the record still names it primary.
+    pub fn is_stopped_as_primary(&self, state: ModuleState) -> bool {
+        let has_trouble = self.trouble.is_some() || self.application_trouble.is_some();
+        self.keeps_role && has_trouble && state == ModuleState::Stop
+    }
+
+    /// True when only the next time of `syncat` keeps this secondary from its resync.
+    pub fn waits_for_schedule(
+        &self,
+        record: &MirrorRecord,
+        me: ServerId,
+        is_down: impl Fn(ServerId) -> bool,
+    ) -> bool {
+        self.follows()
+            && self.impediment(record, me, |_| String::new()).is_none()
+            && self.scheduled_sync(record, me, is_down).is_some()
     }
 
     /// Notes what runs here and what operators want. A failure to start is cleared where the application is not to run, and when an
@@ -271,10 +294,10 @@ impl Report {
                 quality,
                 detail,
             },
-            Some(trouble) if self.keeps_role && state == ModuleState::Stop => ShownState {
+            Some(trouble) if self.is_stopped_as_primary(state) => ShownState {
                 state,
                 quality,
-                detail: format!("{}: {trouble}", Self::KEEPS_ROLE),
+                detail: format!("stopped, but stays the primary on record: {trouble}"),
             },
             // The next start would clear a failure of the application, so say first what keeps it from starting.
             Some(trouble)
@@ -302,6 +325,23 @@ impl Report {
         name: impl Fn(ServerId) -> String,
         is_down: impl Fn(ServerId) -> bool,
     ) -> (ModuleState, Quality, String) {
+        if let Some(shown) = self.impediment(record, me, &name) {
+            return shown;
+        }
+        if let Some(next) = self.scheduled_sync(record, me, &is_down) {
+            let detail = format!("not up to date: waits by syncat until {next}");
+            return (ModuleState::Wait, Quality::NotReady, detail);
+        }
+        following(record, me, name, is_down)
+    }
+
+    /// The state of a secondary that cannot take over or be resynced.
+    fn impediment(
+        &self,
+        record: &MirrorRecord,
+        me: ServerId,
+        name: impl Fn(ServerId) -> String,
+    ) -> Option<(ModuleState, Quality, String)> {
         if self.waits_for_majority {
             let why = match record.peer_of(me) {
                 Some(peer) if self.addition_open => format!(
@@ -311,13 +351,13 @@ impl Report {
                 Some(_) | None => "the other copy may lead by now".to_owned(),
             };
             let detail = format!("waits for a majority of the voters: {why}");
-            return (ModuleState::Wait, Quality::NotReady, detail);
+            return Some((ModuleState::Wait, Quality::NotReady, detail));
         }
         if let Some(failed) = self.failed_copy(record, me) {
-            return failed;
+            return Some(failed);
         }
         if let Some(forbidden) = self.forbidden() {
-            return forbidden;
+            return Some(forbidden);
         }
         let is_led = record.primary.is_some_and(|primary| primary != me);
         if self.is_bystander && !is_led && record.in_sync.contains(&me) {
@@ -326,32 +366,33 @@ impl Report {
                 record.name,
                 name(me)
             );
-            return (ModuleState::Wait, Quality::NotReady, detail);
+            return Some((ModuleState::Wait, Quality::NotReady, detail));
         }
         let is_outdated = record.primary.is_some() && !record.in_sync.contains(&me);
         if is_outdated && let Some(trouble) = &self.copy_trouble {
-            return (ModuleState::Second, Quality::NotReady, trouble.clone());
+            return Some((ModuleState::Second, Quality::NotReady, trouble.clone()));
         }
         if is_outdated && let Some(unsaved) = self.unsaved() {
             let quality = match unsaved {
                 Unsaved::InProgress => Quality::Transient,
                 Unsaved::NoSpace { .. } | Unsaved::Failed(..) => Quality::NotReady,
             };
-            return (ModuleState::Second, quality, format!("diverged: {unsaved}"));
+            return Some((ModuleState::Second, quality, format!("diverged: {unsaved}")));
         }
-        let can_be_synced = record.primary.is_some_and(|primary| !is_down(primary));
-        if is_outdated
-            && can_be_synced
-            && !record.unfilled.contains(&me)
-            && let Some(next) = &self.next_sync
-        {
-            return (
-                ModuleState::Wait,
-                Quality::NotReady,
-                format!("{} {next}", Self::WAITS_FOR_SYNC),
-            );
-        }
-        following(record, me, name, is_down)
+        None
+    }
+
+    /// The time of `syncat` at which this outdated copy is resynced.
+    fn scheduled_sync(
+        &self,
+        record: &MirrorRecord,
+        me: ServerId,
+        is_down: impl Fn(ServerId) -> bool,
+    ) -> Option<&str> {
+        let is_due = record.primary.is_some_and(|primary| !is_down(primary))
+            && !record.in_sync.contains(&me)
+            && !record.unfilled.contains(&me);
+        self.next_sync.as_deref().filter(|_| is_due)
     }
 
     /// The state of a server that a failover rule forbids to lead.

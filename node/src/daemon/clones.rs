@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 
 use consensus::liveness::{CloneCheck, CloneVerdict, RunTime};
 use consensus::state::Incarnation;
+use evidence::notes;
 
 use crate::listener::is_here;
 use crate::member::Member;
@@ -15,7 +16,6 @@ use crate::paths::Paths;
 
 /// The file in the state directory that says where the last run took part.
 const LAST_RUN: &str = "last-run";
-const IS_CLONE: &str = "this machine is a clone or a restored snapshot of a member that runs";
 
 /// The check of a daemon that has started and takes no part yet.
 pub(super) struct CloneGuard {
@@ -54,12 +54,12 @@ impl CloneGuard {
             && member.dialer.channel(member.id(), &own).await.is_ok()
             && !has_address()
         {
-            return Err(is_clone(&format!(
+            return Err(notes::clone_found(&format!(
                 "another machine answers as {name} at its address"
             )));
         }
         match check.on_answers(&recalled.answered, consensus::boot_time()) {
-            CloneVerdict::HeardBy(other) => Err(is_clone(&format!(
+            CloneVerdict::HeardBy(other) => Err(notes::clone_found(&format!(
                 "{} hears another daemon of {name}",
                 member.name_of(other)
             ))),
@@ -73,14 +73,10 @@ impl CloneGuard {
     }
 }
 
-fn is_clone(evidence: &str) -> String {
-    format!("{IS_CLONE}: {evidence}")
-}
-
 /// The commands for a machine that takes no part for this reason, if it is a clone. It must not replace its original.
 pub(crate) fn way_out_of_clone(why: &str) -> Option<&'static str> {
     let commands = "skcli cluster leave --alone    then    skcli cluster join ADDRESS TOKEN --server ANOTHER-NAME ...";
-    why.starts_with(IS_CLONE).then_some(commands)
+    notes::is_clone(why).then_some(commands)
 }
 
 /// Returns the reason once the log or a voter shows that another machine has taken the place of this run.

@@ -104,5 +104,6 @@ pub(super) fn answer(
             addresses: vec!["127.0.0.1:9453".to_owned()],
         }],
         plan: Vec::new(),
+        typed: None,
     }
 }

@@ -17,6 +17,7 @@ use api::console::v1::{
     KeptCertificate, LinkReply, LinkRequest, Outbox, PasswordRequest, QuietRequest, QuietTime,
     Setup, SetupRequest,
 };
+use api::plan;
 use api::v1::ChangeReply;
 use consensus::state::Documents;
 use futures_util::Stream;
@@ -74,6 +75,7 @@ impl Console {
     fn refuse_witness(&self, what: &str) -> Result<(), Refusal> {
         if self.daemon.is_witness() {
             return Err(Refusal::not_now(what, "a witness has no console")
+                .kind(api::KIND_WITNESS)
                 .next("skcli console open    # on a server"));
         }
         Ok(())
@@ -140,11 +142,8 @@ impl Access for AccessService {
             ..LinkReply::default()
         };
         if asked.dry_run {
-            reply.plan = vec![
-                "would be: a link to the console of this server".to_owned(),
-                "risk: anybody who gets it within 15 minutes can become an administrator, once"
-                    .to_owned(),
-            ];
+            let risk = "anybody who gets it within 15 minutes can become an administrator, once";
+            reply.plan = plan::simple("a link to the console of this server", risk).printed();
         } else {
             reply.secret = hex::encode(rand::random::<[u8; 24]>());
             self.0
@@ -197,7 +196,7 @@ impl Access for AccessService {
         writing
             .write(&people, is_new_password.then_some(note))
             .await?;
-        Ok(Response::new(ChangeReply { lines, epoch: 0 }))
+        Ok(Response::new(ChangeReply::new(lines, 0)))
     }
 
     async fn set_factor(&self, request: Request<FactorRequest>) -> Answer<ChangeReply> {

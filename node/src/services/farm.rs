@@ -7,6 +7,7 @@ mod shares;
 
 use std::sync::Arc;
 
+use api::plan::Line;
 use api::v1::farm_server::{Farm, FarmServer};
 use api::v1::{
     ChangeReply, DrainRequest, FarmExplainReply, FarmExplainRequest, FarmReply, FarmStateReply,
@@ -125,16 +126,16 @@ impl Farm for FarmService {
         let (word, risk) = match request.open {
             true => (
                 "open",
-                "risk: clients come whether the application is ready or not",
+                "clients come whether the application is ready or not",
             ),
             false => (
                 "closed",
-                "risk: new clients get no answer unless another server takes them",
+                "new clients get no answer unless another server takes them",
             ),
         };
         let said = format!("traffic of {} on {}: {word}", farm.name, member.name());
         let lines = if request.dry_run {
-            vec![format!("would be: {said}"), risk.to_owned()]
+            vec![Line::step(said), Line::risk(risk)]
         } else {
             ask_agent(
                 &self.daemon,
@@ -145,12 +146,9 @@ impl Farm for FarmService {
                 WHAT,
             )?;
             tracing::info!(author = request.author, "{said}");
-            vec![said]
+            vec![Line::info(said)]
         };
-        Ok(Response::new(ChangeReply {
-            lines,
-            epoch: farm.epoch.0,
-        }))
+        Ok(Response::new(ChangeReply::new(lines, farm.epoch.0)))
     }
 }
 

@@ -231,7 +231,8 @@ impl PeerService {
         made.map_err(|refusal| refusal.next("skcli cluster token    # on a member"))?;
         Ok(EnrolReply {
             cluster: self.member.identity.cluster.to_string(),
-            plan: change.lines(),
+            plan: change.lines().printed(),
+            typed: Some(change.lines()),
             ..EnrolReply::default()
         })
     }
@@ -274,6 +275,7 @@ impl PeerService {
                 })
                 .collect(),
             plan: Vec::new(),
+            typed: None,
         }
     }
 }

@@ -28,6 +28,7 @@ impl Cluster for Calls {
             server_id: 1,
             ca_fingerprint,
             plan: vec![plan],
+            typed: None,
         }))
     }
 
@@ -42,6 +43,7 @@ impl Cluster for Calls {
             token,
             expires_at_unix_s: 1000,
             plan: vec![format!("token dry {}", request.dry_run)],
+            typed: None,
         }))
     }
 
@@ -214,6 +216,7 @@ impl Cluster for Calls {
         Ok(Response::new(TestTiebreakerReply {
             found: (!request.into_inner().dry_run).then(failing_router),
             plan: vec!["ping".into()],
+            typed: None,
         }))
     }
 

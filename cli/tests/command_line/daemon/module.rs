@@ -39,10 +39,7 @@ fn echo(verb: &str, request: Request<ModuleRequest>) -> Result<Response<ChangeRe
     let who = if from_script { "script " } else { "" };
     let line =
         format!("{verb} {module} on ({server}) by {who}{author}, wait {wait_s}, dry run {dry_run}");
-    Ok(Response::new(ChangeReply {
-        lines: vec![line],
-        epoch: 7,
-    }))
+    Ok(Response::new(ChangeReply::new([line], 7)))
 }
 
 fn module_state(module: &str) -> ModuleStateReply {
@@ -102,6 +99,7 @@ impl Module for Calls {
             package_hash,
             notices,
             plan: Vec::new(),
+            typed: None,
             is_without_files: false,
             both_have_files: false,
         }))
@@ -220,10 +218,7 @@ impl Module for Calls {
         let line = format!(
             "force {module} on ({server}) at {epoch} by {author} ({reason}), wait {wait_s}, dry run {dry_run}"
         );
-        Ok(Response::new(ChangeReply {
-            lines: vec![line],
-            epoch: 8,
-        }))
+        Ok(Response::new(ChangeReply::new([line], 8)))
     }
 
     async fn diverged(
@@ -275,12 +270,12 @@ impl Module for Calls {
             dry_run,
             author,
         } = request.into_inner();
-        Ok(Response::new(ChangeReply {
-            lines: vec![format!(
+        Ok(Response::new(ChangeReply::new(
+            [format!(
                 "discard {id} of {module} on ({server}) by {author}, dry run {dry_run}"
             )],
-            epoch: 8,
-        }))
+            8,
+        )))
     }
 
     async fn place(

@@ -77,11 +77,10 @@ fn the_subject_tells_the_story_in_both_languages() {
 
 #[test]
 fn a_mirror_without_files_lacks_a_standby_and_no_copy() {
-    let facts = [fact(
-        "one_copy",
-        "shop has no standby for s2",
-        &[("holder", "s2")],
-    )];
+    let facts = [Fact {
+        variant: "no_standby".to_owned(),
+        ..fact("one_copy", "any wording", &[("holder", "s2")])
+    }];
     assert_eq!(
         write(Occasion::New, &facts, true).subject,
         "[lab] Avertissement : shop n'a pas de serveur de secours pour s2"

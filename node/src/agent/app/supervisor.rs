@@ -28,9 +28,6 @@ use crate::member::Member;
 
 /// Starts that may fail before the module stops on this server.
 const START_FAILURES_MAX: u32 = 3;
-/// The words before the reason why a module was given up, and behind it.
-pub(crate) const GIVEN_UP: &str = "stopped on this server: ";
-const WAY_OUT: &str = "; mend that, then type: ";
 
 /// What an agent remembers of the failures of its application.
 pub(crate) struct Supervisor {
@@ -63,11 +60,7 @@ pub(crate) struct Supervision<'a> {
 impl Supervisor {
     /// Why the module was stopped on this server, if it was given up.
     pub(crate) fn why_given_up(&self) -> Option<&str> {
-        let said = self.deaths.given_up()?;
-        said.strip_prefix(GIVEN_UP)
-            .unwrap_or(said)
-            .split(WAY_OUT)
-            .next()
+        self.deaths.given_up().map(evidence::notes::failure_reason)
     }
 
     /// Goes on from the notes of an earlier daemon.
@@ -186,11 +179,9 @@ impl Supervision<'_> {
     fn give_up(&mut self, why: &str) {
         self.kept.given_up.begin();
         self.application.stop_for(StopAction::Stop);
-        let said = format!(
-            "{GIVEN_UP}{why}{WAY_OUT}skcli module start -m {} --server {}",
-            self.kept.module,
-            self.kept.member.name()
-        );
+        let (module, server) = (&self.kept.module, self.kept.member.name());
+        let command = format!("skcli module start -m {module} --server {server}");
+        let said = evidence::notes::failure(why, &command);
         self.log_error(&said);
         self.kept.deaths.give_up(&said);
         self.say_of_application(Some(said));
@@ -260,9 +251,10 @@ impl Supervision<'_> {
     }
 
     fn say_of_application(&self, trouble: Option<String>) {
-        self.kept
-            .report
-            .send_modify(|report| report.application_trouble = trouble);
+        self.kept.report.send_modify(|report| {
+            report.is_trouble_final = trouble.as_deref() == self.kept.deaths.given_up();
+            report.application_trouble = trouble;
+        });
     }
 
     pub(crate) fn answer_restart(&mut self, result: Result<(), RestartRefused>) {

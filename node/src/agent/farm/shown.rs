@@ -22,6 +22,8 @@ pub struct FarmReport {
     pub detail: String,
     /// An outside balancer may send new clients here.
     pub takes_clients: bool,
+    /// The application is being stopped.
+    pub is_stopping: bool,
     filter: Weak<Attached>,
 }
 
@@ -50,6 +52,7 @@ impl FarmAgent {
             state,
             quality,
             detail,
+            is_stopping: view.goal == FarmGoal::Stop && !self.is_at_rest(),
             filter: self.traffic.filter(),
         };
         self.report.send_modify(|report| {

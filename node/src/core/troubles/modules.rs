@@ -376,7 +376,8 @@ impl Module<'_> {
             .past
             .unfinished_move(&self.record.name)
             .and_then(moved);
-        if !host.is_started || host.detail() == "stopping" {
+        let shown = host.last.and_then(|report| report.shown.as_ref());
+        if !host.is_started || shown.is_some_and(|shown| shown.is_stopping()) {
             "stopping"
         } else if self
             .mirror

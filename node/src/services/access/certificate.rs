@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::console::v1::{CertificateReply, CertificateRequest, KeptCertificate};
+use api::plan::{Line, Plan};
 use consensus::state::{ClusterState, MemberKind, Note};
 
 use super::Console;
 use super::documents::Writing;
 use crate::member::unix_ms;
 use crate::security::console_certificate::{self, fingerprint, is_due};
-use crate::services::rpc::change::NO_RISK;
 use crate::services::rpc::refusal::{Refusal, chain};
 
 const LOOK_EVERY: Duration = Duration::from_secs(3600);
@@ -103,6 +103,7 @@ impl Console {
             fingerprint: fingerprint(&kept),
             certificate_pem: kept.certificate_pem,
             lines,
+            sets_names: Some(asked.sets_names),
         };
         let is_issued = asked.reset || asked.sets_names;
         if !is_issued && asked.certificate_pem.is_empty() {
@@ -153,15 +154,12 @@ impl Console {
             &[],
             "the consoles have a new certificate".to_owned(),
         );
-        let mut lines = writing.write(&kept, Some(note)).await?.lines;
-        if asked.sets_names {
-            lines.insert(0, format!("names: {}", kept.names.join(", ")));
-        }
-        if let Some(risk) = risk {
-            lines.retain(|line| line != NO_RISK);
-            lines.push(format!("risk: {risk}"));
-        }
-        Ok(reply(kept, lines))
+        let written = writing.write(&kept, Some(note)).await?;
+        let names = format!("names: {}", kept.names.join(", "));
+        let mut plan = Plan::from_iter(asked.sets_names.then_some(names));
+        plan.extend(written.into_plan());
+        plan.extend(risk.map(Line::risk));
+        Ok(reply(kept, plan.printed()))
     }
 }
 

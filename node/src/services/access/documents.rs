@@ -183,10 +183,7 @@ impl Writing<'_> {
                 note,
             }))
             .await?;
-        Ok(ChangeReply {
-            lines: change.lines_or(done),
-            epoch: 0,
-        })
+        Ok(ChangeReply::new(change.lines_or(done), 0))
     }
 }
 

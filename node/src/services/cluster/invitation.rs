@@ -85,7 +85,8 @@ pub(super) async fn create(
     Ok(CreateTokenReply {
         token: String::new(),
         expires_at_unix_s,
-        plan: change.lines(),
+        plan: change.lines().printed(),
+        typed: Some(change.lines()),
     })
 }
 

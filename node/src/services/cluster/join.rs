@@ -7,8 +7,10 @@ use std::time::Duration;
 use api::console::v1::caller::Who;
 use api::peer::v1::peer_client::PeerClient;
 use api::peer::v1::{EnrolReply, EnrolRequest};
-use api::v1::{InitReply, InitRequest, JoinReply, JoinRequest, LeaseProfile};
+use api::plan::{Line, Plan};
+use api::v1::{Explained, InitReply, InitRequest, JoinReply, JoinRequest, LeaseProfile};
 use consensus::state::{MemberName, NAME_LENGTH_MAX};
+use prost::Message as _;
 use tonic::{Request, Response};
 
 use super::names::{Resolved, endpoint};
@@ -17,7 +19,6 @@ use crate::listener::{is_here, try_listen};
 use crate::membership::leave;
 use crate::security::{Enrolment, Identity, JoinToken};
 use crate::services::rpc::arguments::parse;
-use crate::services::rpc::change::NO_RISK;
 use crate::services::rpc::lookup::require_member;
 use crate::services::rpc::refusal::{Refusal, chain};
 
@@ -25,8 +26,6 @@ use crate::services::rpc::refusal::{Refusal, chain};
 const FIRST_MAJORITY_MAX: Duration = Duration::from_secs(5);
 /// The port of a member that joins without an address.
 const PORT_DEFAULT: u16 = 9453;
-/// The words with which a member of any release refuses the token of a witness to a server.
-const TOKEN_IS_FOR_WITNESS: &str = "this token lets in a witness";
 
 /// Makes this server the first member of a new cluster.
 pub(super) async fn init(daemon: &Arc<Daemon>, request: InitRequest) -> Result<InitReply, Refusal> {
@@ -70,8 +69,10 @@ async fn found(daemon: &Arc<Daemon>, mut request: InitRequest) -> Result<InitRep
                 daemon.paths.state().display()
             ));
         }
+        let plan = init_plan(daemon, &request, lease_ms, &doubts);
         return Ok(InitReply {
-            plan: init_plan(daemon, &request, lease_ms, &doubts),
+            plan: plan.printed(),
+            typed: Some(plan),
             ..InitReply::default()
         });
     }
@@ -98,34 +99,32 @@ async fn found(daemon: &Arc<Daemon>, mut request: InitRequest) -> Result<InitRep
     Ok(InitReply {
         server_id: member.id().0,
         ca_fingerprint: fingerprint,
-        plan: Vec::new(),
+        ..InitReply::default()
     })
 }
 
-fn init_plan(
-    daemon: &Daemon,
-    request: &InitRequest,
-    lease_ms: u64,
-    doubts: &[String],
-) -> Vec<String> {
-    let mut lines = vec![
-        format!(
-            "would be: cluster {} with this server, {}, as its first member and only voter; lease {lease_ms} ms",
+fn init_plan(daemon: &Daemon, request: &InitRequest, lease_ms: u64, doubts: &[String]) -> Plan {
+    let lines = [
+        Line::step(format!(
+            "cluster {} with this server, {}, as its first member and only voter; lease {lease_ms} ms",
             request.cluster, request.server
-        ),
-        format!(
-            "would be: keys, certificates and the log of the cluster in {}",
+        )),
+        Line::step(format!(
+            "keys, certificates and the log of the cluster in {}",
             daemon.paths.state().display()
-        ),
-        format!(
-            "would be: this server listens at {}",
+        )),
+        Line::step(format!(
+            "this server listens at {}",
             request.addresses.join(", ")
+        )),
+        Line::risk(
+            "until a second server has joined and the pair has a tie-breaker or a witness, nothing survives the loss of this one",
         ),
-        "risk: until a second server has joined and the pair has a tie-breaker or a witness, nothing survives the loss of this one"
-            .to_owned(),
     ];
-    lines.extend(doubts.iter().map(|doubt| format!("risk: {doubt}")));
     lines
+        .into_iter()
+        .chain(doubts.iter().map(Line::risk))
+        .collect()
 }
 
 /// Makes this server a member of the cluster to which the given address belongs.
@@ -190,8 +189,15 @@ async fn enter(daemon: &Arc<Daemon>, request: Request<JoinRequest>) -> Result<Jo
     let enrolment = Enrolment::prepare().map_err(|error| Refusal::failed(WHAT, chain(error)))?;
     let reply = ask_in(&contact, enrol, &enrolment, is_from_console).await?;
     if request.dry_run {
+        let mut plan = Plan::from_iter([format!(
+            "{} answers, belongs to the cluster of the token, and knows the token as unused",
+            request.address
+        )]);
+        plan.extend(Plan::received(reply.typed, &reply.plan));
+        plan.extend(doubts.iter().map(Line::risk));
         return Ok(JoinReply {
-            plan: join_plan(&reply.plan, &request.address, &doubts),
+            plan: plan.printed(),
+            typed: Some(plan),
             cluster: reply.cluster,
             ..JoinReply::default()
         });
@@ -217,6 +223,7 @@ async fn enter(daemon: &Arc<Daemon>, request: Request<JoinRequest>) -> Result<Jo
         server_id: member.id().0,
         cluster,
         plan: Vec::new(),
+        typed: None,
         notices: notice.into_iter().collect(),
         lacks_tiebreaker: is_addition
             && is_second_server(&reply)
@@ -303,7 +310,11 @@ async fn ask_in(
     request.certificate_request_pem = enrolment.request_pem().to_owned();
     let mut client = PeerClient::new(channel);
     let mut answer = client.enrol(request.clone()).await;
-    if matches!(&answer, Err(status) if status.message().contains(TOKEN_IS_FOR_WITNESS)) {
+    let refusal = answer
+        .as_ref()
+        .err()
+        .map(|it| Explained::decode(it.details()));
+    if matches!(refusal, Some(Ok(it)) if it.stable_kind() == api::KIND_TOKEN_FOR_WITNESS) {
         if is_from_console {
             // The console would end before it could tell the result.
             let why = "this token lets in a witness, and a witness has no console";
@@ -323,17 +334,6 @@ fn not_found(name: &str, addresses: &[String]) -> String {
         "the others do not reach this server yet; they look for it at {}: if that is wrong, type `skcli cluster set {name} --address HOST:PORT` on another member",
         addresses.join(", ")
     )
-}
-
-/// The plan of the member that was asked, with the doubts of this server.
-fn join_plan(its: &[String], address: &str, doubts: &[String]) -> Vec<String> {
-    let mut lines = vec![format!(
-        "{address} answers, belongs to the cluster of the token, and knows the token as unused"
-    )];
-    let is_said = |line: &&String| doubts.is_empty() || line.as_str() != NO_RISK;
-    lines.extend(its.iter().filter(is_said).cloned());
-    lines.extend(doubts.iter().map(|doubt| format!("risk: {doubt}")));
-    lines
 }
 
 fn refuse_if_member(daemon: &Daemon, what: &str) -> Result<(), Refusal> {
@@ -433,15 +433,5 @@ mod tests {
             ["DB_1.example.com\n", "4f2a", ""].map(name_from),
             ["db-1", "s4f2a", "s"]
         );
-    }
-
-    #[test]
-    fn doubts_of_this_server_join_the_plan_of_the_contact() {
-        let its = ["would be: s2 added".to_owned(), NO_RISK.to_owned()];
-        let lines = join_plan(&its, "10.0.0.1:9453", &[]);
-        assert_eq!(lines.last().map(String::as_str), Some(NO_RISK));
-        let lines = join_plan(&its, "10.0.0.1:9453", &["the port is taken".to_owned()]);
-        assert!(!lines.contains(&NO_RISK.to_owned()));
-        assert_eq!(lines.last().unwrap(), "risk: the port is taken");
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, LeaveRequest};
 use consensus::state::Command;
 use consensus::state::command::RemoveMember;
@@ -41,14 +42,11 @@ pub(super) async fn leave(
         verb: "skcli cluster leave",
     };
     let (name, cluster) = (member.name(), member.identity.cluster.clone());
-    let mut reply = if request.alone {
+    let reply = if request.alone {
         let line = format!(
             "{name} forgets cluster {cluster} without asking anybody; the others count it as a member until somebody types `skcli cluster remove {name}` there"
         );
-        ChangeReply {
-            lines: vec![line],
-            epoch: 0,
-        }
+        ChangeReply::new([line], 0)
     } else if request.dry_run {
         let state = newest_state(&member, WHAT).await?;
         change(&member, &state, asked, true).await?
@@ -61,10 +59,10 @@ pub(super) async fn leave(
         match left.await {
             Ok(reply) => reply,
             // The others reported the removal before this call got its answer.
-            Err(_) if daemon.unfit().is_some() => ChangeReply {
-                lines: vec![format!("{name} is no longer a member of cluster {cluster}")],
-                epoch: 0,
-            },
+            Err(_) if daemon.unfit().is_some() => ChangeReply::new(
+                [format!("{name} is no longer a member of cluster {cluster}")],
+                0,
+            ),
             Err(status) => {
                 daemon.set_asked_to_leave(false);
                 return Err(status);
@@ -72,10 +70,10 @@ pub(super) async fn leave(
         }
     };
     if request.dry_run {
-        reply.lines.insert(0, format!("would be: {SET_ASIDE}"));
-        return Ok(reply);
+        let first = ChangeReply::new([Line::step(SET_ASIDE)], reply.epoch);
+        return Ok(first.followed_by(reply.into_plan()));
     }
-    reply.lines.push(SET_ASIDE.to_owned());
+    let reply = reply.followed_by([Line::info(SET_ASIDE)]);
     if !request.alone {
         wait_vote_gone(&member).await;
     }
@@ -87,9 +85,13 @@ pub(super) async fn leave(
 fn alone_plan(member: &Member) -> ChangeReply {
     let (name, cluster) = (member.name(), &member.identity.cluster);
     let mut lines = vec![
-        format!("would be: {name} forgets cluster {cluster} without asking anybody"),
-        format!("would be: {SET_ASIDE}"),
-        format!("risk: {STAYS_MEMBER}, until somebody types `skcli cluster remove {name}` there"),
+        Line::step(format!(
+            "{name} forgets cluster {cluster} without asking anybody"
+        )),
+        Line::step(SET_ASIDE),
+        Line::risk(format!(
+            "{STAYS_MEMBER}, until somebody types `skcli cluster remove {name}` there"
+        )),
     ];
     let state = member.state();
     let led = state
@@ -101,27 +103,27 @@ fn alone_plan(member: &Member) -> ChangeReply {
         .records
         .values()
         .filter(|farm| farm.is_served_by(member.id()));
-    lines.extend(farms.map(|farm| format!("risk: {} stops here", farm.name)));
+    lines.extend(farms.map(|farm| Line::risk(format!("{} stops here", farm.name))));
     lines.extend(led.map(|module| {
-        format!(
-            "risk: {} stops here, and its files here are no longer a copy",
+        Line::risk(format!(
+            "{} stops here, and its files here are no longer a copy",
             module.name
-        )
+        ))
     }));
-    ChangeReply { lines, epoch: 0 }
+    ChangeReply::new(lines, 0)
 }
 
 /// Leaves the cluster without a proposal, because a server that takes part in nothing cannot make one.
 fn forget_unfit(daemon: &Daemon, why: &str, dry_run: bool) -> ChangeReply {
-    let mut lines = vec![format!("this server takes part in nothing: {why}")];
+    let mut lines = Plan::from_iter([format!("this server takes part in nothing: {why}")]);
     if dry_run {
-        lines.push(format!("would be: {SET_ASIDE}"));
-        lines.push(format!("risk: {STAYS_MEMBER}"));
+        lines.push(Line::step(SET_ASIDE));
+        lines.push(Line::risk(STAYS_MEMBER));
     } else {
         lines.push(SET_ASIDE.to_owned());
         daemon.leave_cluster();
     }
-    ChangeReply { lines, epoch: 0 }
+    ChangeReply::new(lines, 0)
 }
 
 /// Waits until the others no longer need this member's vote. They may need it for the very change that removes it.

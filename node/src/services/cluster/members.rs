@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::plan::{Kind, Line, Plan};
 use api::v1::{ChangeReply, RemoveRequest, RenewCertificateRequest, SetMemberRequest};
 use consensus::state::command::{ChangeMember, ForgetMember};
 use consensus::state::{ClusterState, Command, MemberName, Proposal, TiebreakerKind};
@@ -11,7 +12,7 @@ use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::membership::cert_renewal;
 use crate::services::rpc::arguments::parse;
-use crate::services::rpc::change::{NO_RISK, VerbChange};
+use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{CHANGE_DEADLINE, member_named, newest_state, require_member};
 use crate::services::rpc::refusal::{Refusal, chain, not_proposed};
 
@@ -46,9 +47,9 @@ pub(crate) async fn change(
         let lines = outcome_on(before, &proposal).map_err(|why| Refusal::not_now(what, why))?;
         let proposed = member.consensus.propose(proposal, CHANGE_DEADLINE).await;
         proposed.map_err(|error| not_proposed(what, &error))?;
-        lines
+        Plan::from_iter(lines)
     };
-    Ok(ChangeReply { lines, epoch: 0 })
+    Ok(ChangeReply::new(lines, 0))
 }
 
 /// The events that a proposal would cause in this state.
@@ -102,7 +103,7 @@ pub(super) async fn set(
     if let Some(lines) =
         super::renumbering::set(daemon, &member, WHAT, &request, &addresses).await?
     {
-        return Ok(ChangeReply { lines, epoch: 0 });
+        return Ok(ChangeReply::new(lines, 0));
     }
     let state = newest_state(&member, WHAT).await?;
     let server = member_named(&state, WHAT, &request.member)?;
@@ -143,7 +144,7 @@ pub(super) async fn set(
     let mut reply = change(&member, &state, asked, request.dry_run).await?;
     if !request.dry_run {
         let notice = resolved.record(&member, &request.author).await;
-        reply.lines.extend(notice);
+        reply = reply.followed_by(notice);
     }
     Ok(reply)
 }
@@ -159,9 +160,10 @@ pub(super) async fn renew(
     let name = member.name();
     let lines = if request.dry_run {
         vec![
-            format!("would be: {name} has a new certificate, for the key it has"),
-            format!(
-                "{NO_RISK}; connections go on, and the former certificate stays valid until it expires"
+            Line::step(format!("{name} has a new certificate, for the key it has")),
+            Line::new(
+                Kind::NoRisk,
+                "connections go on, and the former certificate stays valid until it expires",
             ),
         ]
     } else {
@@ -169,9 +171,9 @@ pub(super) async fn renew(
         cert_renewal::renew(&member, &member.security, &why)
             .await
             .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
-        vec![format!(
+        vec![Line::info(format!(
             "{name} has a new certificate; existing connections go on"
-        )]
+        ))]
     };
-    Ok(ChangeReply { lines, epoch: 0 })
+    Ok(ChangeReply::new(lines, 0))
 }

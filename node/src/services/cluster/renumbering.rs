@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use api::plan::{self, Line, Plan};
 use api::v1::SetMemberRequest;
 
 use crate::daemon::Daemon;
 use crate::daemon::renumbering::{listed, lost_addresses, meet};
 use crate::listener::is_here;
 use crate::member::Member;
-use crate::services::rpc::change::NO_RISK;
 use crate::services::rpc::lookup::member_named;
 use crate::services::rpc::refusal::Refusal;
 
@@ -20,7 +20,7 @@ pub(crate) async fn set(
     what: &str,
     request: &SetMemberRequest,
     addresses: &[SocketAddr],
-) -> Result<Option<Vec<String>>, Refusal> {
+) -> Result<Option<Plan>, Refusal> {
     if addresses.is_empty() || !request.name.is_empty() {
         return Ok(None);
     }
@@ -46,12 +46,12 @@ pub(crate) async fn set(
     }
     let found = format!("{} answers at {}", request.member, listed(addresses));
     Ok(Some(if request.dry_run {
-        let plan = format!("would be: {found}, and this member looks for it there");
-        vec![plan, NO_RISK.to_owned()]
+        let step = format!("{found}, and this member looks for it there");
+        Plan::from_iter([Line::step(step), Line::no_risk()])
     } else {
-        vec![format!(
+        Plan::from_iter([format!(
             "{found}; it records its addresses as soon as there is a quorum"
-        )]
+        )])
     }))
 }
 
@@ -61,7 +61,7 @@ async fn set_own(
     what: &str,
     request: &SetMemberRequest,
     addresses: &[SocketAddr],
-) -> Result<Vec<String>, Refusal> {
+) -> Result<Plan, Refusal> {
     let (name, shown) = (&request.member, listed(addresses));
     if let Some(missing) = addresses.iter().find(|address| !is_here(**address)) {
         let why = format!("this machine does not have the address {}", missing.ip());
@@ -70,17 +70,15 @@ async fn set_own(
     let change =
         format!("{name} listens at {shown}, and records that as soon as there is a quorum");
     if request.dry_run {
-        return Ok(vec![
-            format!("would be: {change}"),
-            format!(
-                "risk: if this machine is a clone of {name}, it takes the place of the original, with older files"
-            ),
-        ]);
+        let risk = format!(
+            "if this machine is a clone of {name}, it takes the place of the original, with older files"
+        );
+        return Ok(plan::simple(change, risk));
     }
     let moved = daemon.renumber(member, addresses.to_vec(), request.author.clone());
     moved
         .await
         .map_err(|error| Refusal::failed(what, format!("{error:#}")))?;
     let next = "if other members have new addresses too, type the same on each of them; then, on one member, `skcli cluster set NAME --address HOST:PORT` for each other one";
-    Ok(vec![change, next.to_owned()])
+    Ok(Plan::from_iter([change, next.to_owned()]))
 }

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use api::peer::v1::peer_client::PeerClient;
 use api::peer::v1::{AskTiebreakerRequest, TiebreakerReport};
+use api::plan::{Line, Plan};
 use api::v1::{TestTiebreakerReply, TiebreakerView};
 use consensus::state::{ClusterState, ServerId};
 use tiebreaker::Settings;
@@ -27,7 +28,6 @@ use crate::core::cluster::tiebreaker::{partner, view};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::setup::preflight::too_old;
-use crate::services::rpc::change::NO_RISK;
 use crate::services::rpc::lookup::require_member;
 use crate::services::rpc::refusal::{Refusal, chain};
 
@@ -53,9 +53,11 @@ pub(crate) async fn test(daemon: &Daemon, dry_run: bool) -> Result<TestTiebreake
     };
     let settings = read_settings(WHAT, &set.settings)?;
     if dry_run {
+        let plan = Plan::from_iter([would_try(&settings), Line::no_risk()]);
         return Ok(TestTiebreakerReply {
             found: None,
-            plan: vec![would_try(&settings), NO_RISK.to_owned()],
+            plan: plan.printed(),
+            typed: Some(plan),
         });
     }
     let check_both = || reports(&member, &state, ANSWER_MAX, &set.settings);
@@ -75,7 +77,7 @@ pub(crate) async fn test(daemon: &Daemon, dry_run: bool) -> Result<TestTiebreake
     }
     Ok(TestTiebreakerReply {
         found: Some(view_of(&member, &state, &found)),
-        plan: Vec::new(),
+        ..TestTiebreakerReply::default()
     })
 }
 
@@ -90,7 +92,7 @@ pub(crate) async fn checked_everywhere(
 }
 
 /// The line of a plan for what `set` and `test` try.
-fn would_try(settings: &Settings) -> String {
+fn would_try(settings: &Settings) -> Line {
     let tried = match settings {
         Settings::Store(_) => format!(
             "both servers race for {} names in the store, and remove them",
@@ -102,7 +104,7 @@ fn would_try(settings: &Settings) -> String {
         }
         Settings::Router(_) => "both servers ping the router".to_owned(),
     };
-    format!("would be: {tried}")
+    Line::step(tried)
 }
 
 fn view_of(

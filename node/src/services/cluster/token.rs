@@ -57,6 +57,7 @@ pub(super) async fn create(
     Ok(CreateTokenReply {
         token: text,
         expires_at_unix_s,
-        plan: change.lines(),
+        plan: change.lines().printed(),
+        typed: Some(change.lines()),
     })
 }

@@ -6,6 +6,7 @@ pub(super) mod runner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api::plan::Line;
 use api::v1::{UpgradeOutcome, UpgradeReply, UpgradeRequest};
 use consensus::state::command::WriteDocument;
 use consensus::state::{ClusterState, Command, DOCUMENT_BYTES_MAX, ModuleName, Note, ServerId};
@@ -14,7 +15,7 @@ use crate::core::cluster::upgrade::{DOCUMENT, Outcome, Plan, Wishes, is_running,
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::observer::readiness::findings;
-use crate::services::rpc::change::{NO_RISK, VerbChange};
+use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{newest_state, require_member};
 use crate::services::rpc::refusal::{Refusal, chain};
 
@@ -73,7 +74,7 @@ async fn begin(daemon: &Arc<Daemon>, request: &UpgradeRequest) -> Result<Upgrade
             let (name, from) = (state.name_of(id), program.version);
             lines.insert(
                 id,
-                format!("would be: {name} {does}, from {from} to {version}"),
+                Line::step(format!("{name} {does}, from {from} to {version}")),
             );
             versions.insert(id, version);
         }
@@ -88,11 +89,8 @@ async fn begin(daemon: &Arc<Daemon>, request: &UpgradeRequest) -> Result<Upgrade
     if versions.is_empty() {
         let line = "nothing to do: every member runs the program that is on its disk; --all restarts them all the same";
         let cleared = clear_failure(&member, &state, request).await?;
-        let lines = [line.to_owned()]
-            .into_iter()
-            .chain(cleared)
-            .chain(forgotten);
-        return Ok(told(lines.collect()));
+        let lines = [Line::info(line)].into_iter().chain(cleared);
+        return Ok(told(lines.chain(forgotten.map(Line::info))));
     }
     if let Some(why) = forgotten {
         return Err(Refusal::not_now(NOT_BEGUN, why));
@@ -124,7 +122,7 @@ async fn begin(daemon: &Arc<Daemon>, request: &UpgradeRequest) -> Result<Upgrade
             .turns
             .iter()
             .filter_map(|turn| lines.remove(&turn.server));
-        return Ok(told(in_order.chain(forecast).chain(risks).collect()));
+        return Ok(told(in_order.chain(forecast).chain(risks)));
     }
     record(&member, &state, &plan, &request.author, NOT_BEGUN).await?;
     Ok(reply(&state, plan))
@@ -136,15 +134,13 @@ async fn check_readiness(
     state: &ClusterState,
     modules: &[ModuleName],
     what: &str,
-) -> Result<Vec<String>, Refusal> {
+) -> Result<Vec<Line>, Refusal> {
     let found = findings::of(member, state, modules).await;
     if let Some(finding) = found.iter().find(|it| planning::is_blocking(it)) {
         return Err(findings::refusal(what, finding));
     }
     Ok(Vec::from_iter(
-        found
-            .iter()
-            .map(|it| format!("risk: {}", findings::text(it))),
+        found.iter().map(|it| Line::risk(findings::text(it))),
     ))
 }
 
@@ -153,19 +149,20 @@ async fn clear_failure(
     member: &Arc<Member>,
     state: &ClusterState,
     request: &UpgradeRequest,
-) -> Result<Vec<String>, Refusal> {
+) -> Result<Vec<Line>, Refusal> {
     let Some(plan) = Plan::of(state).and_then(|plan| plan.aborted(state)) else {
         return Ok(Vec::new());
     };
-    let mut line = "the failure of the last upgrade is cleared".to_owned();
-    if request.dry_run {
-        line = format!("would be: {line}");
+    let cleared = "the failure of the last upgrade is cleared";
+    let line = if request.dry_run {
+        Line::step(cleared)
     } else {
         record(member, state, &plan, &request.author, NOT_BEGUN).await?;
-    }
+        Line::info(cleared)
+    };
     let reboots =
         "it may not have rebooted every member; to do that: skcli cluster upgrade --reboot";
-    let reboots = plan.wishes.reboots.then(|| reboots.to_owned());
+    let reboots = plan.wishes.reboots.then(|| Line::info(reboots));
     Ok([line].into_iter().chain(reboots).collect())
 }
 
@@ -178,11 +175,11 @@ async fn abort(daemon: &Daemon, request: &UpgradeRequest) -> Result<UpgradeReply
     };
     let line = plan.log.last().cloned().unwrap_or_default();
     if request.dry_run {
-        return Ok(told(vec![format!("would be: {line}"), NO_RISK.to_owned()]));
+        return Ok(told([Line::step(line), Line::no_risk()]));
     }
     record(&member, &state, &plan, &request.author, NOT_ABORTED).await?;
     let lines = [line].into_iter().chain(still_drained(&state, &plan));
-    Ok(told(lines.collect()))
+    Ok(told(lines))
 }
 
 /// Writes `plan` in place of the one in `state`. The cluster refuses that when another member was quicker.
@@ -217,9 +214,9 @@ fn still_drained(state: &ClusterState, plan: &Plan) -> Option<String> {
 }
 
 /// An answer without a plan to follow.
-fn told(lines: Vec<String>) -> UpgradeReply {
+fn told(lines: impl IntoIterator<Item: Into<Line>>) -> UpgradeReply {
     UpgradeReply {
-        lines,
+        lines: api::plan::Plan::from_iter(lines).printed(),
         ..UpgradeReply::default()
     }
 }

@@ -38,9 +38,8 @@ pub(super) async fn drain(daemon: &Daemon, request: &DrainRequest) -> Result<Cha
         .await?;
     let name = state.name_of(server);
     if request.undo {
-        return Ok(reply(
-            change.lines_or(vec![format!("{name} takes new clients again")]),
-        ));
+        let done = vec![format!("{name} takes new clients again")];
+        return Ok(ChangeReply::new(change.lines_or(done), 0));
     }
     let mut done = vec![format!(
         "{name} takes no new clients until: skcli node drain {name} --undo"
@@ -65,11 +64,7 @@ pub(super) async fn drain(daemon: &Daemon, request: &DrainRequest) -> Result<Cha
             mirror.name
         )
     }));
-    Ok(reply(change.lines_or(done)))
-}
-
-fn reply(lines: Vec<String>) -> ChangeReply {
-    ChangeReply { lines, epoch: 0 }
+    Ok(ChangeReply::new(change.lines_or(done), 0))
 }
 
 async fn wait_for_last_connection(

@@ -79,7 +79,7 @@ pub(super) async fn at_primary(
         };
         let left = Duration::from_secs(request.wait_s).saturating_sub(began.elapsed());
         let started = wait_until(daemon, &member, goal, left.max(START_WAIT_MIN)).await?;
-        reply.lines.extend(started);
+        reply = reply.followed_by(started);
     }
     Ok(reply)
 }

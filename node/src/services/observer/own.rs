@@ -236,7 +236,7 @@ fn module_report(
         unsaved: saved_trees::unsaved(&report),
         takes_clients: report.takes_clients(),
         is_given_up: report.is_given_up(),
-        waits_for_schedule: shown.detail.starts_with(Report::WAITS_FOR_SYNC),
+        waits_for_schedule: shown.is_waiting_for_schedule(),
         disk_failure: report.failures.disk,
         application_failure: report.application_trouble,
         shown: Some(steady(shown)),

@@ -258,7 +258,7 @@ fn login_event(login: &Login) -> Event {
         at_unix_ms: unix_ms(),
         kind: kind.to_owned(),
         text,
-        author: format!("{who}, console, {address}"),
+        author: evidence::author_at_console(who, &address),
         fields: [("name", name), ("address", address), ("refusal", refusal)]
             .map(|(key, value)| (key.to_owned(), value))
             .into(),

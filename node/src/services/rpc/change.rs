@@ -4,6 +4,7 @@
 //! ones. The steps that servers would then take by themselves follow. The events and risks shown are the difference between the
 //! copy and the original. Nothing is proposed.
 
+use api::plan::{Line, Plan};
 use consensus::state::command::{
     AddMember, CreateToken, DiscardDiverged, ReplaceMember, StepDown, TakeOver,
 };
@@ -25,7 +26,6 @@ use crate::services::farm::risks::farm_risks;
 use crate::services::module::copies::diverged::risk_of_filling;
 use crate::services::module::status::explain::headline;
 
-pub(crate) const NO_RISK: &str = "risk: none seen";
 /// Steps that servers take by themselves, followed in a dry run.
 const FOLLOWED_MAX: usize = 4;
 
@@ -44,7 +44,7 @@ pub(crate) struct VerbChange<'a> {
     awaits: bool,
     /// A state that contains every command made. `None`: nothing waited for it, or it is not applied here yet.
     applied: Option<Arc<ClusterState>>,
-    risks: Vec<String>,
+    risks: Vec<Line>,
 }
 
 /// The trial of a dry run. Only `before` is compared with, whatever this server applies meanwhile.
@@ -71,27 +71,25 @@ impl Trial {
     }
 
     /// The events that would be recorded, and the risks. `risks_besides` are those that the state does not show.
-    fn lines(&self, risks_besides: &[String]) -> Vec<String> {
+    fn lines(&self, risks_besides: &[Line]) -> Plan {
         let Self { before, after, .. } = self;
-        let mut lines: Vec<String> = after
+        let mut plan: Plan = after
             .events
             .iter()
             .filter(|event| event.id > before.last_event)
             .map(|event| match &event.module {
-                Some(module) => format!("would be: {module}: {}", headline(event)),
-                None => format!("would be: {}", headline(event)),
+                Some(module) => Line::step(format!("{module}: {}", headline(event))),
+                None => Line::step(headline(event).to_string()),
             })
             .collect();
-        lines.extend(new_votes(before, after));
-        if lines.is_empty() {
-            lines.push("nothing would change: this is already the case".to_owned());
+        plan.extend(new_votes(before, after));
+        if plan.lines.is_empty() {
+            plan.push(Line::info("nothing would change: this is already the case"));
         }
-        let risks: Vec<String> = [risks_besides, &risks(before, after)[..]].concat();
-        if risks.is_empty() {
-            lines.push(NO_RISK.to_owned());
-        }
-        lines.extend(risks.into_iter().map(|risk| format!("risk: {risk}")));
-        lines
+        plan.push(Line::no_risk());
+        plan.extend(risks_besides.iter().cloned());
+        plan.extend(risks(before, after).into_iter().map(Line::risk));
+        plan
     }
 }
 
@@ -149,8 +147,8 @@ impl<'a> VerbChange<'a> {
         command: Command,
         evidence: &str,
     ) -> Result<(), Refusal> {
-        self.risks
-            .extend(risk_of(&command, |server| self.before.name_of(server)));
+        let risk = risk_of(&command, |server| self.before.name_of(server));
+        self.risks.extend(risk.map(Line::risk));
         let proposal = self.member.proposal_by(command, self.author, evidence);
         let Some(trial) = &mut self.trial else {
             return self.propose(proposal).await;
@@ -212,18 +210,18 @@ impl<'a> VerbChange<'a> {
     }
 
     /// The plan of a dry run, otherwise `done`.
-    pub(crate) fn lines_or(&self, done: Vec<String>) -> Vec<String> {
+    pub(crate) fn lines_or(&self, done: Vec<String>) -> Plan {
         if self.is_dry_run() {
             self.lines()
         } else {
-            done
+            Plan::from_iter(done)
         }
     }
 
     /// The plan of a dry run, otherwise nothing.
-    pub(crate) fn lines(&self) -> Vec<String> {
+    pub(crate) fn lines(&self) -> Plan {
         match &self.trial {
-            None => Vec::new(),
+            None => Plan::default(),
             Some(trial) => trial.lines(&self.risks),
         }
     }
@@ -240,7 +238,7 @@ fn filled(record: &MirrorRecord) -> impl Iterator<Item = ServerId> {
 }
 
 /// Says for each new member whether it gets a vote.
-fn new_votes(before: &ClusterState, after: &ClusterState) -> Vec<String> {
+fn new_votes(before: &ClusterState, after: &ClusterState) -> Vec<Line> {
     let voters = after.voters();
     let new = after
         .members
@@ -248,12 +246,12 @@ fn new_votes(before: &ClusterState, after: &ClusterState) -> Vec<String> {
         .filter(|each| !before.members.contains_key(&each.id));
     new.map(|each| {
         if voters.contains(&each.id) {
-            format!("would be: {} votes", each.name)
+            Line::step(format!("{} votes", each.name))
         } else {
-            format!(
-                "would be: {} has no vote: it learns what the voters decide",
+            Line::step(format!(
+                "{} has no vote: it learns what the voters decide",
                 each.name
-            )
+            ))
         }
     })
     .collect()
@@ -478,7 +476,7 @@ fn module_risks(
         risks.push(format!(
             "every write that {name} acknowledged on {} {} is given up; files that differ there are set aside before that copy is brought up to date (skcli module diverged {name})",
             named(&given_up),
-            last_whole.unwrap_or_else(|| "since an unknown time".to_owned()),
+            last_whole.unwrap_or_else(|| "and that the new primary lacks".to_owned()),
         ));
         let is_alive = earlier
             .primary
@@ -488,7 +486,10 @@ fn module_risks(
                 "{} counts as up and serves {name} at this moment: once the other copy is up to date, `skcli module swap {name}` loses nothing",
                 one(primary)
             ));
-        } else {
+        } else if given_up
+            .iter()
+            .any(|it| state.members.get(it).is_none_or(|it| it.is_down))
+        {
             risks.push(format!(
                 "{} may be serving {name} unseen, as the only whole copy it needs no majority: make sure that it is off, or both own the virtual address until it hears of this",
                 named(&given_up)

@@ -98,10 +98,7 @@ mod tests {
             async move {
                 go.notified().await;
                 let epoch = times.fetch_add(1, Ordering::SeqCst) + 1;
-                Ok(ChangeReply {
-                    lines: Vec::new(),
-                    epoch,
-                })
+                Ok(ChangeReply::empty(epoch))
             }
         };
         let first = Bytes::from_static(b"first");

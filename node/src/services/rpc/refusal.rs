@@ -1,5 +1,6 @@
 //! A refused call: what was not done, why, and what to type next. The details of the gRPC status carry it.
 
+use api::plan::Plan;
 use api::v1::Explained;
 use consensus::state::Rejection;
 use consensus::{ProposeError, ReadError};
@@ -121,6 +122,11 @@ impl Refusal {
         }
         self.why.push_str(why);
         self
+    }
+
+    /// Adds what was done before the failure, and at what risk.
+    pub fn after(self, done: &Plan) -> Self {
+        done.printed().iter().fold(self, |it, line| it.also(line))
     }
 
     /// Gives the reason a stable name, for programs and for other languages.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::console::v1::Trouble;
+use api::plan::Line;
 use consensus::state::{ClusterState, Incarnation, MemberKind, ModuleName, ServerId, Wanted};
 
 use super::{Outcome, Plan, Step, Turn, Wishes, is_started, led_by};
@@ -124,7 +125,7 @@ pub fn forecast(
     state: &ClusterState,
     plan: &Plan,
     groups: &BTreeMap<String, String>,
-) -> Result<Vec<String>, Objection> {
+) -> Result<Vec<Line>, Objection> {
     let mut lines = switchovers(state, plan, groups)?;
     let has_turn = |name: &str| {
         let mut turns = plan.turns.iter();
@@ -141,10 +142,10 @@ pub fn forecast(
     for turn in &plan.turns {
         let name = state.name_of(turn.server);
         if turn.drains {
-            lines.push(format!(
-                "would be: {name} is drained until it is back; its connections must end within {} s",
+            lines.push(Line::step(format!(
+                "{name} is drained until it is back; its connections must end within {} s",
                 plan.wishes.timeout_s
-            ));
+            )));
         }
         pauses.extend(only_server_of(state, turn.server).map(|farm| Objection {
             why: format!("only {name} serves {farm}, which pauses while it restarts"),
@@ -155,9 +156,9 @@ pub fn forecast(
         if !plan.wishes.accepts_pause {
             return Err(pause);
         }
-        lines.push(format!("risk: {}", pause.why));
+        lines.push(Line::risk(pause.why));
     }
-    lines.push("risk: while a member restarts, its modules do not survive the loss of another one; a mirror then waits for the copy that is in sync".to_owned());
+    lines.push(Line::risk("while a member restarts, its modules do not survive the loss of another one; a mirror then waits for the copy that is in sync"));
     Ok(lines)
 }
 
@@ -166,7 +167,7 @@ fn switchovers(
     state: &ClusterState,
     plan: &Plan,
     groups: &BTreeMap<String, String>,
-) -> Result<Vec<String>, Objection> {
+) -> Result<Vec<Line>, Objection> {
     let started = state.modules.values().filter(|record| is_started(record));
     let mut primaries: BTreeMap<&ModuleName, ServerId> = started
         .filter_map(|record| Some((&record.name, record.primary?)))
@@ -209,10 +210,10 @@ fn switchovers(
         }
     }
     let lines = ways.into_iter().map(|(module, way)| {
-        format!(
-            "would be: {module} switches over to {}; a switchover pauses it while its application stops and starts",
+        Line::step(format!(
+            "{module} switches over to {}; a switchover pauses it while its application stops and starts",
             way.join(", then to ")
-        )
+        ))
     });
     Ok(lines.collect())
 }

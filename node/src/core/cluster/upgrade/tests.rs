@@ -160,7 +160,11 @@ fn a_single_copy_is_an_obstacle_and_a_single_voter_must_be_accepted() {
     assert!(objection.why.starts_with("s1 is the only voter"));
     plan.wishes.accepts_pause = true;
     let lines = forecast(&story.state, &plan, &none).unwrap();
-    assert!(lines[0].starts_with("would be: db switches over to s2;"));
+    assert!(
+        lines[0]
+            .to_string()
+            .starts_with("would be: db switches over to s2;")
+    );
     assert_eq!(obstacle(&story.state, S1, &wishes()), None);
     story.want(S2, Wanted::Stopped);
     assert!(obstacle(&story.state, S1, &wishes()).is_some());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::peer::v1::{AskTiebreakerRequest, TiebreakerReport};
+use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, SetTiebreakerRequest, UnsetTiebreakerRequest};
 use consensus::ProposeError;
 use consensus::state::command::SetTiebreaker;
@@ -18,7 +19,7 @@ use super::{STATE, ask, race, would_try};
 use crate::core::cluster::tiebreaker::{ROUTER_RISK, TAKE_OVER, partner};
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::rpc::change::{NO_RISK, VerbChange};
+use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{CHANGE_DEADLINE, newest_state, require_member};
 use crate::services::rpc::refusal::{Refusal, chain, not_proposed};
 
@@ -44,13 +45,13 @@ pub(crate) async fn set(
     let lines = task
         .await
         .map_err(|it| Refusal::failed(WHAT, chain(it)))??;
-    Ok(ChangeReply { lines, epoch: 0 })
+    Ok(ChangeReply::new(lines, 0))
 }
 
 async fn set_in_turn(
     member: &Arc<Member>,
     request: &SetTiebreakerRequest,
-) -> Result<Vec<String>, Refusal> {
+) -> Result<Plan, Refusal> {
     let state = newest_state(member, WHAT).await?;
     let folder = hex::encode(rand::random::<[u8; 8]>());
     let settings = choice::settings(&state, request, folder)?;
@@ -75,13 +76,10 @@ async fn set_in_turn(
         }
     };
     risks.extend(risk_of(&settings).map(str::to_owned));
-    let risks = risks.iter().map(|risk| format!("risk: {risk}"));
+    let risks = risks.into_iter().map(Line::risk);
     if request.dry_run {
-        let mut lines = vec![would_try(&settings)];
-        lines.extend(trial.lines());
-        lines.retain(|line| line != NO_RISK || risks.len() == 0);
-        lines.extend(risks);
-        return Ok(lines);
+        let steps = [would_try(&settings)].into_iter().chain(trial.lines());
+        return Ok(steps.chain(risks).collect());
     }
     if !matches!(settings, Settings::Store(_)) {
         let committed = setting.commit().await;
@@ -92,7 +90,7 @@ async fn set_in_turn(
         "the {} {} breaks ties now: either server goes on without the other",
         record.kind, record.name
     );
-    Ok([done].into_iter().chain(risks).collect())
+    Ok([Line::info(done)].into_iter().chain(risks).collect())
 }
 
 pub(crate) async fn unset(
@@ -107,7 +105,7 @@ pub(crate) async fn unset(
     // Without one, a member of an earlier release may follow the log, and must not meet this entry.
     let Some(set) = state.tiebreaker() else {
         let lines = change.lines_or(vec!["this cluster has no tie-breaker".to_owned()]);
-        return Ok(ChangeReply { lines, epoch: 0 });
+        return Ok(ChangeReply::new(lines, 0));
     };
     let made = change.make(command(None)).await;
     made.map_err(|refusal| refusal.next(STATE))?;
@@ -121,7 +119,7 @@ pub(crate) async fn unset(
         set.name,
         voters.join(", ")
     )]);
-    Ok(ChangeReply { lines, epoch: 0 })
+    Ok(ChangeReply::new(lines, 0))
 }
 
 fn command(record: Option<&Tiebreaker>) -> Command {

@@ -1,6 +1,7 @@
 //! `skcli cluster takeover`: a person's word that the other server is off. It needs no majority, so its plan is of the state known here.
 
 use api::peer::v1::CopyCheckDepth;
+use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, SeizeRequest};
 use consensus::state::command::SeizeVote;
 use consensus::state::{
@@ -40,8 +41,8 @@ pub(crate) async fn seize(daemon: &Daemon, request: SeizeRequest) -> Result<Chan
     let is_behind = member.consensus.third_vote().is_behind;
     if request.dry_run {
         let mut lines = plan(&member.state(), me, is_behind, &fails_over);
-        lines.extend(missing.iter().map(|it| format!("risk: {it}")));
-        return Ok(ChangeReply { lines, epoch: 0 });
+        lines.extend(missing.into_iter().map(Line::risk));
+        return Ok(ChangeReply::new(lines, 0));
     }
     let author = match request.author.as_str() {
         "" => "unknown",
@@ -67,7 +68,7 @@ pub(crate) async fn seize(daemon: &Daemon, request: SeizeRequest) -> Result<Chan
     lines.extend(missing);
     lines.push(missing_writes(&other_server(&state, me), is_behind));
     lines.push(boot_condition(&state, me));
-    Ok(ChangeReply { lines, epoch: 0 })
+    Ok(ChangeReply::new(lines, 0))
 }
 
 /// Checks the copies that the takeover would promote, and names those that are not there now. That refuses nothing: a server that has
@@ -107,7 +108,7 @@ fn plan(
     me: ServerId,
     is_behind: bool,
     fails_over: &dyn Fn(&ModuleName) -> bool,
-) -> Vec<String> {
+) -> Plan {
     let other = other_server(state, me);
     let mut steps = vec![format!(
         "this server decides alone; {other} stays a member, and joins again by itself when it is back"
@@ -129,10 +130,8 @@ fn plan(
         boot_condition(state, me),
         format!("modules, settings and users that were changed on {other} meanwhile are lost"),
     ];
-    let steps = steps.into_iter().map(|step| format!("would be: {step}"));
-    steps
-        .chain(risks.map(|risk| format!("risk: {risk}")))
-        .collect()
+    let steps = steps.into_iter().map(Line::step);
+    steps.chain(risks.map(Line::risk)).collect()
 }
 
 fn missing_writes(other: &str, is_behind: bool) -> String {
@@ -202,7 +201,11 @@ mod tests {
 
     #[test]
     fn the_plan_says_what_runs_here_and_what_is_given_up() {
-        let told = |story: &Story, me| plan(&story.state, me, false, &|_| true).join("\n");
+        let told = |story: &Story, me| {
+            plan(&story.state, me, false, &|_| true)
+                .printed()
+                .join("\n")
+        };
         let whole = told(&Story::mirrored(), S2);
         for part in [
             "would be: the witness w is removed",
@@ -215,7 +218,7 @@ mod tests {
             assert!(whole.contains(part), "{whole}");
         }
         let mut story = Story::pair();
-        let stale = plan(&story.state, S2, true, &|_| true).join("\n");
+        let stale = plan(&story.state, S2, true, &|_| true).printed().join("\n");
         assert!(
             stale.contains("STALE") && !whole.contains("STALE"),
             "{stale}"

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use api::peer::v1::{ControlRequest, Verb};
+use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, SwitchCheckersRequest};
 use consensus::state::Note;
 
@@ -33,15 +34,15 @@ pub(crate) async fn everywhere(
         run_on(daemon, &member, server, control, WHAT)
     });
     let answers = futures_util::future::join_all(asked).await;
-    let mut lines = Vec::new();
+    let mut plan = Plan::default();
     let mut refused = None;
     for answer in answers {
         match answer {
-            Ok(reply) => lines.extend(reply.lines),
+            Ok(reply) => plan.extend(reply.into_plan()),
             Err(refusal) => refused = Some(refusal),
         }
     }
-    if !request.dry_run && !lines.is_empty() {
+    if !request.dry_run && !plan.lines.is_empty() {
         let note = Note::new(
             &format!("checkers_{word}"),
             &[],
@@ -50,22 +51,19 @@ pub(crate) async fn everywhere(
         crate::services::access::note_on_module(&member, &record.name, &request.author, note);
     }
     if let Some(refusal) = refused {
-        let refusal = lines.iter().fold(refusal, |all, line| all.also(line));
+        let refusal = refusal.after(&plan);
         return Err(refusal.next(format!("skcli module checkers {word} -m {}", record.name)));
     }
     if request.dry_run {
-        lines.push(risk(request.on).to_owned());
+        plan.push(Line::risk(risk(request.on)));
     }
-    Ok(ChangeReply {
-        lines,
-        epoch: record.epoch.0,
-    })
+    Ok(ChangeReply::new(plan, record.epoch.0))
 }
 
 fn risk(on: bool) -> &'static str {
     match on {
-        true => "risk: a rule whose condition holds acts: skcli module rules",
-        false => "risk: a failure that only a checker sees has no consequence",
+        true => "a rule whose condition holds acts: skcli module rules",
+        false => "a failure that only a checker sees has no consequence",
     }
 }
 
@@ -83,12 +81,9 @@ pub(crate) async fn here(
         "on"
     };
     let said = format!("checkers of {} on {}: {word}", record.name, member.name());
-    let reply = |line: String| ChangeReply {
-        lines: vec![line],
-        epoch: record.epoch.0,
-    };
+    let reply = |line: Line| ChangeReply::new([line], record.epoch.0);
     if request.dry_run {
-        return Ok(reply(format!("would be: {said}")));
+        return Ok(reply(Line::step(said)));
     }
     let directory = member
         .module_dir(&record.name)
@@ -107,5 +102,5 @@ pub(crate) async fn here(
             format!("the agent on {} is busy", member.name()),
         ));
     }
-    Ok(reply(said))
+    Ok(reply(Line::info(said)))
 }

@@ -42,7 +42,7 @@ pub(crate) async fn switch_class(
         };
         let said = format!("class {class} of {module} on {}: {word}", member.name());
         if request.dry_run {
-            plan = vec![format!("would be: {said}"), format!("risk: {risk}")];
+            plan = api::plan::simple(said, risk).printed();
         } else {
             resources.switch_class(class, request.enable);
             tracing::info!(%module, author = request.author, "{said}");
@@ -95,7 +95,7 @@ pub(crate) async fn count_failures(
         ),
     };
     if request.dry_run {
-        reply.plan = vec![format!("would be: {change}"), format!("risk: {risk}")];
+        reply.plan = api::plan::simple(change, risk).printed();
     } else if let Some(agent) = daemon.agent(&module) {
         let text = format!("{} asks: {change}", request.author.escape_debug());
         agent.ask(Request::Note { text });

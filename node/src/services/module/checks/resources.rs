@@ -131,20 +131,12 @@ pub(crate) async fn set(
     }
     let said = format!("{name} of {} on {}: {state}", record.name, member.name());
     if request.dry_run {
-        return Ok(ChangeReply {
-            lines: vec![
-                format!("would be: {said}"),
-                "risk: a failover rule may act on it: skcli module rules".to_owned(),
-            ],
-            epoch: record.epoch.0,
-        });
+        let plan = api::plan::simple(said, "a failover rule may act on it: skcli module rules");
+        return Ok(ChangeReply::new(plan, record.epoch.0));
     }
     let detail: String = request.detail.chars().take(DETAIL_CHARACTERS_MAX).collect();
     resources
         .set(&name, state, &request.author, &detail)
         .map_err(|unknown| Refusal::invalid(WHAT, unknown.to_string()).next(list))?;
-    Ok(ChangeReply {
-        lines: vec![said],
-        epoch: record.epoch.0,
-    })
+    Ok(ChangeReply::new([said], record.epoch.0))
 }

@@ -3,6 +3,7 @@
 use consensus::state::command::{ClaimFirst, Force};
 use std::sync::Arc;
 
+use api::plan::{Kind, Line};
 use api::v1::{ChangeReply, ForceRequest, ModuleRequest};
 use consensus::ReadError;
 use consensus::state::{
@@ -15,7 +16,7 @@ use super::wait::{Until, WaitGoal, settled};
 use crate::core::cluster::tiebreaker::{TAKE_OVER, partner};
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::rpc::change::{NO_RISK, VerbChange};
+use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{
     CHANGE_DEADLINE, require_member, require_mirror, servers_named,
 };
@@ -97,16 +98,16 @@ pub(crate) async fn force(
     let mut lines = change.lines();
     if change.is_dry_run() {
         if let Some(why) = older {
-            lines.retain(|line| line != NO_RISK);
-            lines.push(format!(
-                "risk: {why}; files that differ there are set aside (skcli module diverged {})",
+            lines.push(Line::risk(format!(
+                "{why}; files that differ there are set aside (skcli module diverged {})",
                 record.name
-            ));
+            )));
         }
-        lines.push(format!(
-            "to do it: skcli module prim -m {} --server {name} --force --epoch {epoch} --reason TEXT",
+        let command = format!(
+            "skcli module prim -m {} --server {name} --force --epoch {epoch} --reason TEXT",
             record.name
-        ));
+        );
+        lines.push(Line::new(Kind::Command, command));
     } else {
         lines.push(format!(
             "module {}: {name} is primary by force",

@@ -133,10 +133,6 @@ pub(crate) async fn here(
         return Err(Refusal::not_now(WHAT, "the copy is not open"));
     };
     let notes = copies.copies().iter().map(|copy| copy.former());
-    Ok(ChangeReply {
-        lines: notes
-            .map(|note| note.map(|note| note.to_string()).unwrap_or_default())
-            .collect(),
-        epoch: request.expected_epoch,
-    })
+    let notes = notes.map(|note| note.map(|note| note.to_string()).unwrap_or_default());
+    Ok(ChangeReply::new(notes, request.expected_epoch))
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::plan::Line;
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::ClaimFirst;
 use consensus::state::{Command, Wanted};
@@ -11,7 +12,7 @@ use super::wait::{Until, WaitGoal, settled};
 use super::{copy_check, former_copies};
 use crate::daemon::Daemon;
 use crate::services::module::setup::config;
-use crate::services::rpc::change::{NO_RISK, VerbChange};
+use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{newest_mirror, require_member, servers_named};
 use crate::services::rpc::preconditions::check_epoch;
 use crate::services::rpc::refusal::Refusal;
@@ -70,8 +71,7 @@ pub(crate) async fn prim(
     change.count_losses(daemon, &record.name).await;
     let mut lines = change.lines_or(vec![format!("module {}: {name} is primary", record.name)]);
     if let Some(former_copies::Objection::Unknown(why)) = objection {
-        lines.retain(|line| line != NO_RISK);
-        lines.push(format!("risk: {why}"));
+        lines.push(Line::risk(why));
     }
     let goal = WaitGoal {
         module: &record.name,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::peer::v1::CopyCheckDepth;
+use api::plan::Line;
 use api::v1::CopyCheck;
 use consensus::state::{ClusterState, MirrorRecord, ServerId};
 
@@ -24,7 +25,7 @@ pub(super) struct Choice {
     /// It wins because its copy was modified, so the other copy is saved whole.
     pub(super) replaces_last_primary: bool,
     /// The reason and the risks.
-    pub(super) lines: Vec<String>,
+    pub(super) lines: Vec<Line>,
 }
 
 /// A `module start` of a mirror.
@@ -120,14 +121,12 @@ impl Start<'_> {
         let [name, last_name] = [own.0, last.0].map(|id| self.state.name_of(id));
         let mut lines = Vec::new();
         if own.1.is_modified.is_none() {
-            lines.push(format!(
-                "risk: the copy of {name} was not searched completely; any changes there since the stop replace the data that {module} last served on {last_name}"
-            ));
+            lines.push(Line::risk(format!("the copy of {name} was not searched completely; any changes there since the stop replace the data that {module} last served on {last_name}"
+            )));
         }
         if last.1.is_modified.is_none() {
-            lines.push(format!(
-                "risk: the copy of the last primary, {last_name}, was not checked; a restore there since the stop is not served, and its files are saved (skcli module diverged {module})"
-            ));
+            lines.push(Line::risk(format!("the copy of the last primary, {last_name}, was not checked; a restore there since the stop is not served, and its files are saved (skcli module diverged {module})"
+            )));
         }
         (self.record.has_files() && !lines.is_empty()).then_some(Choice {
             server: own.0,
@@ -162,7 +161,7 @@ impl Start<'_> {
         let mut choice = self.choice(winner.server, true, reason);
         match objection(self.daemon, self.member, self.record, winner.server).await {
             Some(Objection::Older(why)) => return Err(self.undecided(why)),
-            Some(Objection::Unknown(why)) => choice.lines.push(format!("risk: {why}")),
+            Some(Objection::Unknown(why)) => choice.lines.push(Line::risk(why)),
             None => {}
         }
         Ok(choice)
@@ -221,10 +220,9 @@ impl Start<'_> {
             .iter()
             .filter(|it| it.server != winner.server && it.has_written != Some(false))
         {
-            choice.lines.push(format!(
-                "risk: changes on {} since the stop are not served; files that were written there are saved (skcli module diverged {module})",
+            choice.lines.push(Line::risk(format!("changes on {} since the stop are not served; files that were written there are saved (skcli module diverged {module})",
                 self.state.name_of(loser.server)
-            ));
+            )));
         }
         Ok(choice)
     }
@@ -252,19 +250,18 @@ impl Start<'_> {
             server,
             is_binding,
             replaces_last_primary: false,
-            lines: vec![format!(
+            lines: vec![Line::info(format!(
                 "module {module}: {name} starts first, because {reason}"
-            )],
+            ))],
         }
     }
 
     fn replacing(&self, mut choice: Choice, last: ServerId) -> Choice {
         choice.replaces_last_primary = true;
-        choice.lines.push(format!(
-            "risk: the modified files replace the data that {} last served; {} saves its copy first, and a critical alert names it",
+        choice.lines.push(Line::risk(format!("the modified files replace the data that {} last served; {} saves its copy first, and a critical alert names it",
             self.record.name,
             self.state.name_of(last)
-        ));
+        )));
         choice
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::peer::v1::{ControlRequest, Verb};
+use api::plan::Line;
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::Note;
 use tokio::sync::oneshot;
@@ -36,25 +37,22 @@ pub(super) async fn here(
     if !member.state().modules.contains_key(&record.name) {
         check_newest(&member, WHAT, &request.module, request.expected_epoch).await?;
     }
-    let reply = |line: String| ChangeReply {
-        lines: vec![line],
-        epoch: record.epoch.0,
-    };
+    let reply = |line: String| ChangeReply::new([line], record.epoch.0);
     if request.dry_run {
-        return Ok(ChangeReply {
-            lines: vec![
-                format!(
-                    "would be: {} stopped and started again on {}; no role changes",
+        return Ok(ChangeReply::new(
+            [
+                Line::step(format!(
+                    "{} stopped and started again on {}; no role changes",
                     record.name,
                     member.name()
-                ),
-                format!(
-                    "risk: clients of {} wait as long as that takes",
+                )),
+                Line::risk(format!(
+                    "clients of {} wait as long as that takes",
                     record.name
-                ),
+                )),
             ],
-            epoch: record.epoch.0,
-        });
+            record.epoch.0,
+        ));
     }
     let (done, answer) = oneshot::channel();
     let asker = asker(request);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::plan::Plan;
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::{ClaimFirst, SetWanted};
 use consensus::state::{Command, MirrorRecord, Wanted};
@@ -58,7 +59,7 @@ pub(super) async fn set_wanted(
     if request.from_script {
         change = change.because(evidence::Cause::SCRIPT);
     }
-    let (mut lines, mut done) = (Vec::new(), Vec::new());
+    let (mut lines, mut done) = (Plan::default(), Vec::new());
     let mirror = state.modules.get(&record.name);
     if let Some(mirror) = mirror.filter(|_| wanted == Wanted::Started) {
         config::refuse_unfinished(what, mirror)?;
@@ -72,7 +73,7 @@ pub(super) async fn set_wanted(
         let waits_for_prim = mirror.in_sync.is_empty() && !request.chooses_first_primary;
         if !waits_for_prim && let Some(choice) = start.prepare(&servers).await? {
             start_first(&member, &mut change, mirror, &choice).await?;
-            lines = choice.lines;
+            lines.extend(choice.lines);
         }
     }
     let last = match wanted {

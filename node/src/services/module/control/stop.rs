@@ -136,10 +136,7 @@ pub(super) async fn here(
     answer
         .await
         .map_err(|_| Refusal::not_now(WHAT, "the module does not run there"))?;
-    Ok(ChangeReply {
-        lines: Vec::new(),
-        epoch: record.epoch.0,
-    })
+    Ok(ChangeReply::empty(record.epoch.0))
 }
 
 #[cfg(test)]

@@ -66,18 +66,15 @@ pub(super) async fn here(
                 to: record.peer_of(member.id()).unwrap_or(VACANT),
             }))
             .await?;
-        return Ok(ChangeReply {
-            lines: change.lines(),
-            epoch: record.epoch.0,
-        });
+        return Ok(ChangeReply::new(change.lines(), record.epoch.0));
     }
     let epoch = hand_over(daemon, &member, &record.name, request)
         .await
         .map_err(|refusal| refusal.next(state_command))?;
-    Ok(ChangeReply {
-        lines: vec![swapped(&member.state(), &record.name, epoch)],
-        epoch: epoch.0,
-    })
+    Ok(ChangeReply::new(
+        [swapped(&member.state(), &record.name, epoch)],
+        epoch.0,
+    ))
 }
 
 /// Asks the agent, which takes one switchover for each epoch. Returns the new epoch.
@@ -160,10 +157,7 @@ pub(super) fn done_before(
         .iter()
         .rfind(|event| Evidence::read(&event.evidence).errand.as_ref() == Some(&errand))?
         .epoch?;
-    Some(ChangeReply {
-        lines: vec![swapped(state, module, epoch)],
-        epoch: epoch.0,
-    })
+    Some(ChangeReply::new([swapped(state, module, epoch)], epoch.0))
 }
 
 /// Names the primary of `epoch`, which is the epoch of `state` or an earlier one.

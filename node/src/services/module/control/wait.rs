@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::plan::Plan;
 use api::v1::{ChangeReply, ModuleRequest, ModuleState, Quality, ServerModuleReply};
 use consensus::state::{ModuleName, Outline, ServerId, Wanted};
 
-use crate::agent::Report;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::status::state::{of_server, word};
@@ -43,17 +43,14 @@ impl Until {
             // One that keeps its role has nothing more to put on record.
             (Until::Stopped, state) => {
                 state == ModuleState::Stop
-                    && (!record.active.contains(&server)
-                        || reply.detail.starts_with(Report::KEEPS_ROLE))
+                    && (!record.active.contains(&server) || reply.is_stopped_as_primary())
             }
             (
                 Until::TakesPart | Until::Leads,
                 ModuleState::Alone | ModuleState::Prim | ModuleState::Up,
             )
             | (Until::TakesPart, ModuleState::Second) => is_ready,
-            (Until::TakesPart, ModuleState::Wait) => {
-                reply.detail.starts_with(Report::WAITS_FOR_SYNC)
-            }
+            (Until::TakesPart, ModuleState::Wait) => reply.is_waiting_for_schedule(),
             (
                 Until::TakesPart | Until::Leads,
                 ModuleState::Stop | ModuleState::Wait | ModuleState::Second | ModuleState::Unknown,
@@ -95,15 +92,14 @@ pub(crate) async fn settled(
     request: &ModuleRequest,
     change: &VerbChange<'_>,
     goal: WaitGoal<'_>,
-    mut lines: Vec<String>,
+    mut lines: Plan,
 ) -> Result<ChangeReply, Refusal> {
     let mut epoch = change.epoch_of(goal.module);
     if request.wait_s > 0 && !request.dry_run {
         let deadline = Duration::from_secs(request.wait_s);
         // The change stands although the wait fails, so the refusal says what was done, and at what risk.
-        let with_lines = |refusal: Refusal| lines.iter().fold(refusal, |it, line| it.also(line));
         let reached = wait_until(daemon, member, goal, deadline).await;
-        let reached = reached.map_err(with_lines)?;
+        let reached = reached.map_err(|refusal| refusal.after(&lines))?;
         lines.extend(reached);
         // The roles may have changed again while this waited.
         let now = member.state();
@@ -114,7 +110,7 @@ pub(crate) async fn settled(
             now.map_or(0, |record| record.epoch.0)
         };
     }
-    Ok(ChangeReply { lines, epoch })
+    Ok(ChangeReply::new(lines, epoch))
 }
 
 /// Waits until the servers have reached `goal`, and returns a line about each of them.
@@ -233,6 +229,7 @@ mod tests {
     use consensus::state::{Command, StepDownReason};
 
     use super::*;
+    use crate::agent::Report;
     use crate::services::story::{S1, S2, Story};
 
     fn reply(state: ModuleState, quality: Quality, detail: &str) -> ServerModuleReply {
@@ -334,7 +331,10 @@ mod tests {
             };
             let shown = report.shown(Some(&record), S2, |id| id.to_string(), |_| false);
             assert!(shown.detail.ends_with("mount its disk"));
-            let seen = reply(shown.state, shown.quality, &shown.detail);
+            let seen = ServerModuleReply {
+                stopped_as_primary: Some(report.is_stopped_as_primary(shown.state)),
+                ..reply(shown.state, shown.quality, "any wording")
+            };
             assert_eq!(
                 Until::Stopped.is_reached(&record.outline(), S2, &seen),
                 keeps_role

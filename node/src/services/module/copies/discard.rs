@@ -55,10 +55,7 @@ pub(crate) async fn discard(
         }))
         .await?;
     if change.is_dry_run() {
-        return Ok(ChangeReply {
-            lines: change.lines(),
-            epoch: record.epoch.0,
-        });
+        return Ok(ChangeReply::new(change.lines(), record.epoch.0));
     }
     if server == member.id() {
         discard_here(daemon, &known.server, &record, request.id).await
@@ -131,10 +128,7 @@ pub(crate) async fn discard_here(
         )
     };
     tracing::info!(module = %record.name, id, was_there, "discarded files that were set aside");
-    Ok(ChangeReply {
-        lines: vec![line],
-        epoch: record.epoch.0,
-    })
+    Ok(ChangeReply::new([line], record.epoch.0))
 }
 
 #[cfg(test)]

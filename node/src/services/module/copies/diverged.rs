@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::peer::v1::ControlRequest;
 use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
+use api::plan::{Kind, Line};
 use api::v1::{
     ChangeReply, DivergedFile, DivergedReply, DivergedRequest, DivergedServer, DivergedSet,
 };
@@ -158,10 +159,7 @@ pub(crate) async fn keep_all_here(
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
     tracing::info!(module = %record.name, "somebody changed the copy of the primary by hand, or asks for a repair: this server sets its own files aside before they change");
-    Ok(ChangeReply {
-        lines: Vec::new(),
-        epoch: record.epoch.0,
-    })
+    Ok(ChangeReply::empty(record.epoch.0))
 }
 
 /// The risk of bringing the copy of `server` up to date: how many of its files the primary may replace.
@@ -171,7 +169,7 @@ pub(crate) async fn risk_of_filling(
     state: &ClusterState,
     record: &MirrorRecord,
     server: ServerId,
-) -> Option<String> {
+) -> Option<Line> {
     let (name, module) = (state.name_of(server), &record.name);
     let counted = if server == member.id() {
         foreign_here(daemon, record).await.ok()
@@ -184,15 +182,22 @@ pub(crate) async fn risk_of_filling(
     };
     match counted {
         Some(Amount { files: 0, .. }) => None,
-        Some(Amount { files, bytes }) => Some(format!(
+        Some(Amount { files, bytes }) => Some(Line::risk(format!(
             "{files} {}, {} of {name} will be set aside where the primary does not have the same (skcli module diverged {module})",
             if files == 1 { "file" } else { "files" },
             size(bytes)
-        )),
-        None => Some(format!(
-            "it is unknown which files only {name} has in {}: it does not answer, its copy is not open yet, there are too many files to count in time, or it runs an earlier release, which deletes such files",
-            record.directories.join(", ")
-        )),
+        ))),
+        None => {
+            let why = match state.members.get(&server).is_some_and(|it| it.is_down) {
+                true => "it is down",
+                false => {
+                    "it does not respond, its copy is not open yet, there are too many files to count in time, or it runs an earlier release, which deletes such files"
+                }
+            };
+            let directories = record.directories.join(", ");
+            let risk = format!("it is unknown which files only {name} has in {directories}: {why}");
+            Some(Line::new(Kind::UnknownRisk, risk))
+        }
     }
 }
 

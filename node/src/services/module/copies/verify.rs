@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::peer::v1::{ControlRequest, Verb};
+use api::plan::{self, Plan};
 use api::v1::{ChangeReply, ModuleRequest, VerificationReply, VerifyReply, VerifyRequest};
 use consensus::state::{MirrorRecord, ModuleName, ServerId, Wanted};
 
@@ -63,7 +64,7 @@ pub(crate) async fn here(
                 .next(format!("skcli module verify -m {}", pair.record.name)));
         }
         if request.dry_run {
-            plan = pair.plan("set aside and replaced");
+            plan = pair.plan("set aside and replaced").printed();
         } else {
             pair.resync(NOT_REPAIRED, &request.author, true).await?;
             pair.until_in_sync(NOT_REPAIRED).await?;
@@ -93,10 +94,7 @@ pub(crate) async fn resync_here(
     let pair = LedPair::find(daemon, NOT_RESYNCED, &request.module).await?;
     let (module, peer) = (&pair.record.name, &pair.peer_name);
     if request.dry_run {
-        return Ok(ChangeReply {
-            lines: pair.plan("replaced"),
-            epoch: pair.record.epoch.0,
-        });
+        return Ok(ChangeReply::new(pair.plan("replaced"), pair.record.epoch.0));
     }
     pair.resync(NOT_RESYNCED, &request.author, false).await?;
     let watch = format!("skcli module state -m {module} --watch");
@@ -122,7 +120,7 @@ pub(crate) async fn resync_here(
         .state()
         .outline(module)
         .map_or(0, |now| now.epoch.0);
-    Ok(ChangeReply { lines, epoch })
+    Ok(ChangeReply::new(lines, epoch))
 }
 
 /// A mirror that this server leads.
@@ -196,14 +194,12 @@ impl LedPair {
         }
     }
 
-    fn plan(&self, fate: &str) -> Vec<String> {
+    fn plan(&self, fate: &str) -> Plan {
         let peer = &self.peer_name;
-        vec![
-            format!(
-                "would be: the copy of {peer} is compared as a whole, and what differs is {fate}"
-            ),
-            format!("risk: {peer} cannot take over until that has ended"),
-        ]
+        plan::simple(
+            format!("the copy of {peer} is compared as a whole, and what differs is {fate}"),
+            format!("{peer} cannot take over until that has ended"),
+        )
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::peer::v1::{CheckModuleRequest, CheckedAddress};
+use api::plan::{Kind, Line, Plan};
 use api::v1::{
     ChangeReply, ConfigurationReply, ConfigurationRequest, ConfigurationVersion, ConfigureRequest,
 };
@@ -25,7 +26,7 @@ use crate::modules::unfinished;
 use crate::modules::versions;
 use crate::modules::versions::Version;
 use crate::services::farm::commands;
-use crate::services::rpc::change::{NO_RISK, VerbChange};
+use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::disk_threads::STATE;
 use crate::services::rpc::lookup::{newest_outline, require_member, require_outline};
 use crate::services::rpc::preconditions::check_package;
@@ -116,11 +117,12 @@ pub(crate) async fn change(
     }
     change.make(command).await?;
 
-    let mut lines = difference(&old, &new);
+    let difference = difference(&old, &new).into_iter();
+    let mut lines = Plan::from_iter(difference.map(|it| Line::new(Kind::Difference, it)));
     let stray = unknown_default_primary(&state, record.hosts(), new.configuration());
     let notices = new.notices().iter().map(ToString::to_string).chain(notices);
     let notices = notices.chain(stray).chain(of_names);
-    lines.extend(notices.map(|notice| format!("notice: {notice}")));
+    lines.extend(notices.map(Line::notice));
     let done = if hash == record.package {
         format!(
             "module {}: nothing changes, this configuration is already in force",
@@ -130,36 +132,27 @@ pub(crate) async fn change(
         format!("module {}: the new configuration is in force", record.name)
     };
     lines.extend(change.lines_or(vec![done]));
-    for risk in risks_of_writes(&record.name, old.configuration(), new.configuration()) {
-        lines.retain(|line| line != NO_RISK);
-        lines.push(risk);
-    }
+    let risks = risks_of_writes(&record.name, old.configuration(), new.configuration());
+    lines.extend(risks.into_iter().map(Line::risk));
     if !record.active.is_empty() {
         lines.extend(pending_cache(&record.name, &old, &new));
-        if let Some(risk) = risk_of_checkers(&record.name, &old, &new) {
-            lines.retain(|line| line != NO_RISK);
-            lines.push(risk);
-        }
+        lines.extend(risk_of_checkers(&record.name, &old, &new).map(Line::risk));
         let place = state
             .farm(&record.name)
             .map_or("", |_| "    # on each server, one after the other");
         lines.extend(left_to_do(&record.name, &old, &new).map(|advice| advice + place));
     }
     for name in &absent {
-        if let Some(risk) = risk_of_release(name, old.configuration(), new.configuration()) {
-            lines.retain(|line| line != NO_RISK);
-            lines.push(risk);
-        }
+        lines.extend(
+            risk_of_release(name, old.configuration(), new.configuration()).map(Line::risk),
+        );
     }
     lines.extend(
         absent
             .into_iter()
             .map(|name| format!("{name} is down: it takes the new configuration when it is back")),
     );
-    Ok(ChangeReply {
-        lines,
-        epoch: change.epoch_of(&record.name),
-    })
+    Ok(ChangeReply::new(lines, change.epoch_of(&record.name)))
 }
 
 /// The server `name` is down, so nobody could ask it whether it reads the words that `new` adds.
@@ -171,7 +164,7 @@ fn risk_of_release(name: &str, old: &Configuration, new: &Configuration) -> Opti
     };
     let word = newer(new).filter(|_| newer(old).is_none())?;
     Some(format!(
-        "risk: if {name} runs an earlier release, it cannot read {word}, and the module does not start there until you upgrade {name}"
+        "if {name} runs an earlier release, it cannot read {word}, and the module does not start there until you upgrade {name}"
     ))
 }
 
@@ -471,9 +464,7 @@ fn risks_of_writes(module: &ModuleName, old: &Configuration, new: &Configuration
     ];
     let changes = weaker(old).into_iter().zip(weaker(new)).zip(risks);
     let taken = changes.filter(|((before, after), _)| *after && !before);
-    taken
-        .map(|(_, risk)| format!("risk: {module} {risk}"))
-        .collect()
+    taken.map(|(_, risk)| format!("{module} {risk}")).collect()
 }
 
 /// What the checkers of `new` mean for an application that runs.
@@ -481,13 +472,13 @@ fn risk_of_checkers(module: &ModuleName, old: &Package, new: &Package) -> Option
     let [before, after] = [old, new].map(|each| &each.configuration().watching.checkers);
     if Launch::of(old).keeps_checkers(&Launch::of(new), before, after) {
         return Some(format!(
-            "risk: {module} and its checkers and rules change only when it next starts; a failover can bring that about at any time, whether its clients are ready or not"
+            "{module} and its checkers and rules change only when it next starts; a failover can bring that about at any time, whether its clients are ready or not"
         ));
     }
     let names = checker_change::changed(before, after).map(|checker| checker.resource.to_string());
     let names = names.collect::<Vec<_>>().join(", ");
     (!names.is_empty()).then(|| {
-        format!("risk: the running application must pass the new {names}, or a rule may restart or move {module}")
+        format!("the running application must pass the new {names}, or a rule may restart or move {module}")
     })
 }
 

@@ -78,7 +78,8 @@ pub(crate) async fn install(
         package_hash: PackageHash(package.hash()).to_string(),
         notices,
         both_have_files,
-        plan: change.lines(),
+        plan: change.lines().printed(),
+        typed: Some(change.lines()),
         mode: configuration.mode.word().to_owned(),
         is_without_files: configuration.rfs.is_left_out,
     })

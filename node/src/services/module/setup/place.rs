@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::peer::v1::{CheckModuleRequest, ControlRequest, Verb};
+use api::plan::{Kind, Line};
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::PlaceCopy;
 use consensus::state::{ClusterState, Command, MirrorRecord, ServerId, Wanted};
@@ -19,7 +20,7 @@ use crate::services::cluster::members::{self, MemberChange};
 use crate::services::farm::commands;
 use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
 use crate::services::module::control::{numbered, run_on};
-use crate::services::rpc::change::{NO_RISK, VerbChange};
+use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{
     member_named, newest_mirror, newest_outline, newest_state, require_member, require_mirror,
     require_outline,
@@ -73,12 +74,12 @@ async fn add_to_farm(
     change
         .make(commands::add_server(&state, farm, &package, server))
         .await?;
-    Ok(ChangeReply {
-        lines: change.lines_or(vec![format!(
+    Ok(ChangeReply::new(
+        change.lines_or(vec![format!(
             "module {name} is installed on {there}; next: {start}"
         )]),
-        epoch: change.epoch_of(name),
-    })
+        change.epoch_of(name),
+    ))
 }
 
 /// Makes `server` the second place of a module that has a vacant one. If the server has a place already, its directory becomes
@@ -126,7 +127,7 @@ async fn place_copy(
             until: Until::TakesPart,
         };
         let placed = wait_until(daemon, member, goal, deadline).await?;
-        reply.lines.extend(placed);
+        reply = reply.followed_by(placed);
     }
     Ok(reply)
 }
@@ -179,29 +180,32 @@ pub(crate) async fn here(
         (false, _) => {
             let so = format!("{directory} of {name} is its copy of {}", record.name);
             match request.dry_run {
-                true => vec![format!("nothing would change: {so}"), NO_RISK.to_owned()],
-                false => vec![format!("nothing changes: {so}")],
+                true => vec![
+                    Line::info(format!("nothing would change: {so}")),
+                    Line::no_risk(),
+                ],
+                false => vec![Line::info(format!("nothing changes: {so}"))],
             }
         }
         (true, Some(refusal)) => return Err(refusal),
         (true, None) if request.dry_run => vec![
-            format!(
-                "would be: {directory} of {name} is a new copy, and is filled from the other server"
+            Line::step(format!(
+                "{directory} of {name} is a new copy, and is filled from the other server"
+            )),
+            Line::new(
+                Kind::NoRisk,
+                "files that are in it are set aside before they change",
             ),
-            format!("{NO_RISK}; files that are in it are set aside before they change"),
         ],
         (true, None) => {
             tracing::warn!(module = %record.name, author = request.author, "{directory} is a new copy, to be filled from the other server");
-            vec![format!(
+            vec![Line::info(format!(
                 "module {}: {directory} of {name} is a new copy, and is filled from the other server",
                 record.name
-            )]
+            ))]
         }
     };
-    Ok(ChangeReply {
-        lines,
-        epoch: record.epoch.0,
-    })
+    Ok(ChangeReply::new(lines, record.epoch.0))
 }
 
 /// The directories that are not the copies of this server. With `may_place` they become its copies, unless one cannot be looked at.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::plan::Line;
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::Command;
 use consensus::state::command::UninstallModule;
@@ -38,9 +39,6 @@ pub(crate) async fn uninstall(
     let done = format!("module {name} removed{files}");
     let mut lines = change.lines_or(vec![done]);
     let warning = mirror.and_then(|mirror| former_copies::warning(&member, &mirror));
-    lines.extend(warning.map(|warning| format!("risk: {warning}")));
-    Ok(ChangeReply {
-        lines,
-        epoch: record.epoch.0,
-    })
+    lines.extend(warning.map(Line::risk));
+    Ok(ChangeReply::new(lines, record.epoch.0))
 }

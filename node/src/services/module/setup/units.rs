@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::peer::v1::{ControlRequest, Verb};
+use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, DisableUnitsRequest};
 use tonic::{Code, Status};
 
@@ -27,7 +28,7 @@ pub(crate) async fn disable(
             return Err(findings::refusal(WHAT, &finding));
         }
     }
-    let mut lines = Vec::new();
+    let mut lines = Plan::default();
     for server in record
         .hosts()
         .filter(|id| state.members.get(id).is_some_and(|it| !it.is_down))
@@ -42,7 +43,7 @@ pub(crate) async fn disable(
             )
         };
         match run_on(daemon, &member, server, asked, WHAT).await {
-            Ok(reply) => lines.extend(reply.lines),
+            Ok(reply) => lines.extend(reply.into_plan()),
             Err(refusal) if Status::from(refusal.clone()).code() == Code::InvalidArgument => {
                 let name = state.name_of(server);
                 lines.push(format!(
@@ -52,10 +53,7 @@ pub(crate) async fn disable(
             Err(refusal) => return Err(refusal),
         }
     }
-    Ok(ChangeReply {
-        lines,
-        epoch: record.epoch.0,
-    })
+    Ok(ChangeReply::new(lines, record.epoch.0))
 }
 
 pub(crate) async fn here(
@@ -63,7 +61,7 @@ pub(crate) async fn here(
     request: &ControlRequest,
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, WHAT)?;
-    let (name, mut lines) = (member.name(), Vec::new());
+    let (name, mut lines) = (member.name(), Plan::default());
     for unit in &request.units {
         let is_in_use = daemon.systemctl(&["is-enabled", "--", unit]).await.is_ok()
             || daemon.systemctl(&["is-active", "--", unit]).await.is_ok();
@@ -73,9 +71,9 @@ pub(crate) async fn here(
             continue;
         }
         if request.dry_run {
-            lines.push(format!(
-                "would be: the unit {unit} is stopped and disabled on {name}"
-            ));
+            lines.push(Line::step(format!(
+                "the unit {unit} is stopped and disabled on {name}"
+            )));
             continue;
         }
         for verb in ["disable", "stop"] {
@@ -92,5 +90,5 @@ pub(crate) async fn here(
         );
         lines.push(format!("the unit {unit} is stopped and disabled on {name}"));
     }
-    Ok(ChangeReply { lines, epoch: 0 })
+    Ok(ChangeReply::new(lines, 0))
 }

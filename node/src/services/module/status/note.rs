@@ -45,8 +45,5 @@ pub(crate) async fn note(
         .collect();
     let text = format!("{level}{said}");
     ask_agent(daemon, &record.name, agent::Request::Note { text }, WHAT)?;
-    Ok(ChangeReply {
-        lines: Vec::new(),
-        epoch: record.epoch.0,
-    })
+    Ok(ChangeReply::empty(record.epoch.0))
 }

@@ -295,19 +295,17 @@ pub(crate) fn of_report(
     report: &Report,
 ) -> ServerModuleReply {
     let is_down = |server| state.members.get(&server).is_some_and(|each| each.is_down);
-    let shown = match state.modules.get(&record.name) {
+    let mirror = state.modules.get(&record.name);
+    let shown = match mirror {
         None => report.shown_of_farm(record.wanted_on(member.id())),
-        mirror => report.shown(mirror, member.id(), |server| state.name_of(server), is_down),
+        Some(_) => report.shown(mirror, member.id(), |server| state.name_of(server), is_down),
     };
     let verifications = report
         .peer_commands
         .as_ref()
         .map(|commands| &commands.verifications);
     let resync = report.resync.unwrap_or_default().reached;
-    let is_mirrored = state
-        .modules
-        .get(&record.name)
-        .is_some_and(|mirror| mirror.in_sync.len() > 1);
+    let is_mirrored = mirror.is_some_and(|mirror| mirror.in_sync.len() > 1);
     ServerModuleReply {
         server: state.name_of(member.id()),
         state: shown.state.into(),
@@ -330,6 +328,11 @@ pub(crate) fn of_report(
         started_unix_ms: member.start_times.of(record.name.as_ref()).unwrap_or(0),
         checkers_off: report.are_checkers_off,
         copy_check: None,
+        stops: Some(report.is_stopping()),
+        waits_for_schedule: Some(
+            mirror.is_some_and(|it| report.waits_for_schedule(it, member.id(), is_down)),
+        ),
+        stopped_as_primary: Some(report.is_stopped_as_primary(shown.state)),
         package_hash: report.package.map(|it| it.to_string()).unwrap_or_default(),
         needs_restart: report.needs_restart,
         needs_switchover: report

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::console::v1::{AcceptRequest, Acceptance, Acceptances, Trouble};
+use api::plan::Line;
 use api::v1::ChangeReply;
 use consensus::state::command::WriteDocument;
 use consensus::state::{ClusterState, Command, DOCUMENT_BYTES_MAX, Note};
@@ -11,7 +12,7 @@ use prost::Message as _;
 use crate::core::troubles::{ACCEPTANCES, acceptance_of, acceptances};
 use crate::member::{Member, unix_ms};
 use crate::services::module::setup::preflight::check_releases;
-use crate::services::rpc::change::{NO_RISK, VerbChange};
+use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::newest_state;
 use crate::services::rpc::refusal::Refusal;
 
@@ -50,10 +51,11 @@ pub(crate) async fn accept(
     change.make(Command::WriteDocument(write)).await?;
     let mut lines = change.lines_or(done);
     if asked.dry_run && !asked.revoke {
-        lines.retain(|line| line != NO_RISK);
-        lines.push("risk: the finding stays true, and causes no message and no alert".to_owned());
+        lines.push(Line::risk(
+            "the finding stays true, and causes no message and no alert",
+        ));
     }
-    Ok(ChangeReply { lines, epoch: 0 })
+    Ok(ChangeReply::new(lines, 0))
 }
 
 /// Also drops the acceptances of modules that are gone.

@@ -135,7 +135,9 @@ fn regression_a_plan_is_compared_with_the_state_it_was_made_on() {
     story.want(S1, Wanted::Stopped);
     story.want(S1, Wanted::Started);
     drop(applied);
-    let lines = trial.lines(&["one that no state shows".to_owned()]);
+    let lines = trial
+        .lines(&[Line::risk("one that no state shows")])
+        .printed();
     let (planned, risks): (Vec<_>, Vec<_>) = lines
         .iter()
         .partition(|line| line.starts_with("would be: "));
