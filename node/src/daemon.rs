@@ -35,7 +35,7 @@ use tonic::service::Routes;
 
 use self::leftovers::{end_processes, remove_filters, take_lock};
 use self::participation::{Arrival, check_run};
-use crate::agent::{self, AgentHandle, AskServer, Request};
+use crate::agent::{self, AgentHandle, AskServer, CheckStart, Request};
 use crate::listener::{ControlSocket, Listener, ListenerError, MemberDialer, MirrorConnection};
 use crate::member::Member;
 use crate::membership::activity::{self, ActivityFile};
@@ -73,6 +73,8 @@ pub struct Services {
     pub for_members: fn(&Arc<Daemon>, &Arc<Member>, &Arc<Security>) -> Routes,
     /// How agents ask another server about their module.
     pub ask_server: fn() -> AskServer,
+    /// How agents have the copies checked before a start at boot.
+    pub check_start: fn(&Arc<Daemon>) -> CheckStart,
     /// Adds the console to the routes for operators.
     pub with_console: fn(&Arc<Daemon>, Routes) -> LocalRoutes,
 }
@@ -588,6 +590,7 @@ impl Daemon {
         });
         let (ended, mut an_end) = mpsc::channel::<()>(1);
         let ask = (self.services.ask_server)();
+        let check_start = (self.services.check_start)(&self);
         loop {
             let state = Arc::clone(&applied.borrow_and_update().state);
             {
@@ -601,7 +604,8 @@ impl Daemon {
                 for record in state.outlines().filter(|record| record.is_on(member.id())) {
                     agents.entry(record.name.clone()).or_insert_with(|| {
                         let (member, module) = (Arc::clone(&member), record.name.clone());
-                        agent::start(member, module, Arc::clone(&ask), ended.clone())
+                        let (ask, check_start) = (Arc::clone(&ask), Arc::clone(&check_start));
+                        agent::start(member, module, ask, check_start, ended.clone())
                     });
                 }
             }

@@ -44,5 +44,6 @@ pub const ALL: Services = Services {
             .add_service(peer.server())
     },
     ask_server: module::status::state::ask_server,
+    check_start: module::control::boot_start::checker,
     with_console: access::with_console,
 };

@@ -31,6 +31,8 @@ use super::retry::until_ready;
 use super::{AskServer, Report, Request};
 use crate::core::mirror::plan::Running;
 use crate::member::Member;
+use copy::boot_start;
+pub use copy::boot_start::CheckStart;
 use copy::path_changed::PathChanged;
 use installed::Installed;
 use primary::role::PrimaryRole;
@@ -42,6 +44,7 @@ pub(super) async fn run(
     member: Arc<Member>,
     module: ModuleName,
     ask: AskServer,
+    check_start: CheckStart,
     requests: mpsc::Receiver<Request>,
     report: watch::Sender<Report>,
 ) {
@@ -70,6 +73,11 @@ pub(super) async fn run(
         let Some(installed) = until_ready(&mut kept.requests, attempt, drop).await else {
             return;
         };
+        let checked =
+            boot_start::await_check(&member, &module, &check_start, &installed, &mut kept);
+        if checked.await.is_none() {
+            return;
+        }
         kept.report
             .send_modify(|report| (report.trouble, report.keeps_role) = (None, false));
         tracing::info!(module = %module, directories = ?installed.directories(), "module ready on this server");

@@ -22,6 +22,7 @@ pub use checks::runner::RuleReport;
 pub(crate) use checks::switch::CheckerSwitch;
 pub use farm::FarmReport;
 pub use handle::AgentHandle;
+pub use mirror::CheckStart;
 pub(crate) use mirror::installed::copy_configs;
 pub use mirror::primary::peer_commands::{PeerCommandError, PeerCommands};
 pub use mirror::primary::verify::Verifications;
@@ -50,6 +51,7 @@ pub fn start(
     member: Arc<Member>,
     module: ModuleName,
     ask: AskServer,
+    check_start: CheckStart,
     ended: mpsc::Sender<()>,
 ) -> AgentHandle {
     let (requests, incoming) = mpsc::channel(REQUESTS_MAX);
@@ -58,7 +60,7 @@ pub fn start(
         if member.state().farm(&module).is_some() {
             farm::run(member, module, ask, incoming, report).await;
         } else {
-            mirror::run(member, module, ask, incoming, report).await;
+            mirror::run(member, module, ask, check_start, incoming, report).await;
         }
         // A full queue is fine: its reader is about to look anyway.
         let _ = ended.try_send(());

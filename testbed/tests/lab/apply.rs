@@ -1,6 +1,7 @@
 //! `skcli apply` on the fresh machines of a lab.
 
 mod maintenance;
+mod promotion;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

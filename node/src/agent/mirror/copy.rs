@@ -4,6 +4,7 @@
 //! [`directories`] guards against writes that bypass replication, with [`cover`], [`bypass`] and [`prestart`]; [`offline_changes`]
 //! finds those that were made all the same.
 
+pub(super) mod boot_start;
 mod bypass;
 pub(super) mod cover;
 pub(super) mod directories;

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use consensus::precedence::{Service, Side};
-use consensus::state::{ClusterState, Epoch, Event, EventKind, MirrorRecord, ServerId};
+use consensus::state::{ClusterState, Epoch, Event, EventKind, MirrorRecord, ServerId, Wanted};
 use evidence::{Cause, Evidence};
 
 /// A server whose copy is present and may be promoted.
@@ -47,6 +47,21 @@ pub fn last_primary(state: &ClusterState, record: &MirrorRecord) -> Option<Serve
         EventKind::SwitchedOver { to, .. } => Some(to.id),
         _ => None,
     })
+}
+
+/// True when `boot="on"` has started the stopped module on `server`, which would now be promoted.
+pub fn is_started_by_boot(state: &ClusterState, record: &MirrorRecord, server: ServerId) -> bool {
+    let is_eligible = record.primary.is_none()
+        && record.has_files()
+        && record.in_sync.contains(&server)
+        && record.wanted_on(server) == Wanted::Started;
+    let start = events_of(state, record)
+        .take_while(|event| event.epoch.is_none_or(|epoch| epoch == record.epoch))
+        .find(
+            |it| matches!(&it.kind, EventKind::WantedChanged { server: on, .. } if on.id == server),
+        );
+    is_eligible
+        && start.is_some_and(|it| matches!(Evidence::read(&it.evidence).cause, Cause::Boot(_)))
 }
 
 /// True when a copy that has diverged `since` this epoch may have lost to one that was modified while the module was stopped. It is then

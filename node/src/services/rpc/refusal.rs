@@ -135,6 +135,16 @@ impl Refusal {
         self
     }
 
+    /// Whether the reason has this stable name.
+    pub fn has_kind(&self, kind: &str) -> bool {
+        self.facts.kind == kind
+    }
+
+    /// The reason.
+    pub fn why(&self) -> &str {
+        &self.why
+    }
+
     /// Adds a fact of that kind.
     pub fn field(mut self, name: &str, value: impl ToString) -> Self {
         self.facts.fields.insert(name.to_owned(), value.to_string());
@@ -145,6 +155,16 @@ impl Refusal {
     pub fn next(mut self, command: impl Into<String>) -> Self {
         self.next = command.into();
         self
+    }
+}
+
+impl std::fmt::Display for Refusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: {}", self.what, self.why)?;
+        match self.next.as_str() {
+            "" => Ok(()),
+            next => write!(f, "; next: {next}"),
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use testbed::lab::Tiebreaker;
 use testbed::wait;
 
 impl Site {
-    fn skipped_or_new() -> Site {
+    pub(super) fn skipped_or_new() -> Site {
         needs::skip_if(testbed::cluster::missing_for(Some(Tiebreaker::Share)));
         Site::new()
     }
@@ -20,7 +20,7 @@ impl Site {
     }
 
     #[track_caller]
-    fn refuses(&self, words: &str, why: &str) {
+    pub(super) fn refuses(&self, words: &str, why: &str) {
         let finished = self.try_run("s1", words);
         assert!(!finished.is_success(), "{words}: {}", finished.summary());
         assert_says(&finished.stderr, why);

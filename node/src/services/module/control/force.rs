@@ -12,6 +12,7 @@ use consensus::state::{
 
 use super::copy_check;
 use super::former_copies::{Objection, objection};
+use super::promotion::Start;
 use super::wait::{Until, WaitGoal, settled};
 use crate::core::cluster::tiebreaker::{TAKE_OVER, partner};
 use crate::daemon::Daemon;
@@ -57,7 +58,7 @@ pub(crate) async fn force(
     let name = state.name_of(server);
     let reason = match request.reason.trim() {
         // The operator gives the reason after reading the plan.
-        "" if request.dry_run => "...",
+        "" if request.dry_run => "TEXT",
         typed => typed,
     };
     let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run)
@@ -65,8 +66,22 @@ pub(crate) async fn force(
         .awaited();
     let module = record.name.clone();
     // The cluster refuses a server that has never had a copy, with better advice.
+    let mut replacement = None;
     if !record.unfilled.contains(&server) {
         copy_check::require(daemon, &member, &record, server, WHAT).await?;
+        let start = Start {
+            daemon,
+            member: &member,
+            state: &state,
+            record: &record,
+            what: WHAT,
+        };
+        replacement = start.risk_of_choosing(server).await?;
+    }
+    // The loser then saves its copy even if it has written nothing alone. The command keeps the operator's reason.
+    let modified = evidence::Cause::Modified.to_string();
+    if replacement.is_some() {
+        change = change.because(&modified);
     }
     let older = match objection(daemon, &member, &record, server).await {
         Some(Objection::Older(why)) => Some(why),
@@ -96,6 +111,7 @@ pub(crate) async fn force(
         }
     })?;
     let mut lines = change.lines();
+    lines.extend(replacement);
     if change.is_dry_run() {
         if let Some(why) = older {
             lines.push(Line::risk(format!(

@@ -7,6 +7,7 @@ use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::ClaimFirst;
 use consensus::state::{Command, Wanted};
 
+use super::promotion::Start;
 use super::start::set_wanted;
 use super::wait::{Until, WaitGoal, settled};
 use super::{copy_check, former_copies};
@@ -41,8 +42,17 @@ pub(crate) async fn prim(
         );
     };
     let name = state.name_of(server);
+    let mut replacement = None;
     if record.primary.is_none() {
         copy_check::require(daemon, &member, &record, server, WHAT).await?;
+        let start = Start {
+            daemon,
+            member: &member,
+            state: &state,
+            record: &record,
+            what: WHAT,
+        };
+        replacement = start.risk_of_choosing(server).await?;
     }
     let objection = former_copies::objection(daemon, &member, &record, server).await;
     if let Some(former_copies::Objection::Older(why)) = objection {
@@ -57,6 +67,10 @@ pub(crate) async fn prim(
         server,
     });
     let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run).awaited();
+    let modified = evidence::Cause::Modified.to_string();
+    if replacement.is_some() {
+        change = change.because(&modified);
+    }
     let lacks_writes = !record.in_sync.is_empty() && !record.in_sync.contains(&server);
     change.make(claim).await.map_err(|refusal| {
         if lacks_writes && record.has_files() {
@@ -70,6 +84,7 @@ pub(crate) async fn prim(
     })?;
     change.count_losses(daemon, &record.name).await;
     let mut lines = change.lines_or(vec![format!("module {}: {name} is primary", record.name)]);
+    lines.extend(replacement);
     if let Some(former_copies::Objection::Unknown(why)) = objection {
         lines.push(Line::risk(why));
     }

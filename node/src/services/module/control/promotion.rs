@@ -1,11 +1,11 @@
-//! The promotion that a `module start` causes: checks the copies, and lets [`start_choice`] choose between two.
+//! The promotion that a start causes: checks the copies, and lets [`start_choice`] choose between two.
 
 use std::sync::Arc;
 
 use api::peer::v1::CopyCheckDepth;
 use api::plan::Line;
 use api::v1::CopyCheck;
-use consensus::state::{ClusterState, MirrorRecord, ServerId};
+use consensus::state::{ClusterState, MirrorRecord, ServerId, Wanted};
 
 use super::copy_check;
 use super::former_copies::{Objection, objection};
@@ -15,6 +15,7 @@ use crate::member::Member;
 use crate::services::rpc::refusal::Refusal;
 
 const EMPTIED: &str = "it has no files, but the other copy has";
+const ALL_REMOVED: &str = "all its files were removed while the module was stopped";
 const MODIFIED: &str = "only its copy was modified while the module was stopped";
 
 /// The server that is to become primary.
@@ -53,7 +54,9 @@ impl Start<'_> {
             [first, second] => self.choose_again([first, second]).await.map(Some),
             [server] if !is_new => {
                 self.require_copy(server).await?;
-                let last = start_choice::last_primary(self.state, record);
+                // If the events no longer name the last primary, it may have been the other server.
+                let last =
+                    start_choice::last_primary(self.state, record).or(record.peer_of(server));
                 match last.filter(|it| *it != server && record.in_sync.contains(it)) {
                     Some(last) if record.primary.is_none() => {
                         self.start_secondary_first(server, last).await
@@ -68,17 +71,48 @@ impl Start<'_> {
     async fn require_copy(&self, server: ServerId) -> Result<(), Refusal> {
         let record = self.record;
         let own = copy_check::require(self.daemon, self.member, record, server, self.what).await?;
-        let peer = record
-            .peer_of(server)
-            .filter(|it| record.in_sync.contains(it));
-        if let Some(peer) = peer.filter(|_| own.has_files == Some(false))
-            && let Ok(own) = self.check(server, CopyCheckDepth::Changes).await
-            && let Ok(other) = self.check(peer, CopyCheckDepth::Presence).await
-            && let Some(why) = failure(&own, &other)
-        {
+        let Some(peer) = self
+            .filled_peer(server)
+            .filter(|_| own.has_files == Some(false))
+        else {
+            return Ok(());
+        };
+        let own = self.check(server, CopyCheckDepth::Changes).await?;
+        let other = self.check(peer, CopyCheckDepth::Presence).await;
+        let other = other.unwrap_or_default();
+        if let Some(why) = failure(&own, &other).filter(|_| record.in_sync.contains(&peer)) {
             return Err(self.use_other(server, peer, why));
         }
+        if own.is_modified == Some(true) && other.has_files != Some(false) {
+            let refusal = self
+                .missing(server, ALL_REMOVED)
+                .kind(api::KIND_CHOOSE_COPY);
+            return Err(refusal.next(format!(
+                "restore the files and repeat the command; to serve the empty copy instead: skcli module prim {} --server {}",
+                record.name,
+                self.state.name_of(server)
+            )));
+        }
         Ok(())
+    }
+
+    /// The other server, if it has ever had a copy.
+    fn filled_peer(&self, server: ServerId) -> Option<ServerId> {
+        let peer = self.record.peer_of(server);
+        peer.filter(|it| !self.record.in_sync.is_empty() && !self.record.unfilled.contains(it))
+    }
+
+    /// An operator promotes `server` with `prim`. If that replaces the served data with files that were modified while the module was
+    /// stopped, returns the risk; the other copy must then be saved whole. A restore on the last primary is no such case.
+    pub(super) async fn risk_of_choosing(&self, server: ServerId) -> Result<Option<Line>, Refusal> {
+        let is_stopped = self.record.wanted_on(server) == Wanted::Stopped;
+        let Some(peer) = self.filled_peer(server).filter(|_| is_stopped) else {
+            return Ok(None);
+        };
+        let own = self.check(server, CopyCheckDepth::Changes).await?;
+        let was_primary = start_choice::last_primary(self.state, self.record) == Some(server);
+        let is_restore = was_primary && own.has_files != Some(false);
+        Ok((own.is_modified == Some(true) && !is_restore).then(|| self.risk_of_replacing(peer)))
     }
 
     /// Only the last secondary is started. Changes since the stop, on either server, must not cost files silently.
@@ -121,11 +155,13 @@ impl Start<'_> {
         let [name, last_name] = [own.0, last.0].map(|id| self.state.name_of(id));
         let mut lines = Vec::new();
         if own.1.is_modified.is_none() {
-            lines.push(Line::risk(format!("the copy of {name} was not searched completely; any changes there since the stop replace the data that {module} last served on {last_name}"
+            lines.push(Line::risk(format!(
+                "the copy of {name} was not searched completely; any changes there since the stop replace the data that {module} last served on {last_name}"
             )));
         }
         if last.1.is_modified.is_none() {
-            lines.push(Line::risk(format!("the copy of the last primary, {last_name}, was not checked; a restore there since the stop is not served, and its files are saved (skcli module diverged {module})"
+            lines.push(Line::risk(format!(
+                "the copy of the last primary, {last_name}, was not checked; a restore there since the stop is not served, and its files are saved (skcli module diverged {module})"
             )));
         }
         (self.record.has_files() && !lines.is_empty()).then_some(Choice {
@@ -220,7 +256,8 @@ impl Start<'_> {
             .iter()
             .filter(|it| it.server != winner.server && it.has_written != Some(false))
         {
-            choice.lines.push(Line::risk(format!("changes on {} since the stop are not served; files that were written there are saved (skcli module diverged {module})",
+            choice.lines.push(Line::risk(format!(
+                "changes on {} since the stop are not served; files that were written there are saved (skcli module diverged {module})",
                 self.state.name_of(loser.server)
             )));
         }
@@ -258,11 +295,16 @@ impl Start<'_> {
 
     fn replacing(&self, mut choice: Choice, last: ServerId) -> Choice {
         choice.replaces_last_primary = true;
-        choice.lines.push(Line::risk(format!("the modified files replace the data that {} last served; {} saves its copy first, and a critical alert names it",
-            self.record.name,
-            self.state.name_of(last)
-        )));
+        choice.lines.push(self.risk_of_replacing(last));
         choice
+    }
+
+    fn risk_of_replacing(&self, loser: ServerId) -> Line {
+        Line::risk(format!(
+            "the modified files replace the data that {} last served; {} saves its copy first, and a critical alert names it",
+            self.record.name,
+            self.state.name_of(loser)
+        ))
     }
 
     fn missing(&self, server: ServerId, why: &str) -> Refusal {

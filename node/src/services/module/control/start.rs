@@ -124,7 +124,7 @@ pub(super) async fn set_wanted(
     settled(daemon, &member, &request, &change, goal, lines).await
 }
 
-async fn start_first(
+pub(super) async fn start_first(
     member: &Member,
     change: &mut VerbChange<'_>,
     record: &MirrorRecord,
