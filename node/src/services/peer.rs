@@ -4,6 +4,7 @@ use consensus::state::command::{AddMember, ReplaceMember, SetCertificate};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use api::features::Feature;
 use api::peer::v1::peer_server::{Peer, PeerServer};
 use api::peer::v1::{
     AskTiebreakerRequest, CheckModuleReply, CheckModuleRequest, ControlRequest, EnrolReply,
@@ -297,6 +298,51 @@ async fn commit(
         .map_err(|error| not_proposed(what, &error))
 }
 
+/// Refuses a joining server that could not follow the log, or would drop a setting.
+fn require_features(
+    member: &Member,
+    state: &ClusterState,
+    request: &EnrolRequest,
+) -> Result<(), Refusal> {
+    let in_use = [
+        (
+            Feature::Farms,
+            "a farm or light module",
+            state.farms.were_used,
+        ),
+        (
+            Feature::Documents,
+            "settings such as users of the console",
+            !state.documents.is_empty(),
+        ),
+        (
+            Feature::ChannelFormats,
+            "a channel with a format or OAuth2",
+            super::access::has_newer_channels(member, state),
+        ),
+        (
+            Feature::Logins,
+            "a second factor, fresh_login or further names in its certificate",
+            !request.witness && super::access::has_newer_logins(member, state),
+        ),
+        (
+            Feature::MirrorsWithoutFiles,
+            "a mirror without <rfs>",
+            state.knows_mirror_without_files(),
+        ),
+    ];
+    for (feature, name, is_used) in in_use {
+        if is_used && !request.supports(feature) {
+            let why = format!(
+                "this cluster has used {name}, which the release of the new member does not support"
+            );
+            return Err(Refusal::not_now("the server was not added", why)
+                .next("install the new release there, then join again"));
+        }
+    }
+    Ok(())
+}
+
 fn nobody() -> Refusal {
     Refusal::forbidden(NOT_ANSWERED, "the caller shows no certificate of a member")
 }
@@ -323,36 +369,7 @@ impl Peer for PeerService {
         if request.asks_for_open_tokens {
             return Ok(Response::new(super::cluster::invitation::shown(&state)));
         }
-        if !request.knows_farms && state.farms.were_used
-            || !request.knows_documents && !state.documents.is_empty()
-        {
-            let why = "the log of this cluster names a farm or light module or users of the console, which the release of the new member cannot read";
-            return Err(Refusal::not_now("the server was not added", why)
-                .next("install the new release there, then join again")
-                .into());
-        }
-        if !request.knows_channel_formats && super::access::has_newer_channels(&self.member, &state)
-        {
-            let why = "a channel of this cluster has a format or logs in with OAuth2, which the release of the new member would drop";
-            return Err(Refusal::not_now("the server was not added", why)
-                .next("install the new release there, then join again")
-                .into());
-        }
-        if !request.knows_logins
-            && !request.witness
-            && super::access::has_newer_logins(&self.member, &state)
-        {
-            let why = "this cluster has a second factor, a setting fresh_login or further names in its certificate, which the release of the new member would ignore";
-            return Err(Refusal::not_now("the server was not added", why)
-                .next("install the new release there, then join again")
-                .into());
-        }
-        if !request.knows_mirrors_without_files && state.knows_mirror_without_files() {
-            let why = "the log of this cluster names a mirror without <rfs>, which the release of the new member cannot follow";
-            return Err(Refusal::not_now("the server was not added", why)
-                .next("install the new release there, then join again")
-                .into());
-        }
+        require_features(&self.member, &state, &request)?;
         Ok(Response::new(self.add_member(&request).await?))
     }
 
@@ -538,15 +555,8 @@ impl Peer for PeerService {
         Ok(Response::new(CheckModuleReply {
             notices,
             has_files: super::module::setup::planned::here(&self.member, WHAT, &request).await?,
-            knows_names: true,
-            knows_logins: true,
             hosts: module::hosts::text(&hosts),
-            reconfigures: true,
-            knows_farms: true,
-            knows_documents: true,
-            knows_channel_formats: true,
-            knows_write_behind: true,
-            knows_mirrors_without_files: true,
+            ..CheckModuleReply::of_this_release()
         }))
     }
 

@@ -176,13 +176,6 @@ impl FuzzTarget {
 
 fn control() -> Vec<(&'static str, Vec<u8>)> {
     let enrol = api::peer::v1::EnrolRequest {
-        knows_farms: false,
-        knows_channel_formats: false,
-        knows_logins: false,
-        knows_documents: false,
-        knows_mirrors_without_files: false,
-        is_invited: false,
-        asks_for_open_tokens: false,
         token: "sk1-abcdefgh".to_owned(),
         server: "s2".to_owned(),
         addresses: vec!["10.0.1.2:9453".to_owned(), "10.0.2.2:9453".to_owned()],
@@ -191,7 +184,7 @@ fn control() -> Vec<(&'static str, Vec<u8>)> {
         replaces: "s2".to_owned(),
         accept_loss: false,
         author: "root".to_owned(),
-        dry_run: false,
+        ..api::peer::v1::EnrolRequest::of_this_release()
     };
     let fetch = api::peer::v1::FetchPackageRequest {
         hash: vec![7; 32].into(),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::console::v1::{Channel, KeptCertificate, Notifications, Outbox, People};
+use api::features::Feature;
 use api::v1::ChangeReply;
 use consensus::state::command::{NoteOnModule, WriteDocument};
 use consensus::state::{
@@ -86,10 +87,7 @@ impl Console {
         let member = require_member(&self.daemon, what)?;
         // This waits outside of the turn, because without a majority each caller waits until the deadline.
         if newest_state(&member, what).await?.documents.is_empty() {
-            check_releases(&member, what, "setting of the console", |reply| {
-                reply.knows_documents
-            })
-            .await?;
+            check_releases(&member, what, "setting of the console", Feature::Documents).await?;
         }
         let _turn = self.turn.lock().await;
         Ok(Writing {
@@ -144,10 +142,7 @@ impl Writing<'_> {
         })?;
         if is_first {
             let novelty = "channel with a format or OAuth2";
-            check_releases(&self.member, self.what, novelty, |reply| {
-                reply.knows_channel_formats
-            })
-            .await?;
+            check_releases(&self.member, self.what, novelty, Feature::ChannelFormats).await?;
         }
         self.write(&all, Some(note)).await
     }

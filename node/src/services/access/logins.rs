@@ -1,6 +1,7 @@
 //! Second factors, and the guard of the settings that an earlier release would ignore and then drop.
 
 use api::console::v1::{FactorRequest, KeptCertificate, OpenId, People};
+use api::features::Feature;
 use api::v1::ChangeReply;
 use consensus::state::ClusterState;
 
@@ -34,7 +35,7 @@ impl Console {
     /// Refuses the `novelty` unless every member says that it knows it.
     pub(super) async fn require_known(&self, what: &str, novelty: &str) -> Result<(), Refusal> {
         let member = require_member(&self.daemon, what)?;
-        check_releases(&member, what, novelty, |reply| reply.knows_logins).await
+        check_releases(&member, what, novelty, Feature::Logins).await
     }
 
     pub(super) async fn check_fresh_login(&self, what: &str, new: &OpenId) -> Result<(), Refusal> {

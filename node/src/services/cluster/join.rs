@@ -172,19 +172,13 @@ async fn enter(daemon: &Arc<Daemon>, request: Request<JoinRequest>) -> Result<Jo
         token: token.to_string(),
         server: server.to_string(),
         addresses: addresses.iter().map(ToString::to_string).collect(),
-        certificate_request_pem: String::new(),
         witness: daemon.started_as_witness,
-        knows_farms: true,
-        knows_logins: true,
-        knows_documents: true,
-        knows_channel_formats: true,
-        knows_mirrors_without_files: true,
         replaces: request.replaces,
         accept_loss: request.accept_loss,
         author: author.clone(),
         dry_run: request.dry_run,
         is_invited,
-        asks_for_open_tokens: false,
+        ..EnrolRequest::of_this_release()
     };
     let enrolment = Enrolment::prepare().map_err(|error| Refusal::failed(WHAT, chain(error)))?;
     let reply = ask_in(&contact, enrol, &enrolment, is_from_console).await?;

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use api::features::Feature;
 use consensus::state::Command;
 use consensus::state::command::WriteDocument;
 use module::hosts::{self, Endpoint};
@@ -68,7 +69,7 @@ impl Resolved {
         }
         if state.documents.is_empty() {
             let novelty = "name for the address of a member";
-            check_releases(member, WHAT, novelty, |reply| reply.knows_documents).await?;
+            check_releases(member, WHAT, novelty, Feature::Documents).await?;
         }
         let present = state.documents.get(MEMBER_NAMES);
         let write = WriteDocument {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::features::Feature;
 use api::peer::v1::{SavedTree, SavedTrees, SavedTreesDocument, UnsavedTree};
 use consensus::state::command::WriteDocument;
 use consensus::state::{Command, MirrorRecord, ServerId};
@@ -89,7 +90,7 @@ async fn record(daemon: &Daemon, member: &Arc<Member>) -> Result<(), Refusal> {
         return Ok(());
     }
     if state.documents.is_empty() {
-        check_releases(member, WHAT, "saved tree", |reply| reply.knows_documents).await?;
+        check_releases(member, WHAT, "saved tree", Feature::Documents).await?;
     }
     let write = WriteDocument {
         name: SAVED_TREES.to_owned(),

@@ -4,6 +4,7 @@ use consensus::state::command::ReconfigureModule;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api::features::Feature;
 use api::peer::v1::{CheckModuleRequest, CheckedAddress};
 use api::plan::{Kind, Line, Plan};
 use api::v1::{
@@ -403,7 +404,7 @@ async fn prepare(
             continue;
         }
         let reply = preflight::check_there(member, what, &request, server).await?;
-        if !reply.reconfigures {
+        if !reply.supports(Feature::Reconfiguration) {
             return Err(preflight::too_old(
                 what,
                 &state.name_of(server),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::features::Feature;
 use api::v1::{InstallReply, InstallRequest};
 use consensus::state::command::InstallModule;
 use consensus::state::{ClusterState, Command, MemberKind, ModuleName, PackageHash, ServerId};
@@ -40,9 +41,12 @@ pub(crate) async fn install(
         Mode::Farm | Mode::Light => farm_command(&member, name, &package, &servers).await?,
     };
     if configuration.rfs.is_left_out && !state.knows_mirror_without_files() {
-        preflight::check_releases(&member, WHAT, "mirror without <rfs>", |reply| {
-            reply.knows_mirrors_without_files
-        })
+        preflight::check_releases(
+            &member,
+            WHAT,
+            "mirror without <rfs>",
+            Feature::MirrorsWithoutFiles,
+        )
         .await?;
     }
     let mut needs = preflight::request_of(configuration);
@@ -124,10 +128,7 @@ async fn farm_command(
         .make(command.clone())
         .await?;
     if !state.farms.were_used {
-        preflight::check_releases(member, WHAT, "farm or light module", |reply| {
-            reply.knows_farms
-        })
-        .await?;
+        preflight::check_releases(member, WHAT, "farm or light module", Feature::Farms).await?;
     }
     Ok(command)
 }

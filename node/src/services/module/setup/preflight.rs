@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::features::Feature;
 use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::peer::v1::{CheckModuleReply, CheckModuleRequest, CheckedAddress};
@@ -40,11 +41,11 @@ pub(super) async fn check_everywhere(
     for server in servers.iter().filter(|server| **server != member.id()) {
         let reply = check_there(member, what, request, *server).await?;
         require_words(what, &member.name_of(*server), configuration, &reply)?;
-        notices.extend(reply.notices);
-        if !reply.reconfigures {
+        if !reply.supports(Feature::Reconfiguration) {
             let name = member.name_of(*server);
             notices.insert(format!("{name} runs the first release, which may not know every word of this package; if `skcli module state` says so, the module does not start there until you update {name}"));
         }
+        notices.extend(reply.notices);
     }
     Ok(notices)
 }
@@ -57,13 +58,13 @@ pub(super) fn require_words(
     reply: &CheckModuleReply,
 ) -> Result<(), Refusal> {
     if let Some(host) = configuration.names.of_an_address()
-        && !reply.knows_names
+        && !reply.supports(Feature::Names)
     {
         let cannot = format!("read the name {host} as an address; it can read an IP address");
         return Err(too_old(what, name, &cannot));
     }
     match configuration.rfs.newer_word() {
-        Some(word) if !reply.knows_write_behind => {
+        Some(word) if !reply.supports(Feature::WriteBehind) => {
             let cannot = format!("read {word} of <rfs>; the module works without that word");
             Err(too_old(what, name, &cannot))
         }
@@ -90,7 +91,7 @@ pub(crate) async fn check_releases(
     member: &Arc<Member>,
     what: &str,
     novelty: &str,
-    knows: fn(&CheckModuleReply) -> bool,
+    feature: Feature,
 ) -> Result<(), Refusal> {
     let everybody = format!("the first {novelty} needs an answer from every member");
     let nothing = CheckModuleRequest {
@@ -100,7 +101,8 @@ pub(crate) async fn check_releases(
     let state = member.state();
     for other in state.members.values().filter(|each| each.id != member.id()) {
         let reply = check_there(member, what, &nothing, other.id).await;
-        if !knows(&reply.map_err(|refusal| refusal.also(&everybody))?) {
+        let reply = reply.map_err(|refusal| refusal.also(&everybody))?;
+        if !reply.supports(feature) {
             return Err(too_old(
                 what,
                 other.name.as_str(),

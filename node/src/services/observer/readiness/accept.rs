@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::console::v1::{AcceptRequest, Acceptance, Acceptances, Trouble};
+use api::features::Feature;
 use api::plan::Line;
 use api::v1::ChangeReply;
 use consensus::state::command::WriteDocument;
@@ -35,7 +36,7 @@ pub(crate) async fn accept(
     }
     if state.documents.is_empty() {
         let novelty = "finding that is accepted";
-        check_releases(member, WHAT, novelty, |reply| reply.knows_documents).await?;
+        check_releases(member, WHAT, novelty, Feature::Documents).await?;
     }
     let done = vec![note.text.clone()];
     let mut change = VerbChange::new(member, WHAT, &asked.author, asked.dry_run).awaited();
