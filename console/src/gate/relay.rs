@@ -1,6 +1,6 @@
 //! Carries the gRPC calls of `skcli --host` to the daemon, in the name of a token and within the limits of the REST API.
 //!
-//! It carries only the calls that `signed` lists. The daemon checks the rights.
+//! It carries only the calls that `api::rights` marks as remote. The daemon checks the rights.
 
 use super::{
     BODY_BYTES_PER_S_MIN, BODY_DEADLINE, Gate, JOIN_TOKEN_VALID_MAX_S, SMALL_BODY_BYTES,
@@ -12,7 +12,7 @@ use crate::extract::{Peer, attached};
 use crate::login::person::Person;
 use crate::problem::{Problem, REFUSED};
 use crate::stream::{end_of_right, too_many};
-use api::rights::{Need, right_of};
+use api::rights::{Need, Remote, Right, right_of};
 use api::v1::{
     ConfigureRequest, CreateTokenRequest, DiscardDivergedRequest, DrainRequest, ForceRequest,
     InstallRequest, LogRequest, ModuleRequest, RemoveRequest, SeizeRequest, SetMemberRequest,
@@ -43,9 +43,6 @@ const SERVICES: [&str; 5] = [
     "console.v1.Observer",
     "console.v1.Access",
 ];
-/// Calls with a package in the request or in the answer.
-const LARGE: [&str; 3] = ["Module/Install", "Module/Configure", "Module/Configuration"];
-const STREAMS: [&str; 3] = ["Observer/Watch", "Cluster/Events", "Module/Log"];
 /// Before each message: whether it is compressed, and its length.
 const PREFIX_BYTES: usize = 5;
 
@@ -79,21 +76,21 @@ async fn carry(gate: &Gate, request: Request) -> Result<Response, Problem> {
         return Err(Problem::forbidden(REFUSED, "this call takes only a token"));
     }
     let call = parts.uri.path().rsplit('.').next().unwrap_or_default();
-    let Some(Need::Role(least) | Need::RoleFor(least)) = right_of(call).map(|right| right.need)
-    else {
+    let right = right_of(call).ok_or_else(only_on_a_server)?;
+    let (Need::Role(least) | Need::RoleFor(least)) = right.need else {
         return Err(only_on_a_server());
     };
     person.require(least)?;
 
     let mut bytes_max = SMALL_BODY_BYTES;
-    if LARGE.contains(&call) {
+    if right.remote == Remote::Large {
         bytes_max += module::PACKAGE_BYTES_MAX as u64;
     }
     let mut permits = vec![place_in(&gate.requests, &person.id())?];
     // A large call counts as a whole package, because gRPC declares no length.
     let room = bytes_max - SMALL_BODY_BYTES;
     permits.extend(gate.room_for(&person.id(), room)?);
-    let is_stream = STREAMS.contains(&call);
+    let is_stream = right.remote == Remote::Stream;
     if is_stream {
         let permit = gate.app.streams.take(person.id());
         permits.push(permit.map_err(|full| too_many(&full, &person))?);
@@ -103,7 +100,7 @@ async fn carry(gate: &Gate, request: Request) -> Result<Response, Problem> {
         "Module/Log" => Some(decoded::<LogRequest>(message.clone())?.module),
         _ => None,
     };
-    let message = signed(call, message, format!("{}, skcli, {address}", person.id()))?;
+    let message = signed(right, message, format!("{}, skcli, {address}", person.id()))?;
 
     let daemon = &gate.app.daemon;
     let passed = daemon.pass(person.who.clone(), parts.uri.clone(), framed(&message));
@@ -155,8 +152,8 @@ fn decoded<T: Message + Default>(message: Bytes) -> Result<T, Problem> {
     T::decode(message).map_err(|_| malformed())
 }
 
-/// The message with its true author, whatever the client has written there. A call that is not listed here is not carried.
-fn signed(call: &str, message: Bytes, author: String) -> Result<Bytes, Problem> {
+/// The message with its true author, whatever the client has written there. A change that is not listed here is not carried.
+fn signed(right: &Right, message: Bytes, author: String) -> Result<Bytes, Problem> {
     macro_rules! sign {
         ($request:ty) => {{
             let mut request: $request = decoded(message)?;
@@ -164,7 +161,8 @@ fn signed(call: &str, message: Bytes, author: String) -> Result<Bytes, Problem> 
             request
         }};
     }
-    let signed = match call {
+    let signed = match right.call {
+        _ if right.remote == Remote::No => return Err(only_on_a_server()),
         "Module/Start" | "Module/Stop" | "Module/Restart" | "Module/Swap" | "Module/Prim"
         | "Module/Second" | "Module/Place" | "Module/Resync" | "Module/Uninstall" => {
             let mut request = sign!(ModuleRequest);
@@ -197,25 +195,9 @@ fn signed(call: &str, message: Bytes, author: String) -> Result<Bytes, Problem> 
             }
             request.encode_to_vec()
         }
-        "Cluster/State"
-        | "Cluster/StateWithVersions"
-        | "Cluster/Plan"
-        | "Cluster/UpgradeProgress"
-        | "Cluster/Events"
-        | "Cluster/TiebreakerState"
-        | "Cluster/TestTiebreaker"
-        | "Module/List"
-        | "Module/State"
-        | "Module/Explain"
-        | "Module/Log"
-        | "Module/Configuration"
-        | "Module/Diverged"
-        | "Farm/State"
-        | "Farm/Explain"
-        | "Observer/Watch"
-        | "Observer/ReadGraphs"
-        | "Observer/Check"
-        | "Observer/DaemonLog" => return Ok(message),
+        // These requests have no author.
+        "Cluster/TestTiebreaker" => return Ok(message),
+        _ if !right.is_change => return Ok(message),
         _ => return Err(only_on_a_server()),
     };
     Ok(signed.into())
@@ -276,13 +258,32 @@ mod tests {
             from_script: true,
             ..ModuleRequest::default()
         };
-        let sign = |call: &str| signed(call, forged.encode_to_vec().into(), "night".to_owned());
+        let sign = |call: &str| {
+            signed(
+                right_of(call).unwrap(),
+                forged.encode_to_vec().into(),
+                "night".to_owned(),
+            )
+        };
         let carried: ModuleRequest = decoded(sign("Module/Swap").unwrap()).unwrap();
         assert_eq!(carried.module, "shop");
         assert_eq!(carried.author, "night");
         assert!(!carried.from_script);
-        for call in ["Access/Edit", "Access/WatchSetup", "Module/Note"] {
+        for call in ["Access/Edit", "Access/WatchSetup", "Access/SetFactor"] {
             assert_eq!(sign(call).unwrap_err().status, 403, "{call}");
+        }
+    }
+
+    #[test]
+    fn exactly_the_remote_calls_of_the_table_are_carried() {
+        for right in api::rights::RIGHTS {
+            let carried = signed(right, Bytes::new(), "night".to_owned());
+            assert_eq!(
+                carried.is_ok(),
+                right.remote != Remote::No,
+                "{}",
+                right.call
+            );
         }
     }
 
@@ -294,7 +295,11 @@ mod tests {
                 ..CreateTokenRequest::default()
             };
             let message = request.encode_to_vec().into();
-            signed("Cluster/CreateToken", message, "boss".to_owned())
+            signed(
+                right_of("Cluster/CreateToken").unwrap(),
+                message,
+                "boss".to_owned(),
+            )
         };
         sign("").unwrap();
         assert_eq!(sign("quince").unwrap_err().status, 403);

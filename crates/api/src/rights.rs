@@ -51,6 +51,19 @@ pub enum Need {
     RoleFor(Role),
 }
 
+/// Whether the console relays a call for `skcli --host`, and within which limits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Remote {
+    /// It does not.
+    No,
+    /// As one small message.
+    Small,
+    /// With a package in the request or in the response.
+    Large,
+    /// As a stream, which ends with the right to read it.
+    Stream,
+}
+
 /// One line of the table.
 #[derive(Debug, Clone, Copy)]
 pub struct Right {
@@ -58,22 +71,26 @@ pub struct Right {
     pub call: &'static str,
     /// What the caller needs.
     pub need: Need,
+    /// How a token may make the call.
+    pub remote: Remote,
     /// `skcli console set --changes off` forbids the call.
     pub is_change: bool,
 }
 
-const fn always(call: &'static str, need: Need) -> Right {
+const fn always(call: &'static str, need: Need, remote: Remote) -> Right {
     Right {
         call,
         need,
+        remote,
         is_change: false,
     }
 }
 
-const fn change(call: &'static str, need: Need) -> Right {
+const fn change(call: &'static str, need: Need, remote: Remote) -> Right {
     Right {
         call,
         need,
+        remote,
         is_change: true,
     }
 }
@@ -85,61 +102,61 @@ const ADMINISTRATOR: Need = Need::Role(Role::Administrator);
 
 /// Calls that are not listed are for `skcli` alone.
 pub const RIGHTS: &[Right] = &[
-    always("Observer/NoteLogin", Need::Console),
-    always("Access/WatchSetup", Need::Console),
-    always("Access/SaveOutbox", Need::Console),
-    always("Access/SpendCode", Need::Console),
-    always("Access/Enter", Need::Link),
-    always("Cluster/Init", Need::Link),
-    always("Cluster/Join", Need::Link),
-    always("Access/Renew", READER),
-    always("Access/SetFactor", READER),
-    always("Observer/Watch", READER),
-    always("Observer/History", READER),
-    always("Observer/ReadGraphs", READER),
-    always("Cluster/State", READER),
-    always("Cluster/StateWithVersions", READER),
-    always("Cluster/Plan", READER),
-    always("Cluster/UpgradeProgress", READER),
-    always("Cluster/Events", READER),
-    always("Farm/State", READER),
-    always("Farm/Explain", READER),
-    always("Module/List", READER),
-    always("Module/Explain", READER),
-    always("Module/State", READER),
-    always("Cluster/TiebreakerState", READER),
-    always("Observer/Log", ITS_READER),
-    always("Module/Log", ITS_READER),
-    always("Module/Configuration", ITS_READER),
-    always("Module/Diverged", ITS_READER),
-    always("Observer/Check", ADMINISTRATOR),
-    always("Observer/DaemonLog", ADMINISTRATOR),
-    change("Module/Start", ITS_OPERATOR),
-    change("Module/Stop", ITS_OPERATOR),
-    change("Module/Restart", ITS_OPERATOR),
-    change("Module/Swap", ITS_OPERATOR),
-    change("Module/Verify", ITS_OPERATOR),
-    change("Module/Resync", ITS_OPERATOR),
-    change("Access/Quiet", ITS_OPERATOR),
-    change("Module/Install", ADMINISTRATOR),
-    change("Module/Uninstall", ADMINISTRATOR),
-    change("Module/Configure", ADMINISTRATOR),
-    change("Module/Prim", ADMINISTRATOR),
-    change("Module/Second", ADMINISTRATOR),
-    change("Module/Place", ADMINISTRATOR),
-    change("Module/Force", ADMINISTRATOR),
-    change("Module/DiscardDiverged", ADMINISTRATOR),
-    change("Module/SwitchCheckers", ADMINISTRATOR),
-    change("Farm/Drain", ADMINISTRATOR),
-    change("Cluster/CreateToken", ADMINISTRATOR),
-    change("Cluster/Set", ADMINISTRATOR),
-    change("Cluster/Remove", ADMINISTRATOR),
-    change("Cluster/Upgrade", ADMINISTRATOR),
-    change("Cluster/SetTiebreaker", ADMINISTRATOR),
-    change("Cluster/UnsetTiebreaker", ADMINISTRATOR),
-    change("Cluster/TestTiebreaker", ADMINISTRATOR),
-    change("Cluster/Seize", ADMINISTRATOR),
-    change("Access/Edit", ADMINISTRATOR),
+    always("Observer/NoteLogin", Need::Console, Remote::No),
+    always("Access/WatchSetup", Need::Console, Remote::No),
+    always("Access/SaveOutbox", Need::Console, Remote::No),
+    always("Access/SpendCode", Need::Console, Remote::No),
+    always("Access/Enter", Need::Link, Remote::No),
+    always("Cluster/Init", Need::Link, Remote::No),
+    always("Cluster/Join", Need::Link, Remote::No),
+    always("Access/Renew", READER, Remote::No),
+    always("Access/SetFactor", READER, Remote::No),
+    always("Observer/Watch", READER, Remote::Stream),
+    always("Observer/History", READER, Remote::No),
+    always("Observer/ReadGraphs", READER, Remote::Small),
+    always("Cluster/State", READER, Remote::Small),
+    always("Cluster/StateWithVersions", READER, Remote::Small),
+    always("Cluster/Plan", READER, Remote::Small),
+    always("Cluster/UpgradeProgress", READER, Remote::Small),
+    always("Cluster/Events", READER, Remote::Stream),
+    always("Farm/State", READER, Remote::Small),
+    always("Farm/Explain", READER, Remote::Small),
+    always("Module/List", READER, Remote::Small),
+    always("Module/Explain", READER, Remote::Small),
+    always("Module/State", READER, Remote::Small),
+    always("Cluster/TiebreakerState", READER, Remote::Small),
+    always("Observer/Log", ITS_READER, Remote::No),
+    always("Module/Log", ITS_READER, Remote::Stream),
+    always("Module/Configuration", ITS_READER, Remote::Large),
+    always("Module/Diverged", ITS_READER, Remote::Small),
+    always("Observer/Check", ADMINISTRATOR, Remote::Small),
+    always("Observer/DaemonLog", ADMINISTRATOR, Remote::Small),
+    change("Module/Start", ITS_OPERATOR, Remote::Small),
+    change("Module/Stop", ITS_OPERATOR, Remote::Small),
+    change("Module/Restart", ITS_OPERATOR, Remote::Small),
+    change("Module/Swap", ITS_OPERATOR, Remote::Small),
+    change("Module/Verify", ITS_OPERATOR, Remote::Small),
+    change("Module/Resync", ITS_OPERATOR, Remote::Small),
+    change("Access/Quiet", ITS_OPERATOR, Remote::No),
+    change("Module/Install", ADMINISTRATOR, Remote::Large),
+    change("Module/Uninstall", ADMINISTRATOR, Remote::Small),
+    change("Module/Configure", ADMINISTRATOR, Remote::Large),
+    change("Module/Prim", ADMINISTRATOR, Remote::Small),
+    change("Module/Second", ADMINISTRATOR, Remote::Small),
+    change("Module/Place", ADMINISTRATOR, Remote::Small),
+    change("Module/Force", ADMINISTRATOR, Remote::Small),
+    change("Module/DiscardDiverged", ADMINISTRATOR, Remote::Small),
+    change("Module/SwitchCheckers", ADMINISTRATOR, Remote::Small),
+    change("Farm/Drain", ADMINISTRATOR, Remote::Small),
+    change("Cluster/CreateToken", ADMINISTRATOR, Remote::Small),
+    change("Cluster/Set", ADMINISTRATOR, Remote::Small),
+    change("Cluster/Remove", ADMINISTRATOR, Remote::Small),
+    change("Cluster/Upgrade", ADMINISTRATOR, Remote::Small),
+    change("Cluster/SetTiebreaker", ADMINISTRATOR, Remote::Small),
+    change("Cluster/UnsetTiebreaker", ADMINISTRATOR, Remote::Small),
+    change("Cluster/TestTiebreaker", ADMINISTRATOR, Remote::Small),
+    change("Cluster/Seize", ADMINISTRATOR, Remote::Small),
+    change("Access/Edit", ADMINISTRATOR, Remote::No),
 ];
 
 /// The line for `Service/Method`.
