@@ -17,6 +17,7 @@ const READ_ONLY: &[&str] = &[
     "cluster plan",
     "cluster check",
     "cluster events",
+    "cluster tiebreaker state",
     "context add",
     "context use",
     "context list",
@@ -42,7 +43,7 @@ fn leaves(command: &clap::Command, path: &str) -> Vec<(String, bool)> {
     let is_leaf = !command.has_subcommands();
     let has_dry_run = command
         .get_arguments()
-        .any(|argument| argument.get_long() == Some("dry-run"));
+        .any(|argument| argument.get_long() == Some("dry-run") && !argument.is_hide_set());
     let own = is_leaf.then(|| (path.to_owned(), has_dry_run));
     let below = command.get_subcommands().flat_map(|verb| {
         let below = format!("{path} {}", verb.get_name());

@@ -8,7 +8,11 @@ pub(crate) enum TiebreakerVerb {
     /// Let a store, a power switch or a router decide which server goes on; replaces the one that does so now
     Set(SetTiebreaker),
     /// How ties are broken, who holds the third vote, and whether either server could go on alone
-    State(Tried),
+    State {
+        /// Has no effect; earlier releases accepted it
+        #[arg(long = "dry-run", hide = true)]
+        _dry_run: bool,
+    },
     /// Let both servers try the tie-breaker now; nothing is switched off; exit code 7 if one fails
     Test(Tried),
     /// Do without a tie-breaker: one server is the only voter again, as in a new pair

@@ -27,7 +27,7 @@ pub(crate) async fn run(
 ) -> Result<u8, Failure> {
     match verb {
         TiebreakerVerb::Set(args) => set(args, daemon, output).await,
-        TiebreakerVerb::State(_) => state(daemon, output).await,
+        TiebreakerVerb::State { .. } => state(daemon, output).await,
         TiebreakerVerb::Test(args) => test(args.dry_run, daemon, output).await,
         TiebreakerVerb::Unset(args) => unset(args.dry_run, daemon, output).await,
         TiebreakerVerb::Seize(args) => takeover(args, daemon, output).await,
