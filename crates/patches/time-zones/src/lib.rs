@@ -1,1 +1,0 @@
-//! An empty crate in place of `chrono-tz`, because its dependents here use nothing of it.
