@@ -1,6 +1,6 @@
-//! Labs whose servers are guests of QEMU, each with a kernel, a systemd and disks of its own (docs/internals/guests.md).
+//! Labs whose servers boot Debian with a systemd of their own, under QEMU or `systemd-nspawn` (docs/internals/guests.md).
 //!
-//! Such a lab is a [`Lab`] without servers. QEMU runs inside its switch, so the guests reach nothing but each other and the client,
+//! Such a lab is a [`Lab`] without servers. The guests run inside its switch, so they reach nothing but each other and the client,
 //! and they end with the process that made the lab, however it dies. A file describes them, so any process can drive them.
 
 mod boot;
@@ -11,12 +11,16 @@ mod image;
 mod ledger;
 mod machine;
 mod mirror;
+mod nspawn;
 mod power;
 mod provision;
+mod qemu;
 mod room;
 mod scenario;
 mod share;
 mod upgrade;
+
+pub use machine::{Fault, Guest};
 
 use crate::lab::namespaces::NetworkHandle;
 use crate::lab::{self, Lab};
@@ -24,7 +28,9 @@ use crate::topology::Topology;
 use crate::wait;
 use anyhow::{Context as _, ensure};
 use image::Kernel;
-use machine::Guest;
+use machine::Hardware;
+use nspawn::Nspawn;
+use qemu::Qemu;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -40,35 +46,61 @@ const LONG_WAIT: Duration = Duration::from_secs(45);
 /// Time between two looks into a guest, because each one takes from its processor.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// What the guests of a lab run on.
+#[derive(Debug, Serialize, Deserialize)]
+enum Platform {
+    Qemu(Qemu),
+    Nspawn(Nspawn),
+}
+
 /// The guests of one lab.
 #[derive(Debug, Serialize, Deserialize)]
-struct Guests {
+pub struct Guests {
     topology: Topology,
+    id: String,
     directory: PathBuf,
-    kernel: PathBuf,
-    has_kvm: bool,
+    platform: Platform,
     switch_pid: u32,
     client_pid: u32,
 }
 
+/// Why this machine cannot boot containers, if it cannot.
+pub fn missing_for_containers() -> Option<String> {
+    image::missing(&image::NSPAWN_TOOLS, "test").or_else(crate::cluster::missing)
+}
+
 impl Guests {
-    /// Boots a guest for each member. They live as long as the lab does.
-    fn boot(topology: Topology, kernel: Kernel) -> anyhow::Result<(Lab, Guests)> {
+    /// Boots a fresh Debian under `systemd-nspawn` for each member. Each has the package in `/vagrant`, and a share at `/mnt/nas`.
+    ///
+    /// # Errors
+    /// The image cannot be created, or a guest does not boot.
+    pub fn boot_containers(topology: Topology) -> anyhow::Result<(Lab, Guests)> {
+        Guests::boot(topology, Platform::Nspawn(Nspawn::new()?))
+    }
+
+    fn boot_machines(topology: Topology, kernel: Kernel) -> anyhow::Result<(Lab, Guests)> {
         let labs = lab::files::base();
         std::fs::create_dir_all(&labs)?;
         room::Room::free(&labs)?.admit(topology.members.len())?;
+        Guests::boot(topology, Platform::Qemu(Qemu::new(kernel)?))
+    }
+
+    /// Boots a guest for each member. They live as long as the lab does.
+    fn boot(topology: Topology, platform: Platform) -> anyhow::Result<(Lab, Guests)> {
         let lab = Lab::up(lab::Topology {
             nodes: Vec::new(),
             ..topology.shape()
         })?;
         let directory = lab.site().directory();
-        image::make_package_disk(directory)?;
-        let disks = image::cached("root")?;
+        image::make_package(directory)?;
+        if matches!(platform, Platform::Qemu(_)) {
+            image::make_package_disk(directory)?;
+        }
         let guests = Guests {
             topology,
+            id: lab.site().id().to_owned(),
             directory: directory.to_owned(),
-            kernel: image::cached(kernel.part())?,
-            has_kvm: has_kvm(),
+            platform,
             switch_pid: lab.switch_pid(),
             client_pid: lab.client_pid(),
         };
@@ -78,7 +110,7 @@ impl Guests {
         )?;
         eprintln!("booting {} guests", guests.topology.members.len());
         guests.on_all(|guest| {
-            guest.assemble(&disks)?;
+            guests.hardware().assemble(guest)?;
             guest.power_on()?;
             guest.wait_booted()
         })?;
@@ -87,8 +119,27 @@ impl Guests {
 
     fn open(directory: &Path) -> anyhow::Result<Guests> {
         let bytes = std::fs::read(directory.join(DESCRIPTION))
-            .context("this lab has no guests: testbed lab up mirror --on qemu")?;
+            .context("this lab has no guests: testbed lab up mirror --on nspawn")?;
         Ok(serde_json::from_slice(&bytes)?)
+    }
+
+    fn hardware(&self) -> &dyn Hardware {
+        match &self.platform {
+            Platform::Qemu(qemu) => qemu,
+            Platform::Nspawn(nspawn) => nspawn,
+        }
+    }
+
+    fn qemu(&self) -> Option<&Qemu> {
+        match &self.platform {
+            Platform::Qemu(qemu) => Some(qemu),
+            Platform::Nspawn(_) => None,
+        }
+    }
+
+    /// Saves the logs of all guests, and prints where they are.
+    pub fn keep_logs(&self, why: &str) {
+        evidence::keep(self, why);
     }
 
     /// Keeps other runs of scenarios out while the file is open, because each would suffer the faults of the other.
@@ -106,7 +157,11 @@ impl Guests {
             .map(|member| Guest { lab: self, member })
     }
 
-    fn named(&self, name: &str) -> anyhow::Result<Guest<'_>> {
+    /// The guest with this name.
+    ///
+    /// # Errors
+    /// There is none.
+    pub fn named(&self, name: &str) -> anyhow::Result<Guest<'_>> {
         self.all()
             .find(|guest| guest.name() == name)
             .with_context(|| {
@@ -119,7 +174,16 @@ impl Guests {
     }
 
     /// Does the same on all guests at once.
-    fn on_all(&self, work: impl Fn(Guest<'_>) -> anyhow::Result<()> + Sync) -> anyhow::Result<()> {
+    ///
+    /// # Errors
+    /// The first error of `work`.
+    ///
+    /// # Panics
+    /// When `work` panics.
+    pub fn on_all(
+        &self,
+        work: impl Fn(Guest<'_>) -> anyhow::Result<()> + Sync,
+    ) -> anyhow::Result<()> {
         let work = &work;
         std::thread::scope(|scope| {
             let threads: Vec<_> = self
@@ -133,23 +197,13 @@ impl Guests {
     }
 
     /// Kills these guests in the same instant.
-    fn power_cut(&self, guests: &[Guest<'_>]) -> anyhow::Result<()> {
-        self.signal("KILL", guests)?;
+    ///
+    /// # Errors
+    /// One of them has no power.
+    pub fn power_cut(&self, guests: &[Guest<'_>]) -> anyhow::Result<()> {
+        guests.iter().try_for_each(|guest| guest.require_power())?;
+        self.hardware().power_cut(self, guests)?;
         guests.iter().try_for_each(|guest| guest.wait_off())
-    }
-
-    fn signal(&self, signal: &str, guests: &[Guest<'_>]) -> anyhow::Result<()> {
-        let mut kill = self.in_switch("kill")?;
-        kill.args(["-s", signal]);
-        for guest in guests {
-            kill.arg(
-                guest
-                    .pid()
-                    .with_context(|| format!("{} has no power", guest.name()))?
-                    .to_string(),
-            );
-        }
-        succeed(&mut kill).map(drop)
     }
 
     /// The pid in this file, while that process lives inside the switch.
@@ -179,19 +233,6 @@ impl Guests {
             url,
         ]))
     }
-}
-
-/// Some hosts offer the device without the help of the processor, and Debian's kernels do not boot on that.
-fn has_kvm() -> bool {
-    let processor = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    processor
-        .split_whitespace()
-        .any(|flag| ["vmx", "svm"].contains(&flag))
-        && File::options()
-            .read(true)
-            .write(true)
-            .open("/dev/kvm")
-            .is_ok()
 }
 
 fn entering(pid: u32, program: &str) -> anyhow::Result<Command> {

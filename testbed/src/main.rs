@@ -32,7 +32,7 @@ enum Action {
     /// Named fault scenarios: list, run
     #[command(subcommand)]
     Scenario(ScenarioCommand),
-    /// Faults and scenarios on guests of QEMU, which have kernels of their own: list, run, fault
+    /// Faults and scenarios on booted guests: list, run, fault
     Guests(guest::command_line::Options),
     /// A test of the web console, in a lab with a console on each server
     Console(console::Options),

@@ -1,4 +1,4 @@
-//! `testbed guests ...`, and what `testbed lab` does with `--on qemu`.
+//! `testbed guests ...`, and what `testbed lab` does with `--on qemu` and `--on nspawn`.
 
 use super::image::{self, Kernel};
 use super::machine::Fault;
@@ -7,10 +7,10 @@ use super::scenario::{self, Scenario};
 use super::{DESCRIPTION, Guests, evidence};
 use crate::cluster::package::Mode;
 use crate::cluster::profile::Profile;
-use crate::lab::command_line::directory_of;
+use crate::lab::command_line::{Platform, directory_of};
 use crate::lab::{self, Lab};
 use crate::topology::Topology;
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
 use std::io::Write as _;
 use std::path::Path;
@@ -32,9 +32,17 @@ pub struct GuestOptions {
 }
 
 impl GuestOptions {
-    /// The user has typed one of them.
-    pub fn is_given(self) -> bool {
-        self.kernel.is_some() || self.profile.is_some()
+    /// Refuses an option that this platform would ignore.
+    pub(crate) fn check(self, on: Platform) -> anyhow::Result<()> {
+        ensure!(
+            self.kernel.is_none() || on == Platform::Qemu,
+            "--kernel is for guests with a kernel of their own: use --on qemu"
+        );
+        ensure!(
+            self.profile.is_none() || on != Platform::Namespaces,
+            "--profile is for guests: add --on qemu or --on nspawn"
+        );
+        Ok(())
     }
 }
 
@@ -51,7 +59,7 @@ enum Verb {
     List,
     /// Play scenarios on two servers and a witness
     Run(RunOptions),
-    /// Do something to a guest of `testbed lab up --on qemu`
+    /// Do something to a guest of `testbed lab up --on qemu` or `--on nspawn`
     Fault {
         /// Name of the lab; may be left out when there is only one
         #[arg(long)]
@@ -127,7 +135,7 @@ fn chosen(options: &RunOptions) -> anyhow::Result<Vec<Scenario>> {
 
 fn play(options: &RunOptions) -> anyhow::Result<ExitCode> {
     let chosen = chosen(options)?;
-    if let Some(why) = image::missing() {
+    if let Some(why) = image::missing_for_qemu() {
         return crate::skipped("guests", &why, false);
     }
     let seconds: u32 = chosen
@@ -145,10 +153,14 @@ fn play(options: &RunOptions) -> anyhow::Result<ExitCode> {
             modules: Vec::new(),
             ..Topology::load("mirror")?
         };
-        let lab = up(topology, options.guests, false)?;
+        let lab = up(topology, Platform::Qemu, options.guests, false)?;
         let guests = Guests::open(lab.site().directory())?;
         (Some(lab), guests)
     };
+    ensure!(
+        guests.qemu().is_some(),
+        "these scenarios need guests with kernels and disks of their own: leave out --lab"
+    );
     let _only_run = guests.reserve()?;
     for scenario in chosen {
         scenario
@@ -162,16 +174,32 @@ fn play(options: &RunOptions) -> anyhow::Result<ExitCode> {
 ///
 /// # Errors
 /// This machine lacks a program, memory or disk, or a guest does not come up.
-pub fn up(topology: Topology, options: GuestOptions, is_bare: bool) -> anyhow::Result<Lab> {
-    if let Some(why) = image::missing() {
+pub(crate) fn up(
+    topology: Topology,
+    on: Platform,
+    options: GuestOptions,
+    is_bare: bool,
+) -> anyhow::Result<Lab> {
+    let is_qemu = on == Platform::Qemu;
+    let missing = if is_qemu {
+        image::missing_for_qemu()
+    } else {
+        super::missing_for_containers()
+    };
+    if let Some(why) = missing {
         bail!("no guests can run here: {why}");
     }
-    let (lab, guests) = Guests::boot(topology, options.kernel.unwrap_or_default())?;
+    eprintln!("preparing the image; its first use takes up to two minutes and a download");
+    let (lab, guests) = if is_qemu {
+        Guests::boot_machines(topology, options.kernel.unwrap_or_default())?
+    } else {
+        Guests::boot_containers(topology)?
+    };
     if !is_bare {
-        let usual = if guests.has_kvm {
-            Profile::Default
-        } else {
+        let usual = if guests.qemu().is_some_and(|qemu| !qemu.has_kvm) {
             Profile::Wide
+        } else {
+            Profile::Default
         };
         provision(&guests, options.profile.unwrap_or(usual))
             .inspect_err(|_| evidence::keep(&guests, "the guests are no cluster"))?;

@@ -1,17 +1,16 @@
 //! Kernels and disks of the guests. The scripts in `testbed/guest` make them, and a cache keeps them.
 
-use super::{room, succeed};
+use super::succeed;
 use crate::{lab, wait};
 use anyhow::{Context as _, ensure};
 use std::fs;
-use std::hash::{DefaultHasher, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-const CACHE: &str = "/var/cache/sidekick-guests";
 const MAKE_DEADLINE: Duration = Duration::from_secs(3600);
-const TOOLS: [&str; 9] = [
+pub(super) const NSPAWN_TOOLS: [&str; 4] = ["systemd-nspawn", "mmdebstrap", "bindfs", "curl"];
+const QEMU_TOOLS: [&str; 9] = [
     "qemu-system-x86_64",
     "nbdkit",
     "mmdebstrap",
@@ -22,7 +21,9 @@ const TOOLS: [&str; 9] = [
     "zstd",
     "curl",
 ];
-/// The disk that each guest mounts at `/vagrant`, in the directory of the lab.
+/// What each guest has in `/vagrant`, in the directory of the lab.
+const PACKAGE: &str = "package";
+/// The disk that each guest of QEMU mounts at `/vagrant`, in the directory of the lab.
 pub(super) const PACKAGE_DISK: &str = "package.img";
 
 /// The release of Debian whose kernel the guests boot.
@@ -46,19 +47,25 @@ impl Kernel {
     }
 }
 
-/// Why this machine cannot run guests, if it cannot.
-pub(super) fn missing() -> Option<String> {
+/// Why this machine cannot run QEMU, if it cannot.
+pub(super) fn missing_for_qemu() -> Option<String> {
     if !cfg!(target_arch = "x86_64") {
         return Some("guests need an x86-64 machine".to_owned());
     }
+    missing(&QEMU_TOOLS, "guests")
+}
+
+/// Why this machine cannot run a lab with these programs, which `tools/setup SETUP` installs.
+pub(super) fn missing(tools: &[&str], setup: &str) -> Option<String> {
     lab::missing().or_else(|| {
-        let is_missing = |tool: &&str| succeed(Command::new("which").arg(tool)).is_err();
-        let tool = TOOLS.into_iter().find(is_missing)?;
-        Some(format!("the program {tool} is missing: tools/setup guests"))
+        let tool = tools.iter().find(|it| lab::files::tool(it).is_none())?;
+        Some(format!(
+            "the program {tool} is missing: tools/setup {setup}"
+        ))
     })
 }
 
-fn source(path: &str) -> anyhow::Result<PathBuf> {
+pub(super) fn source(path: &str) -> anyhow::Result<PathBuf> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name(path);
     ensure!(
         path.exists(),
@@ -70,34 +77,19 @@ fn source(path: &str) -> anyhow::Result<PathBuf> {
 
 /// The directory of a part. It is made at its first use, and again when the scripts have changed.
 pub(super) fn cached(part: &str) -> anyhow::Result<PathBuf> {
-    let scripts = source("testbed/guest")?;
-    let mut hasher = DefaultHasher::new();
-    for script in ["make", if part == "root" { "configure" } else { "init" }] {
-        hasher.write(&fs::read(scripts.join(script))?);
-    }
-    let directory = Path::new(CACHE).join(format!("{part}-{:016x}", hasher.finish()));
-    if !directory.is_dir() {
-        fs::create_dir_all(CACHE)?;
-        room::Room::free(Path::new(CACHE))?.admit_image()?;
-        eprintln!(
-            "making {} from Debian's packages, once: up to two minutes and the download",
-            directory.display()
-        );
-        let finished = wait::run(
-            Command::new(scripts.join("make")).arg(part).arg(&directory),
-            MAKE_DEADLINE,
-        )?;
-        ensure!(finished.is_success(), "make {part}: {}", finished.summary());
-    }
-    Ok(directory)
+    let mut make = Command::new(source("testbed/guest/make")?);
+    let finished = wait::run(make.arg(part), MAKE_DEADLINE)?;
+    ensure!(finished.is_success(), "make {part}: {}", finished.summary());
+    eprint!("{}", finished.stderr);
+    Ok(finished.stdout.trim().into())
 }
 
-/// Packs the programs of the lab, and puts the package on a disk with the provisioning script.
-pub(super) fn make_package_disk(directory: &Path) -> anyhow::Result<()> {
+/// Packs the programs of the lab, and puts the provisioning script beside the package.
+pub(super) fn make_package(directory: &Path) -> anyhow::Result<()> {
     let daemon = lab::program("sknode")?;
     let programs = daemon.parent().context("sknode is in no directory")?;
     eprintln!("packing the programs of {}", programs.display());
-    let tree = directory.join("package");
+    let tree = directory.join(PACKAGE);
     let package = succeed(
         Command::new(source("packaging/deb")?)
             .arg(programs)
@@ -106,7 +98,12 @@ pub(super) fn make_package_disk(directory: &Path) -> anyhow::Result<()> {
     )?;
     fs::rename(package, tree.join("sidekick.deb"))?;
     fs::copy(source("vagrant/provision")?, tree.join("provision"))?;
-    let disk = directory.join(PACKAGE_DISK);
+    Ok(())
+}
+
+/// Moves the result of `make_package` to a disk.
+pub(super) fn make_package_disk(directory: &Path) -> anyhow::Result<()> {
+    let (tree, disk) = (directory.join(PACKAGE), directory.join(PACKAGE_DISK));
     succeed(
         Command::new("mkfs.ext4")
             .args(["-q", "-O", "^has_journal", "-d"])

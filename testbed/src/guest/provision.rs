@@ -23,6 +23,10 @@ pub(super) fn provision(guests: &Guests, profile: Profile) -> anyhow::Result<()>
     for guest in guests.all().skip(1) {
         join(first, guest)?;
     }
+    // Only containers have a share.
+    if guests.topology.store && guests.qemu().is_none() {
+        step(first, "store /mnt/nas")?;
+    }
     guests
         .topology
         .modules

@@ -9,8 +9,6 @@ pub(super) const GUEST_MEMORY_MIB: u64 = 512;
 pub(super) const TRANSLATIONS_MIB: u64 = 512;
 /// The disks of a guest and their caches after a long scenario, with a margin.
 const GUEST_DISK_MIB: u64 = 2048;
-/// The unpacked packages and the image that is made of them.
-const IMAGE_DISK_MIB: u64 = 2048;
 
 /// What is free.
 pub(super) struct Room {
@@ -44,14 +42,7 @@ impl Room {
             "{guests} guests need {needed} MiB of memory, and {} MiB are free: take a smaller topology, or --on namespaces",
             self.memory_mib
         );
-        self.admit_on_disk(guests as u64 * GUEST_DISK_MIB)
-    }
-
-    pub(super) fn admit_image(&self) -> anyhow::Result<()> {
-        self.admit_on_disk(IMAGE_DISK_MIB)
-    }
-
-    fn admit_on_disk(&self, needed: u64) -> anyhow::Result<()> {
+        let needed = guests as u64 * GUEST_DISK_MIB;
         ensure!(
             needed <= self.disk_mib,
             "the guests need {needed} MiB in {}, and {} MiB are free: make room on that disk",

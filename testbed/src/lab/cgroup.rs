@@ -21,9 +21,14 @@ pub fn mount_point() -> anyhow::Result<PathBuf> {
         .context("cgroup version 2 is not mounted on this machine")
 }
 
+/// The group of one server of a lab.
+pub(crate) fn of(lab: &str, server: &str) -> anyhow::Result<PathBuf> {
+    Ok(mount_point()?.join(TOP).join(lab).join(server))
+}
+
 /// Makes the group of one server of a lab.
 pub(super) fn create(lab: &str, server: &str) -> anyhow::Result<PathBuf> {
-    let group = mount_point()?.join(TOP).join(lab).join(server);
+    let group = of(lab, server)?;
     fs::create_dir_all(&group).with_context(|| format!("make cgroup {}", group.display()))?;
     Ok(group)
 }

@@ -74,9 +74,11 @@ pub struct UpOptions {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Platform {
+pub(crate) enum Platform {
     /// They share the kernel of this machine, and start in seconds
     Namespaces,
+    /// Debian with its own systemd and the package, on the kernel of this machine
+    Nspawn,
     /// Guests with kernels and disks of their own
     Qemu,
 }
@@ -84,10 +86,7 @@ enum Platform {
 impl UpOptions {
     /// The topology, with the modules that are to run.
     fn topology(&self) -> anyhow::Result<Topology> {
-        ensure!(
-            self.on == Platform::Qemu || !self.guests.is_given(),
-            "--kernel and --profile are for guests: add --on qemu"
-        );
+        self.guests.check(self.on)?;
         let mut topology = Topology::load(&self.topology)?;
         // Scripts rely on these three to give an empty cluster.
         let is_plain = self.on == Platform::Namespaces
@@ -140,11 +139,13 @@ fn up(options: &UpOptions) -> anyhow::Result<ExitCode> {
     let topology = options.topology()?;
     let lab = match options.on {
         Platform::Namespaces => up_in_namespaces(&topology, options.bare)?,
-        Platform::Qemu => guests::up(topology.clone(), options.guests, options.bare)?,
+        Platform::Nspawn | Platform::Qemu => {
+            guests::up(topology.clone(), options.on, options.guests, options.bare)?
+        }
     };
     let advice = match options.on {
         Platform::Namespaces => how_to_talk(&lab)?,
-        Platform::Qemu => guests::how_to_talk(&lab)?,
+        Platform::Nspawn | Platform::Qemu => guests::how_to_talk(&lab)?,
     };
     let mut out = std::io::stdout();
     write!(out, "{advice}")?;
@@ -211,7 +212,7 @@ fn up_detached(options: &UpOptions) -> anyhow::Result<ExitCode> {
     let modules = u32::try_from(options.topology()?.modules.len())?;
     let deadline = match options.on {
         Platform::Namespaces => UP_DEADLINE + MODULE_DEADLINE * modules,
-        Platform::Qemu => GUESTS_DEADLINE,
+        Platform::Nspawn | Platform::Qemu => GUESTS_DEADLINE,
     };
     std::fs::create_dir_all(files::base())?;
     let log_path = files::base().join("detached.log");
@@ -234,7 +235,7 @@ fn up_detached(options: &UpOptions) -> anyhow::Result<ExitCode> {
     let mut said = std::fs::File::open(&log_path)?;
     let came_up = wait::until("start of the lab", deadline, || {
         // Guests take minutes, so their progress is passed on. The lab starts whether or not anybody reads it.
-        if matches!(options.on, Platform::Qemu) {
+        if options.on != Platform::Namespaces {
             let _ = std::io::copy(&mut said, &mut std::io::stdout());
         }
         if ready.exists() {
@@ -290,6 +291,8 @@ fn down(name: Option<&str>) -> anyhow::Result<ExitCode> {
     let description = files::description(&found.directory)?;
     holder::kill(description.owner, Signal::TERM)?;
     wait::until("end of the lab", DOWN_DEADLINE, || {
+        // A lab that is still starting dies without removing its files.
+        clean::remove_dead_labs().map_err(|error| format!("{error:#}"))?;
         if found.directory.exists() {
             Err(format!("{} still exists", found.directory.display()))
         } else {
@@ -317,10 +320,7 @@ fn exec(name: Option<&str>, place: &str, command: &[String]) -> anyhow::Result<E
                 known.join(", ")
             )
         })?;
-    let group = cgroup::mount_point()?
-        .join("sidekick-lab")
-        .join(&found.name)
-        .join(place);
+    let group = cgroup::of(&found.name, place)?;
     let group = group.is_dir().then_some(group);
     holder::enter_and_run(&holder::Entering::plain(*pid, group, command.to_vec()))
 }

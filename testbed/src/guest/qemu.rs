@@ -1,0 +1,193 @@
+//! Guests that are machines of QEMU, each with a kernel and disks of its own.
+
+use super::disk::Disk;
+use super::image::{self, Kernel};
+use super::machine::{Guest, Hardware};
+use super::room::{GUEST_MEMORY_MIB, TRANSLATIONS_MIB};
+use super::{DEADLINE, Guests, succeed};
+use crate::lab::{self, LANS};
+use anyhow::Context as _;
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+/// Where `lab-command` of `testbed/guest/configure` listens.
+const COMMAND_PORT: u16 = 7000;
+const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+/// A command with more output fails.
+const OUTPUT_BYTES_MAX: u64 = 64 << 20;
+/// A panic reboots. The rest saves time under emulation, and lets a guest stay frozen for long.
+const KERNEL_OPTIONS: &str = "console=ttyS0 quiet panic=1 net.ifnames=0 mitigations=off cryptomgr.notests no_timer_check \
+    tsc=reliable init_on_alloc=0 norandmaps nowatchdog audit=0 systemd.service_watchdogs=0";
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Qemu {
+    disks: PathBuf,
+    kernel: PathBuf,
+    pub(super) has_kvm: bool,
+}
+
+impl Qemu {
+    pub(super) fn new(kernel: Kernel) -> anyhow::Result<Qemu> {
+        Ok(Qemu {
+            disks: image::cached("root")?,
+            kernel: image::cached(kernel.part())?,
+            has_kvm: has_kvm(),
+        })
+    }
+}
+
+impl Hardware for Qemu {
+    fn assemble(&self, guest: Guest<'_>) -> anyhow::Result<()> {
+        for disk in Disk::both_of(guest) {
+            disk.make(&self.disks)?;
+        }
+        for lan in LANS {
+            let (port, bridge) = (lab::port(guest.name(), lan), format!("br{lan}"));
+            succeed(
+                guest
+                    .lab
+                    .in_switch("ip")?
+                    .args(["tuntap", "add", &port, "mode", "tap"]),
+            )?;
+            succeed(
+                guest
+                    .lab
+                    .in_switch("ip")?
+                    .args(["link", "set", &port, "master", &bridge, "up"]),
+            )?;
+        }
+        Ok(())
+    }
+
+    fn power_on(&self, guest: Guest<'_>) -> anyhow::Result<()> {
+        let mut qemu = guest.lab.in_switch("qemu-system-x86_64")?;
+        qemu.args([
+            "-nodefaults",
+            "-display",
+            "none",
+            "-daemonize",
+            "-m",
+            &GUEST_MEMORY_MIB.to_string(),
+        ]);
+        if self.has_kvm {
+            qemu.args(["-accel", "kvm", "-cpu", "host"]);
+        } else {
+            qemu.args([
+                "-accel",
+                &format!("tcg,tb-size={TRANSLATIONS_MIB}"),
+                "-cpu",
+                "Westmere,+rdrand",
+            ]);
+        }
+        qemu.arg("-pidfile").arg(guest.file("pid"));
+        qemu.arg("-kernel").arg(self.kernel.join("kernel"));
+        qemu.arg("-initrd").arg(self.kernel.join("initrd"));
+        let (name, lan1, lan2) = (guest.name(), guest.address(1), guest.address(2));
+        qemu.arg("-append").arg(format!(
+            "{KERNEL_OPTIONS} systemd.hostname={name} lan1={lan1} lan2={lan2}"
+        ));
+        for disk in Disk::both_of(guest) {
+            qemu.arg("-drive").arg(disk.power_on()?);
+        }
+        add_devices(guest, &mut qemu);
+        succeed(&mut qemu).map(drop)
+    }
+
+    fn has_power(&self, guest: Guest<'_>) -> bool {
+        pid(guest).is_some()
+    }
+
+    fn power_cut(&self, lab: &Guests, guests: &[Guest<'_>]) -> anyhow::Result<()> {
+        signal(lab, "KILL", guests)
+    }
+
+    fn set_frozen(&self, guest: Guest<'_>, is_frozen: bool) -> anyhow::Result<()> {
+        signal(guest.lab, if is_frozen { "STOP" } else { "CONT" }, &[guest])
+    }
+
+    fn exec(&self, guest: Guest<'_>, script: &str) -> anyhow::Result<(u8, Vec<u8>)> {
+        let mut output = Vec::new();
+        let read = send(guest, script)?
+            .take(OUTPUT_BYTES_MAX)
+            .read_to_end(&mut output);
+        read.with_context(|| format!("wait for the command on {}", guest.name()))?;
+        let end = output
+            .iter()
+            .rposition(|byte| *byte == 0)
+            .context("the command ended without a status")?;
+        let status = std::str::from_utf8(&output[end + 1..])?.parse()?;
+        output.truncate(end);
+        Ok((status, output))
+    }
+
+    fn spawn(&self, guest: Guest<'_>, script: &str) -> anyhow::Result<()> {
+        send(guest, &format!("{script} &>/dev/null")).map(drop)
+    }
+}
+
+fn add_devices(guest: Guest<'_>, qemu: &mut Command) {
+    let console = format!(
+        "file,id=console,append=on,path={}",
+        guest.file("console").display()
+    );
+    qemu.args(["-chardev", &console, "-serial", "chardev:console"]);
+    let package = guest.lab.directory.join(image::PACKAGE_DISK);
+    qemu.arg("-drive").arg(format!(
+        "file={},format=raw,if=virtio,readonly=on",
+        package.display()
+    ));
+    for lan in LANS {
+        let (port, host) = (lab::port(guest.name(), lan), guest.member.host);
+        qemu.arg("-netdev").arg(format!(
+            "tap,id=lan{lan},ifname={port},script=no,downscript=no"
+        ));
+        qemu.arg("-device").arg(format!(
+            "virtio-net-pci,netdev=lan{lan},romfile=,mac=02:5d:00:00:{lan:02x}:{host:02x}"
+        ));
+    }
+}
+
+/// The pid of its QEMU inside the switch, while it has power.
+fn pid(guest: Guest<'_>) -> Option<u32> {
+    guest.lab.living(&guest.file("pid"))
+}
+
+fn signal(lab: &Guests, signal: &str, guests: &[Guest<'_>]) -> anyhow::Result<()> {
+    let mut kill = lab.in_switch("kill")?;
+    kill.args(["-s", signal]);
+    for guest in guests {
+        let pid = pid(*guest).with_context(|| format!("{} has no power", guest.name()))?;
+        kill.arg(pid.to_string());
+    }
+    succeed(&mut kill).map(drop)
+}
+
+fn send(guest: Guest<'_>, script: &str) -> anyhow::Result<TcpStream> {
+    let address = (guest.address(1), COMMAND_PORT).into();
+    let connect = || {
+        TcpStream::connect_timeout(&address, CONNECT_DEADLINE)
+            .with_context(|| format!("reach {}", guest.name()))
+    };
+    let mut stream = guest.lab.client_network()?.within(connect)?;
+    stream.set_read_timeout(Some(DEADLINE))?;
+    stream.write_all(format!("{script}\0").as_bytes())?;
+    Ok(stream)
+}
+
+/// Some hosts offer the device without the help of the processor, and Debian's kernels do not boot on that.
+fn has_kvm() -> bool {
+    let processor = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    processor
+        .split_whitespace()
+        .any(|flag| ["vmx", "svm"].contains(&flag))
+        && File::options()
+            .read(true)
+            .write(true)
+            .open("/dev/kvm")
+            .is_ok()
+}
