@@ -10,8 +10,8 @@ use testbed::{cluster, wait};
 const README: &str = "README.md";
 const TUTORIAL: &str = "docs/guide/tutorial.md";
 
-/// No lab can run these. The package has its own checks in `packaging/`, `testbed/guest/five-minutes` installs it as the README does, and
-/// the tutorial compares what it installs for PostgreSQL with the advice of `skcli module new`.
+/// A lab of namespaces cannot run these. `install.rs` runs those of the README on booted systems, and the tutorial compares what it installs
+/// for PostgreSQL with the advice of `skcli module new`.
 const NOT_RUN: [&str; 6] = [
     "(umask 077; openssl rand -hex 32 >secret)",
     "apt install ./sidekick_*.deb postgresql",
