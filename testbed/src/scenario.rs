@@ -84,6 +84,8 @@ pub enum Start {
     MirroredWithShortHeart,
     /// A formed cluster of three servers, in which the scenario installs its own modules.
     ThreeServers,
+    /// The same, for an application with this program, which `tools/setup templates` installs.
+    ThreeServersFor(&'static str),
     /// The same, of the members of this built-in topology.
     MembersOf(&'static str),
     /// A mirrored module under load on two servers without a witness.
@@ -103,6 +105,7 @@ impl Start {
             | Start::MirroredWithShortHeart => true,
             Start::FormedPair(_)
             | Start::ThreeServers
+            | Start::ThreeServersFor(_)
             | Start::MembersOf(_)
             | Start::Formed
             | Start::FormedFor(_)
@@ -121,6 +124,7 @@ impl Start {
             | Start::FormedWith(_)
             | Start::MembersOf(_)
             | Start::ThreeServers
+            | Start::ThreeServersFor(_)
             | Start::Pair(_)
             | Start::FormedPair(_)
             | Start::MirroredAmongSeven => None,
@@ -139,7 +143,7 @@ impl Start {
             | Start::MirroredWithShortHeart => Topology::mirror(),
             Start::MirroredAmongSeven => Topology::seven(),
             Start::Pair(tiebreaker) | Start::FormedPair(tiebreaker) => Topology::pair(tiebreaker),
-            Start::ThreeServers => Topology::farm(),
+            Start::ThreeServers | Start::ThreeServersFor(_) => Topology::farm(),
             Start::MembersOf(name) => Topology::named(name).expect("a built-in topology"),
         }
     }
@@ -166,6 +170,7 @@ impl Scenario {
         let why = match self.start {
             Start::FormedWith(starter) => starter.missing(),
             Start::FormedFor(applications) => applications.missing(),
+            Start::ThreeServersFor(program) => templates::missing(program),
             Start::Pair(kind) | Start::FormedPair(kind) => kind.and_then(Tiebreaker::missing),
             Start::Mirrored
             | Start::MirroredUnderLightLoad

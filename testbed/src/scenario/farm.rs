@@ -120,7 +120,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "farm_of_apache",
         about: "the template apache-farm: all servers answer, one loses power and returns",
-        start: Start::ThreeServers,
+        start: Start::ThreeServersFor("apache2"),
         bounds: &[],
         round: apache::apache,
     },

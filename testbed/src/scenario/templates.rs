@@ -75,17 +75,17 @@ impl Applications {
 
     /// Why this machine cannot play them all.
     pub(super) fn missing(self) -> Option<String> {
-        let is_missing = |program: &&str| {
-            let script = format!("{PATH}; type {program}");
-            let found = Command::new("bash").args(["-c", &script]).output();
-            !found.is_ok_and(|found| found.status.success())
-        };
         let mut programs = self.stories().flat_map(|story| story.program.split(' '));
-        let program = programs.find(is_missing)?;
-        Some(format!(
-            "the program {program} is missing: tools/setup templates"
-        ))
+        programs.find_map(missing)
     }
+}
+
+/// Why this machine cannot run the program of a template.
+pub(super) fn missing(program: &str) -> Option<String> {
+    let script = format!("{PATH}; type {program}");
+    let found = Command::new("bash").args(["-c", &script]).output();
+    let is_missing = !found.is_ok_and(|found| found.status.success());
+    is_missing.then(|| format!("the program {program} is missing: tools/setup templates"))
 }
 
 const STORIES: &[Story] = &[
