@@ -123,6 +123,7 @@ fn of_cluster(out: &mut Exposition, overview: &Overview) {
             name,
             &[
                 ("kind", &trouble.kind),
+                ("weight", &trouble.weight),
                 ("module", &trouble.module),
                 ("member", &trouble.member),
             ],
@@ -257,4 +258,4 @@ fn of_acknowledgements(out: &mut Exposition, name: (&str, &str), figures: &Mirro
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -3,6 +3,7 @@
 use crate::crypto::sha256;
 use crate::extract::header;
 use crate::problem::{Problem, REFUSED};
+use api::alerts::Kind;
 use arc_swap::ArcSwap;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -68,6 +69,7 @@ impl Bundle {
             None => read_built_in(&BUILT_IN, &mut contents),
         }
         contents.retain(|path, _| media_type(path).is_some());
+        contents.insert("sentences.fr.js".into(), french_sentences().into());
         Bundle::of(contents)
     }
 
@@ -96,6 +98,18 @@ impl Bundle {
         }
         Ok(Bundle { hash, files })
     }
+}
+
+/// The French column of the table of alerts, as a script. The page uses a capital letter and typographic apostrophes.
+fn french_sentences() -> String {
+    let entry = |kind: &Kind| {
+        let mut letters = kind.french().chars();
+        let capital = letters.next().into_iter().flat_map(char::to_uppercase);
+        let pattern = String::from_iter(capital.chain(letters));
+        (kind.name(), pattern.replace('\'', "’"))
+    };
+    let patterns = serde_json::Value::from_iter(Kind::ALL.iter().map(entry));
+    format!("export const sentences = {patterns};\n")
 }
 
 fn read_built_in(directory: &'static Dir<'static>, contents: &mut Contents) {
@@ -176,6 +190,14 @@ pub(crate) async fn serve(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_page_gets_the_french_sentences() {
+        let bundle = Bundle::load(None).unwrap();
+        let script = String::from_utf8_lossy(&bundle.files[Path::new("sentences.fr.js")].plain);
+        let entry = r#""upgrade_failed":"La mise à niveau s’est arrêtée à {member} : {detail:en}""#;
+        assert!(script.contains(entry), "{script}");
+    }
 
     #[test]
     fn the_index_has_a_hash_that_changes_with_any_file() {

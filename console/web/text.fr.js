@@ -1,6 +1,6 @@
 // The texts of the page in French.
 
-/** @import { Patterns, Texts } from "./lib/text.js" */
+/** @import { Texts } from "./lib/text.js" */
 
 export const code = "fr";
 
@@ -544,67 +544,4 @@ export const texts = {
   firstAdministrator: "Le premier administrateur",
   found: "Créer le cluster {name}",
   secondServer: "Le second serveur",
-};
-
-/**
- * The headline and the troubles, by their kind.
- * @type {Patterns}
- */
-export const sentences = {
-  no_primary: "{module} est en panne",
-  application_failed: "{module} ne démarre pas sur {member} : {detail:en}",
-  no_majority: "{member} n’entend pas de majorité",
-  disk_failed: "Le disque de {member} est en panne sous {module} : {detail:en}",
-  upgrade_failed: "La mise à niveau s’est arrêtée à {member} : {detail:en}",
-  writes_unsaved:
-    "Des écritures de {module} confirmées par {member} ne sont plus servies, et sa resynchronisation attend leur sauvegarde : {detail:en}",
-  writes_diverged:
-    "Des écritures de {module} confirmées par {member} ne sont plus servies ; elles sont sauvegardées sur {member} dans {names}",
-  one_copy: "{module} n’a qu’une copie, sur {holder}",
-  server_down: "{member} est muet",
-  take_failed: "{member} n’a pas pu prendre la troisième voix : {detail:en}",
-  tiebreaker_failed: "{member} ne peut pas utiliser l’arbitre, et ne pourrait donc pas continuer seul : {detail:en}",
-  vote_held: "{member} détient encore la troisième voix : l’autre serveur ne pourrait pas continuer sans lui",
-  vote_not_ready: "{member} n’est pas prêt à prendre la troisième voix",
-  lan_silent: "Le LAN {lan} est muet entre {member} et {others}",
-  disk_full: "Il reste {percent} % de place sur {member} dans {directory:en}",
-  certificate_late: "Le certificat de {member} n’a pas été renouvelé ; jours avant son refus : {days}",
-  set_aside: "Fichiers de {module} qui vous attendent sur {member} : {files}",
-  single_voter: "{member} est le seul votant : sa perte arrête {names} sur l’autre serveur aussi",
-  single_server: "{module} n’a qu’un serveur, {member}",
-  unfenced:
-    "{module} n’a pas de répertoire répliqué et tourne hors de son groupe de contrôle ; il peut tourner sur les deux serveurs à la fois",
-  program_missing: "Il manque sur {member} ce dont {module} a besoin : {names:en}",
-  owners_differ:
-    "Des propriétaires des fichiers de {module} n’ont pas les mêmes numéros sur {first} et {second} : {names:en}",
-  nfs_export:
-    "Les clients du serveur NFS du noyau sur {member} ne survivent pas à une bascule de {module} : {names:en}",
-  disk_smaller:
-    "{member} a un disque plus petit que {other}, que les données de {module} finiront par remplir : {names:en}",
-  file_systems_differ:
-    "{module} repose sur des systèmes de fichiers différents sur {first} et {second} ; l’un peut refuser ce que l’autre accepte : {names:en}",
-  versions_differ:
-    "Des programmes de {module} n’ont pas la même version sur {first} et {second} ; l’un peut ne pas lire les fichiers de l’autre : {names:en}",
-  name_changed: "{member} résout {name} en {names}, mais {kept} reste en service",
-  clock_differs: "L’horloge de {member} s’écarte de {seconds} s de celle de {other}",
-  console_certificate: "Le certificat des consoles expire bientôt ; jours avant son refus par les navigateurs : {days}",
-  unchecked: "{member} n’a pas vérifié qu’il est prêt pour {module} : {detail:en}",
-  all_well: "Tout va bien",
-  all_off: "Tous les modules sont arrêtés",
-  no_modules: "Aucun module n’est encore installé",
-  no_cluster: "{member} n’appartient à aucun cluster",
-  unfit: "{member} ne participe à rien : {detail:en}",
-  took_over: "{member} a repris {module} à {from}",
-  starting: "{module} démarre sur {member}",
-  stopping: "{module} s’arrête sur {member}",
-  switching_over: "{module} passe sur {member}",
-  reintegrating: "La copie de {module} sur {member} se met à jour",
-  copy_stopped: "{module} n’a qu’une copie, car il est arrêté sur {member}",
-  no_standby: "{module} n’a pas de serveur de secours pour {holder}",
-  standby_stopped: "{module} n’a pas de serveur de secours, car il est arrêté sur {member}",
-  not_ready: "{module} n’est pas prêt sur {member} : {detail:en}",
-  not_running: "Hors service sur {member} : {names}",
-  regain_majority: "Pour retrouver la majorité, démarrez ces membres ou réparez le réseau vers eux : {names}",
-  not_known: "{member} ne donne pas son état",
-  more: "Autres problèmes : {count}",
 };

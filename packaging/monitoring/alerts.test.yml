@@ -225,6 +225,19 @@ tests:
           - exp_labels: { severity: warning, cluster: lab, module: shop, member: s1 }
             exp_annotations: { summary: "s1 has not checked its readiness for shop", next: "skcli cluster check" }
       - { alertname: SidekickNoPrimary, eval_time: 2m, exp_alerts: [] }
+  - name: a kind without a rule of its own is an alert too
+    interval: 1m
+    input_series:
+      - series: 'sidekick_trouble{kind="new_kind",weight="critical",server="s2",cluster="lab",module="shop",member="s1"}'
+        values: 1
+      - series: 'sidekick_trouble{kind="no_primary",weight="critical",server="s2",cluster="lab",module="shop"}'
+        values: 1
+    alert_rule_test:
+      - alertname: SidekickTrouble
+        eval_time: 0m
+        exp_alerts:
+          - exp_labels: { severity: critical, weight: critical, kind: new_kind, cluster: lab, module: shop, member: s1 }
+            exp_annotations: { summary: "new_kind of shop on s1", next: "skcli status" }
   - name: a silence or a failure must last
     interval: 1m
     input_series:

@@ -188,6 +188,13 @@ groups:
         annotations:
           summary: "{{ $labels.member }} has not checked its readiness for {{ $labels.module }}"
           next: "skcli cluster check"
+      # Every kind that has no rule above.
+      - alert: SidekickTrouble
+        expr: max by (cluster, kind, weight, module, member) (sidekick_trouble{kind!~"no_primary|application_failed|no_majority|disk_failed|one_copy|server_down|take_failed|tiebreaker_failed|vote_held|vote_not_ready|lan_silent|disk_full|certificate_late|upgrade_failed|writes_unsaved|writes_diverged|set_aside|not_ready|single_voter|single_server|unfenced|program_missing|owners_differ|nfs_export|disk_smaller|file_systems_differ|versions_differ|name_changed|clock_differs|console_certificate|unchecked"}) == 1
+        labels: { severity: "{{ $labels.weight }}" }
+        annotations:
+          summary: "{{ $labels.kind }}{{ with $labels.module }} of {{ . }}{{ end }}{{ with $labels.member }} on {{ . }}{{ end }}"
+          next: "skcli status"
       - alert: SidekickConsoleSilent
         expr: up{job=~"sidekick.*"} == 0
         for: 1m

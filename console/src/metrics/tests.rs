@@ -1,5 +1,6 @@
 use std::collections::BTreeSet;
 
+use api::alerts::Kind;
 use api::console::v1::{Bucket, Hearing, MemberView, Trouble};
 use api::v1::{ReintegrationReply, TiebreakerServer, TiebreakerView};
 
@@ -8,16 +9,6 @@ use super::*;
 const ALERTS: &str = include_str!("../../../packaging/monitoring/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../packaging/monitoring/dashboard.json");
 const MANUAL: &str = include_str!("../../../docs/guide/monitoring.md");
-
-/// From the table in the manual, because the console does not know the code of the daemon.
-pub(crate) fn kinds_of_troubles() -> Vec<&'static str> {
-    let rows = include_str!("../../../docs/reference/status.md")
-        .lines()
-        .filter(|row| row.ends_with("| critical |") || row.ends_with("| warning |"));
-    let kinds: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();
-    assert!(kinds.contains(&"no_primary"), "{kinds:?}");
-    kinds
-}
 
 /// A picture in which every metric has a value.
 fn overview() -> Overview {
@@ -47,6 +38,7 @@ fn overview() -> Overview {
     };
     let trouble = |(kind, is_open): (&str, bool)| Trouble {
         kind: kind.into(),
+        weight: "warning".into(),
         is_open,
         accepted: (kind == "single_voter").then(Default::default),
         ..Trouble::default()
@@ -123,14 +115,24 @@ fn alerts_dashboard_and_manual_name_only_metrics_that_exist() {
         names_in(MANUAL),
         exposition::families().map(|(name, ..)| name).collect()
     );
-    let alerted = ALERTS
-        .split("kind=\"")
-        .skip(1)
-        .filter_map(|rest| rest.split('"').next());
-    assert_eq!(
-        alerted.collect::<BTreeSet<_>>(),
-        kinds_of_troubles().into_iter().collect()
-    );
+}
+
+#[test]
+fn each_kind_has_one_rule_with_its_severity() {
+    let mut named = BTreeSet::new();
+    for rule in ALERTS.split("- alert:") {
+        if let Some((_, rest)) = rule.split_once("kind=\"") {
+            let kind = Kind::named(rest.split('"').next().unwrap()).expect(rule);
+            let severity = format!("severity: {}", kind.severity().name());
+            assert!(
+                rule.contains(&severity) && named.insert(kind.name()),
+                "{rule}"
+            );
+        }
+    }
+    let (_, excluded) = ALERTS.split_once("kind!~\"").unwrap();
+    let (excluded, _) = excluded.split_once('"').unwrap();
+    assert_eq!(named, excluded.split('|').collect());
 }
 
 #[test]
@@ -138,6 +140,7 @@ fn values_have_the_units_of_prometheus() {
     let text = written(&overview(), true);
     for line in [
         r#"sidekick_module_last_gap_seconds{module="shop"} 1.9"#,
+        r#"sidekick_trouble{kind="lan_silent",weight="warning",module="",member=""} 1"#,
         r#"sidekick_module_acknowledge_seconds_bucket{module="shop",le="0.00025"} 3"#,
         r#"sidekick_module_acknowledge_seconds_bucket{module="shop",le="+Inf"} 4"#,
         r#"sidekick_lan_heard_age_seconds{member="s2",lan="1"} +Inf"#,

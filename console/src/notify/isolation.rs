@@ -1,5 +1,6 @@
 //! What a server says by itself, because it cannot commit anything: it hears no majority, or its daemon does not answer.
 
+use api::alerts::Kind;
 use api::console::v1::{Overview, Sentence, Trouble};
 
 use super::progress::{Progress, World};
@@ -34,28 +35,20 @@ fn troubles(world: World<'_>, since_unix_ms: u64) -> Vec<Trouble> {
         answered_by: server,
         ..
     } = world.overview;
-    let (kind, text, next) = if world.has_daemon {
-        (
-            "no_majority",
-            format!("{server} hears no majority"),
-            "skcli cluster state",
-        )
+    let (kind, next) = if world.has_daemon {
+        (Kind::NoMajority, "skcli cluster state")
     } else {
-        (
-            "daemon_silent",
-            format!("the Sidekick daemon on {server} does not answer"),
-            "systemctl status sidekick",
-        )
+        (Kind::DaemonSilent, "systemctl status sidekick")
     };
     vec![Trouble {
         id: ID.into(),
-        kind: kind.into(),
-        weight: "critical".into(),
+        kind: kind.name().into(),
+        weight: kind.severity().name().into(),
         member: server.clone(),
         since_unix_ms,
         is_open: world.now.abs_diff(since_unix_ms) >= PATIENCE_MS,
         what: Some(Sentence {
-            text,
+            text: kind.sentence(&[("member", server)]).text,
             ..Sentence::default()
         }),
         next_command: next.into(),

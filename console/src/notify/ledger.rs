@@ -6,6 +6,7 @@ mod compose;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use api::alerts::Kind;
 use api::console::v1::{Channel, Overview, QuietTime, Trouble};
 use serde::{Deserialize, Serialize};
 
@@ -67,8 +68,8 @@ impl Scene<'_> {
             members, modules, ..
         } = self.overview;
         if matches!(
-            fact.kind.as_str(),
-            "no_primary" | "application_failed" | "one_copy"
+            Kind::named(&fact.kind),
+            Some(Kind::NoPrimary | Kind::ApplicationFailed | Kind::OneCopy)
         ) {
             let started = modules
                 .iter()

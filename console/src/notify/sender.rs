@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::alerts::Kind;
 use api::console::v1::{Event, Overview, Trouble};
 
 use super::isolation::Isolation;
@@ -134,10 +135,9 @@ impl Sender {
         }
         self.has_new_settings |= self.draft.adapt(world);
         let news = self.read_news(world, older);
-        let shared = overview
-            .troubles
-            .iter()
-            .filter(|trouble| trouble.kind != "no_majority" && trouble.accepted.is_none());
+        let shared = overview.troubles.iter().filter(|trouble| {
+            trouble.kind != Kind::NoMajority.name() && trouble.accepted.is_none()
+        });
         self.draft
             .observe(world, &shared.cloned().collect::<Vec<Trouble>>(), &news);
         self.propose(world, turn?)

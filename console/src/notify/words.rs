@@ -1,5 +1,6 @@
 //! A message in English or French, as text for people and as JSON for programs.
 
+use api::alerts::Kind;
 use api::console::v1::{Channel, Overview};
 use serde_json::json;
 
@@ -10,7 +11,7 @@ const SUBJECT_CHARS_MAX: usize = 160;
 /// The subject tells this many facts; the text tells all.
 const SUBJECT_FACTS_MAX: usize = 3;
 
-/// "KIND[.REASON]|ENGLISH|FRENCH". Without a pattern, or without one of its fields, the daemon's English sentence is used.
+/// The news, as "KIND[.REASON]|ENGLISH|FRENCH". Without a pattern, or without one of its fields, the daemon's English sentence is used.
 const PATTERNS: &str = "\
 failed_over|{module} moved to {to}{gap}, because {from} fell silent|{module} a basculé sur {to}{gap}, car {from} ne répondait plus
 handed_over|{module} moved to {to}{gap}, because the daemon of {from} had ended|{module} a basculé sur {to}{gap}, car le démon de {from} s'était arrêté
@@ -36,39 +37,6 @@ directory_removed||l'annuaire {name} a été supprimé
 changes_off||les consoles sont en lecture seule
 changes_on||les consoles peuvent faire des modifications
 unlisted||il s'est passé quelque chose que seul l'historique indique
-no_primary||{module} est en panne
-application_failed||{module} ne démarre pas sur {member} : {detail}
-no_majority||{member} n'entend pas de majorité
-daemon_silent||le démon Sidekick de {member} ne répond pas
-disk_failed||le disque de {member} est en panne sous {module} : {detail}
-upgrade_failed||la mise à niveau s'est arrêtée à {member} : {detail}
-writes_unsaved||des écritures de {module} confirmées par {member} ne sont plus servies, et sa resynchronisation attend leur sauvegarde : {detail}
-writes_diverged||des écritures de {module} confirmées par {member} ne sont plus servies ; elles sont sauvegardées sur {member} dans {names}
-one_copy.no_standby||{module} n'a pas de serveur de secours pour {holder}
-one_copy||{module} n'a plus qu'une copie, sur {holder}
-server_down||{member} ne répond plus
-take_failed||{member} n'a pas pu prendre la troisième voix : {detail}
-tiebreaker_failed||{member} ne peut pas utiliser l'arbitre, et ne pourrait donc pas continuer seul : {detail}
-vote_held||{member} détient encore la troisième voix : l'autre serveur ne pourrait pas continuer sans lui
-vote_not_ready||{member} n'est pas prêt à prendre la troisième voix
-lan_silent||le LAN {lan} est muet entre {member} et {others}
-disk_full||il reste {percent} % de place sur {member} dans {directory}
-certificate_late||le certificat de {member} n'a pas été renouvelé ; jours avant son refus : {days}
-set_aside||fichiers de {module} qui vous attendent sur {member} : {files}
-not_ready||{module} n'est pas prêt sur {member} : {detail}
-single_voter||{member} est le seul votant : sa perte arrête {names} sur l'autre serveur aussi
-single_server||{module} n'a qu'un serveur, {member}
-unfenced||{module} n'a pas de répertoire répliqué et tourne hors de son groupe de contrôle ; il peut tourner sur les deux serveurs à la fois
-program_missing||il manque sur {member} ce dont {module} a besoin : {names}
-owners_differ||des propriétaires des fichiers de {module} n'ont pas les mêmes numéros sur {first} et {second} : {names}
-nfs_export||les clients du serveur NFS du noyau sur {member} ne survivent pas à une bascule de {module} : {names}
-disk_smaller||{member} a un disque plus petit que {other}, que les données de {module} finiront par remplir : {names}
-file_systems_differ||{module} repose sur des systèmes de fichiers différents sur {first} et {second} ; l'un peut refuser ce que l'autre accepte : {names}
-versions_differ||des programmes de {module} n'ont pas la même version sur {first} et {second} ; l'un peut ne pas lire les fichiers de l'autre : {names}
-name_changed||{member} résout {name} en {names}, mais {kept} reste en service
-clock_differs||l'horloge de {member} s'écarte de {seconds} s de celle de {other}
-console_certificate||le certificat des consoles expire bientôt ; jours avant son refus par les navigateurs : {days}
-unchecked||{member} n'a pas vérifié qu'il est prêt pour {module} : {detail}
 test|{author} has sent this test|{author} a envoyé cet essai";
 
 /// A message, ready for any kind of channel.
@@ -170,7 +138,7 @@ impl<'a> Writer<'a> {
         }
         // The sentence of a failover has named the silent server already.
         let is_said = |fact: &Fact| {
-            fact.kind == "server_down"
+            fact.kind == Kind::ServerDown.name()
                 && facts.iter().any(|other| {
                     other.kind == "failed_over" && other.fields.get("from") == Some(&fact.member)
                 })
@@ -240,13 +208,18 @@ impl<'a> Writer<'a> {
     }
 
     fn sentence(&self, fact: &Fact) -> String {
+        let alert = match fact.variant.as_str() {
+            "" => Kind::named(&fact.kind),
+            variant => Kind::named(variant),
+        };
         let variant = fact.fields.get("is_planned").or(fact.fields.get("reason"));
-        let variant = format!("{}.{}", fact.kind, variant.unwrap_or(&fact.variant));
+        let variant = format!("{}.{}", fact.kind, variant.map_or("", String::as_str));
         let mut rows = PATTERNS.lines().filter_map(|row| row.split_once('|'));
         let patterns = rows
             .find(|(kind, _)| *kind == variant || *kind == fact.kind)
             .and_then(|(_, both)| both.split_once('|'));
         let pattern = patterns
+            .or(alert.map(|kind| ("", kind.french())))
             .map(|(english, french)| self.say(english, french))
             .filter(|pattern| !pattern.is_empty());
         visible(
@@ -272,6 +245,7 @@ impl<'a> Writer<'a> {
         let mut sentence = parts.next()?.to_owned();
         for part in parts {
             let (name, rest) = part.split_once('}')?;
+            let name = name.trim_end_matches(":en");
             sentence += match (fact.fields.get(name), name) {
                 (Some(value), _) => value,
                 (None, "module") => &fact.module,

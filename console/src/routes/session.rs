@@ -13,6 +13,7 @@ use crate::outcome::{Done, Outcome};
 use crate::problem::{Problem, REFUSED};
 use crate::session::Session;
 use crate::setup::people;
+use api::alerts::Kind;
 use api::console::v1::{Overview, PasswordRequest, Setup, caller::Who};
 use api::v1::ChangeReply;
 use axum::Json;
@@ -66,7 +67,7 @@ async fn login_options(State(app): State<Arc<App>>) -> Result<Json<LoginOptions>
 fn refuse_unfit(overview: &Overview) -> Result<(), Problem> {
     const NEXT: &str = "skcli cluster leave --alone    then    skcli console open";
     let mut sentences = overview.headline.iter().flat_map(|all| &all.sentences);
-    let Some(unfit) = sentences.find(|sentence| sentence.kind == "unfit") else {
+    let Some(unfit) = sentences.find(|sentence| sentence.kind == Kind::Unfit.name()) else {
         return Ok(());
     };
     let problem = Problem::not_now("nobody can log in on this server", &unfit.text);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { frenchEvents } from "../../web/events.fr.js";
 import { frenchRefusals } from "../../web/refusals.fr.js";
 import { texts as en } from "../../web/text.en.js";
-import { texts as fr, sentences } from "../../web/text.fr.js";
+import { texts as fr } from "../../web/text.fr.js";
 import { DESK, isLong, PHONE } from "./browser.js";
 
 const WCAG = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"];
@@ -20,7 +20,7 @@ const wordsOf = (text) =>
     .replace(/\{.*?\}/g, "")
     .toLowerCase()
     .match(/\p{L}{2,}/gu) ?? [];
-const frenchTexts = [fr, sentences, frenchEvents, frenchRefusals]
+const frenchTexts = [fr, frenchEvents, frenchRefusals]
   .flatMap(Object.values)
   .filter((text) => typeof text === "string");
 const FRENCH = new Set(frenchTexts.flatMap(wordsOf));
@@ -83,8 +83,11 @@ export async function inspect(visitor) {
   const { page } = visitor;
   await visitor.settled();
   const words = wordsOf(await page.evaluate(unmarkedText));
+  const sentences = await page.evaluate(async () => (await import("/lib/text.js")).language.value.sentences ?? {});
+  const served = Object.values(sentences).flatMap(wordsOf);
+  const isEnglish = (word) => ONLY_ENGLISH.has(word) && !served.includes(word);
   const isStray = (word) =>
-    ["undefined", "null", "nan"].includes(word) || (visitor.language === "fr" && ONLY_ENGLISH.has(word));
+    ["undefined", "null", "nan"].includes(word) || (visitor.language === "fr" && isEnglish(word));
   const faults = words.filter(isStray).map((word) => `stray word: ${word}`);
   const hasCanvas = (await page.locator("canvas").count()) > 0;
   await page.setViewportSize(PHONE);

@@ -7,7 +7,7 @@ import { frenchEvents } from "../../web/events.fr.js";
 import { attributeOf, tagsOf, withAttribute } from "../../web/lib/xml.js";
 import { frenchRefusals } from "../../web/refusals.fr.js";
 import { texts as en } from "../../web/text.en.js";
-import { texts as fr, sentences } from "../../web/text.fr.js";
+import { texts as fr } from "../../web/text.fr.js";
 
 const inRepository = (path) => new URL(`../../../${path}`, import.meta.url);
 const read = (path) => fs.readFileSync(inRepository(path), "utf8");
@@ -42,12 +42,7 @@ test("check 10: both languages have the same keys, with the same fields", () => 
   assert.deepEqual(shape(fr), shape(en));
 });
 
-test("check 10: each sentence, event and refusal of the state has a French pattern", () => {
-  const told = [...read("node/src/core/troubles/sentences.rs").matchAll(/\(\s*"(\w+)",\s*"(.+)"/g)];
-  assertTranslated(
-    told.map(([, kind, text]) => [kind, captures(text, /\{(\w+)/g)]),
-    sentences,
-  );
+test("check 10: each event and refusal of the state has a French pattern", () => {
   assertTranslated(
     variants("events.rs", "EventKind").filter(([kind]) => kind !== "farm" && kind !== "noted"),
     frenchEvents,

@@ -14,7 +14,10 @@ export const language = signal({ code: "en", texts: {} });
 
 /** @param {string} wish */
 export async function loadLanguage(wish) {
-  language.value = await (wish.startsWith("fr") ? import("../text.fr.js") : import("../text.en.js"));
+  const [texts, sentences] = await Promise.all(
+    wish.startsWith("fr") ? [import("../text.fr.js"), import("../sentences.fr.js")] : [import("../text.en.js")],
+  );
+  language.value = { ...texts, ...sentences };
   document.documentElement.lang = language.value.code;
 }
 

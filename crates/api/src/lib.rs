@@ -2,6 +2,7 @@
 //!
 //! The messages are generated from `proto/`. [`rights`] says who may make which call.
 
+pub mod alerts;
 pub mod features;
 pub mod plan;
 mod released;

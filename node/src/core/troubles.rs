@@ -10,13 +10,13 @@ mod modules;
 mod names;
 pub mod past;
 mod readiness;
-mod sentences;
 #[cfg(test)]
 mod tests;
 mod tiebreaker;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::alerts::{Kind, Severity};
 use api::console::v1::{Headline, Sentence, Trouble};
 use consensus::state::ModuleName;
 
@@ -28,7 +28,6 @@ pub use names::{MEMBER_NAMES, member_names};
 pub use readiness::{
     ACCEPTANCES, Surveyed, acceptance_of, acceptances, foreseen, stopped_by_voter,
 };
-pub use sentences::sentence;
 
 /// A trouble that was not there at the last look counts as this old at most, whatever the clock of another server says.
 const HEAD_START_MS_MAX: u64 = 3_000;
@@ -79,6 +78,7 @@ enum Course {
 
 /// A trouble at one moment.
 struct Finding {
+    kind: Kind,
     trouble: Trouble,
     sign: Sign,
     delay_ms: u64,
@@ -89,18 +89,19 @@ struct Finding {
 
 impl Finding {
     /// `subject` completes the id. Module and member are those of the sentence.
-    fn new(sign: Sign, subject: &str, what: Sentence, next_command: &str) -> Finding {
+    fn new(kind: Kind, subject: &str, fields: &[(&str, &str)], next_command: &str) -> Finding {
+        let what = kind.sentence(fields);
         let field = |name: &str| what.fields.get(name).cloned().unwrap_or_default();
-        let weight = if sign == Sign::Down {
-            "critical"
-        } else {
-            "warning"
+        let sign = match kind.severity() {
+            Severity::Critical => Sign::Down,
+            Severity::Warning | Severity::Info => Sign::AtRisk,
         };
         Finding {
+            kind,
             trouble: Trouble {
-                id: format!("{}:{subject}", what.kind),
+                id: kind.id(subject),
                 kind: what.kind.clone(),
-                weight: weight.to_owned(),
+                weight: kind.severity().name().to_owned(),
                 module: field("module"),
                 member: field("member"),
                 next_command: next_command.to_owned(),
@@ -195,7 +196,7 @@ impl Troubles {
         }
         self.date(input, passed_ms, &mut found.troubles);
         found.troubles.retain(|each| {
-            let is_asked_for = self.is_check && each.trouble.kind == "not_ready";
+            let is_asked_for = self.is_check && each.kind == Kind::NotReady;
             each.course != Course::Planned || each.trouble.is_open || is_asked_for
         });
         found.troubles.sort_by_key(headline::rank);

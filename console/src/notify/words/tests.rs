@@ -88,11 +88,17 @@ fn a_mirror_without_files_lacks_a_standby_and_no_copy() {
 }
 
 #[test]
-fn every_trouble_and_all_news_have_french_words() {
-    for kind in NEWS
-        .split(' ')
-        .chain(crate::metrics::tests::kinds_of_troubles())
-    {
+fn an_english_value_is_filled_into_a_french_sentence() {
+    let facts = [fact("not_ready", "any wording", &[("detail", "why")])];
+    assert_eq!(
+        write(Occasion::New, &facts, true).subject,
+        "[lab] Avertissement : shop n'est pas prêt sur s1 : why"
+    );
+}
+
+#[test]
+fn all_news_have_french_words() {
+    for kind in NEWS.split(' ') {
         assert!(PATTERNS.contains(&format!("\n{kind}|")), "{kind}");
     }
 }

@@ -2,12 +2,13 @@
 //!
 //! The source of truth is the disk of the server that has them. The document [`SAVED_TREES`] stands in while that server is unreachable.
 
+use api::alerts::Kind;
 use api::peer::v1::{SavedTree, SavedTrees, SavedTreesDocument};
 use consensus::state::{ClusterState, MirrorRecord, ServerId};
 use prost::Message as _;
 
 use super::readiness::offer_acceptance;
-use super::{Finding, Findings, HealthInput, Sign, acceptances, sentence};
+use super::{Finding, Findings, HealthInput, Sign, acceptances};
 
 /// The document with the saved trees of all servers. It is not sealed, so a witness shows them too.
 pub const SAVED_TREES: &str = "saved-trees";
@@ -55,7 +56,7 @@ fn saved(module: &str, member: &str, tree: &SavedTree) -> Finding {
         number => format!("{module}:{member}:{}.{number}", tree.set),
     };
     let next = format!("skcli module diverged -m {module}");
-    critical("writes_diverged", &subject, &fields, &next).after(0, Some(tree.at_unix_ms))
+    at_risk(Kind::WritesDiverged, &subject, &fields, &next).after(0, Some(tree.at_unix_ms))
 }
 
 fn unsaved(input: &HealthInput<'_>, record: &MirrorRecord, server: ServerId) -> Option<Finding> {
@@ -78,12 +79,13 @@ fn unsaved(input: &HealthInput<'_>, record: &MirrorRecord, server: ServerId) -> 
         );
     }
     let subject = format!("{module}:{member}");
-    Some(critical("writes_unsaved", &subject, &fields, &next))
+    Some(at_risk(Kind::WritesUnsaved, &subject, &fields, &next))
 }
 
 /// The sign is not `down`, because the module serves its clients.
-fn critical(kind: &str, subject: &str, fields: &[(&str, &str)], next: &str) -> Finding {
-    let mut finding = Finding::new(Sign::AtRisk, subject, sentence(kind, fields), next);
-    finding.trouble.weight = "critical".to_owned();
-    finding
+fn at_risk(kind: Kind, subject: &str, fields: &[(&str, &str)], next: &str) -> Finding {
+    Finding {
+        sign: Sign::AtRisk,
+        ..Finding::new(kind, subject, fields, next)
+    }
 }

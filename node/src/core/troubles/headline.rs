@@ -2,23 +2,20 @@
 
 use std::cmp::Reverse;
 
+use api::alerts::Kind;
 use api::console::v1::{Headline, Sentence, Trouble};
 use consensus::state::{Outline, THIRD_VOTER, Wanted};
 
 use super::past::{follows_failure, is_move, moved};
 use super::readiness::listed;
-use super::sentences::PATTERNS;
-use super::{Finding, Findings, HealthInput, Sign, sentence};
+use super::{Finding, Findings, HealthInput, Sign};
 
 /// Sorts the most urgent trouble first, and accepted ones last.
-pub(super) fn rank(finding: &Finding) -> (bool, Reverse<Sign>, Option<usize>) {
-    let position = PATTERNS
-        .iter()
-        .position(|(kind, _)| *kind == finding.trouble.kind);
+pub(super) fn rank(finding: &Finding) -> (bool, Reverse<Sign>, Kind) {
     (
         finding.trouble.accepted.is_some(),
         Reverse(finding.sign),
-        position,
+        finding.kind,
     )
 }
 
@@ -70,7 +67,7 @@ fn more(found: &Findings, told: usize) -> Option<Sentence> {
         .iter()
         .filter(|each| each.trouble.accepted.is_none());
     let untold = counted.count().saturating_sub(told);
-    (untold > 0).then(|| sentence("more", &[("count", &untold.to_string())]))
+    (untold > 0).then(|| Kind::More.sentence(&[("count", &untold.to_string())]))
 }
 
 /// This server knows nothing of the others, but it knows what it does not serve itself, and whom it needs.
@@ -88,20 +85,20 @@ fn without_majority(
     };
     let idle = input.state.outlines().filter(is_idle);
     let idle = listed(idle.map(|record| record.name.to_string()))
-        .map(|names| sentence("not_running", &[("member", &input.name), ("names", &names)]));
+        .map(|names| Kind::NotRunning.sentence(&[("member", &input.name), ("names", &names)]));
     let voters = input.state.all_voters().into_iter();
     let silent = voters
         .filter(|voter| ![input.me, THIRD_VOTER].contains(voter) && input.live(*voter).is_none());
     let remedy = listed(silent.map(|voter| input.state.name_of(voter)))
-        .map(|names| sentence("regain_majority", &[("names", &names)]));
+        .map(|names| Kind::RegainMajority.sentence(&[("names", &names)]));
     let sign = if idle.is_some() {
         Sign::Down
     } else {
         Sign::Unknown
     };
-    let mut troubles = found.troubles.iter().map(|each| &each.trouble);
-    let why = troubles.find(|each| each.kind == "take_failed");
-    let why = why.and_then(|each| each.what.clone());
+    let mut troubles = found.troubles.iter();
+    let why = troubles.find(|each| each.kind == Kind::TakeFailed);
+    let why = why.and_then(|each| each.trouble.what.clone());
     let more = more(found, 1 + usize::from(why.is_some()));
     let sentences = [worst.what.clone(), why, idle, remedy, more];
     (sign, sentences.into_iter().flatten().collect())
@@ -116,10 +113,7 @@ fn takeover(input: &HealthInput<'_>, trouble: &Trouble) -> Option<Sentence> {
         .find(|event| is_move(event, input.past.of_module(&module)))?;
     let (from, to) =
         moved(last).filter(|(from, _)| follows_failure(last) && *from == trouble.member)?;
-    Some(sentence(
-        "took_over",
-        &[("module", &trouble.module), ("member", to), ("from", from)],
-    ))
+    Some(Kind::TookOver.sentence(&[("module", &trouble.module), ("member", to), ("from", from)]))
 }
 
 fn without_trouble(found: &Findings) -> (Sign, Sentence) {
@@ -127,8 +121,8 @@ fn without_trouble(found: &Findings) -> (Sign, Sentence) {
         return remark.clone();
     }
     match found.modules.values().max() {
-        None => (Sign::Off, sentence("no_modules", &[])),
-        Some(Sign::Off) => (Sign::Off, sentence("all_off", &[])),
-        Some(_) => (Sign::Ready, sentence("all_well", &[])),
+        None => (Sign::Off, Kind::NoModules.sentence(&[])),
+        Some(Sign::Off) => (Sign::Off, Kind::AllOff.sentence(&[])),
+        Some(_) => (Sign::Ready, Kind::AllWell.sentence(&[])),
     }
 }

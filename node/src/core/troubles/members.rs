@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::alerts::Kind;
 use api::console::v1::Trouble;
 use api::peer::v1::{MemberReport, Room};
 use consensus::state::{Member, ServerId};
 
 use super::tiebreaker::step_by_hand;
-use super::{Finding, Findings, HealthInput, Sign, sentence};
+use super::{Finding, Findings, HealthInput, Sign};
 use crate::core::cluster::upgrade::{Outcome, Plan};
 
 const NO_MAJORITY_DELAY_MS: u64 = 10_000;
@@ -25,12 +26,12 @@ pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
         found.troubles.extend(silent_lans(input));
         found.troubles.extend(failed_upgrade(input));
     } else {
-        let what = sentence("no_majority", &[("member", &input.name)]);
+        let fields = [("member", input.name.as_str())];
         let since = input
             .majority_age_ms
             .map(|age| input.now_unix_ms.saturating_sub(age));
         let next = step_by_hand(input).unwrap_or_else(|| CLUSTER_STATE.to_owned());
-        let finding = Finding::new(Sign::Down, &input.name, what, &next);
+        let finding = Finding::new(Kind::NoMajority, &input.name, &fields, &next);
         found
             .troubles
             .push(finding.after(NO_MAJORITY_DELAY_MS, since));
@@ -44,15 +45,14 @@ pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
 fn judge_member(input: &HealthInput<'_>, member: &Member, found: &mut Findings) {
     let name = member.name.as_str();
     if input.is_down(member.id) {
-        let what = sentence("server_down", &[("member", name)]);
-        let finding = Finding::new(Sign::AtRisk, name, what, CLUSTER_STATE);
+        let finding = Finding::new(Kind::ServerDown, name, &[("member", name)], CLUSTER_STATE);
         found
             .troubles
             .push(finding.after(SERVER_DOWN_DELAY_MS, input.down_since(member.id)));
     } else if input.live(member.id).is_none() {
         found
             .remarks
-            .push((Sign::Unknown, sentence("not_known", &[("member", name)])));
+            .push((Sign::Unknown, Kind::NotKnown.sentence(&[("member", name)])));
     }
     if let Some(last) = input.reports.get(&member.id) {
         found.troubles.extend(disk_full(name, &last.member));
@@ -74,7 +74,7 @@ pub fn sign_of_member(input: &HealthInput<'_>, member: &Member, troubles: &[Trou
     } else if troubles
         .iter()
         .filter(|each| each.accepted.is_none())
-        .any(|each| each.member == member.name.as_str() && each.kind != "one_copy")
+        .any(|each| each.member == member.name.as_str() && each.kind != Kind::OneCopy.name())
     {
         Sign::AtRisk
     } else {
@@ -89,9 +89,9 @@ fn failed_upgrade(input: &HealthInput<'_>) -> Option<Finding> {
         return None;
     };
     let name = plan.member(input.state);
-    let what = sentence("upgrade_failed", &[("member", &name), ("detail", why)]);
+    let fields = [("member", name.as_str()), ("detail", why)];
     let next = "skcli cluster upgrade    or    skcli cluster upgrade --abort";
-    Some(Finding::new(Sign::Down, &name, what, next))
+    Some(Finding::new(Kind::UpgradeFailed, &name, &fields, next))
 }
 
 fn disk_full(name: &str, report: &MemberReport) -> Option<Finding> {
@@ -111,20 +111,13 @@ fn disk_full(name: &str, report: &MemberReport) -> Option<Finding> {
         .iter()
         .filter_map(tight)
         .min()?;
-    let what = sentence(
-        "disk_full",
-        &[
-            ("member", name),
-            ("percent", &percent.to_string()),
-            ("directory", &directory),
-        ],
-    );
-    Some(Finding::new(
-        Sign::AtRisk,
-        name,
-        what,
-        &format!("df -h    # on {name}"),
-    ))
+    let fields = [
+        ("member", name),
+        ("percent", &percent.to_string()),
+        ("directory", &directory),
+    ];
+    let next = format!("df -h    # on {name}");
+    Some(Finding::new(Kind::DiskFull, name, &fields, &next))
 }
 
 fn certificate_late(name: &str, report: &MemberReport, now_unix_ms: u64) -> Option<Finding> {
@@ -132,21 +125,14 @@ fn certificate_late(name: &str, report: &MemberReport, now_unix_ms: u64) -> Opti
     let left_ms = until.saturating_sub(now_unix_ms);
     (left_ms <= CERTIFICATE_MS_MIN).then(|| {
         let days = (left_ms / DAY_MS).to_string();
-        let what = sentence(
-            "certificate_late",
-            &[
-                ("member", name),
-                ("days", &days),
-                ("until_unix_ms", &until.to_string()),
-            ],
-        );
-        Finding::new(
-            Sign::AtRisk,
-            name,
-            what,
-            &format!("skcli cluster renew    # on {name}"),
-        )
-        .after(0, until.checked_sub(CERTIFICATE_MS_MIN))
+        let fields = [
+            ("member", name),
+            ("days", &days),
+            ("until_unix_ms", &until.to_string()),
+        ];
+        let next = format!("skcli cluster renew    # on {name}");
+        Finding::new(Kind::CertificateLate, name, &fields, &next)
+            .after(0, until.checked_sub(CERTIFICATE_MS_MIN))
     })
 }
 
@@ -159,20 +145,13 @@ fn set_aside(name: &str, report: &MemberReport, now_unix_ms: u64) -> Vec<Finding
         }
     }
     let finding = |(module, files): (&str, u64)| {
-        let what = sentence(
-            "set_aside",
-            &[
-                ("module", module),
-                ("member", name),
-                ("files", &files.to_string()),
-            ],
-        );
-        Finding::new(
-            Sign::AtRisk,
-            &format!("{module}:{name}"),
-            what,
-            &format!("skcli module diverged -m {module}"),
-        )
+        let fields = [
+            ("module", module),
+            ("member", name),
+            ("files", &files.to_string()),
+        ];
+        let next = format!("skcli module diverged -m {module}");
+        Finding::new(Kind::SetAside, &format!("{module}:{name}"), &fields, &next)
     };
     overdue.into_iter().map(finding).collect()
 }
@@ -246,10 +225,8 @@ fn silent_lan(lan: &str, silence: &Silence<'_>, now_unix_ms: u64) -> Option<Find
         .rev()
         .max_by_key(|(_, others)| others.len())?;
     let others = Vec::from_iter(others.iter().copied()).join(", ");
-    let what = sentence(
-        "lan_silent",
-        &[("lan", lan), ("member", member), ("others", &others)],
-    );
+    let fields = [("lan", lan), ("member", member), ("others", &others)];
     let since = now_unix_ms.checked_sub(silence.longest_ms);
-    Some(Finding::new(Sign::AtRisk, lan, what, CLUSTER_STATE).after(LAN_SILENT_DELAY_MS, since))
+    let finding = Finding::new(Kind::LanSilent, lan, &fields, CLUSTER_STATE);
+    Some(finding.after(LAN_SILENT_DELAY_MS, since))
 }

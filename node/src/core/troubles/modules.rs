@@ -1,12 +1,13 @@
 //! The troubles and the sign of one module.
 
+use api::alerts::Kind;
 use api::console::v1::Sentence;
 use api::peer::v1::ModuleReport;
 use api::v1::{ModuleState, Quality};
 use consensus::state::{MirrorRecord, Outline, ServerId, Wanted};
 
 use super::past::{follows_failure, moved};
-use super::{Course, Finding, Findings, HealthInput, Sign, sentence};
+use super::{Course, Finding, Findings, HealthInput, Sign};
 
 /// With long leases the delay is a lease and a half.
 const OUTAGE_DELAY_MS_MIN: u64 = 5_000;
@@ -140,7 +141,7 @@ impl Module<'_> {
             };
             found
                 .remarks
-                .push((Sign::UnderWay, self.about("stopping", host)));
+                .push((Sign::UnderWay, self.about(Kind::Stopping, host)));
             return Sign::UnderWay;
         }
         let is_served = self
@@ -151,9 +152,7 @@ impl Module<'_> {
                 .candidates()
                 .any(|host| host.sign == Sign::Unknown && host.why_given_up.is_none());
         // Silence neither begins an outage nor ends one.
-        let was_out = found
-            .open_before
-            .contains(&format!("no_primary:{}", self.name()));
+        let was_out = found.open_before.contains(&Kind::NoPrimary.id(self.name()));
         let is_out = !is_served && (!is_unknown || was_out);
         if is_out {
             self.outage(found);
@@ -202,19 +201,16 @@ impl Module<'_> {
             .any(|host| host.is_started || host.is_given_up() && stopped_last(host))
     }
 
-    fn about(&self, kind: &str, host: &Host<'_>) -> Sentence {
-        sentence(kind, &[("module", self.name()), ("member", &host.name)])
+    fn about(&self, kind: Kind, host: &Host<'_>) -> Sentence {
+        kind.sentence(&[("module", self.name()), ("member", &host.name)])
     }
 
-    fn in_detail(&self, kind: &str, host: &Host<'_>, detail: &str) -> Sentence {
-        sentence(
-            kind,
-            &[
-                ("module", self.name()),
-                ("member", &host.name),
-                ("detail", detail),
-            ],
-        )
+    fn in_detail<'a>(&'a self, host: &'a Host<'_>, detail: &'a str) -> [(&'a str, &'a str); 3] {
+        [
+            ("module", self.name()),
+            ("member", &host.name),
+            ("detail", detail),
+        ]
     }
 
     fn state_command(&self) -> String {
@@ -222,21 +218,17 @@ impl Module<'_> {
     }
 
     fn disk_failed(&self, host: &Host<'_>) -> Option<Finding> {
-        let what = self.in_detail("disk_failed", host, host.last?.disk_failure.as_ref()?);
+        let fields = self.in_detail(host, host.last?.disk_failure.as_ref()?);
         let subject = format!("{}:{}", self.name(), host.name);
-        Some(Finding::new(
-            Sign::Down,
-            &subject,
-            what,
-            &format!("journalctl -k    # on {}", host.name),
-        ))
+        let next = format!("journalctl -k    # on {}", host.name);
+        Some(Finding::new(Kind::DiskFailed, &subject, &fields, &next))
     }
 
     /// The id of the trouble that keeps `host` from its work.
     fn cause_on(&self, host: &Host<'_>, found: &Findings) -> Option<String> {
         let ids = [
-            format!("server_down:{}", host.name),
-            format!("disk_failed:{}:{}", self.name(), host.name),
+            Kind::ServerDown.id(&host.name),
+            Kind::DiskFailed.id(&format!("{}:{}", self.name(), host.name)),
         ];
         ids.into_iter()
             .find(|id| found.troubles.iter().any(|each| each.trouble.id == *id))
@@ -246,8 +238,8 @@ impl Module<'_> {
     fn outage(&self, found: &mut Findings) {
         let (past, name) = (&self.input.past, &self.record.name);
         let delay_ms = OUTAGE_DELAY_MS_MIN.max(self.input.lease_ms() * 3 / 2);
-        let what = sentence("no_primary", &[("module", self.name())]);
-        let mut outage = Finding::new(Sign::Down, self.name(), what, &self.state_command())
+        let fields = [("module", self.name())];
+        let mut outage = Finding::new(Kind::NoPrimary, self.name(), &fields, &self.state_command())
             .after(delay_ms, None);
         let mut cause = self
             .hosts
@@ -275,12 +267,12 @@ impl Module<'_> {
             .candidates()
             .chain(&self.hosts)
             .find(|host| host.application_failure().is_some())?;
-        let what = self.in_detail("application_failed", host, host.application_failure()?);
+        let fields = self.in_detail(host, host.application_failure()?);
         let next = format!("skcli module log -m {}    # on {}", self.name(), host.name);
         let is_final = self.hosts.iter().all(|host| !host.is_started);
         let delay_ms = if is_final { 0 } else { outage.delay_ms };
         Some(
-            Finding::new(Sign::Down, self.name(), what, &next)
+            Finding::new(Kind::ApplicationFailed, self.name(), &fields, &next)
                 .after(delay_ms, outage.since_unix_ms),
         )
     }
@@ -293,12 +285,11 @@ impl Module<'_> {
             .first()?;
         let holder_name = self.input.state.name_of(holder);
         let fields = [("module", self.name()), ("holder", holder_name.as_str())];
-        let what = sentence("one_copy", &fields);
-        let mut finding = Finding::new(Sign::AtRisk, self.name(), what, &self.state_command())
+        let mut finding = Finding::new(Kind::OneCopy, self.name(), &fields, &self.state_command())
             .after(ONE_COPY_DELAY_MS, None);
         if self.mirror.is_some_and(|mirror| !mirror.has_files()) {
             // The kind of the trouble stays, so that the same alerts cover it.
-            finding.trouble.what = Some(sentence("no_standby", &fields));
+            finding.trouble.what = Some(Kind::NoStandby.sentence(&fields));
         }
         let Some(other) = self.hosts.iter().find(|host| host.id != holder) else {
             finding.trouble.next_command =
@@ -326,17 +317,17 @@ impl Module<'_> {
         let subject = format!("{}:{}", self.name(), host.name);
         let holds = match host.sign {
             Sign::AtRisk | Sign::Down => true,
-            Sign::Unknown => found.open_before.contains(&format!("not_ready:{subject}")),
+            Sign::Unknown => found.open_before.contains(&Kind::NotReady.id(&subject)),
             Sign::Off | Sign::Ready | Sign::UnderWay => false,
         };
-        let one_copy = format!("one_copy:{}", self.name());
+        let one_copy = Kind::OneCopy.id(self.name());
         let lacks_copy =
             |each: &Finding| each.trouble.id == one_copy && each.trouble.member == host.name;
         if !holds || self.cause_on(host, found).is_some() || found.troubles.iter().any(lacks_copy) {
             return None;
         }
-        let what = self.in_detail("not_ready", host, host.detail());
-        let mut finding = Finding::new(Sign::AtRisk, &subject, what, &self.state_command());
+        let fields = self.in_detail(host, host.detail());
+        let mut finding = Finding::new(Kind::NotReady, &subject, &fields, &self.state_command());
         finding.course = Course::Planned;
         Some(finding.after(NOT_READY_DELAY_MS, None))
     }
@@ -353,24 +344,26 @@ impl Module<'_> {
         match host.sign {
             Sign::Off | Sign::Unknown if !host.is_started => self.mirror.map(|mirror| {
                 let kind = match mirror.has_files() {
-                    true => "copy_stopped",
-                    false => "standby_stopped",
+                    true => Kind::CopyStopped,
+                    false => Kind::StandbyStopped,
                 };
                 (Sign::AtRisk, self.about(kind, host))
             }),
             Sign::Off | Sign::Ready => None,
             Sign::UnderWay => Some((Sign::UnderWay, self.about(self.change_on(host), host))),
-            Sign::Unknown if host.is_down => Some((Sign::AtRisk, self.about("server_down", host))),
-            Sign::Unknown => Some((Sign::Unknown, self.about("not_known", host))),
+            Sign::Unknown if host.is_down => {
+                Some((Sign::AtRisk, self.about(Kind::ServerDown, host)))
+            }
+            Sign::Unknown => Some((Sign::Unknown, self.about(Kind::NotKnown, host))),
             Sign::AtRisk | Sign::Down => Some((
                 Sign::AtRisk,
-                self.in_detail("not_ready", host, host.detail()),
+                Kind::NotReady.sentence(&self.in_detail(host, host.detail())),
             )),
         }
     }
 
     /// The kind of sentence for what is under way on `host`.
-    fn change_on(&self, host: &Host<'_>) -> &'static str {
+    fn change_on(&self, host: &Host<'_>) -> Kind {
         let arrives = self
             .input
             .past
@@ -378,16 +371,16 @@ impl Module<'_> {
             .and_then(moved);
         let shown = host.last.and_then(|report| report.shown.as_ref());
         if !host.is_started || shown.is_some_and(|shown| shown.is_stopping()) {
-            "stopping"
+            Kind::Stopping
         } else if self
             .mirror
             .is_some_and(|mirror| mirror.has_files() && !mirror.in_sync.contains(&host.id))
         {
-            "reintegrating"
+            Kind::Reintegrating
         } else if host.may_serve && arrives.is_some() {
-            "switching_over"
+            Kind::SwitchingOver
         } else {
-            "starting"
+            Kind::Starting
         }
     }
 }

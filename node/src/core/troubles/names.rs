@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use api::alerts::Kind;
 use api::peer::v1::ChangedName;
 use consensus::state::ClusterState;
 use module::hosts::{self, Hosts};
 
-use super::{Finding, HealthInput, Sign, sentence};
+use super::{Finding, HealthInput};
 
 /// The document with the names by which addresses of members were given, as [`hosts::text`] writes them.
 pub const MEMBER_NAMES: &str = "member-names";
@@ -55,8 +56,7 @@ fn finding(state: &ClusterState, seen_by: &str, changed: &ChangedName) -> Option
         );
         (format!("{module}:{name}"), next)
     };
-    let what = sentence("name_changed", &fields);
-    Some(Finding::new(Sign::AtRisk, &subject, what, &next))
+    Some(Finding::new(Kind::NameChanged, &subject, &fields, &next))
 }
 
 /// The command that resolves the names of the member at `kept` again.

@@ -4,12 +4,13 @@
 
 use std::collections::BTreeSet;
 
-use api::console::v1::{Acceptance, Acceptances, Sentence, Trouble};
+use api::alerts::Kind;
+use api::console::v1::{Acceptance, Acceptances, Trouble};
 use api::peer::v1::{CopySurvey, ModuleSurvey, Owner};
 use consensus::state::{ClusterState, MemberKind, ModuleName, Outline, ServerId};
 use prost::Message as _;
 
-use super::{Finding, Findings, HealthInput, Sign, sentence};
+use super::{Finding, Findings, HealthInput};
 
 /// The document with the [`Acceptances`]. It is not sealed, so a witness shows the same status as the servers.
 pub const ACCEPTANCES: &str = "acceptances";
@@ -112,10 +113,6 @@ pub fn foreseen(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Trouble> {
     findings.map(|finding| finding.trouble).collect()
 }
 
-fn finding(subject: &str, what: Sentence, next_command: &str) -> Finding {
-    Finding::new(Sign::AtRisk, subject, what, next_command)
-}
-
 /// `None` when there is no name.
 pub(super) fn listed(names: impl IntoIterator<Item = String>) -> Option<String> {
     let mut names = Vec::from_iter(BTreeSet::from_iter(names));
@@ -128,9 +125,9 @@ pub(super) fn listed(names: impl IntoIterator<Item = String>) -> Option<String> 
 
 fn single_voter(state: &ClusterState) -> Option<Finding> {
     let (voter, names) = stopped_by_voter(state)?;
-    let what = sentence("single_voter", &[("member", &voter), ("names", &names)]);
+    let fields = [("member", voter.as_str()), ("names", &names)];
     let next = "skcli cluster tiebreaker state    # it lists the choices: a witness, a store, a switch or a router";
-    Some(finding(&voter, what, next))
+    Some(Finding::new(Kind::SingleVoter, &voter, &fields, next))
 }
 
 fn single_server(state: &ClusterState, record: &Outline) -> Option<Finding> {
@@ -139,9 +136,9 @@ fn single_server(state: &ClusterState, record: &Outline) -> Option<Finding> {
         return None;
     };
     let (module, host) = (record.name.as_str(), state.name_of(host));
-    let what = sentence("single_server", &[("module", module), ("member", &host)]);
+    let fields = [("module", module), ("member", &host)];
     let next = format!("skcli module place -m {module} --server NAME");
-    Some(finding(module, what, &next))
+    Some(Finding::new(Kind::SingleServer, module, &fields, &next))
 }
 
 /// The clock in the middle counts as right, so that every server names the same ones.
@@ -158,12 +155,9 @@ fn clocks(input: &HealthInput<'_>) -> Vec<Finding> {
         (apart_ms > CLOCKS_APART_MS_MAX).then(|| {
             let name = input.state.name_of(id);
             let seconds = (apart_ms.saturating_add(500) / 1000).to_string();
-            let what = sentence(
-                "clock_differs",
-                &[("member", &name), ("other", &other), ("seconds", &seconds)],
-            );
+            let fields = [("member", &*name), ("other", &other), ("seconds", &seconds)];
             let next = format!("timedatectl set-ntp true    # on {name} and {other}");
-            finding(&name, what, &next)
+            Finding::new(Kind::ClockDiffers, &name, &fields, &next)
         })
     };
     clocks.into_iter().filter_map(differs).collect()
@@ -178,15 +172,9 @@ fn console_certificate(input: &HealthInput<'_>) -> Option<Finding> {
     let left_ms = until.saturating_sub(input.now_unix_ms);
     (left_ms <= CONSOLE_CERTIFICATE_MS_MIN).then(|| {
         let (days, until) = ((left_ms / DAY_MS).to_string(), until.to_string());
-        let what = sentence(
-            "console_certificate",
-            &[("days", &days), ("until_unix_ms", &until)],
-        );
-        finding(
-            "cluster",
-            what,
-            "skcli console certificate CHAIN.pem KEY.pem",
-        )
+        let fields = [("days", days.as_str()), ("until_unix_ms", &until)];
+        let next = "skcli console certificate CHAIN.pem KEY.pem";
+        Finding::new(Kind::ConsoleCertificate, "cluster", &fields, next)
     })
 }
 
@@ -218,12 +206,10 @@ fn of_module(input: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<F
 }
 
 fn unchecked(module: &str, server: &str, why: &str) -> Finding {
-    let what = sentence(
-        "unchecked",
-        &[("module", module), ("member", server), ("detail", why)],
-    );
+    let fields = [("module", module), ("member", server), ("detail", why)];
+    let subject = format!("{module}:{server}");
     let next = format!("skcli module state -m {module}");
-    finding(&format!("{module}:{server}"), what, &next)
+    Finding::new(Kind::Unchecked, &subject, &fields, &next)
 }
 
 fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
@@ -233,23 +219,19 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
         findings.extend(failure.map(|why| unchecked(module, server, why)));
         for (kind, names, next) in [
             (
-                "program_missing",
+                Kind::ProgramMissing,
                 &survey.missing,
                 format!("skcli cluster check    # after installing them on {server}"),
             ),
             (
-                "nfs_export",
+                Kind::NfsExport,
                 &survey.exported,
                 format!("exportfs -v    # on {server}: end the export, and use the template nfs"),
             ),
         ] {
             findings.extend(listed(names.iter().cloned()).map(|names| {
                 let fields = [("module", module), ("member", server), ("names", &names)];
-                finding(
-                    &format!("{module}:{server}"),
-                    sentence(kind, &fields),
-                    &next,
-                )
+                Finding::new(kind, &format!("{module}:{server}"), &fields, &next)
             }));
         }
     }
@@ -268,11 +250,11 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
 /// after the takeover, and neither acts when the daemon is started again at once.
 fn unfenced(module: &str, surveys: &[Surveyed<'_>]) -> Option<Finding> {
     surveys.iter().find(|(_, survey)| survey.is_unfenced)?;
-    let what = sentence("unfenced", &[("module", module)]);
+    let fields = [("module", module)];
     let next = format!(
         "skcli module config {module} DIRECTORY    # while it is stopped, with a start_prim that runs the program itself in the background"
     );
-    Some(finding(module, what, &next))
+    Some(Finding::new(Kind::Unfenced, module, &fields, &next))
 }
 
 /// Before the first reintegration the copies have different files, so one name may have two numbers; afterwards one number has two meanings.
@@ -293,12 +275,13 @@ fn owners_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Opt
             format!("{kind} {}", one.name)
         }));
     }
-    let what = of_pair("owners_differ", module, first, second, &listed(names)?);
+    let names = listed(names)?;
+    let fields = of_pair(module, first, second, &names);
     let next = format!(
         "id NAME    # on {} and {}; then make the numbers equal with usermod -u and groupmod -g",
         first.0, second.0
     );
-    Some(finding(module, what, &next))
+    Some(Finding::new(Kind::OwnersDiffer, module, &fields, &next))
 }
 
 fn file_systems_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Option<Finding> {
@@ -309,11 +292,16 @@ fn file_systems_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) 
             one.directory, one.file_system, other.file_system
         )
     }))?;
-    let what = of_pair("file_systems_differ", module, first, second, &names);
+    let fields = of_pair(module, first, second, &names);
     let next = format!(
         "skcli module place -m {module} --server NAME    # after giving that server the file system of the other"
     );
-    Some(finding(module, what, &next))
+    Some(Finding::new(
+        Kind::FileSystemsDiffer,
+        module,
+        &fields,
+        &next,
+    ))
 }
 
 fn versions_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Option<Finding> {
@@ -321,9 +309,9 @@ fn versions_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> O
         let other = second.1.versions.get(program)?;
         (one != other).then(|| format!("{program} ({one}, {other})"))
     }))?;
-    let what = of_pair("versions_differ", module, first, second, &names);
+    let fields = of_pair(module, first, second, &names);
     let next = "skcli cluster check    # after installing the same versions on both servers";
-    Some(finding(module, what, next))
+    Some(Finding::new(Kind::VersionsDiffer, module, &fields, next))
 }
 
 /// A disk that is a little smaller or nearly empty is no finding, nor is one that has room for as much data again and half the free room of the other.
@@ -338,17 +326,15 @@ fn disk_smaller(module: &str, smaller: Surveyed<'_>, larger: Surveyed<'_>) -> Op
     let outgrown = copies(smaller, larger).filter(is_outgrown);
     let names = listed(outgrown.map(|(small, _)| small.directory.clone()))?;
     let (server, other) = (smaller.0, larger.0);
-    let what = sentence(
-        "disk_smaller",
-        &[
-            ("module", module),
-            ("member", server),
-            ("other", other),
-            ("names", &names),
-        ],
-    );
+    let fields = [
+        ("module", module),
+        ("member", server),
+        ("other", other),
+        ("names", &names),
+    ];
+    let subject = format!("{module}:{server}");
     let next = format!("lsblk -f    # on {server}: enlarge that file system");
-    Some(finding(&format!("{module}:{server}"), what, &next))
+    Some(Finding::new(Kind::DiskSmaller, &subject, &fields, &next))
 }
 
 /// The two copies of each directory.
@@ -360,20 +346,16 @@ fn copies<'a>(
     pairs.filter(|(one, other)| one.directory == other.directory)
 }
 
-fn of_pair(
-    kind: &str,
-    module: &str,
-    first: Surveyed<'_>,
-    second: Surveyed<'_>,
-    names: &str,
-) -> Sentence {
-    sentence(
-        kind,
-        &[
-            ("module", module),
-            ("first", first.0),
-            ("second", second.0),
-            ("names", names),
-        ],
-    )
+fn of_pair<'a>(
+    module: &'a str,
+    first: Surveyed<'a>,
+    second: Surveyed<'a>,
+    names: &'a str,
+) -> [(&'a str, &'a str); 4] {
+    [
+        ("module", module),
+        ("first", first.0),
+        ("second", second.0),
+        ("names", names),
+    ]
 }

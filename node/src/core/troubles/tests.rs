@@ -542,14 +542,3 @@ fn a_mirror_without_files_lacks_a_standby_and_no_copy() {
     let alone = "at_risk: db has no standby for s1 | at_risk | one_copy:db!";
     assert_eq!(scene.look(60_000), alone);
 }
-
-#[test]
-fn the_manual_lists_every_sentence() {
-    let manual = std::fs::read_to_string("../docs/reference/status.md").unwrap();
-    for (kind, pattern) in sentences::PATTERNS {
-        assert!(
-            manual.contains(&format!("| `{kind}` | {pattern} |")),
-            "{kind}"
-        );
-    }
-}

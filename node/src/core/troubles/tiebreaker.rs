@@ -1,10 +1,10 @@
 //! The troubles of a pair's tie-breaker and of its third vote.
 
-use api::console::v1::Sentence;
+use api::alerts::Kind;
 use api::peer::v1::TiebreakerReport;
 use consensus::state::ServerId;
 
-use super::{Course, Finding, Findings, HealthInput, Sign, sentence};
+use super::{Course, Finding, Findings, HealthInput, Sign};
 use crate::core::cluster::tiebreaker::{TAKE_OVER, partner};
 
 /// A store that restarts wakes nobody.
@@ -32,23 +32,23 @@ pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
         let name = input.state.name_of(holder);
         let presences = input.state.members.keys();
         let back_at = presences.filter_map(|id| Some(input.past.presence_of(*id)?.at_unix_ms));
-        let what = sentence("vote_held", &[("member", &name)]);
-        under_way(&name, what, back_at.max(), found);
+        under_way(Kind::VoteHeld, &name, back_at.max(), found);
     }
     for member in input.state.members.values() {
         let (name, Some(report)) = (member.name.as_str(), report_of(input, member.id)) else {
             continue;
         };
         if let Some(failure) = &report.failure {
-            let what = sentence(
-                "tiebreaker_failed",
-                &[("member", name), ("detail", failure)],
-            );
-            let finding = Finding::new(Sign::AtRisk, name, what, TEST);
+            let fields = [("member", name), ("detail", failure)];
+            let finding = Finding::new(Kind::TiebreakerFailed, name, &fields, TEST);
             found.troubles.push(finding.after(FAILED_DELAY_MS, None));
         } else if !report.is_ready && is_whole && holder.is_none() {
-            let what = sentence("vote_not_ready", &[("member", name)]);
-            under_way(name, what, report.unready_since_unix_ms, found);
+            under_way(
+                Kind::VoteNotReady,
+                name,
+                report.unready_since_unix_ms,
+                found,
+            );
         }
     }
 }
@@ -69,22 +69,20 @@ fn report_of<'a>(input: &'a HealthInput<'_>, server: ServerId) -> Option<&'a Tie
 
 fn take_failed(input: &HealthInput<'_>) -> Option<Finding> {
     let obstacle = report_of(input, input.me)?.obstacle.as_ref()?;
-    let what = sentence(
-        "take_failed",
-        &[("member", &input.name), ("detail", obstacle)],
-    );
+    let fields = [("member", input.name.as_str()), ("detail", obstacle)];
     let next = step_by_hand(input).unwrap_or_else(|| STATE.to_owned());
-    let mut finding = Finding::new(Sign::AtRisk, &input.name, what, &next);
+    let mut finding = Finding::new(Kind::TakeFailed, &input.name, &fields, &next);
     if !input.has_majority {
-        finding.trouble.cause = format!("no_majority:{}", input.name);
+        finding.trouble.cause = Kind::NoMajority.id(&input.name);
     }
     Some(finding.after(FAILED_DELAY_MS, None))
 }
 
 /// Not all is well from the first moment on, but only what lasts is a trouble.
-fn under_way(member: &str, what: Sentence, since_unix_ms: Option<u64>, found: &mut Findings) {
-    found.remarks.push((Sign::UnderWay, what.clone()));
-    let mut finding = Finding::new(Sign::AtRisk, member, what, STATE);
+fn under_way(kind: Kind, member: &str, since_unix_ms: Option<u64>, found: &mut Findings) {
+    let fields = [("member", member)];
+    found.remarks.push((Sign::UnderWay, kind.sentence(&fields)));
+    let mut finding = Finding::new(kind, member, &fields, STATE);
     finding.course = Course::Planned;
     found
         .troubles

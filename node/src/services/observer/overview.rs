@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::alerts::Kind;
 use api::console::v1::{Headline, Overview};
 use api::peer::v1::{ServerSurvey, TiebreakerReport};
 use consensus::state::{ClusterState, ServerId};
@@ -16,7 +17,7 @@ use super::recorder::Recorder;
 use super::{readiness, views};
 use crate::core::cluster::tiebreaker;
 use crate::core::troubles::past::Past;
-use crate::core::troubles::{HealthInput, Sign, Troubles, sentence};
+use crate::core::troubles::{HealthInput, Sign, Troubles};
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
 use crate::on_demand::Publisher;
@@ -95,9 +96,9 @@ fn of_outsider(daemon: &Daemon) -> Picture {
     let (sign, said) = match daemon.unfit() {
         Some(why) => (
             Sign::Unknown,
-            sentence("unfit", &[("member", &name), ("detail", &why)]),
+            Kind::Unfit.sentence(&[("member", &name), ("detail", &why)]),
         ),
-        None => (Sign::Off, sentence("no_cluster", &[("member", &name)])),
+        None => (Sign::Off, Kind::NoCluster.sentence(&[("member", &name)])),
     };
     let overview = Overview {
         cluster: member

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::alerts::Kind;
 use api::console::v1::Trouble;
 use api::plan::Line;
 use consensus::state::{ClusterState, Incarnation, MemberKind, ModuleName, ServerId, Wanted};
@@ -92,12 +93,12 @@ pub fn obstacle(state: &ClusterState, server: ServerId, wishes: &Wishes) -> Opti
 /// True for a readiness finding with which the application may fail to start, unless an operator has accepted it.
 pub fn is_blocking(finding: &Trouble) -> bool {
     let kinds = [
-        "program_missing",
-        "owners_differ",
-        "versions_differ",
-        "unchecked",
+        Kind::ProgramMissing,
+        Kind::OwnersDiffer,
+        Kind::VersionsDiffer,
+        Kind::Unchecked,
     ];
-    finding.accepted.is_none() && kinds.contains(&finding.kind.as_str())
+    finding.accepted.is_none() && kinds.map(Kind::name).contains(&finding.kind.as_str())
 }
 
 /// A farm or light module that only `server` serves.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::alerts::Kind;
 use api::peer::v1::{ControlRequest, Verb};
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, DisableUnitsRequest};
@@ -24,7 +25,7 @@ pub(crate) async fn disable(
     let member = require_member(daemon, WHAT)?;
     let (state, record) = newest_outline(&member, WHAT, &request.module).await?;
     for finding in findings::of(&member, &state, std::slice::from_ref(&record.name)).await {
-        if finding.kind == "program_missing" && finding.accepted.is_none() {
+        if finding.kind == Kind::ProgramMissing.name() && finding.accepted.is_none() {
             return Err(findings::refusal(WHAT, &finding));
         }
     }

@@ -1,0 +1,274 @@
+//! The table of alerts ("troubles") and of the other sentences of the headline, with their severity and their text in each language.
+//!
+//! Messages carry a kind by its name, because a server of another release may have kinds that this one lacks.
+
+use crate::console::v1::Sentence;
+
+/// How urgent a [`Kind`] is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Severity {
+    /// Service or data is affected.
+    Critical,
+    /// One more fault may affect them.
+    Warning,
+    /// A sentence that is never raised as an alert.
+    Info,
+}
+
+impl Severity {
+    /// The `weight` of a trouble in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Severity::Critical => "critical",
+            Severity::Warning => "warning",
+            Severity::Info => "info",
+        }
+    }
+}
+
+macro_rules! kinds {
+    ($($kind:ident $name:literal $severity:ident en $english:literal fr $french:literal)*) => {
+        /// Of two alerts with the same sign, the headline shows the one that comes first here.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        pub enum Kind {
+            $(#[doc = $english] $kind,)*
+        }
+
+        impl Kind {
+            /// All kinds, in order.
+            pub const ALL: &[Kind] = &[$(Kind::$kind),*];
+
+            /// The stable name in the API and in metrics.
+            pub fn name(self) -> &'static str {
+                match self { $(Kind::$kind => $name,)* }
+            }
+
+            /// How urgent it is.
+            pub fn severity(self) -> Severity {
+                match self { $(Kind::$kind => Severity::$severity,)* }
+            }
+
+            /// The English pattern.
+            pub fn english(self) -> &'static str {
+                match self { $(Kind::$kind => $english,)* }
+            }
+
+            /// The French pattern, for notifications and the page. `{field:en}` marks a value that is English.
+            pub fn french(self) -> &'static str {
+                match self { $(Kind::$kind => $french,)* }
+            }
+        }
+    };
+}
+
+kinds! {
+    NoPrimary "no_primary" Critical
+        en "{module} is down"
+        fr "{module} est en panne"
+    ApplicationFailed "application_failed" Critical
+        en "{module} does not start on {member}: {detail}"
+        fr "{module} ne démarre pas sur {member} : {detail:en}"
+    NoMajority "no_majority" Critical
+        en "{member} hears no majority"
+        fr "{member} n'entend pas de majorité"
+    DaemonSilent "daemon_silent" Critical
+        en "the Sidekick daemon on {member} does not answer"
+        fr "le démon Sidekick de {member} ne répond pas"
+    DiskFailed "disk_failed" Critical
+        en "the disk of {member} failed under {module}: {detail}"
+        fr "le disque de {member} est en panne sous {module} : {detail:en}"
+    UpgradeFailed "upgrade_failed" Critical
+        en "the upgrade has stopped at {member}: {detail}"
+        fr "la mise à niveau s'est arrêtée à {member} : {detail:en}"
+    WritesUnsaved "writes_unsaved" Critical
+        en "writes to {module} that {member} acknowledged are no longer served, and its resync waits until they are saved: {detail}"
+        fr "des écritures de {module} confirmées par {member} ne sont plus servies, et sa resynchronisation attend leur sauvegarde : {detail:en}"
+    WritesDiverged "writes_diverged" Critical
+        en "writes to {module} that {member} acknowledged are no longer served; they are saved on {member} in {names}"
+        fr "des écritures de {module} confirmées par {member} ne sont plus servies ; elles sont sauvegardées sur {member} dans {names}"
+    OneCopy "one_copy" Warning
+        en "{module} has only one copy, on {holder}"
+        fr "{module} n'a plus qu'une copie, sur {holder}"
+    ServerDown "server_down" Warning
+        en "{member} is silent"
+        fr "{member} ne répond plus"
+    TakeFailed "take_failed" Warning
+        en "{member} could not take the third vote: {detail}"
+        fr "{member} n'a pas pu prendre la troisième voix : {detail:en}"
+    TiebreakerFailed "tiebreaker_failed" Warning
+        en "{member} cannot use the tie-breaker, so it could not go on alone: {detail}"
+        fr "{member} ne peut pas utiliser l'arbitre, et ne pourrait donc pas continuer seul : {detail:en}"
+    VoteHeld "vote_held" Warning
+        en "{member} still holds the third vote, so the other server could not go on without it"
+        fr "{member} détient encore la troisième voix : l'autre serveur ne pourrait pas continuer sans lui"
+    VoteNotReady "vote_not_ready" Warning
+        en "{member} is not ready to take the third vote"
+        fr "{member} n'est pas prêt à prendre la troisième voix"
+    LanSilent "lan_silent" Warning
+        en "LAN {lan} is silent between {member} and {others}"
+        fr "le LAN {lan} est muet entre {member} et {others}"
+    DiskFull "disk_full" Warning
+        en "{member} has room for {percent} % more in {directory}"
+        fr "il reste {percent} % de place sur {member} dans {directory:en}"
+    CertificateLate "certificate_late" Warning
+        en "the certificate of {member} was not renewed; days until the others refuse it: {days}"
+        fr "le certificat de {member} n'a pas été renouvelé ; jours avant son refus : {days}"
+    SetAside "set_aside" Warning
+        en "files of {module} that wait for you on {member}: {files}"
+        fr "fichiers de {module} qui vous attendent sur {member} : {files}"
+    NotReady "not_ready" Warning
+        en "{module} is not ready on {member}: {detail}"
+        fr "{module} n'est pas prêt sur {member} : {detail:en}"
+    SingleVoter "single_voter" Warning
+        en "{member} is the only voter, so its loss stops {names} on the other server too"
+        fr "{member} est le seul votant : sa perte arrête {names} sur l'autre serveur aussi"
+    SingleServer "single_server" Warning
+        en "{module} has only one server, {member}"
+        fr "{module} n'a qu'un serveur, {member}"
+    Unfenced "unfenced" Warning
+        en "{module} has no replicated directory and runs outside its control group, so it may run on both servers at once"
+        fr "{module} n'a pas de répertoire répliqué et tourne hors de son groupe de contrôle ; il peut tourner sur les deux serveurs à la fois"
+    ProgramMissing "program_missing" Warning
+        en "{member} lacks what {module} needs: {names}"
+        fr "il manque sur {member} ce dont {module} a besoin : {names:en}"
+    OwnersDiffer "owners_differ" Warning
+        en "owners of the files of {module} do not have the same numbers on {first} and {second}: {names}"
+        fr "des propriétaires des fichiers de {module} n'ont pas les mêmes numéros sur {first} et {second} : {names:en}"
+    NfsExport "nfs_export" Warning
+        en "clients of the kernel's NFS server on {member} do not survive a failover of {module}: {names}"
+        fr "les clients du serveur NFS du noyau sur {member} ne survivent pas à une bascule de {module} : {names:en}"
+    DiskSmaller "disk_smaller" Warning
+        en "{member} has a smaller disk than {other}, which the data of {module} will outgrow: {names}"
+        fr "{member} a un disque plus petit que {other}, que les données de {module} finiront par remplir : {names:en}"
+    FileSystemsDiffer "file_systems_differ" Warning
+        en "{module} lies on unlike file systems on {first} and {second}, so one may refuse what the other stores: {names}"
+        fr "{module} repose sur des systèmes de fichiers différents sur {first} et {second} ; l'un peut refuser ce que l'autre accepte : {names:en}"
+    VersionsDiffer "versions_differ" Warning
+        en "programs of {module} have other versions on {first} than on {second}, so one may not read the files of the other: {names}"
+        fr "des programmes de {module} n'ont pas la même version sur {first} et {second} ; l'un peut ne pas lire les fichiers de l'autre : {names:en}"
+    NameChanged "name_changed" Warning
+        en "{member} resolves {name} to {names}, but {kept} stays in use"
+        fr "{member} résout {name} en {names}, mais {kept} reste en service"
+    ClockDiffers "clock_differs" Warning
+        en "the clock of {member} differs from that of {other} by {seconds} s"
+        fr "l'horloge de {member} s'écarte de {seconds} s de celle de {other}"
+    ConsoleCertificate "console_certificate" Warning
+        en "the certificate of the consoles ends soon; days until browsers refuse it: {days}"
+        fr "le certificat des consoles expire bientôt ; jours avant son refus par les navigateurs : {days}"
+    Unchecked "unchecked" Warning
+        en "{member} has not checked its readiness for {module}: {detail}"
+        fr "{member} n'a pas vérifié qu'il est prêt pour {module} : {detail:en}"
+    AllWell "all_well" Info
+        en "all is well"
+        fr "tout va bien"
+    AllOff "all_off" Info
+        en "all modules are stopped"
+        fr "tous les modules sont arrêtés"
+    NoModules "no_modules" Info
+        en "no module is installed yet"
+        fr "aucun module n'est encore installé"
+    NoCluster "no_cluster" Info
+        en "{member} belongs to no cluster"
+        fr "{member} n'appartient à aucun cluster"
+    Unfit "unfit" Info
+        en "{member} takes part in nothing: {detail}"
+        fr "{member} ne participe à rien : {detail:en}"
+    TookOver "took_over" Info
+        en "{member} took over {module} from {from}"
+        fr "{member} a repris {module} à {from}"
+    Starting "starting" Info
+        en "{module} is starting on {member}"
+        fr "{module} démarre sur {member}"
+    Stopping "stopping" Info
+        en "{module} is stopping on {member}"
+        fr "{module} s'arrête sur {member}"
+    SwitchingOver "switching_over" Info
+        en "{module} is switching over to {member}"
+        fr "{module} passe sur {member}"
+    Reintegrating "reintegrating" Info
+        en "the copy of {module} on {member} is being brought up to date"
+        fr "la copie de {module} sur {member} se met à jour"
+    CopyStopped "copy_stopped" Info
+        en "{module} has only one copy, because it is stopped on {member}"
+        fr "{module} n'a qu'une copie, car il est arrêté sur {member}"
+    NoStandby "no_standby" Info
+        en "{module} has no standby for {holder}"
+        fr "{module} n'a pas de serveur de secours pour {holder}"
+    StandbyStopped "standby_stopped" Info
+        en "{module} has no standby, because it is stopped on {member}"
+        fr "{module} n'a pas de serveur de secours, car il est arrêté sur {member}"
+    NotKnown "not_known" Info
+        en "{member} does not report"
+        fr "{member} ne donne pas son état"
+    NotRunning "not_running" Info
+        en "not running on {member}: {names}"
+        fr "hors service sur {member} : {names}"
+    RegainMajority "regain_majority" Info
+        en "to regain the majority, start these members or mend the network to them: {names}"
+        fr "pour retrouver la majorité, démarrez ces membres ou réparez le réseau vers eux : {names}"
+    More "more" Info
+        en "further troubles: {count}"
+        fr "autres problèmes : {count}"
+}
+
+impl Kind {
+    /// `None` for a kind that this release does not know.
+    pub fn named(name: &str) -> Option<Kind> {
+        Kind::ALL.iter().copied().find(|kind| kind.name() == name)
+    }
+
+    /// The id of the alert of this kind about `subject`.
+    pub fn id(self, subject: &str) -> String {
+        format!("{}:{subject}", self.name())
+    }
+
+    /// The English sentence. Text of others goes last in `fields`, so that braces in it stay as they are.
+    pub fn sentence(self, fields: &[(&str, &str)]) -> Sentence {
+        let mut said = Sentence {
+            kind: self.name().to_owned(),
+            text: self.english().to_owned(),
+            ..Sentence::default()
+        };
+        for &(name, value) in fields {
+            said.text = said.text.replace(&format!("{{{name}}}"), value);
+            said.fields.insert(name.to_owned(), value.to_owned());
+        }
+        said
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn both_languages_use_the_same_fields() {
+        fn fields(pattern: &str) -> BTreeSet<&str> {
+            let names = pattern.split(['{', '}']).skip(1).step_by(2);
+            names.map(|name| name.trim_end_matches(":en")).collect()
+        }
+        for kind in Kind::ALL {
+            assert_eq!(fields(kind.french()), fields(kind.english()), "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn the_manual_has_one_row_for_each_kind() {
+        let manual = include_str!("../../../docs/reference/status.md");
+        for kind in Kind::ALL {
+            let (name, text) = (kind.name(), kind.english());
+            let row = match kind.severity() {
+                Severity::Info => format!("| `{name}` | {text} |\n"),
+                severity => format!("| `{name}` | {} | {text} |", severity.name()),
+            };
+            assert!(manual.contains(&row), "status.md lacks: {row}");
+        }
+        let rows = manual.lines().filter(|row| row.starts_with("| `"));
+        for row in rows.filter(|row| row.contains('{')) {
+            let name = row.split('`').nth(1).unwrap();
+            assert!(Kind::named(name).is_some(), "{name} is not in the table");
+        }
+    }
+}
