@@ -2,16 +2,20 @@
 
 use std::sync::Arc;
 
-use consensus::state::command::SetWanted;
-use consensus::state::{Command, ModuleName, Wanted};
+use api::features::Feature;
+use consensus::state::command::{NoteOnModule, SetWanted, WriteDocument};
+use consensus::state::{ClusterState, Command, ModuleName, Note, Outline, ServerId, Wanted};
 use evidence::Cause;
 
 use super::promotion::Start;
 use super::start::start_first;
 use crate::agent::CheckStart;
 use crate::core::mirror::start_choice::is_started_by_boot;
+use crate::core::troubles::ACCEPTANCES;
+use crate::core::troubles::past::{Past, STOP_CONFIRMED};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::module::setup::preflight::check_releases;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::newest_mirror;
 use crate::services::rpc::refusal::Refusal;
@@ -76,4 +80,43 @@ async fn check(daemon: &Daemon, member: &Arc<Member>, module: &ModuleName) -> Re
         }
         Err(refusal) => Err(refusal),
     }
+}
+
+/// Records a stop on each of `servers` whose start at boot was refused. The module is stopped there already, so the stop itself leaves no event.
+pub(super) async fn confirm_stop(
+    member: &Arc<Member>,
+    change: &mut VerbChange<'_>,
+    state: &ClusterState,
+    record: &Outline,
+    servers: &[ServerId],
+) -> Result<(), Refusal> {
+    let past = Past::of(state);
+    let mut refused = servers.to_vec();
+    refused.retain(|server| past.refused_start(record, *server).is_some());
+    if !refused.is_empty() && member.state().documents.is_empty() {
+        // Only a state with a document takes notes, and the first release reads neither.
+        let novelty = "stop after a refused start";
+        check_releases(member, WHAT, novelty, Feature::Documents).await?;
+        let empty = WriteDocument {
+            name: ACCEPTANCES.to_owned(),
+            replaces: 0,
+            content: Vec::new(),
+            note: None,
+        };
+        change.make(Command::WriteDocument(empty)).await?;
+    }
+    for server in refused {
+        let (name, id) = (state.name_of(server), server.0.to_string());
+        let text = format!("stays stopped on {name}, where its start at boot was refused");
+        let note = NoteOnModule {
+            module: record.name.clone(),
+            note: Note::new(
+                STOP_CONFIRMED,
+                &[("server", &name), ("server_id", &id)],
+                text,
+            ),
+        };
+        change.make(Command::NoteOnModule(note)).await?;
+    }
+    Ok(())
 }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::plan::Plan;
+use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::{ClaimFirst, SetWanted};
 use consensus::state::{Command, MirrorRecord, Wanted};
 
 use super::promotion::{Choice, Start};
-use super::stop;
 use super::wait::{Until, WaitGoal, settled};
+use super::{boot_start, stop};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::setup::config;
@@ -113,6 +113,15 @@ pub(super) async fn set_wanted(
         change.make(command).await?;
         let name = state.name_of(*server);
         done.push(format!("module {} on {name}: wanted {wanted}", record.name));
+    }
+    if wanted == Wanted::Stopped
+        && let Err(refusal) =
+            boot_start::confirm_stop(&member, &mut change, &state, &record, &servers).await
+    {
+        lines.push(Line::notice(format!(
+            "the alert about the refused start at boot stays: {}; check the members with `skcli cluster state`, then repeat the command",
+            refusal.why()
+        )));
     }
     change.count_losses(daemon, &record.name).await;
     lines.extend(change.lines_or(done));
