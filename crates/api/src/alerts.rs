@@ -68,6 +68,9 @@ kinds! {
     ApplicationFailed "application_failed" Critical
         en "{module} does not start on {member}: {detail}"
         fr "{module} ne démarre pas sur {member} : {detail:en}"
+    BootRefused "boot_refused" Critical
+        en "{module} is stopped on {member}: {detail}"
+        fr "{module} est arrêté sur {member} : {detail:en}"
     NoMajority "no_majority" Critical
         en "{member} hears no majority"
         fr "{member} n'entend pas de majorité"

@@ -8,6 +8,7 @@ use consensus::state::{MirrorRecord, Outline, ServerId, Wanted};
 
 use super::past::{follows_failure, moved};
 use super::{Course, Finding, Findings, HealthInput, Sign};
+use crate::core::mirror::start_choice::last_primary;
 
 /// With long leases the delay is a lease and a half.
 const OUTAGE_DELAY_MS_MIN: u64 = 5_000;
@@ -135,9 +136,12 @@ pub(super) fn judge(input: &HealthInput<'_>, record: &Outline, found: &mut Findi
 impl Module<'_> {
     /// Returns the sign that the module has apart from its troubles.
     fn judge(&self, found: &mut Findings) -> Sign {
+        let refused = Vec::from_iter(self.hosts.iter().filter_map(|host| self.boot_refused(host)));
+        let sign_if_stopped = refused.first().map_or(Sign::Off, |each| each.sign);
+        found.troubles.extend(refused);
         if self.is_stopped_on_purpose() {
             let Some(host) = self.hosts.iter().find(|host| host.sign == Sign::UnderWay) else {
-                return Sign::Off;
+                return sign_if_stopped;
             };
             found
                 .remarks
@@ -222,6 +226,30 @@ impl Module<'_> {
         let subject = format!("{}:{}", self.name(), host.name);
         let next = format!("journalctl -k    # on {}", host.name);
         Some(Finding::new(Kind::DiskFailed, &subject, &fields, &next))
+    }
+
+    fn boot_refused(&self, host: &Host<'_>) -> Option<Finding> {
+        let (mirror, state, module) = (self.mirror?, self.input.state, self.name());
+        let stop = self.input.past.refused_start(self.record, host.id)?;
+        let peer = mirror.peer_of(host.id);
+        let servers = match peer.filter(|peer| mirror.in_sync.contains(peer)) {
+            _ if mirror.primary.is_some() => format!("--server {}", host.name),
+            // The last primary is refused only if its copy was emptied.
+            Some(peer) if last_primary(state, mirror) == Some(host.id) => {
+                let peer = state.name_of(peer);
+                format!("--server {peer}    # to use the files of {peer} instead")
+            }
+            Some(_) => "--all".to_owned(),
+            None => format!("--server {}    # after restoring its files", host.name),
+        };
+        let next = format!("skcli module start {module} {servers}");
+        let subject = format!("{module}:{}", host.name);
+        let fields = self.in_detail(host, &stop.evidence);
+        let mut finding = Finding::new(Kind::BootRefused, &subject, &fields, &next);
+        if mirror.primary.is_some() {
+            finding.sign = Sign::AtRisk;
+        }
+        Some(finding.after(0, Some(stop.at_unix_ms)))
     }
 
     /// The id of the trouble that keeps `host` from its work.

@@ -11,10 +11,15 @@ use api::peer::v1::{DiskReport, ModuleReport, Room, SetAside};
 use api::v1::ModuleState::{Alone, Prim, Second, Stop, Up, Wait};
 use api::v1::Quality::{NotReady, Ready, Transient};
 use api::v1::{ModuleState, Quality, ServerModuleReply};
-use consensus::state::command::{Declare, DropSecondary, InstallFarm, Switchover, UninstallModule};
-use consensus::state::{Command, FarmSettings, Incarnation, PackageHash, Round, ServerId, Wanted};
+use consensus::state::command::{
+    Declare, DropSecondary, InstallFarm, NoteOnModule, Switchover, UninstallModule,
+};
+use consensus::state::{
+    Command, Document, EventKind, FarmSettings, Incarnation, Note, PackageHash, Round, ServerId,
+    Wanted,
+};
 
-use super::past::Past;
+use super::past::{Past, STOP_CONFIRMED};
 use super::*;
 use crate::services::story::{S1, S2, Story};
 
@@ -145,6 +150,39 @@ impl Scene {
         {
             (event.author, event.evidence) = ("server s1".to_owned(), evidence.to_owned());
         }
+    }
+
+    /// After a stop everywhere, the `boot` attribute starts the module on s2 and stops it again. `between` happens in between.
+    fn start_and_stop_at_boot(&mut self, between: Option<EventKind>) {
+        self.stop(S1);
+        self.stop(S2);
+        let first = self.story.state.events.len();
+        self.story.want(S2, Wanted::Started);
+        if let Some(kind) = between {
+            let mut event = self.story.state.events[first].clone();
+            event.kind = kind;
+            self.story.state.events.push_back(event);
+        }
+        self.stop(S2);
+        self.says(S1, Stop, NotReady);
+        for event in self.story.state.events.iter_mut().skip(first) {
+            event.evidence = evidence::Cause::Boot("why".to_owned()).to_string();
+        }
+    }
+
+    fn confirm_stop(&mut self, server: ServerId) {
+        let document = Document {
+            version: 1,
+            content: Vec::new(),
+        };
+        self.story
+            .state
+            .documents
+            .insert(ACCEPTANCES.to_owned(), document);
+        let id = server.0.to_string();
+        let note = Note::new(STOP_CONFIRMED, &[("server_id", &id)], String::new());
+        self.story
+            .apply(Command::NoteOnModule(NoteOnModule { module: db(), note }));
     }
 
     fn make_farm(&mut self, is_light: bool) {
@@ -364,6 +402,29 @@ fn faults_of_a_module_are_told_at_once_with_their_cause() {
             "down: db is down | down | no_primary:db",
         ),
     ]);
+}
+
+#[test]
+fn a_refused_start_at_boot_is_an_alert_until_a_start_or_stop_on_that_server() {
+    let refused = "down: db is stopped on s2: boot=why | down | boot_refused:db:s2!";
+    let off = "off: all modules are stopped | off |";
+    let mut scene = Scene::well();
+    scene.start_and_stop_at_boot(None);
+    assert_eq!(scene.look(0), refused);
+    scene.confirm_stop(S1);
+    assert_eq!(scene.look(0), refused);
+    scene.confirm_stop(S2);
+    assert_eq!(scene.look(0), off);
+
+    scene.start_and_stop_at_boot(None);
+    assert_eq!(scene.look(0), refused);
+    scene.story.want(S2, Wanted::Started);
+    assert!(!scene.look(0).contains("boot_refused"));
+
+    // The configuration has changed to `boot="off"`.
+    let first_start_again = false;
+    scene.start_and_stop_at_boot(Some(EventKind::ModuleReconfigured { first_start_again }));
+    assert_eq!(scene.look(0), off);
 }
 
 fn unheard(member: &str, lan: u32, age_ms: u64) -> Hearing {
