@@ -32,7 +32,7 @@ use super::{AskServer, Report, Request};
 use crate::core::mirror::plan::Running;
 use crate::member::Member;
 use copy::boot_start;
-pub use copy::boot_start::CheckStart;
+pub use copy::boot_start::{CheckStart, StartWarning};
 use copy::path_changed::PathChanged;
 use installed::Installed;
 use primary::role::PrimaryRole;
@@ -75,13 +75,14 @@ pub(super) async fn run(
         };
         let checked =
             boot_start::await_check(&member, &module, &check_start, &installed, &mut kept);
-        if checked.await.is_none() {
+        let Some(warning) = checked.await else {
             return;
-        }
+        };
         kept.report
             .send_modify(|report| (report.trouble, report.keeps_role) = (None, false));
         tracing::info!(module = %module, directories = ?installed.directories(), "module ready on this server");
-        let agent = MirrorAgent::new(&member, &module, &ask, installed, &kept);
+        let agent =
+            MirrorAgent::new(&member, &module, &ask, installed, &kept).with_warning(warning);
         match agent.run(kept.requests).await {
             Some(changed) => kept = changed,
             None => return,

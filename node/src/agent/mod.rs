@@ -22,11 +22,11 @@ pub use checks::runner::RuleReport;
 pub(crate) use checks::switch::CheckerSwitch;
 pub use farm::FarmReport;
 pub use handle::AgentHandle;
-pub use mirror::CheckStart;
 pub(crate) use mirror::installed::copy_configs;
 pub use mirror::primary::peer_commands::{PeerCommandError, PeerCommands};
 pub use mirror::primary::verify::Verifications;
 pub(crate) use mirror::stop_order::StopLastNote;
+pub use mirror::{CheckStart, StartWarning};
 pub use report::{CopyReport, Report};
 pub use requests::{Asker, Request, RestartRefused, SwapRefused};
 

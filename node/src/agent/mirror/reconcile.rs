@@ -32,7 +32,7 @@ use super::stop_order::{self, StopLastNote};
 use super::switchover::Switchover;
 use super::wait_rules::WaitState;
 use crate::agent::checks::remote::OtherServer;
-use crate::agent::{AskServer, CheckerSwitch, Request, RestartRefused, uninstall};
+use crate::agent::{AskServer, CheckerSwitch, Request, RestartRefused, StartWarning, uninstall};
 use crate::core::app::script_order::ScriptState;
 use crate::core::mirror::failed_copy::Failures;
 use crate::core::mirror::goal::Goal;
@@ -65,6 +65,8 @@ pub(super) struct MirrorAgent {
     shutdown: Shutdown,
     /// When this server began to become primary; `None` once the cluster has heard that the application runs.
     promotion_began: Option<Instant>,
+    /// From the check of a start at boot.
+    start_warning: Option<StartWarning>,
 }
 
 /// What follows one turn of the loop.
@@ -110,7 +112,13 @@ impl MirrorAgent {
             wait_state: WaitState::default(),
             shutdown: Shutdown::default(),
             promotion_began: None,
+            start_warning: None,
         }
+    }
+
+    pub(super) fn with_warning(mut self, warning: Option<StartWarning>) -> Self {
+        self.start_warning = warning;
+        self
     }
 
     /// Runs until the module is uninstalled or the daemon stops. When the path of the copy has changed, returns what the next agent needs.

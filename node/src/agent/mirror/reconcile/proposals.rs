@@ -129,8 +129,11 @@ impl MirrorAgent {
             epoch,
             server: self.cx.me(),
         });
-        let evidence = "started, in sync, and there is no primary";
-        if let Err(error) = self.cx.propose(command, evidence).await {
+        let mut evidence = "started, in sync, and there is no primary".to_owned();
+        if let Some(warning) = self.start_warning.as_ref().filter(|it| it.epoch == epoch) {
+            evidence = format!("{evidence}; {}", warning.text);
+        }
+        if let Err(error) = self.cx.propose(command, &evidence).await {
             tracing::info!(module = %self.cx.module, error = format!("{error:#}"), "could not become primary");
             self.pause(STEP_RETRY);
             return false;

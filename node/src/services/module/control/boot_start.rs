@@ -9,7 +9,7 @@ use evidence::Cause;
 
 use super::promotion::Start;
 use super::start::start_first;
-use crate::agent::CheckStart;
+use crate::agent::{CheckStart, StartWarning};
 use crate::core::mirror::start_choice::is_started_by_boot;
 use crate::core::troubles::ACCEPTANCES;
 use crate::core::troubles::past::{Past, STOP_CONFIRMED};
@@ -34,11 +34,15 @@ pub(crate) fn checker(daemon: &Arc<Daemon>) -> CheckStart {
     })
 }
 
-async fn check(daemon: &Daemon, member: &Arc<Member>, module: &ModuleName) -> Result<(), Refusal> {
+async fn check(
+    daemon: &Daemon,
+    member: &Arc<Member>,
+    module: &ModuleName,
+) -> Result<Option<StartWarning>, Refusal> {
     let (state, record) = newest_mirror(member, WHAT, module.as_str()).await?;
     let (server, author) = (member.id(), format!("server {}", member.name()));
     if !is_started_by_boot(&state, &record, server) {
-        return Ok(());
+        return Ok(None);
     }
     let start = Start {
         daemon,
@@ -53,21 +57,26 @@ async fn check(daemon: &Daemon, member: &Arc<Member>, module: &ModuleName) -> Re
         .because(&cause)
         .awaited();
     match start.prepare(&[server]).await {
-        Ok(None) => Ok(()),
+        Ok(None) => Ok(None),
         Ok(Some(choice)) => {
             for line in &choice.lines {
                 tracing::info!(%module, "{line}");
             }
-            match choice.is_binding {
-                true => start_first(member, &mut change, &record, &choice).await,
-                false => Ok(()),
+            if choice.is_binding {
+                start_first(member, &mut change, &record, &choice).await?;
+                return Ok(None);
             }
+            let lines = Vec::from_iter(choice.lines.iter().map(ToString::to_string));
+            Ok(Some(StartWarning {
+                epoch: record.epoch,
+                text: lines.join("; "),
+            }))
         }
         Err(refusal) if refusal.has_kind(api::KIND_CHOOSE_COPY) => {
             // The other server may have booted too, and been promoted during the check. Then this one becomes its secondary.
             let (state, record) = newest_mirror(member, WHAT, module.as_str()).await?;
             if !is_started_by_boot(&state, &record, server) {
-                return Ok(());
+                return Ok(None);
             }
             tracing::warn!(%module, "{refusal}");
             let cause = Cause::Boot(format!("\"on\" is not followed: {}", refusal.why()));
@@ -76,7 +85,8 @@ async fn check(daemon: &Daemon, member: &Arc<Member>, module: &ModuleName) -> Re
                 server,
                 wanted: Wanted::Stopped,
             });
-            change.make_because(stop, &cause.to_string()).await
+            change.make_because(stop, &cause.to_string()).await?;
+            Ok(None)
         }
         Err(refusal) => Err(refusal),
     }
