@@ -19,6 +19,21 @@ impl Site {
         site
     }
 
+    /// The same with `boot="on"`.
+    fn serving_from_boot() -> Site {
+        let site = Site::serving();
+        let module = site.path("module");
+        site.run(
+            "s1",
+            &format!("module config app --export {}", module.display()),
+        );
+        let file = module.join("conf/userconfig.xml");
+        let text = fs::read_to_string(&file).unwrap();
+        fs::write(&file, text.replace("<service ", "<service boot=\"on\" ")).unwrap();
+        site.run("s1", &format!("module config app {}", module.display()));
+        site
+    }
+
     fn orders(&self, server: &str) -> PathBuf {
         self.lab.data_below(server).join("app/orders")
     }
@@ -31,17 +46,45 @@ impl Site {
         .unwrap();
     }
 
-    fn wait_says(&self, command: &str, words: &str) {
+    fn wait_says(&self, server: &str, command: &str, words: &str) {
         wait::until(words, DEADLINE, || {
-            let said = self.try_run("s1", command).stdout;
+            let said = self.try_run(server, command).stdout;
             said.contains(words).then_some(()).ok_or(said)
         })
         .unwrap();
     }
 
+    /// Waits until both servers show that the start of s2 at boot was refused.
+    fn wait_boot_refused(&self, next: &str) {
+        for server in ["s1", "s2"] {
+            let why = "app is stopped on s2: boot=\"on\" is not followed: the copy of the last primary, s1, was modified";
+            self.wait_says(server, "status", why);
+            self.wait_says(server, "status", "critical for ");
+            self.wait_says(server, "status", &format!("next: skcli {next}\n"));
+        }
+    }
+
+    /// Waits until both servers have a quorum and no longer show it.
+    fn wait_no_boot_refused(&self) {
+        for server in ["s1", "s2"] {
+            wait::until("the end of the alert", DEADLINE, || {
+                let said = self.try_run(server, "status").stdout;
+                let is_known = said.contains("MODULE") && !said.contains("unknown");
+                (is_known && !said.contains("is not followed"))
+                    .then_some(())
+                    .ok_or(said)
+            })
+            .unwrap();
+        }
+    }
+
     /// Waits for the alert about `server`, and returns `orders` of each tree that it has saved.
     fn saved_orders(&self, server: &str) -> Vec<String> {
-        self.wait_says("status", &format!("accept writes_diverged:app:{server}:"));
+        self.wait_says(
+            "s1",
+            "status",
+            &format!("accept writes_diverged:app:{server}:"),
+        );
         let sets = self.lab.data_below(server).join(".app.sidekick-diverged");
         let trees = fs::read_dir(sets).unwrap().map(|set| set.unwrap().path());
         Vec::from_iter(trees.filter_map(|set| fs::read_to_string(set.join("tree/orders")).ok()))
@@ -105,31 +148,54 @@ fn regression_an_emptied_copy_does_not_start_beside_an_outdated_one() {
 
 #[test]
 fn regression_a_start_at_boot_checks_the_copies() {
-    let mut site = Site::serving();
-    let module = site.path("module");
-    site.run(
-        "s1",
-        &format!("module config app --export {}", module.display()),
-    );
-    let file = module.join("conf/userconfig.xml");
-    let text = fs::read_to_string(&file).unwrap();
-    fs::write(&file, text.replace("<service ", "<service boot=\"on\" ")).unwrap();
-    site.run("s1", &format!("module config app {}", module.display()));
+    let mut site = Site::serving_from_boot();
 
     // A restore on the last primary is not undone.
     site.run("s1", STOP);
     fs::write(site.orders("s1"), "restored").unwrap();
     site.reboot("s2");
-    site.wait_says("cluster events", "\"on\" is not followed");
+    site.wait_boot_refused("module start app --all");
     site.run("s1", "module start app --all --wait 30");
+    site.wait_no_boot_refused();
     site.wait_orders("s2", "restored");
 
     // Old files on the last secondary replace nothing silently.
     site.run("s1", STOP);
     fs::write(site.orders("s2"), "old").unwrap();
     site.reboot("s2");
-    site.wait_says("module state app", "ALONE");
+    site.wait_says("s1", "module state app", "ALONE");
     site.run("s1", "module start app --wait 30");
     site.wait_orders("s1", "old");
     assert_eq!(site.saved_orders("s1"), ["restored"]);
+}
+
+#[test]
+fn a_start_at_boot_without_the_last_primary_warns_in_its_event() {
+    let mut site = Site::serving_from_boot();
+    site.run("s1", STOP);
+    site.lab.power_cut("s1").unwrap();
+    site.wait_says("s2", "status", "s1 is silent");
+    site.reboot("s2");
+    let warning = "risk: the copy of the last primary, s1, was not checked";
+    site.wait_says("s2", "cluster events", warning);
+}
+
+#[test]
+fn the_alert_of_a_refused_start_ends_with_a_stop_or_start_on_that_server() {
+    let mut site = Site::serving_from_boot();
+    site.run("s1", STOP);
+    fs::write(site.orders("s1"), "restored").unwrap();
+    site.reboot("s2");
+    site.wait_boot_refused("module start app --all");
+    site.run("s1", "module stop app --server s2");
+    site.wait_no_boot_refused();
+
+    // The alert returns with the next boot, and lasts while only the other server runs the module.
+    site.reboot("s2");
+    site.wait_boot_refused("module start app --all");
+    site.run("s1", "module start app --wait 30");
+    site.wait_boot_refused("module start app --server s2");
+    site.run("s1", "module start app --server s2 --wait 30");
+    site.wait_no_boot_refused();
+    site.wait_orders("s2", "restored");
 }
