@@ -123,11 +123,13 @@ fn each_kind_has_one_rule_with_its_severity() {
     for rule in ALERTS.split("- alert:") {
         if let Some((_, rest)) = rule.split_once("kind=\"") {
             let kind = Kind::named(rest.split('"').next().unwrap()).expect(rule);
-            let severity = format!("severity: {}", kind.severity().name());
-            assert!(
-                rule.contains(&severity) && named.insert(kind.name()),
-                "{rule}"
+            let (name, severity) = (kind.name(), kind.severity().name());
+            let expected = format!(
+                r#" Sidekick{kind:?}
+        expr: max by (cluster, module, member) (sidekick_trouble{{kind="{name}"}}) == 1
+        labels: {{ severity: {severity} }}"#
             );
+            assert!(rule.starts_with(&expected) && named.insert(name), "{rule}");
         }
     }
     let (_, excluded) = ALERTS.split_once("kind!~\"").unwrap();
