@@ -2,16 +2,20 @@
 
 use std::sync::Arc;
 
-use consensus::state::command::SetWanted;
-use consensus::state::{Command, ModuleName, Wanted};
+use api::features::Feature;
+use consensus::state::command::{NoteOnModule, SetWanted, WriteDocument};
+use consensus::state::{ClusterState, Command, ModuleName, Note, Outline, ServerId, Wanted};
 use evidence::Cause;
 
 use super::promotion::Start;
 use super::start::start_first;
-use crate::agent::CheckStart;
+use crate::agent::{CheckStart, StartWarning};
 use crate::core::mirror::start_choice::is_started_by_boot;
+use crate::core::troubles::ACCEPTANCES;
+use crate::core::troubles::past::{Past, STOP_CONFIRMED};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::module::setup::preflight::check_releases;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::newest_mirror;
 use crate::services::rpc::refusal::Refusal;
@@ -30,11 +34,15 @@ pub(crate) fn checker(daemon: &Arc<Daemon>) -> CheckStart {
     })
 }
 
-async fn check(daemon: &Daemon, member: &Arc<Member>, module: &ModuleName) -> Result<(), Refusal> {
+async fn check(
+    daemon: &Daemon,
+    member: &Arc<Member>,
+    module: &ModuleName,
+) -> Result<Option<StartWarning>, Refusal> {
     let (state, record) = newest_mirror(member, WHAT, module.as_str()).await?;
     let (server, author) = (member.id(), format!("server {}", member.name()));
     if !is_started_by_boot(&state, &record, server) {
-        return Ok(());
+        return Ok(None);
     }
     let start = Start {
         daemon,
@@ -49,21 +57,26 @@ async fn check(daemon: &Daemon, member: &Arc<Member>, module: &ModuleName) -> Re
         .because(&cause)
         .awaited();
     match start.prepare(&[server]).await {
-        Ok(None) => Ok(()),
+        Ok(None) => Ok(None),
         Ok(Some(choice)) => {
             for line in &choice.lines {
                 tracing::info!(%module, "{line}");
             }
-            match choice.is_binding {
-                true => start_first(member, &mut change, &record, &choice).await,
-                false => Ok(()),
+            if choice.is_binding {
+                start_first(member, &mut change, &record, &choice).await?;
+                return Ok(None);
             }
+            let lines = Vec::from_iter(choice.lines.iter().map(ToString::to_string));
+            Ok(Some(StartWarning {
+                epoch: record.epoch,
+                text: lines.join("; "),
+            }))
         }
         Err(refusal) if refusal.has_kind(api::KIND_CHOOSE_COPY) => {
             // The other server may have booted too, and been promoted during the check. Then this one becomes its secondary.
             let (state, record) = newest_mirror(member, WHAT, module.as_str()).await?;
             if !is_started_by_boot(&state, &record, server) {
-                return Ok(());
+                return Ok(None);
             }
             tracing::warn!(%module, "{refusal}");
             let cause = Cause::Boot(format!("\"on\" is not followed: {}", refusal.why()));
@@ -72,8 +85,48 @@ async fn check(daemon: &Daemon, member: &Arc<Member>, module: &ModuleName) -> Re
                 server,
                 wanted: Wanted::Stopped,
             });
-            change.make_because(stop, &cause.to_string()).await
+            change.make_because(stop, &cause.to_string()).await?;
+            Ok(None)
         }
         Err(refusal) => Err(refusal),
     }
+}
+
+/// Records a stop on each of `servers` whose start at boot was refused. The module is stopped there already, so the stop itself leaves no event.
+pub(super) async fn confirm_stop(
+    member: &Arc<Member>,
+    change: &mut VerbChange<'_>,
+    state: &ClusterState,
+    record: &Outline,
+    servers: &[ServerId],
+) -> Result<(), Refusal> {
+    let past = Past::of(state);
+    let mut refused = servers.to_vec();
+    refused.retain(|server| past.refused_start(record, *server).is_some());
+    if !refused.is_empty() && member.state().documents.is_empty() {
+        // Only a state with a document takes notes, and the first release reads neither.
+        let novelty = "stop after a refused start";
+        check_releases(member, WHAT, novelty, Feature::Documents).await?;
+        let empty = WriteDocument {
+            name: ACCEPTANCES.to_owned(),
+            replaces: 0,
+            content: Vec::new(),
+            note: None,
+        };
+        change.make(Command::WriteDocument(empty)).await?;
+    }
+    for server in refused {
+        let (name, id) = (state.name_of(server), server.0.to_string());
+        let text = format!("stays stopped on {name}, where its start at boot was refused");
+        let note = NoteOnModule {
+            module: record.name.clone(),
+            note: Note::new(
+                STOP_CONFIRMED,
+                &[("server", &name), ("server_id", &id)],
+                text,
+            ),
+        };
+        change.make(Command::NoteOnModule(note)).await?;
+    }
+    Ok(())
 }
