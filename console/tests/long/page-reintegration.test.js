@@ -40,7 +40,7 @@ function errors(seen) {
 }
 
 browserSuite("reintegration", prepare, () => {
-  it("check 14: under load the bar never goes back, the time left is right, and the last step has a name", async (t) => {
+  it("check 14: under load the bar never goes back, the time left is right, and a slow last step has a name", async (t) => {
     const loaded = path.join(lab.directory, "loaded");
     fs.writeFileSync(loaded, "");
     const load = lab.shell(
@@ -66,7 +66,9 @@ browserSuite("reintegration", prepare, () => {
       seen.filter(({ percent }, index) => percent < seen[index - 1]?.percent),
       [],
     );
-    assert.match(seen.at(-2).text, /^Last step/);
+    // A fast disk ends the last step between two updates of the page.
+    const [last, end] = seen.slice(-2);
+    if (end.at - last.at > GRAIN_MS) assert.match(last.text, /^Last step/);
     assert(wrong.at(-1) <= 20);
   });
 });

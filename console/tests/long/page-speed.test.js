@@ -17,16 +17,21 @@ async function prepare() {
   for (const name of NAMES) await lab.startMirror(name);
 }
 
-/** Runs in the page: notes when each text of an element was first drawn. */
+/** Runs in the page: notes when each text of these elements was first drawn. */
 function noteTexts(selector) {
   window.drawn = {};
   new MutationObserver(() => {
-    const text = document.querySelector(selector)?.textContent;
-    if (!text) return;
+    const texts = [...document.querySelectorAll(selector)].map((element) => element.textContent.trim());
     requestAnimationFrame(() => {
-      window.drawn[text] ??= Date.now();
+      for (const text of texts) window.drawn[text] ??= Date.now();
     });
   }).observe(document, { subtree: true, childList: true, characterData: true });
+}
+
+/** Runs in the page: when this server was first drawn as something other than the secondary. */
+function promotedAt(server) {
+  const isNew = (text) => text.startsWith(`${server} `) && !text.includes("up to date");
+  return Object.entries(window.drawn).find(([text]) => isNew(text))?.[1];
 }
 
 async function firstPictureMs(isSlow) {
@@ -85,15 +90,20 @@ browserSuite("speed", prepare, () => {
     const both = [await visit("s1", { ticket }), await visit("s2", { ticket })];
     for (const person of both) {
       await person.open("modules/shop0");
-      await person.page.evaluate(noteTexts, "dl > dd:last-child");
+      await person.page.evaluate(noteTexts, ".server .role > span");
     }
     const delays = [];
     for (let round = 0; round < SWITCHOVERS; round += 1) {
-      const { last_move: move } = await switchOver("shop0", ticket);
+      for (const person of both) {
+        await person.sees("up to date");
+        await person.sees("serves");
+        await person.page.evaluate(() => new Promise(requestAnimationFrame).then(() => (window.drawn = {})));
+      }
+      const { last_move: move, primary } = await switchOver("shop0", ticket);
       for (const { page } of both) {
-        delays.push(
-          (await until("the epoch", () => page.evaluate((epoch) => window.drawn[epoch], move.epoch))) - move.at_unix_ms,
-        );
+        const delay = (await until("the new role", () => page.evaluate(promotedAt, primary))) - move.at_unix_ms;
+        assert(delay > 0, `the page was ${-delay} ms ahead of the role change`);
+        delays.push(delay);
       }
     }
     delays.sort((a, b) => a - b);
