@@ -13,8 +13,6 @@ use crate::render::{cluster as text, json};
 use api::plan::{Line, Plan};
 use api::v1::{ClusterStateRequest, InitRequest, LeaseProfile};
 use module::{Cluster, Notice, Server};
-use nix::ifaddrs::getifaddrs;
-use nix::sys::socket::SockaddrStorage;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 use tonic::Code;
@@ -35,7 +33,12 @@ pub(super) async fn import(
         errors,
         check: "skcli cluster import --dry-run",
     })?;
-    let here = server_here(&cluster.servers, &own_addresses()?);
+    let own = host_net::own_addresses().map_err(|source| Failure::Io {
+        action: "list",
+        path: "the network interfaces".into(),
+        source,
+    })?;
+    let here = server_here(&cluster.servers, &own);
     let is_first = here == Some(0);
     let mut lines = Vec::new();
     let makes_cluster = is_first && !args.dry_run;
@@ -49,21 +52,6 @@ pub(super) async fn import(
         return output.answer(|| json::planned(&lines), || text::planned(&lines));
     }
     output.answer(|| json::changed(&lines), || text::changed(&lines))
-}
-
-fn own_addresses() -> Result<Vec<IpAddr>, Failure> {
-    let interfaces = getifaddrs().map_err(|error| Failure::Io {
-        action: "list",
-        path: "the network interfaces".into(),
-        source: error.into(),
-    })?;
-    let addresses = interfaces.filter_map(|interface| ip_of(&interface.address?));
-    Ok(addresses.collect())
-}
-
-fn ip_of(address: &SockaddrStorage) -> Option<IpAddr> {
-    let v4 = address.as_sockaddr_in().map(|address| address.ip().into());
-    v4.or_else(|| address.as_sockaddr_in6().map(|address| address.ip().into()))
 }
 
 /// The server of the file that this machine is. `None`: none, or more than one.
@@ -237,7 +225,7 @@ mod tests {
 
     #[test]
     fn this_machine_has_addresses() {
-        let own = own_addresses().unwrap();
+        let own = host_net::own_addresses().unwrap();
         assert!(!own.is_empty());
     }
 }

@@ -24,7 +24,7 @@ impl Client {
         let address = router.address.to_canonical();
         let failed = |cause| Error::NoEcho { address, cause };
         // Looked at each time, because a virtual address comes and goes.
-        if let Some(what) = unfitness(address, &own_addresses().map_err(failed)?) {
+        if let Some(what) = unfitness(address, &host_net::own_addresses().map_err(failed)?) {
             return Err(Error::NoRouter { address, what });
         }
         echo(address).await.map_err(failed)
@@ -43,15 +43,6 @@ fn unfitness(address: IpAddr, own: &[IpAddr]) -> Option<&'static str> {
         }
         IpAddr::V4(_) | IpAddr::V6(_) => None,
     }
-}
-
-fn own_addresses() -> io::Result<Vec<IpAddr>> {
-    let addresses = nix::ifaddrs::getifaddrs()?.filter_map(|interface| {
-        let address = interface.address?;
-        let v4 = address.as_sockaddr_in().map(|v4| IpAddr::from(v4.ip()));
-        v4.or_else(|| address.as_sockaddr_in6().map(|v6| v6.ip().into()))
-    });
-    Ok(addresses.collect())
 }
 
 async fn echo(address: IpAddr) -> io::Result<()> {

@@ -28,7 +28,7 @@ fn resolve(address: &str) -> Vec<SocketAddr> {
 
 /// The name of this machine in the file.
 pub(super) fn identify(description: &Description, given: Option<&str>) -> Result<String, Failure> {
-    let own = own_addresses();
+    let own = host_net::own_addresses().unwrap_or_default();
     let is_this = |machine: &&Machine| match given {
         Some(name) => machine.name == name,
         None => machine.addresses().iter().any(|each| {
@@ -53,17 +53,6 @@ pub(super) fn identify(description: &Description, given: Option<&str>) -> Result
 fn is_own(written: &str, ip: IpAddr, own: &[IpAddr]) -> bool {
     let is_name = with_port(written).parse::<SocketAddr>().is_err();
     own.contains(&ip) || (is_name && ip.is_loopback())
-}
-
-fn own_addresses() -> Vec<IpAddr> {
-    let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
-    interfaces
-        .filter_map(|interface| {
-            let address = interface.address?;
-            let v4 = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
-            v4.or_else(|| address.as_sockaddr_in6().map(|it| IpAddr::from(it.ip())))
-        })
-        .collect()
 }
 
 /// Only a member listens on the port of the cluster, so a machine that refuses the connection is up and in none.

@@ -5,7 +5,6 @@ use crate::blocking::Place;
 use crate::look::Fault;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use nix::errno::Errno;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -190,19 +189,18 @@ fn unclear(fault: Fault, story: Option<&String>) -> Fault {
 
 /// What an error of a socket means; `what` says it in words. An error of this server says nothing about the host.
 pub(super) fn fault_of(error: &io::Error, what: String) -> Fault {
-    let number = error.raw_os_error().map(Errno::from_raw);
     let is_own = matches!(
-        number,
+        error.raw_os_error(),
         Some(
-            Errno::EADDRNOTAVAIL
-                | Errno::EADDRINUSE
-                | Errno::EMFILE
-                | Errno::ENFILE
-                | Errno::ENOBUFS
-                | Errno::ENOMEM
-                | Errno::EAGAIN
-                | Errno::EACCES
-                | Errno::EPERM
+            libc::EADDRNOTAVAIL
+                | libc::EADDRINUSE
+                | libc::EMFILE
+                | libc::ENFILE
+                | libc::ENOBUFS
+                | libc::ENOMEM
+                | libc::EAGAIN
+                | libc::EACCES
+                | libc::EPERM
         )
     );
     if is_own {

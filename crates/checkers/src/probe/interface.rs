@@ -3,9 +3,7 @@
 use crate::blocking::Place;
 use crate::look::{Fault, Found, Look};
 use async_trait::async_trait;
-use nix::ifaddrs::{InterfaceAddress, getifaddrs};
-use nix::net::if_::InterfaceFlags;
-use nix::sys::socket::SockaddrStorage;
+use host_net::InterfaceEntry;
 use std::net::IpAddr;
 
 pub(super) struct Interface {
@@ -17,15 +15,6 @@ pub(super) struct Interface {
 struct Wanted {
     name: Option<String>,
     address: Option<IpAddr>,
-}
-
-/// One address of an interface, or an interface without one. The kernel is asked rather than `/sys`, which may show the interfaces of
-/// another network namespace.
-pub(super) struct Entry {
-    pub(super) name: String,
-    flags: InterfaceFlags,
-    /// Address and mask.
-    subnet: Option<(IpAddr, IpAddr)>,
 }
 
 impl Interface {
@@ -53,23 +42,23 @@ impl Look for Interface {
 impl Wanted {
     /// An interface that is not found speaks against nothing: the virtual address may be routed, or the interface has another name on this
     /// server. Whether the address works is not for this checker to say.
-    fn look_at(&self, entries: &[Entry]) -> Found {
+    fn look_at(&self, entries: &[InterfaceEntry]) -> Found {
         let entry = match self.find(entries) {
             Ok(entry) => entry,
             Err(missing) => return Ok(missing),
         };
         let name = &entry.name;
-        if !entry.flags.contains(InterfaceFlags::IFF_UP) {
+        if !entry.is_up {
             return Err(Fault::Down(format!("{name} is switched off")));
         }
-        if !entry.flags.contains(InterfaceFlags::IFF_RUNNING) {
+        if !entry.has_carrier {
             return Err(Fault::Down(format!("{name} has no carrier")));
         }
         Ok(format!("{name} has a carrier"))
     }
 
     /// `Err`: there is none; in words.
-    fn find<'a>(&self, entries: &'a [Entry]) -> Result<&'a Entry, String> {
+    fn find<'a>(&self, entries: &'a [InterfaceEntry]) -> Result<&'a InterfaceEntry, String> {
         if let Some(name) = &self.name {
             let found = entries.iter().find(|entry| entry.name == *name);
             return found.ok_or_else(|| format!("there is no interface {name}"));
@@ -79,81 +68,61 @@ impl Wanted {
         };
         entries
             .iter()
-            .filter_map(|entry| Some((entry.prefix_length_for(address)?, entry)))
+            .filter_map(|entry| Some((prefix_length_for(entry.subnet?, address)?, entry)))
             .max_by_key(|(prefix_length, _)| *prefix_length)
             .map(|(_, entry)| entry)
             .ok_or_else(|| format!("no interface has a subnet that contains {address}"))
     }
 }
 
-impl Entry {
-    fn from_kernel(found: InterfaceAddress) -> Entry {
-        let ip = |address: Option<SockaddrStorage>| {
-            let address = address?;
-            let v4 = address.as_sockaddr_in().map(|a| IpAddr::V4(a.ip()));
-            v4.or_else(|| address.as_sockaddr_in6().map(|a| IpAddr::V6(a.ip())))
-        };
-        Entry {
-            name: found.interface_name,
-            flags: found.flags,
-            subnet: ip(found.address).zip(ip(found.netmask)),
+/// `None`: the subnet does not contain the address. A host address (/32, /128) has no subnet; the virtual address itself is one.
+fn prefix_length_for((own, mask): (IpAddr, IpAddr), wanted: IpAddr) -> Option<u32> {
+    let (own, mask, wanted, width) = match (own, mask, wanted) {
+        (IpAddr::V4(own), IpAddr::V4(mask), IpAddr::V4(wanted)) => {
+            let bits = |address: std::net::Ipv4Addr| u128::from(address.to_bits());
+            (bits(own), bits(mask), bits(wanted), u32::BITS)
         }
-    }
-
-    pub(super) fn has(&self, address: IpAddr) -> bool {
-        self.subnet.is_some_and(|(own, _)| own == address)
-    }
-
-    /// `None`: the subnet does not contain the address. A host address (/32, /128) has no subnet; the virtual address itself is one.
-    fn prefix_length_for(&self, wanted: IpAddr) -> Option<u32> {
-        let (own, mask) = self.subnet?;
-        let (own, mask, wanted, width) = match (own, mask, wanted) {
-            (IpAddr::V4(own), IpAddr::V4(mask), IpAddr::V4(wanted)) => {
-                let bits = |address: std::net::Ipv4Addr| u128::from(address.to_bits());
-                (bits(own), bits(mask), bits(wanted), u32::BITS)
-            }
-            (IpAddr::V6(own), IpAddr::V6(mask), IpAddr::V6(wanted)) => {
-                (own.to_bits(), mask.to_bits(), wanted.to_bits(), u128::BITS)
-            }
-            _ => return None,
-        };
-        let length = mask.count_ones();
-        (length < width && own & mask == wanted & mask).then_some(length)
-    }
+        (IpAddr::V6(own), IpAddr::V6(mask), IpAddr::V6(wanted)) => {
+            (own.to_bits(), mask.to_bits(), wanted.to_bits(), u128::BITS)
+        }
+        _ => return None,
+    };
+    let length = mask.count_ones();
+    (length < width && own & mask == wanted & mask).then_some(length)
 }
 
-pub(super) fn entries() -> Result<Vec<Entry>, Fault> {
-    let found = getifaddrs()
-        .map_err(|error| Fault::Unclear(format!("the interfaces are unknown: {error}")))?;
-    Ok(found.map(Entry::from_kernel).collect())
+pub(super) fn entries() -> Result<Vec<InterfaceEntry>, Fault> {
+    host_net::interfaces()
+        .map_err(|error| Fault::Unclear(format!("the interfaces are unknown: {error}")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn entry(name: &str, address: &str, mask: &str, flags: InterfaceFlags) -> Entry {
+    fn entry(
+        name: &str,
+        address: &str,
+        mask: &str,
+        [is_up, has_carrier]: [bool; 2],
+    ) -> InterfaceEntry {
         let subnet = (address.parse().unwrap(), mask.parse().unwrap());
-        Entry {
+        InterfaceEntry {
             name: name.to_owned(),
-            flags,
+            is_up,
+            has_carrier,
             subnet: Some(subnet),
         }
     }
 
     #[test]
     fn the_interface_of_an_address_is_the_one_with_its_subnet() {
-        let on = InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING;
+        let on = [true, true];
         let entries = [
             entry("wide", "10.0.0.1", "255.0.0.0", on),
-            entry("lan", "10.1.2.1", "255.255.255.0", InterfaceFlags::IFF_UP),
+            entry("lan", "10.1.2.1", "255.255.255.0", [true, false]),
             entry("lo", "10.1.2.9", "255.255.255.255", on),
-            entry(
-                "six",
-                "fd00::1",
-                "ffff:ffff:ffff:ffff::",
-                InterfaceFlags::empty(),
-            ),
+            entry("six", "fd00::1", "ffff:ffff:ffff:ffff::", [false, false]),
         ];
         for (address, said) in [
             ("10.9.9.9", Ok("wide has a carrier")),

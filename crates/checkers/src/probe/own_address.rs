@@ -25,7 +25,8 @@ impl Look for OwnAddress {
     async fn look(&self) -> Found {
         let address = self.address;
         let entries = self.place.run(entries).await??;
-        match entries.iter().find(|entry| entry.has(address)) {
+        let is_wanted = |(own, _)| own == address;
+        match entries.iter().find(|it| it.subnet.is_some_and(is_wanted)) {
             Some(entry) => Ok(format!("{address} is on {}", entry.name)),
             None => Err(Fault::Down(format!("this server does not have {address}"))),
         }

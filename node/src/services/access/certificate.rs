@@ -193,21 +193,8 @@ fn names_of(state: &ClusterState) -> BTreeSet<String> {
 
 /// The addresses of this machine that can stand in a URL: IPv4 first, loopback last.
 fn own_addresses() -> Vec<IpAddr> {
-    let usable = nix::ifaddrs::getifaddrs()
-        .into_iter()
-        .flatten()
-        .filter_map(|interface| {
-            let address = interface.address?;
-            let v6 = address
-                .as_sockaddr_in6()
-                .map(|v6| v6.ip())
-                .filter(|ip| !ip.is_unicast_link_local());
-            address
-                .as_sockaddr_in()
-                .map(|v4| IpAddr::V4(v4.ip()))
-                .or(v6.map(IpAddr::V6))
-        });
-    let mut addresses: Vec<IpAddr> = usable.collect();
+    let mut addresses = host_net::own_addresses().unwrap_or_default();
+    addresses.retain(|ip| !matches!(ip, IpAddr::V6(v6) if v6.is_unicast_link_local()));
     addresses.sort_by_key(|address| (address.is_loopback(), address.is_ipv6()));
     addresses
 }

@@ -130,14 +130,11 @@ fn choose(name: &str, found: &[IpAddr], own: &[IpAddr]) -> Result<IpAddr, String
 
 /// The addresses of this machine that others may reach.
 fn own_addresses() -> Vec<IpAddr> {
-    let mut own = Vec::new();
-    let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
-    for address in interfaces.filter_map(|interface| interface.address) {
-        let v4 = address.as_sockaddr_in().map(|each| each.ip());
-        own.extend(v4.filter(|ip| !ip.is_link_local()).map(IpAddr::V4));
-        let v6 = address.as_sockaddr_in6().map(|each| each.ip());
-        own.extend(v6.filter(|ip| !ip.is_unicast_link_local()).map(IpAddr::V6));
-    }
+    let mut own = host_net::own_addresses().unwrap_or_default();
+    own.retain(|ip| match ip {
+        IpAddr::V4(v4) => !v4.is_link_local(),
+        IpAddr::V6(v6) => !v6.is_unicast_link_local(),
+    });
     without_loopback(&own)
 }
 

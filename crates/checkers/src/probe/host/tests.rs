@@ -78,14 +78,14 @@ async fn regression_the_last_addresses_count_while_the_name_server_is_down() {
 
 #[test]
 fn errors_of_this_server_say_nothing_about_the_host() {
-    let of = |number: Errno| {
-        let error = io::Error::from_raw_os_error(number as i32);
+    let of = |number: i32| {
+        let error = io::Error::from_raw_os_error(number);
         fault_of(&error, "it failed".to_owned())
     };
-    for number in [Errno::EADDRNOTAVAIL, Errno::EMFILE, Errno::ENOBUFS] {
+    for number in [libc::EADDRNOTAVAIL, libc::EMFILE, libc::ENOBUFS] {
         assert_eq!(of(number), not_clear("it failed"), "{number}");
     }
-    for number in [Errno::ECONNREFUSED, Errno::EHOSTUNREACH, Errno::ENETUNREACH] {
+    for number in [libc::ECONNREFUSED, libc::EHOSTUNREACH, libc::ENETUNREACH] {
         assert_eq!(of(number), down("it failed"), "{number}");
     }
 }
