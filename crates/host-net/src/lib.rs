@@ -1,14 +1,16 @@
-//! The network of this machine: its interfaces, netlink, packet sockets, and the frames of ARP and neighbour discovery. It decides nothing.
+//! The network of this machine: its interfaces, ICMP echo, netlink, packet sockets, and the frames of ARP and neighbour discovery. It decides nothing.
 //!
-//! All calls are synchronous, because the thread that renews an address must not depend on a runtime that may be busy. A socket stays
+//! All calls but [`ping`] are synchronous, because the thread that renews an address must not depend on a runtime that may be busy. A socket stays
 //! in the network namespace where it was opened, whichever thread uses it.
 
+mod echo;
 pub mod frames;
 mod interfaces;
 mod mac;
 mod netlink;
 mod packet_socket;
 
+pub use echo::ping;
 pub use interfaces::{InterfaceEntry, interfaces, own_addresses};
 pub use mac::Mac;
 pub use netlink::route::{LocalAddress, Netlink, address_message};

@@ -1,16 +1,7 @@
 //! A router that answers ICMP echo requests (RFC 792, RFC 4443).
 
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-
-use etherparse::{
-    IcmpEchoHeader, Icmpv4Header, Icmpv4Type, Icmpv6Header, Icmpv6Type, Ipv4HeaderSlice, icmpv4,
-    icmpv6,
-};
-use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::UdpSocket;
-use tokio::time::{Instant, timeout_at};
 
 use crate::{Client, Error, Router};
 
@@ -27,7 +18,10 @@ impl Client {
         if let Some(what) = unfitness(address, &host_net::own_addresses().map_err(failed)?) {
             return Err(Error::NoRouter { address, what });
         }
-        echo(address).await.map_err(failed)
+        let to = SocketAddr::new(address, 0);
+        host_net::ping(to, REQUESTS, NEXT_REQUEST_AFTER)
+            .await
+            .map_err(failed)
     }
 }
 
@@ -45,72 +39,12 @@ fn unfitness(address: IpAddr, own: &[IpAddr]) -> Option<&'static str> {
     }
 }
 
-async fn echo(address: IpAddr) -> io::Result<()> {
-    let (domain, protocol) = match address {
-        IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4),
-        IpAddr::V6(_) => (Domain::IPV6, Protocol::ICMPV6),
-    };
-    let socket = Socket::new(domain, Type::RAW, Some(protocol))?;
-    socket.set_nonblocking(true)?;
-    // The kernel then hands over packets from this host only.
-    socket.connect(&SocketAddr::new(address, 0).into())?;
-    // `send` and `recv` are the same calls as for UDP, and tokio has no type for ICMP.
-    let socket = UdpSocket::from_std(socket.into())?;
-    // Tells our answers from those to other programs and to earlier calls.
-    let token: [u8; 16] = rand::random();
-    let (id, mut until) = (rand::random(), Instant::now());
-    for seq in 0..REQUESTS {
-        until += NEXT_REQUEST_AFTER;
-        let asked = async {
-            socket
-                .send(&request(address, IcmpEchoHeader { id, seq }, &token))
-                .await?;
-            let mut packet = [0; 128];
-            loop {
-                let length = socket.recv(&mut packet).await?;
-                if is_answer(address, &packet[..length], &token) {
-                    return Ok(());
-                }
-            }
-        };
-        if let Ok(answered) = timeout_at(until, asked).await {
-            return answered;
-        }
-    }
-    Err(io::ErrorKind::TimedOut.into())
-}
-
-fn request(address: IpAddr, echo: IcmpEchoHeader, token: &[u8]) -> Vec<u8> {
-    match address {
-        IpAddr::V4(_) => [
-            &Icmpv4Header::with_checksum(Icmpv4Type::EchoRequest(echo), token).to_bytes()[..],
-            token,
-        ]
-        .concat(),
-        // The kernel computes this checksum.
-        IpAddr::V6(_) => [
-            &Icmpv6Header::new(Icmpv6Type::EchoRequest(echo)).to_bytes()[..],
-            token,
-        ]
-        .concat(),
-    }
-}
-
-/// An error report of the router quotes the token too, so the type counts. Only IPv4 comes with the header of the packet.
-fn is_answer(address: IpAddr, packet: &[u8], token: &[u8]) -> bool {
-    let is_reply = match address {
-        IpAddr::V4(_) => Ipv4HeaderSlice::from_slice(packet)
-            .is_ok_and(|header| packet.get(header.slice().len()) == Some(&icmpv4::TYPE_ECHO_REPLY)),
-        IpAddr::V6(_) => packet.first() == Some(&icmpv6::TYPE_ECHO_REPLY),
-    };
-    is_reply && packet.ends_with(token)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::{Site, refusal, run, until};
     use std::process::Command;
+    use std::time::Instant;
 
     async fn ping(address: &str) -> Result<(), Error> {
         Client::default()

@@ -1,7 +1,5 @@
 //! `<ping>` and `<splitbrain>`: a host answers ICMP echo requests.
 
-mod echo;
-
 use super::host::{Host, fault_of};
 use crate::Programs;
 use crate::look::{Fault, Found, Look};
@@ -9,6 +7,10 @@ use async_trait::async_trait;
 use futures_util::future::select_ok;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// A request or its reply may be lost, so requests are repeated until the timeout of the checker.
+const INTERVAL: Duration = Duration::from_secs(1);
 
 /// One host.
 pub(super) struct Ping {
@@ -34,7 +36,7 @@ impl Look for Ping {
 }
 
 async fn ask(to: SocketAddr) -> Found {
-    match echo::ask(to).await {
+    match host_net::ping(to, u16::MAX, INTERVAL).await {
         Ok(()) => Ok(format!("{} answers", to.ip())),
         Err(error) => {
             let said = format!("{} cannot be asked: {error}", to.ip());
@@ -83,9 +85,15 @@ mod tests {
     use super::*;
     use crate::look::once;
     use crate::testing::Nobody;
-    use std::time::Duration;
+    use std::io::ErrorKind;
 
     const LIMIT: Duration = Duration::from_secs(5);
+
+    async fn need_icmp() {
+        let result = host_net::ping(([127, 0, 0, 1], 0).into(), 1, LIMIT).await;
+        let is_denied = result.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+        needs::that(!is_denied, "an ICMP socket");
+    }
 
     fn ping(host: &str) -> Ping {
         Ping::new(Host::new(host, Nobody::at_all()))
@@ -93,7 +101,7 @@ mod tests {
 
     #[tokio::test]
     async fn this_machine_answers_over_both_families() {
-        needs::that(echo::ask_is_allowed(), "an ICMP socket");
+        need_icmp().await;
         for host in ["127.0.0.1", "::1", "[::1]", "localhost"] {
             let found = once(&ping(host), LIMIT).await;
             assert!(found.is_ok(), "{host}: {found:?}");
@@ -102,7 +110,7 @@ mod tests {
 
     #[tokio::test]
     async fn many_pings_at_once_find_their_own_answers() {
-        needs::that(echo::ask_is_allowed(), "an ICMP socket");
+        need_icmp().await;
         let pings: Vec<Ping> = (1..=50)
             .map(|last| ping(&format!("127.0.0.{last}")))
             .collect();
@@ -114,7 +122,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_host_that_answers_is_enough() {
-        needs::that(echo::ask_is_allowed(), "an ICMP socket");
+        need_icmp().await;
         // Too long for a name: nobody is asked for it.
         let hosts = ["x".repeat(300), "127.0.0.1".to_owned()];
         let programs: Arc<dyn Programs> = Nobody::at_all();
