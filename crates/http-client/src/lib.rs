@@ -14,7 +14,7 @@ mod tls;
 pub use connection::{Answer, Connection, tcp_outward};
 pub use error::{Error, Step};
 pub use origin::Origin;
-pub use pinning::{ConsoleTrust, certificate_refusal};
+pub use pinning::{ConsoleTrust, certificate_refusal, pinned_verifier};
 pub use proxy::Proxies;
 pub use tls::{Trust, system_roots, trusting};
 

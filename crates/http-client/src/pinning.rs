@@ -1,7 +1,7 @@
 //! TLS 1.3 and HTTP/2 to a console. There is no way to skip the check of its certificate.
 
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use ring::digest::{SHA256, digest};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -59,16 +59,20 @@ impl ConsoleTrust {
     /// # Errors
     /// The handshake failed. [`certificate_refusal`] tells whether the certificate is the reason.
     pub async fn secure(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        let provider = Arc::new(default_provider());
-        let algorithms = provider.signature_verification_algorithms;
-        let builder = ClientConfig::builder_with_provider(provider)
+        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(io::Error::other)?;
         let builder = match self {
             ConsoleTrust::Authorities(pem) => builder.with_root_certificates(roots(pem)),
             ConsoleTrust::Fingerprint(digits) => {
                 let digits = digits.clone();
-                let pinned = Arc::new(Pinned { digits, algorithms });
+                // The names and dates of the certificate do not count.
+                let pinned = pinned_verifier(move |certificate, _, _| {
+                    if hex::encode(digest(&SHA256, certificate.as_ref())) != digits {
+                        return Err(CertificateError::ApplicationVerificationFailure.into());
+                    }
+                    Ok(())
+                });
                 builder.dangerous().with_custom_certificate_verifier(pinned)
             }
         };
@@ -106,26 +110,42 @@ pub fn certificate_refusal(error: &io::Error) -> Option<String> {
     ))
 }
 
-/// Takes one certificate, whatever its names and dates.
-#[derive(Debug)]
-struct Pinned {
-    digits: String,
+/// A verifier for TLS 1.3 that trusts a server if `check` accepts its certificate, the intermediates and the time. The requested name
+/// is ignored. The server must still prove that it has the key of that certificate.
+pub fn pinned_verifier(
+    check: impl Fn(&CertificateDer<'_>, &[CertificateDer<'_>], UnixTime) -> Result<(), Error>
+    + Send
+    + Sync
+    + 'static,
+) -> Arc<dyn ServerCertVerifier> {
+    let algorithms = default_provider().signature_verification_algorithms;
+    Arc::new(Pinned { check, algorithms })
+}
+
+struct Pinned<F> {
+    check: F,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for Pinned {
+impl<F> fmt::Debug for Pinned<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Pinned")
+    }
+}
+
+impl<F> ServerCertVerifier for Pinned<F>
+where
+    F: Fn(&CertificateDer<'_>, &[CertificateDer<'_>], UnixTime) -> Result<(), Error> + Send + Sync,
+{
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         _server_name: &ServerName<'_>,
         _ocsp_response: &[u8],
-        _now: UnixTime,
+        now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if hex::encode(digest(&SHA256, end_entity.as_ref())) != self.digits {
-            return Err(CertificateError::ApplicationVerificationFailure.into());
-        }
-        Ok(ServerCertVerified::assertion())
+        (self.check)(end_entity, intermediates, now).map(|()| ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

@@ -17,7 +17,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use super::authority::{self, Authority};
 use super::enrolment::{Enrolment, Signed, SigningRequest};
 use super::peer::{PeerIdentity, server_name};
-use super::pinned::PinnedVerifier;
+use super::pinned;
 use super::shown::{PemMaterial, Showing, ShownCertificate, Validity};
 use super::{Identity, JoinToken, SecurityError, files, sha256};
 
@@ -267,12 +267,12 @@ pub(crate) fn stranger_config(
     token: Option<JoinToken>,
 ) -> Result<Arc<ClientConfig>, SecurityError> {
     let provider = provider();
-    let verifier = PinnedVerifier::new(token, Arc::clone(&provider));
+    let verifier = pinned::verifier(token, Arc::clone(&provider));
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
         .map_err(SecurityError::tls("set up TLS 1.3"))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
     config.alpn_protocols = vec![ALPN_GRPC.to_vec()];
     config.resumption = Resumption::disabled();
