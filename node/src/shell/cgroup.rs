@@ -454,17 +454,9 @@ fn hierarchy(mounts: &str) -> Option<PathBuf> {
         .filter_map(|line| {
             let mut words = line.split(' ').skip(1);
             let place = words.next()?;
-            (words.next()? == "cgroup2").then(|| PathBuf::from(unescaped(place)))
+            (words.next()? == "cgroup2").then(|| mountinfo::unescape(place.as_bytes()))
         })
         .next_back()
-}
-
-/// This file writes spaces and similar characters in octal.
-pub(super) fn unescaped(place: &str) -> String {
-    place
-        .replace("\\040", " ")
-        .replace("\\011", "\t")
-        .replace("\\134", "\\")
 }
 
 /// True when `name` is a plain component of a path. The kernel's own files in a cgroup have a dot in their names, ours never have.

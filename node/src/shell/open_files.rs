@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
+use mountinfo::Mount;
 use procfs_core::FromRead as _;
 use procfs_core::process::Stat;
 use rustix::fs::{Mode, OFlags};
@@ -74,54 +75,22 @@ pub enum Bypass {
 /// A place, as its file system knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct FileSystemPlace {
-    device: String,
+    device: (u32, u32),
     path: PathBuf,
-}
-
-/// One line of a `mountinfo`.
-#[derive(Debug)]
-struct MountInfo {
-    id: u64,
-    parent: u64,
-    is_writable: bool,
-    device: String,
-    root: PathBuf,
-    point: PathBuf,
 }
 
 /// The mounts that processes of one namespace see.
 #[derive(Debug)]
-struct Mounts(Vec<MountInfo>);
+struct Mounts(Vec<Mount>);
 
 impl Mounts {
     fn of(process: &str) -> io::Result<Mounts> {
-        let text = fs::read(format!("/proc/{process}/mountinfo"))?;
-        Ok(Mounts::parse(&String::from_utf8_lossy(&text)))
-    }
-
-    fn parse(text: &str) -> Mounts {
-        let mount = |line: &str| {
-            let mut words = line.split(' ');
-            let id = words.next()?.parse().ok()?;
-            let parent = words.next()?.parse().ok()?;
-            let device = words.next()?.to_owned();
-            let root = super::cgroup::unescaped(words.next()?).into();
-            let point = super::cgroup::unescaped(words.next()?).into();
-            Some(MountInfo {
-                id,
-                parent,
-                is_writable: words.next()?.starts_with("rw"),
-                device,
-                root,
-                point,
-            })
-        };
-        Mounts(text.lines().filter_map(mount).collect())
+        mountinfo::read(process).map(Mounts)
     }
 
     /// The place of `path`. `mount` is the id of the mount through which it was reached; `None`: the mount that is visible there.
     fn place(&self, path: &Path, mount: Option<u64>) -> Option<FileSystemPlace> {
-        let covers = |each: &&MountInfo| path.starts_with(&each.point);
+        let covers = |each: &&Mount| path.starts_with(&each.point);
         let mount = match mount {
             Some(id) => self.0.iter().find(|each| each.id == id).filter(covers),
             None => {
@@ -132,7 +101,7 @@ impl Mounts {
         }?;
         let below = path.strip_prefix(&mount.point).ok()?;
         Some(FileSystemPlace {
-            device: mount.device.clone(),
+            device: mount.device,
             path: mount.root.join(below),
         })
     }
@@ -477,17 +446,16 @@ fn is_mapped(mappings: &str, mounts: &Mounts, wanted: &FileSystemPlace) -> bool 
                 .place(path, None)
                 .is_some_and(|place| wanted.holds(&place));
             is_visible
-                || device_of_mapping(line).as_ref() == Some(&wanted.device)
+                || device_of_mapping(line) == Some(wanted.device)
                     && mounts.may_lead_to(path, wanted)
         })
     })
 }
 
-/// In decimal, as in `mountinfo`.
-fn device_of_mapping(line: &str) -> Option<String> {
+fn device_of_mapping(line: &str) -> Option<(u32, u32)> {
     let (major, minor) = line.split(' ').nth(3)?.split_once(':')?;
     let number = |hex| u32::from_str_radix(hex, 16).ok();
-    Some(format!("{}:{}", number(major)?, number(minor)?))
+    Some((number(major)?, number(minor)?))
 }
 
 fn mount_of_own(descriptor: BorrowedFd<'_>) -> io::Result<u64> {

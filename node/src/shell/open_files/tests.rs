@@ -159,13 +159,13 @@ fn regression_our_own_child_is_no_stranger() {
 /// Goal: the search finds a container that has a part of the directory at another path, and ignores another mount on the same path.
 #[test]
 fn places_are_those_of_the_file_system() {
-    let host = Mounts::parse(
-        "22 1 8:1 / / rw - ext4 /dev/a rw\n30 22 8:2 /data /srv rw - ext4 /dev/b rw\n",
-    );
+    let host = Mounts(mountinfo::parse(
+        b"22 1 8:1 / / rw - ext4 /dev/a rw\n30 22 8:2 /data /srv rw - ext4 /dev/b rw\n",
+    ));
     let wanted = host.place(Path::new("/srv/pg"), None).unwrap();
     assert_eq!(
-        (wanted.device.as_str(), wanted.path.as_path()),
-        ("8:2", Path::new("/data/pg"))
+        (wanted.device, wanted.path.as_path()),
+        ((8, 2), Path::new("/data/pg"))
     );
     let mapped = |rights: &str, path: &str| {
         let line = format!("7f00-7f01 {rights} 00000000 08:02 123                {path}\n");
@@ -173,9 +173,9 @@ fn places_are_those_of_the_file_system() {
     };
     assert!(mapped("rw-s", "/srv/pg/index (deleted)") && !mapped("rw-s", "/srv/x"));
     assert!(!mapped("r-xp", "/srv/pg/library.so") && !mapped("rw-s", "anon_inode:x"));
-    let container = Mounts::parse(
-        "90 80 0:50 / / rw - overlay o rw\n91 90 8:2 /data/pg/base /var/db rw - ext4 /dev/b rw\n",
-    );
+    let container = Mounts(mountinfo::parse(
+        b"90 80 0:50 / / rw - overlay o rw\n91 90 8:2 /data/pg/base /var/db rw - ext4 /dev/b rw\n",
+    ));
     let held = |path: &str, mount| {
         let place = container.place(Path::new(path), mount);
         place.is_some_and(|place| wanted.holds(&place))

@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{FileSystemPlace, MountInfo, Mounts};
+use super::{FileSystemPlace, Mount, Mounts};
 
 /// A bind mount of the directory, or of a part of it, in our own namespace. `home` is the mount that has the directory. If that is
 /// a bind mount itself, its source does not count.
@@ -36,8 +36,8 @@ pub(super) fn volume(theirs: &Mounts, ours: &Mounts, wanted: &FileSystemPlace) -
 
 impl Mounts {
     /// Each mount that has all or part of `wanted`, and the path of that. Other mounts may hide it.
-    fn paths_to(&self, wanted: &FileSystemPlace) -> impl Iterator<Item = (&MountInfo, PathBuf)> {
-        let is_deleted = |mount: &MountInfo| mount.root.to_string_lossy().ends_with("//deleted");
+    fn paths_to(&self, wanted: &FileSystemPlace) -> impl Iterator<Item = (&Mount, PathBuf)> {
+        let is_deleted = |mount: &Mount| mount.root.to_string_lossy().ends_with("//deleted");
         self.0
             .iter()
             .filter(move |mount| mount.device == wanted.device && !is_deleted(mount))
@@ -53,8 +53,8 @@ impl Mounts {
     }
 
     /// True when `mount` is writable, and no other one hides it on the way to `path`.
-    fn can_write(&self, mount: &MountInfo, path: &Path) -> bool {
-        let parent = |of: &&MountInfo| {
+    fn can_write(&self, mount: &Mount, path: &Path) -> bool {
+        let parent = |of: &&Mount| {
             self.0
                 .iter()
                 .find(|it| it.id == of.parent && it.id != of.id)
@@ -82,7 +82,8 @@ mod tests {
     const HOST: &str = "1 0 8:1 / / rw;2 1 8:2 / /srv rw;3 2 0:9 / /srv/pg ro";
 
     fn mounts(lines: &str) -> Mounts {
-        Mounts::parse(&lines.replace(';', "\n"))
+        let table = format!("{lines};").replace(';', " - ext4 disk rw\n");
+        Mounts(mountinfo::parse(table.as_bytes()))
     }
 
     fn wanted() -> FileSystemPlace {
