@@ -10,9 +10,8 @@ use consensus::state::{
     ClusterState, Command, Epoch, MirrorRecord, REASON_MAX, Rejection, ServerId, THIRD_VOTER,
 };
 
-use super::copy_check;
 use super::former_copies::{Objection, objection};
-use super::promotion::Start;
+use super::promotion::check_chosen;
 use super::wait::{Until, WaitGoal, settled};
 use crate::core::cluster::tiebreaker::{TAKE_OVER, partner};
 use crate::daemon::Daemon;
@@ -68,15 +67,7 @@ pub(crate) async fn force(
     // The cluster refuses a server that has never had a copy, with better advice.
     let mut replacement = None;
     if !record.unfilled.contains(&server) {
-        copy_check::require(daemon, &member, &record, server, WHAT).await?;
-        let start = Start {
-            daemon,
-            member: &member,
-            state: &state,
-            record: &record,
-            what: WHAT,
-        };
-        replacement = start.risk_of_choosing(server).await?;
+        replacement = check_chosen(daemon, &member, &state, &record, server, WHAT).await?;
     }
     // The loser then saves its copy even if it has written nothing alone. The command keeps the operator's reason.
     let modified = evidence::Cause::Modified.to_string();

@@ -7,10 +7,10 @@ use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::ClaimFirst;
 use consensus::state::{Command, Wanted};
 
-use super::promotion::Start;
+use super::former_copies;
+use super::promotion::check_chosen;
 use super::start::set_wanted;
 use super::wait::{Until, WaitGoal, settled};
-use super::{copy_check, former_copies};
 use crate::daemon::Daemon;
 use crate::services::module::setup::config;
 use crate::services::rpc::change::VerbChange;
@@ -44,15 +44,7 @@ pub(crate) async fn prim(
     let name = state.name_of(server);
     let mut replacement = None;
     if record.primary.is_none() {
-        copy_check::require(daemon, &member, &record, server, WHAT).await?;
-        let start = Start {
-            daemon,
-            member: &member,
-            state: &state,
-            record: &record,
-            what: WHAT,
-        };
-        replacement = start.risk_of_choosing(server).await?;
+        replacement = check_chosen(daemon, &member, &state, &record, server, WHAT).await?;
     }
     let objection = former_copies::objection(daemon, &member, &record, server).await;
     if let Some(former_copies::Objection::Older(why)) = objection {

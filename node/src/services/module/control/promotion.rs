@@ -38,6 +38,34 @@ pub(super) struct Start<'a> {
     pub(super) what: &'a str,
 }
 
+/// Checks the copy of a `server` that an operator promotes with `prim`. If that replaces the served data with files that were modified while
+/// the module was stopped, returns the risk; the other copy must then be saved whole. A restore on the last primary is no such case.
+pub(super) async fn check_chosen(
+    daemon: &Daemon,
+    member: &Arc<Member>,
+    state: &ClusterState,
+    record: &MirrorRecord,
+    server: ServerId,
+    what: &str,
+) -> Result<Option<Line>, Refusal> {
+    copy_check::require(daemon, member, record, server, what).await?;
+    let start = Start {
+        daemon,
+        member,
+        state,
+        record,
+        what,
+    };
+    let is_stopped = record.wanted_on(server) == Wanted::Stopped;
+    let Some(peer) = start.filled_peer(server).filter(|_| is_stopped) else {
+        return Ok(None);
+    };
+    let own = start.check(server, CopyCheckDepth::Changes).await?;
+    let was_primary = start_choice::last_primary(state, record) == Some(server);
+    let is_restore = was_primary && own.has_files != Some(false);
+    Ok((own.is_modified == Some(true) && !is_restore).then(|| start.risk_of_replacing(peer)))
+}
+
 impl Start<'_> {
     /// `None`: starting `servers` promotes none of them, or the record leaves no choice.
     pub(super) async fn prepare(&self, servers: &[ServerId]) -> Result<Option<Choice>, Refusal> {
@@ -100,19 +128,6 @@ impl Start<'_> {
     fn filled_peer(&self, server: ServerId) -> Option<ServerId> {
         let peer = self.record.peer_of(server);
         peer.filter(|it| !self.record.in_sync.is_empty() && !self.record.unfilled.contains(it))
-    }
-
-    /// An operator promotes `server` with `prim`. If that replaces the served data with files that were modified while the module was
-    /// stopped, returns the risk; the other copy must then be saved whole. A restore on the last primary is no such case.
-    pub(super) async fn risk_of_choosing(&self, server: ServerId) -> Result<Option<Line>, Refusal> {
-        let is_stopped = self.record.wanted_on(server) == Wanted::Stopped;
-        let Some(peer) = self.filled_peer(server).filter(|_| is_stopped) else {
-            return Ok(None);
-        };
-        let own = self.check(server, CopyCheckDepth::Changes).await?;
-        let was_primary = start_choice::last_primary(self.state, self.record) == Some(server);
-        let is_restore = was_primary && own.has_files != Some(false);
-        Ok((own.is_modified == Some(true) && !is_restore).then(|| self.risk_of_replacing(peer)))
     }
 
     /// Only the last secondary is started. Changes since the stop, on either server, must not cost files silently.
