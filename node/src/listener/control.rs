@@ -14,6 +14,8 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::UnixListenerStream;
 
+use crate::shell::durable_file::remove_if_exists;
+
 /// Its members may command the daemon.
 const GROUP: &str = "sidekick";
 /// The group of `skconsole`, whose calls are checked one by one.
@@ -81,7 +83,7 @@ impl ControlSocket {
         // Create the socket under another name and rename it when its permissions are right. So nobody else can open it at any time, and
         // the old socket is replaced at once.
         let fresh = path.with_file_name(".new");
-        remove(&fresh).map_err(failed("replace the unfinished socket beside"))?;
+        remove_if_exists(&fresh).map_err(failed("replace the unfinished socket beside"))?;
         let listener = UnixListener::bind(&fresh).map_err(failed("create"))?;
         protect(&fresh, group_id(group))
             .and_then(|()| fs::rename(&fresh, path))
@@ -126,7 +128,7 @@ struct SocketFile {
 impl Drop for SocketFile {
     fn drop(&mut self) {
         // If the file stays behind, the next start replaces it.
-        let _ = remove(&self.path);
+        let _ = remove_if_exists(&self.path);
     }
 }
 
@@ -149,13 +151,6 @@ fn protect(path: &Path, group: Option<u32>) -> io::Result<()> {
     }
     let mode = if group.is_some() { 0o660 } else { 0o600 };
     fs::set_permissions(path, Permissions::from_mode(mode))
-}
-
-fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
 }
 
 /// The number of a group of this machine. Groups of a directory service do not count, because the machine itself decides who may command

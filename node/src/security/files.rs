@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use super::SecurityError;
+use crate::shell::durable_file::remove_if_exists;
 
 pub(super) const IDENTITY: &str = "identity.json";
 pub(super) const AUTHORITY_CERTIFICATE: &str = "ca.crt";
@@ -34,11 +35,7 @@ pub(crate) fn write(folder: &Path, name: &str, content: &[u8]) -> Result<(), Sec
 
 fn replace(folder: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
     let fresh = path.with_extension("new");
-    match fs::remove_file(&fresh) {
-        Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
-    }
+    remove_if_exists(&fresh)?;
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)

@@ -17,3 +17,11 @@ pub(crate) fn replace_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     fs::rename(&fresh, path)?;
     fs::File::open(directory)?.sync_all()
 }
+
+/// Removes a file unless it is already gone. It does not sync the directory.
+pub(crate) fn remove_if_exists(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}

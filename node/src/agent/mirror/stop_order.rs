@@ -12,7 +12,7 @@ use super::context::Context;
 use crate::agent::PROPOSAL_DEADLINE;
 use crate::core::mirror::planner::Planner;
 use crate::core::mirror::stop_order::StopLast;
-use crate::shell::durable_file::replace_durably;
+use crate::shell::durable_file::{remove_if_exists, replace_durably};
 
 /// How long the log may take to commit the stop of the primary.
 const ON_RECORD_WITHIN: Duration = Duration::from_secs(30);
@@ -38,11 +38,8 @@ impl StopLastNote {
     }
 
     fn remove(self) {
-        match std::fs::remove_file(&self.0) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                tracing::warn!(%error, "failed to remove {}", self.0.display());
-            }
-            Ok(()) | Err(_) => {}
+        if let Err(error) = remove_if_exists(&self.0) {
+            tracing::warn!(%error, "failed to remove {}", self.0.display());
         }
     }
 }

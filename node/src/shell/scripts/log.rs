@@ -11,6 +11,7 @@ use std::time::SystemTime;
 use chrono::{DateTime, Utc};
 
 use super::times;
+use crate::shell::durable_file::remove_if_exists;
 
 const PREFIX: &str = "userlog_";
 const SUFFIX: &str = ".ulog";
@@ -132,11 +133,7 @@ pub(super) fn prune(directory: &Path, bytes_max: u64) -> io::Result<()> {
         if has_place || is_newest {
             continue;
         }
-        match fs::remove_file(directory.join(name)) {
-            Ok(()) => {}
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
+        remove_if_exists(&directory.join(name))?;
     }
     Ok(())
 }
