@@ -1,7 +1,7 @@
 //! Replies as JSON. The names never change, because programs depend on them. `null` means never, none or unknown.
 
 use super::check::{Checked, Packed, hex};
-use super::module::{quality_word, state_word};
+use super::module::quality_word;
 use api::v1::{
     ChangeReply, ClusterStateReply, ConfigurationReply, CopyPlace, CreateTokenReply, DivergedFile,
     DivergedReply, DivergedSet, EventReply, ExplainReply, InitReply, InitRequest, InstallReply,
@@ -141,7 +141,7 @@ pub(crate) fn module(reply: &ModuleStateReply) -> Value {
 fn server(server: &ServerModuleReply) -> Value {
     json!({
         "server": server.server,
-        "state": state_word(server.state()),
+        "state": server.state().word(),
         "quality": quality_word(server.quality()),
         "wanted": server.wanted,
         "checkers_off": server.checkers_off,
@@ -175,7 +175,7 @@ pub(crate) fn modules(modules: &[ModuleStateReply]) -> Value {
 }
 
 pub(crate) fn word(state: ModuleState) -> Value {
-    json!({ "state": state_word(state) })
+    json!({ "state": state.word() })
 }
 
 pub(crate) fn install(name: &str, is_dry_run: bool, reply: &InstallReply) -> Value {

@@ -7,19 +7,6 @@ use api::v1::{
     InstallReply, LogLine, ModuleState, ModuleStateReply, Quality, ServerModuleReply,
 };
 
-/// The words are those of SafeKit, because operators know them.
-pub(crate) fn state_word(state: ModuleState) -> &'static str {
-    match state {
-        ModuleState::Stop => "STOP",
-        ModuleState::Wait => "WAIT",
-        ModuleState::Alone => "ALONE",
-        ModuleState::Prim => "PRIM",
-        ModuleState::Second => "SECOND",
-        ModuleState::Up => "UP",
-        ModuleState::Unknown => "UNKNOWN",
-    }
-}
-
 /// The exit code of `state -q`. The numbers are those of SafeKit too.
 pub(crate) fn state_number(state: ModuleState) -> u8 {
     match state {
@@ -50,7 +37,7 @@ pub(super) fn status(server: &ServerModuleReply) -> String {
         | ModuleState::Prim
         | ModuleState::Up
         | ModuleState::Second) => {
-            format!("{} ({})", state_word(state), quality_word(server.quality()))
+            format!("{} ({})", state.word(), quality_word(server.quality()))
         }
     }
 }

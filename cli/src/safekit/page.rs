@@ -2,7 +2,7 @@
 //! `UPDATE_TESTDATA=1` writes them into the page.
 
 use super::table::{Answer, TABLE, Takes, Verb};
-use crate::render::module::{state_number, state_word};
+use crate::render::module::state_number;
 use api::v1::ModuleState;
 use std::path::Path;
 
@@ -84,7 +84,7 @@ fn states() -> String {
     ];
     let rows = states.map(|(state, meaning)| {
         row(&[
-            state_word(state).into(),
+            state.word().into(),
             state_number(state).to_string(),
             meaning.into(),
         ])

@@ -74,10 +74,7 @@ async fn quiet_state(args: &State, daemon: &DaemonClient, output: &Output) -> Re
     let request = ModuleStateRequest { module };
     let reply = answer(0, daemon.module().await?.state(request)).await?;
     let state = state_on(&server, &reply)?;
-    output.answer(
-        || json::word(state),
-        || format!("{}\n", text::state_word(state)),
-    )?;
+    output.answer(|| json::word(state), || format!("{}\n", state.word()))?;
     Ok(text::state_number(state))
 }
 

@@ -42,3 +42,18 @@ pub const KIND_CHOOSE_COPY: &str = "choose_copy";
 pub const KIND_TOKEN_FOR_WITNESS: &str = "token_for_witness";
 /// The `kind` of the refusal of a witness to serve a console.
 pub const KIND_WITNESS: &str = "witness";
+
+impl v1::ModuleState {
+    /// The name of the state. These are the names of SafeKit, because operators know them.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Stop => "STOP",
+            Self::Wait => "WAIT",
+            Self::Alone => "ALONE",
+            Self::Prim => "PRIM",
+            Self::Second => "SECOND",
+            Self::Up => "UP",
+            Self::Unknown => "UNKNOWN",
+        }
+    }
+}

@@ -11,7 +11,6 @@ use crate::core::farm::table::group_of;
 use crate::core::troubles::past::{stop_ms, stopped_by};
 use crate::core::troubles::{HealthInput, Sign, sign_of_member, sign_of_server};
 use crate::services::module::status::explain::gap_ms;
-use crate::services::module::status::state::word;
 use crate::services::rpc::facts;
 
 const PAUSES_MAX: usize = 3;
@@ -89,7 +88,10 @@ fn server(input: &HealthInput<'_>, record: &Outline, host: ServerId) -> ModuleSe
     ModuleServer {
         name: input.state.name_of(host),
         sign: sign_of_server(input, record, host).word().to_owned(),
-        state: word(shown.map_or(ModuleState::Unknown, |shown| shown.state())).to_owned(),
+        state: shown
+            .map_or(ModuleState::Unknown, |shown| shown.state())
+            .word()
+            .to_owned(),
         wanted: record.wanted_on(host).to_string(),
         detail: shown
             .map_or("details not known", |shown| &shown.detail)
@@ -144,7 +146,7 @@ fn add_progress(input: &HealthInput<'_>, mirror: &MirrorRecord, server: &mut Mod
         .primary
         .and_then(|primary| input.report(&mirror.name, primary)?.shown.as_ref());
     // One that is done is the one before.
-    if let Some(primary) = primary.filter(|_| server.state == word(ModuleState::Second))
+    if let Some(primary) = primary.filter(|_| server.state == ModuleState::Second.word())
         && primary
             .reintegration
             .as_ref()

@@ -17,7 +17,7 @@ use crate::member::Member;
 use crate::services::ModuleService;
 use crate::services::cluster::tiebreaker;
 use crate::services::farm::drain::may_have_connections;
-use crate::services::module::status::state::{of_server, word};
+use crate::services::module::status::state::of_server;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::newest_state;
 use crate::services::rpc::refusal::Refusal;
@@ -180,7 +180,7 @@ pub(super) async fn obstacle(
                 ModuleState::Prim | ModuleState::Alone | ModuleState::Second | ModuleState::Up
             );
             if !takes_part || told.quality() != Quality::Ready {
-                let shown = word(told.state());
+                let shown = told.state().word();
                 return Some(format!(
                     "{name} is {shown} on {}: {}",
                     told.server, told.detail

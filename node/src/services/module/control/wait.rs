@@ -10,7 +10,7 @@ use consensus::state::{ModuleName, Outline, ServerId, Wanted};
 
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::module::status::state::{of_server, word};
+use crate::services::module::status::state::of_server;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::refusal::Refusal;
 
@@ -196,7 +196,7 @@ impl Looks {
         let line = format!(
             "{}: {} ({})",
             reply.server,
-            word(reply.state()),
+            reply.state().word(),
             reply.detail
         );
         if self.until.is_asked_for(record, server) {

@@ -401,19 +401,6 @@ fn beside(member: &Member, state: &ClusterState, record: &Outline, report: &Repo
         .collect()
 }
 
-/// The name of the state in text for people.
-pub(crate) fn word(state: ModuleState) -> &'static str {
-    match state {
-        ModuleState::Stop => "STOP",
-        ModuleState::Wait => "WAIT",
-        ModuleState::Alone => "ALONE",
-        ModuleState::Prim => "PRIM",
-        ModuleState::Second => "SECOND",
-        ModuleState::Up => "UP",
-        ModuleState::Unknown => "UNKNOWN",
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use crate::services::story::{S1, S2, Story};
