@@ -43,19 +43,6 @@ impl LatencyHistogram {
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
-
-    /// The duration that `per_mille` of those counted do not exceed, rounded up to a power of two; `None` when nothing
-    /// was counted.
-    pub fn quantile(&self, per_mille: u64) -> Option<Duration> {
-        let count = self.count();
-        let rank = (count * per_mille).div_ceil(1000).max(1);
-        let mut seen = 0;
-        let bucket = self.counts.iter().position(|in_bucket| {
-            seen += in_bucket;
-            count > 0 && seen >= rank
-        })?;
-        Some(Duration::from_nanos(1 << bucket))
-    }
 }
 
 /// Figures of the running session, or of the last one.
@@ -90,9 +77,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_rounded_up_to_powers_of_two() {
+    fn durations_are_counted_by_powers_of_two() {
         let mut histogram = LatencyHistogram::default();
-        assert_eq!(histogram.quantile(500), None);
         for _ in 0..99 {
             histogram.record(Duration::from_nanos(1000));
         }
@@ -100,11 +86,5 @@ mod tests {
         assert_eq!(histogram.sum(), Duration::from_micros(1_000_099));
         let below = [9, 10, 30].map(|power| histogram.count_below(power));
         assert_eq!(below, [0, 99, 100]);
-        assert_eq!(histogram.quantile(500), Some(Duration::from_nanos(1024)));
-        assert_eq!(histogram.quantile(990), Some(Duration::from_nanos(1024)));
-        assert_eq!(
-            histogram.quantile(1000),
-            Some(Duration::from_nanos(1 << 30))
-        );
     }
 }
