@@ -3,10 +3,11 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::console::v1::Event;
-use evidence::{Evidence, LastHeard, StoppedBy};
+use evidence::StoppedBy;
+use evidence::outage::{Declarations, Outage};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -177,8 +178,7 @@ struct Timeline<'a> {
     /// The servers on which it may run although no event says so, because the beginning of the history or a later part is missing.
     untold: BTreeSet<&'a str>,
     is_farm: bool,
-    /// When voters last heard the servers that they have declared.
-    heard_ms: BTreeMap<&'a str, u64>,
+    declarations: Declarations<&'a str>,
     /// A primary that counts as down and has kept its role. No event tells that its application runs when it is heard again.
     unheard: Option<&'a str>,
     /// The last event that shows the service up.
@@ -208,13 +208,12 @@ impl<'a> Timeline<'a> {
         let server = field(event, "server");
         match event.kind.as_str() {
             "declared" => {
-                if let Some(age_ms) = LastHeard::age_ms(&event.evidence) {
-                    let heard_ms = self.heard_ms.entry(server).or_default();
-                    *heard_ms = event.at_unix_ms.saturating_sub(age_ms).max(*heard_ms);
-                }
+                let voter = field(event, "voter");
+                self.declarations
+                    .add(server, voter, event.at_unix_ms, &event.evidence);
             }
             "withdrawn" | "server_up" => {
-                self.heard_ms.remove(server);
+                self.declarations.clear(server);
                 if event.kind == "server_up" && self.unheard == Some(server) {
                     self.serve(server, event);
                 }
@@ -227,7 +226,7 @@ impl<'a> Timeline<'a> {
             }
             "server_started" => {
                 self.lose(server, event);
-                self.heard_ms.remove(server);
+                self.declarations.clear(server);
             }
             "member_changed" => {
                 for servers in [&mut self.serving, &mut self.started] {
@@ -307,8 +306,8 @@ impl<'a> Timeline<'a> {
                 } else {
                     server
                 };
-                let stop_ms = Evidence::read(&event.evidence).stop_ms().unwrap_or(0);
-                self.end(former, at_ms.saturating_sub(stop_ms), event);
+                let outage = Outage::of_stop(at_ms, &event.evidence);
+                self.end(former, outage.map_or(at_ms, |it| it.from_unix_ms), event);
             }
             "failed_over" | "handed_over" | "primary_resumed" | "primary_forced" | "took_over" => {
                 self.moved_ms = at_ms;
@@ -401,8 +400,9 @@ impl<'a> Timeline<'a> {
     }
 
     /// `server` has ended at some time before `event`.
-    fn lose(&mut self, server: &str, event: &'a Event) {
-        let heard_ms = self.heard_ms.get(server).copied();
+    fn lose(&mut self, server: &'a str, event: &'a Event) {
+        let outage = self.declarations.outage(server, None);
+        let heard_ms = outage.map(|it| it.from_unix_ms);
         if heard_ms.is_none() && self.serving.len() == 1 && self.serving.contains(server) {
             self.set(self.proved_ms, ServiceState::Unknown, Some(event));
         }

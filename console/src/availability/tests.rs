@@ -4,7 +4,7 @@ const INSTALLED: &str = "10 db module_installed";
 const RUNS: &str = "20 db application_started server=s1";
 
 /// A line is `SECOND MODULE KIND FIELD=VALUE... | EVIDENCE`, with `-` for the cluster. The answer is about the seconds from 5 to 100.
-fn periods(lines: &[&str], serves_now: bool) -> String {
+fn availability(lines: &[&str], serves_now: bool) -> ModuleAvailability {
     let event = |line: &&str| {
         let (facts, evidence) = line.split_once(" | ").unwrap_or((*line, ""));
         let words: Vec<&str> = facts.split(' ').collect();
@@ -29,7 +29,11 @@ fn periods(lines: &[&str], serves_now: bool) -> String {
         serves_now,
     };
     let events: Vec<Event> = lines.iter().rev().map(event).collect();
-    let periods = of_module(&events, &question).periods;
+    of_module(&events, &question)
+}
+
+fn periods(lines: &[&str], serves_now: bool) -> String {
+    let periods = availability(lines, serves_now).periods;
     let told = |each: &ServicePeriod| format!("{} {}", each.from_unix_ms / 1000, each.state.word());
     periods.iter().map(told).collect::<Vec<_>>().join(", ")
 }
@@ -52,6 +56,28 @@ fn an_outage_lasts_from_the_loss_of_the_service_until_the_application_runs() {
         periods(&lines, false),
         "10 stopped, 20 up, 40 down, 45 up, 60 down, 64 up, 80 stopped"
     );
+}
+
+#[test]
+fn the_history_of_every_release_gives_the_same_outage() {
+    let samples = include_str!("../../../crates/evidence/testdata/outages.txt");
+    for sample in samples.lines().filter(|line| !line.starts_with('#')) {
+        let columns = Vec::from_iter(sample.split('|').map(str::trim));
+        let [kind, start_s, _, expected, evidence, of_witness] = columns[..] else {
+            panic!("{sample}");
+        };
+        let loss = match kind {
+            "failed_over" => format!(
+                "42 - declared server=s1 voter=w | {of_witness}\n43 - declared server=s1 voter=s2 | {evidence}\n\
+                 43 - server_down server=s1\n43 db failed_over from=s1 to=s2"
+            ),
+            _ => format!("43 db {kind} from=s1 to=s2 | {evidence}"),
+        };
+        let history =
+            format!("{INSTALLED}\n{RUNS}\n{loss}\n{start_s} db application_started server=s2");
+        let down_ms = availability(&Vec::from_iter(history.lines()), true).down_ms;
+        assert_eq!(down_ms.to_string(), expected, "{sample}");
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! stored format: no other code may write or search for them, and none may be reworded. Other text in an event decides nothing.
 
 pub mod notes;
+pub mod outage;
 #[cfg(test)]
 mod tests;
 
@@ -241,8 +242,7 @@ pub struct LastHeard {
 
 impl LastHeard {
     /// The least age in the evidence of a declaration. A voter that has started since the loss has none.
-    #[must_use]
-    pub fn age_ms(evidence: &str) -> Option<u64> {
+    fn age_ms(evidence: &str) -> Option<u64> {
         let ages = evidence.split(LAST_HEARD).skip(1).filter_map(|lan| {
             let (seconds, tenths) = lan.split(' ').nth(1)?.split_once('.')?;
             format!("{seconds}{tenths}00").parse().ok()

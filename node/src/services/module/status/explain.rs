@@ -182,7 +182,7 @@ fn cost(state: &ClusterState, event: &Event) -> (Vec<String>, u64) {
         seconds(after_ms),
         start.entry
     )];
-    let gap_ms = outage::length_ms(state, event, start, after_ms);
+    let gap_ms = outage::of(state, event).and_then(|it| it.length_ms(start.at_unix_ms, after_ms));
     match gap_ms {
         Some(gap_ms) => lines.push(format!("about {} without service in all", seconds(gap_ms))),
         None if matches!(event.kind, EventKind::PrimaryClaimed { .. }) => {}
@@ -302,6 +302,42 @@ mod tests {
             let last = steps(&story.state, &story.record().name).pop().unwrap();
             assert_eq!(last.service_gap_ms / 1000, seconds.unwrap_or(0), "{last:?}");
             assert_eq!(last.cost[1].ends_with("not known"), seconds.is_none());
+        }
+    }
+
+    #[test]
+    fn the_events_of_every_release_give_the_same_outage() {
+        let samples = include_str!("../../../../../crates/evidence/testdata/outages.txt");
+        for sample in samples.lines().filter(|line| !line.starts_with('#')) {
+            let columns = Vec::from_iter(sample.split('|').map(str::trim));
+            let [kind, start_s, expected, _, evidence, of_witness] = columns[..] else {
+                panic!("{sample}");
+            };
+            let mut story = Story::mirrored();
+            start_application(&mut story, S1);
+            if kind == "failed_over" {
+                story.apply(declare(W, "w"));
+                story.apply(declare(S2, "s2"));
+            } else {
+                story.apply(Command::Switchover(Switchover {
+                    module: story.record().name.clone(),
+                    epoch: story.record().epoch,
+                    from: S1,
+                    to: S2,
+                }));
+            }
+            start_application(&mut story, S2);
+            for event in &mut story.state.events {
+                let (second, stored) = match &event.kind {
+                    EventKind::Declared { voter, .. } if voter.id == W => (42, of_witness),
+                    EventKind::Declared { .. } | EventKind::SwitchedOver { .. } => (43, evidence),
+                    EventKind::ApplicationStarted { .. } => (start_s.parse().unwrap(), ""),
+                    _ => (43, ""),
+                };
+                (event.at_unix_ms, event.evidence) = (second * 1000, stored.to_owned());
+            }
+            let last = steps(&story.state, &story.record().name).pop().unwrap();
+            assert_eq!(last.service_gap_ms.to_string(), expected, "{sample}");
         }
     }
 
