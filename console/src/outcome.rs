@@ -18,7 +18,7 @@ pub(crate) enum Outcome {
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct Done {
     pub(crate) lines: Vec<String>,
-    /// One of the lines is a risk or a notice.
+    /// One of the lines is a risk, a notice, or advice with a command to run next.
     pub(crate) has_warnings: bool,
     /// Of the module, after the change. 0: there is none, or it is not known yet.
     pub(crate) epoch: u64,
@@ -89,7 +89,7 @@ impl Outcome {
 
 impl Done {
     pub(crate) fn add(&mut self, line: &Line) {
-        self.has_warnings |= line.is_risk() || line.kind() == Kind::Notice;
+        self.has_warnings |= line.is_risk() || matches!(line.kind(), Kind::Notice | Kind::Advice);
         self.lines.push(line.to_string());
     }
 }
@@ -103,7 +103,7 @@ impl Plan {
             Kind::NoRisk | Kind::Notice => self.notices.push(line.text),
             Kind::Difference => self.difference.push(line.text),
             Kind::Command => self.plan.push(line.to_string()),
-            Kind::Info | Kind::Step => {
+            Kind::Info | Kind::Advice | Kind::Step => {
                 self.plan.push(line.to_string());
                 self.steps.push(line.text);
             }
@@ -157,6 +157,15 @@ mod tests {
             [["b"], ["would be: c"], ["c"], ["d: e"]]
         );
         assert_eq!(plan.command, r"skcli --reason 'it'\''s $gone'");
+    }
+
+    #[test]
+    fn the_kind_of_a_line_makes_a_warning_and_its_text_does_not() {
+        for (line, expected) in [(Line::advice("a"), true), (Line::info("skcli a"), false)] {
+            let mut done = Done::default();
+            done.add(&line);
+            assert_eq!((done.has_warnings, done.lines), (expected, vec![line.text]));
+        }
     }
 
     #[test]

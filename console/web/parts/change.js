@@ -110,7 +110,7 @@ async function carryOut(change, values, errand, close) {
   const asksAgain = dialog.value && dialog.value !== own;
   const news = !asksAgain && html`<div><strong>${t("done")}</strong><${Lines} lines=${done.lines} /></div>`;
   // A warning or a command to copy stays until it is closed.
-  if (done.has_warnings || done.lines.some((line) => line.includes("skcli "))) notice.value = news;
+  if (done.has_warnings) notice.value = news;
   else tellBriefly(news);
 }
 

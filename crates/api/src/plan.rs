@@ -39,6 +39,11 @@ impl Line {
         Line::new(Kind::Notice, text)
     }
 
+    /// A fact with a command that the operator may have to run next.
+    pub fn advice(text: impl Into<String>) -> Line {
+        Line::new(Kind::Advice, text)
+    }
+
     /// Whether the change may cost data or service.
     pub fn is_risk(&self) -> bool {
         matches!(self.kind(), Kind::Risk | Kind::UnknownRisk)
@@ -54,7 +59,7 @@ impl From<String> for Line {
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let label = match self.kind() {
-            Kind::Info | Kind::Difference => "",
+            Kind::Info | Kind::Advice | Kind::Difference => "",
             Kind::Step => "would be: ",
             Kind::Risk | Kind::UnknownRisk => "risk: ",
             Kind::NoRisk if self.text.is_empty() => "risk: none seen",

@@ -27,6 +27,7 @@ fn line(printed: &str) -> Line {
             None if text.starts_with("it is unknown") => Line::new(Kind::UnknownRisk, text),
             None => Line::risk(text),
         },
+        _ if printed.contains("skcli ") => Line::advice(printed),
         Some(_) | None => Line::info(printed),
     }
 }
@@ -96,6 +97,7 @@ mod tests {
                     "s2 is down: it takes the new configuration when it is back",
                 ),
             ][..],
+            &[(Kind::Advice, "next: skcli module state -m db --watch")],
             &[(Kind::NoRisk, "risk: none seen")],
             &[(Kind::NoRisk, "risk: none seen; connections go on")],
         ] {

@@ -46,7 +46,7 @@ pub(super) async fn leave(
         let line = format!(
             "{name} forgets cluster {cluster} without asking anybody; the others count it as a member until somebody types `skcli cluster remove {name}` there"
         );
-        ChangeReply::new([line], 0)
+        ChangeReply::new([Line::advice(line)], 0)
     } else if request.dry_run {
         let state = newest_state(&member, WHAT).await?;
         change(&member, &state, asked, true).await?

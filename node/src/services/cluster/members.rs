@@ -144,7 +144,7 @@ pub(super) async fn set(
     let mut reply = change(&member, &state, asked, request.dry_run).await?;
     if !request.dry_run {
         let notice = resolved.record(&member, &request.author).await;
-        reply = reply.followed_by(notice);
+        reply = reply.followed_by(notice.map(Line::advice));
     }
     Ok(reply)
 }

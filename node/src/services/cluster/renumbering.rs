@@ -80,5 +80,5 @@ async fn set_own(
         .await
         .map_err(|error| Refusal::failed(what, format!("{error:#}")))?;
     let next = "if other members have new addresses too, type the same on each of them; then, on one member, `skcli cluster set NAME --address HOST:PORT` for each other one";
-    Ok(Plan::from_iter([change, next.to_owned()]))
+    Ok(Plan::from_iter([Line::info(change), Line::advice(next)]))
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, DrainRequest};
 use consensus::state::command::SetDrained;
 use consensus::state::{ClusterState, Command, FarmRecord, Rejection, ServerId};
@@ -41,9 +42,10 @@ pub(super) async fn drain(daemon: &Daemon, request: &DrainRequest) -> Result<Cha
         let done = vec![format!("{name} takes new clients again")];
         return Ok(ChangeReply::new(change.lines_or(done), 0));
     }
-    let mut done = vec![format!(
+    let mut done = Plan::default();
+    done.push(Line::advice(format!(
         "{name} takes no new clients until: skcli node drain {name} --undo"
-    )];
+    )));
     done.extend(farm_risks(&state, &member.state()));
     if request.wait_s > 0 && !request.dry_run {
         wait_for_last_connection(&member, server, request.wait_s).await?;
@@ -59,12 +61,12 @@ pub(super) async fn drain(daemon: &Daemon, request: &DrainRequest) -> Result<Cha
         .values()
         .filter(|mirror| mirror.primary == Some(server));
     done.extend(led.map(|mirror| {
-        format!(
+        Line::advice(format!(
             "{name} stays primary of {0}; to move it: skcli module swap {0}",
             mirror.name
-        )
+        ))
     }));
-    Ok(ChangeReply::new(change.lines_or(done), 0))
+    Ok(ChangeReply::new(change.lines_or(done.lines), 0))
 }
 
 async fn wait_for_last_connection(

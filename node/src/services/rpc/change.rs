@@ -210,7 +210,7 @@ impl<'a> VerbChange<'a> {
     }
 
     /// The plan of a dry run, otherwise `done`.
-    pub(crate) fn lines_or(&self, done: Vec<String>) -> Plan {
+    pub(crate) fn lines_or(&self, done: Vec<impl Into<Line>>) -> Plan {
         if self.is_dry_run() {
             self.lines()
         } else {

@@ -114,11 +114,11 @@ pub(crate) async fn unset(
     }
     let state = member.state();
     let voters: Vec<String> = state.voters().iter().map(|it| state.name_of(*it)).collect();
-    let lines = change.lines_or(vec![format!(
+    let lines = change.lines_or(vec![Line::advice(format!(
         "{} breaks no ties any more; {} is the only voter, and after its loss the other server waits for `{TAKE_OVER}`",
         set.name,
         voters.join(", ")
-    )]);
+    ))]);
     Ok(ChangeReply::new(lines, 0))
 }
 

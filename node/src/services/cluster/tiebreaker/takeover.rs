@@ -59,14 +59,15 @@ pub(crate) async fn seize(daemon: &Daemon, request: SeizeRequest) -> Result<Chan
     let seized = seized.map_err(|error| Refusal::failed(WHAT, error.to_string()))?;
     seized.map_err(refused)?;
     let state = member.state();
-    let mut lines = vec![format!(
+    let mut lines = Plan::from_iter([format!(
         "{} decides alone now; {} joins again by itself when it is back",
         member.name(),
         other_server(&state, me)
-    )];
+    )]);
     lines.extend(fates(&state, me, &fails_over));
     lines.extend(missing);
-    lines.push(missing_writes(&other_server(&state, me), is_behind));
+    let other = other_server(&state, me);
+    lines.push(Line::advice(missing_writes(&other, is_behind)));
     lines.push(boot_condition(&state, me));
     Ok(ChangeReply::new(lines, 0))
 }

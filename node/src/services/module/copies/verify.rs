@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::peer::v1::{ControlRequest, Verb};
-use api::plan::{self, Plan};
+use api::plan::{self, Line, Plan};
 use api::v1::{ChangeReply, ModuleRequest, VerificationReply, VerifyReply, VerifyRequest};
 use consensus::state::{MirrorRecord, ModuleName, ServerId, Wanted};
 
@@ -100,8 +100,10 @@ pub(crate) async fn resync_here(
     let watch = format!("skcli module state -m {module} --watch");
     let lines = if request.wait_s == 0 {
         vec![
-            format!("module {module}: the copy of {peer} will be compared as a whole"),
-            format!("next: {watch}"),
+            Line::info(format!(
+                "module {module}: the copy of {peer} will be compared as a whole"
+            )),
+            Line::advice(format!("next: {watch}")),
         ]
     } else {
         let late = format!("the comparison goes on after {} s", request.wait_s);
@@ -111,9 +113,9 @@ pub(crate) async fn resync_here(
         )
         .await
         .map_err(|_| Refusal::unavailable(NOT_RESYNCED, late).next(watch))??;
-        vec![format!(
+        vec![Line::info(format!(
             "module {module}: {peer} is up to date after a whole comparison"
-        )]
+        ))]
     };
     let epoch = pair
         .member

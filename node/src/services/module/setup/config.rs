@@ -136,12 +136,12 @@ pub(crate) async fn change(
     let risks = risks_of_writes(&record.name, old.configuration(), new.configuration());
     lines.extend(risks.into_iter().map(Line::risk));
     if !record.active.is_empty() {
-        lines.extend(pending_cache(&record.name, &old, &new));
+        lines.extend(pending_cache(&record.name, &old, &new).map(Line::advice));
         lines.extend(risk_of_checkers(&record.name, &old, &new).map(Line::risk));
         let place = state
             .farm(&record.name)
             .map_or("", |_| "    # on each server, one after the other");
-        lines.extend(left_to_do(&record.name, &old, &new).map(|advice| advice + place));
+        lines.extend(left_to_do(&record.name, &old, &new).map(|it| Line::advice(it + place)));
     }
     for name in &absent {
         lines.extend(

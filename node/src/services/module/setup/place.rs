@@ -75,9 +75,9 @@ async fn add_to_farm(
         .make(commands::add_server(&state, farm, &package, server))
         .await?;
     Ok(ChangeReply::new(
-        change.lines_or(vec![format!(
+        change.lines_or(vec![Line::advice(format!(
             "module {name} is installed on {there}; next: {start}"
-        )]),
+        ))]),
         change.epoch_of(name),
     ))
 }
