@@ -81,9 +81,17 @@ pub(crate) fn edited(old: &Bytes, edits: &[(&str, Option<&[u8]>)]) -> Result<Byt
 
 impl From<PackageError> for Problem {
     fn from(error: PackageError) -> Problem {
-        Problem::invalid("the package is not valid", error.to_string())
+        let problem = Problem::invalid("the package is not valid", error.to_string())
             .kind("bad-package")
-            .next("skcli module check PACKAGE")
+            .next("skcli module check PACKAGE");
+        let PackageError::Configuration(errors) = error else {
+            return problem;
+        };
+        let first = errors.first();
+        problem
+            .field("line", first.at.line)
+            .field("column", first.at.column)
+            .field("why", format!("{}{}", first.problem, errors.others_note()))
     }
 }
 

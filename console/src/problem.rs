@@ -135,6 +135,12 @@ impl Problem {
         self
     }
 
+    pub(crate) fn field(mut self, name: &str, value: impl fmt::Display) -> Problem {
+        let value = cut(&value.to_string(), PART_CHARS_MAX);
+        self.fields.insert(name.to_owned(), value);
+        self
+    }
+
     pub(crate) fn has_kind(&self, kind: &str) -> bool {
         *self.kind == urn(kind)
     }

@@ -42,6 +42,16 @@ impl ConfigErrors {
         std::iter::once(&*self.first).chain(&self.others)
     }
 
+    /// What a message says after the first mistake about the others.
+    #[must_use]
+    pub fn others_note(&self) -> String {
+        match self.others.len() {
+            0 => String::new(),
+            1 => " (and another mistake)".to_owned(),
+            more => format!(" (and {more} other mistakes)"),
+        }
+    }
+
     pub(crate) fn add(&mut self, mut error: ConfigError) {
         if error.at < self.first.at {
             std::mem::swap(&mut *self.first, &mut error);
@@ -62,12 +72,7 @@ impl From<ConfigError> for ConfigErrors {
 
 impl fmt::Display for ConfigErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.first)?;
-        match self.others.len() {
-            0 => Ok(()),
-            1 => write!(f, " (and another mistake)"),
-            more => write!(f, " (and {more} other mistakes)"),
-        }
+        write!(f, "{}{}", self.first, self.others_note())
     }
 }
 

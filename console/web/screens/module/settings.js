@@ -33,7 +33,7 @@ async function faultIn(name, files) {
   if (!(CONFIGURATION in files)) return undefined;
   const error = await dryRun({ method: "PUT", path: `/modules/${name}/settings`, json: { files } }).catch((it) => it);
   if (!(error instanceof Refusal)) return undefined;
-  const [, line, column, why] = error.message.match(/^conf\/userconfig\.xml: line (\d+), column (\d+): (.*)/s) ?? [];
+  const { line, column, why } = error.kind === "bad_package" ? error.problem.fields : {};
   return why ? { line: Number(line), column: Number(column), why } : undefined;
 }
 
