@@ -7,6 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use api::console::v1::edit_request::Edit;
 use api::console::v1::{Ldap, OpenId};
+use api::features::Feature;
 use axum::Json;
 use axum::extract::State;
 use http::{HeaderMap, Uri};
@@ -103,8 +104,8 @@ async fn put_openid(
 ) -> Result<Outcome, Problem> {
     openid::complete(&mut settings)
         .map_err(|error| Problem::invalid(NOT_SAVED, format!("{error:#}")))?;
-    // The release that brought the formats of channels also brought this field. An earlier daemon would drop it without a word.
-    if !settings.fresh_login.is_empty() && !change.app.setup.now().knows_channel_formats {
+    // An earlier daemon would silently drop this field.
+    if !settings.fresh_login.is_empty() && !change.app.setup.now().supports(Feature::Logins) {
         let why =
             "the daemon of this server runs an earlier release, which does not know fresh_login";
         return Err(Problem::invalid(NOT_SAVED, why).next("systemctl restart sidekick"));

@@ -119,7 +119,12 @@ async fn put_channel(
         .map_err(|error| Problem::invalid(WHAT, format!("{error:#}")))?;
     // An earlier daemon would drop these fields without a word.
     let is_newer = !channel.format.is_empty() || !channel.oauth.is_empty();
-    if is_newer && !app.setup.now().knows_channel_formats {
+    if is_newer
+        && !app
+            .setup
+            .now()
+            .supports(api::features::Feature::ChannelFormats)
+    {
         let why = "the daemon of this server runs an earlier release, which knows neither formats nor OAuth2";
         return Err(Problem::invalid(WHAT, why).next("systemctl restart sidekick"));
     }

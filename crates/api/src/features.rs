@@ -1,5 +1,6 @@
 //! What the release of another member supports. The enum `Feature` in `peer.proto` is the list.
 
+use crate::console::v1::Setup;
 pub use crate::peer::v1::Feature;
 use crate::peer::v1::{CheckModuleReply, EnrolRequest};
 
@@ -59,9 +60,12 @@ impl EnrolRequest {
         }
     }
 
-    /// Whether the joining server says that it supports `feature`. Releases before 0.3 mention only five.
+    /// Whether the joining server supports `feature`. Before 0.3 some features have no flag here; a flag of the same release implies them.
     pub fn supports(&self, feature: Feature) -> bool {
         let flags = [
+            (Feature::Reconfiguration, self.knows_farms),
+            (Feature::Names, self.knows_logins),
+            (Feature::WriteBehind, self.knows_logins),
             (Feature::Farms, self.knows_farms),
             (Feature::Documents, self.knows_documents),
             (Feature::ChannelFormats, self.knows_channel_formats),
@@ -72,6 +76,21 @@ impl EnrolRequest {
             ),
         ];
         self.features.contains(&feature.into()) || flags.contains(&(feature, true))
+    }
+
+    /// Whether it supports everything that this release does.
+    pub fn supports_all(&self) -> bool {
+        all()
+            .into_iter()
+            .flat_map(Feature::try_from)
+            .all(|it| self.supports(it))
+    }
+}
+
+impl Setup {
+    /// Whether the daemon supports a feature of the console. Release 0.2 added both, and has one flag for them.
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.knows_channel_formats && matches!(feature, Feature::ChannelFormats | Feature::Logins)
     }
 }
 

@@ -142,6 +142,7 @@ impl PeerService {
         };
         self.require_token(WHAT, token).await?;
         let name: MemberName = parse(WHAT, "server name", &request.server)?;
+        require_features(&self.member, WHAT, request).await?;
         let addresses = request
             .addresses
             .iter()
@@ -298,12 +299,17 @@ async fn commit(
         .map_err(|error| not_proposed(what, &error))
 }
 
-/// Refuses a joining server that could not follow the log, or would drop a setting.
-fn require_features(
-    member: &Member,
-    state: &ClusterState,
+/// Refuses a joining server that could not follow the log, would drop a setting, or could not read a module.
+async fn require_features(
+    member: &Arc<Member>,
+    what: &str,
     request: &EnrolRequest,
 ) -> Result<(), Refusal> {
+    const NEXT: &str = "install the new release there, then join again";
+    if request.supports_all() {
+        return Ok(());
+    }
+    let state = member.state();
     let in_use = [
         (
             Feature::Farms,
@@ -318,12 +324,12 @@ fn require_features(
         (
             Feature::ChannelFormats,
             "a channel with a format or OAuth2",
-            super::access::has_newer_channels(member, state),
+            super::access::has_newer_channels(member, &state),
         ),
         (
             Feature::Logins,
             "a second factor, fresh_login or further names in its certificate",
-            !request.witness && super::access::has_newer_logins(member, state),
+            !request.witness && super::access::has_newer_logins(member, &state),
         ),
         (
             Feature::MirrorsWithoutFiles,
@@ -336,8 +342,18 @@ fn require_features(
             let why = format!(
                 "this cluster has used {name}, which the release of the new member does not support"
             );
-            return Err(Refusal::not_now("the server was not added", why)
-                .next("install the new release there, then join again"));
+            return Err(Refusal::not_now(what, why).next(NEXT));
+        }
+    }
+    if request.witness {
+        return Ok(());
+    }
+    for module in Vec::from_iter(state.outlines()) {
+        // A package that was lost with its servers must not prevent their replacement.
+        if let Ok(package) = config::read_package(member, what, &module.package).await {
+            let supports = |feature| request.supports(feature);
+            preflight::require_words(what, &request.server, package.configuration(), supports)
+                .map_err(|it| it.also(&format!("see module {}", module.name)).next(NEXT))?;
         }
     }
     Ok(())
@@ -369,7 +385,6 @@ impl Peer for PeerService {
         if request.asks_for_open_tokens {
             return Ok(Response::new(super::cluster::invitation::shown(&state)));
         }
-        require_features(&self.member, &state, &request)?;
         Ok(Response::new(self.add_member(&request).await?))
     }
 

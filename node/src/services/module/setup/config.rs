@@ -158,12 +158,8 @@ pub(crate) async fn change(
 
 /// The server `name` is down, so nobody could ask it whether it reads the words that `new` adds.
 fn risk_of_release(name: &str, old: &Configuration, new: &Configuration) -> Option<String> {
-    let newer = |each: &Configuration| {
-        let host = each.names.of_an_address();
-        let host = host.map(|host| format!("the name {host} as an address"));
-        host.or_else(|| each.rfs.newer_word().map(str::to_owned))
-    };
-    let word = newer(new).filter(|_| newer(old).is_none())?;
+    let [old, new] = [old, new].map(preflight::needed_features);
+    let (_, word, _) = new.first().filter(|_| old.is_empty())?;
     Some(format!(
         "if {name} runs an earlier release, it cannot read {word}, and the module does not start there until you upgrade {name}"
     ))
@@ -411,7 +407,8 @@ async fn prepare(
                 "change the configuration of an installed module",
             ));
         }
-        preflight::require_words(what, &state.name_of(server), new.configuration(), &reply)?;
+        let name = state.name_of(server);
+        preflight::require_words(what, &name, new.configuration(), |it| reply.supports(it))?;
         notices.extend(reply.notices);
     }
     let absent = absent.into_iter().map(|server| state.name_of(server));

@@ -108,6 +108,7 @@ async fn place_copy(
         };
         run_on(daemon, member, server, asked, WHAT).await?
     } else {
+        check_release(member, &record, server).await?;
         let command = Command::PlaceCopy(PlaceCopy {
             module: record.name.clone(),
             server,
@@ -130,6 +131,26 @@ async fn place_copy(
         reply = reply.followed_by(placed);
     }
     Ok(reply)
+}
+
+/// Refuses a server whose release cannot read the module. The server has to respond only if the module needs a newer feature.
+async fn check_release(
+    member: &Arc<Member>,
+    record: &MirrorRecord,
+    server: ServerId,
+) -> Result<(), Refusal> {
+    // The only server with the package may be down.
+    let Ok(package) = config::read_package(member, WHAT, &record.package).await else {
+        return Ok(());
+    };
+    let configuration = package.configuration();
+    if server == member.id() || preflight::needed_features(configuration).is_empty() {
+        return Ok(());
+    }
+    let reply = preflight::ask_release(member, WHAT, server).await?;
+    preflight::require_words(WHAT, &member.name_of(server), configuration, |it| {
+        reply.supports(it)
+    })
 }
 
 /// How long the caller of `module place` waits until the copy on `server` takes part; `None`: not at all, or it will not.

@@ -40,9 +40,9 @@ pub(super) async fn check_everywhere(
     }
     for server in servers.iter().filter(|server| **server != member.id()) {
         let reply = check_there(member, what, request, *server).await?;
-        require_words(what, &member.name_of(*server), configuration, &reply)?;
+        let name = member.name_of(*server);
+        require_words(what, &name, configuration, |it| reply.supports(it))?;
         if !reply.supports(Feature::Reconfiguration) {
-            let name = member.name_of(*server);
             notices.insert(format!("{name} runs the first release, which may not know every word of this package; if `skcli module state` says so, the module does not start there until you update {name}"));
         }
         notices.extend(reply.notices);
@@ -50,26 +50,42 @@ pub(super) async fn check_everywhere(
     Ok(notices)
 }
 
+/// The features that `configuration` needs, each with the setting that needs it and the alternative.
+pub(super) fn needed_features(
+    configuration: &Configuration,
+) -> Vec<(Feature, String, &'static str)> {
+    let host = configuration.names.of_an_address().map(|host| {
+        let setting = format!("the name {host} as an address");
+        (Feature::Names, setting, "it can read an IP address")
+    });
+    let word = configuration.rfs.newer_word().map(|word| {
+        let setting = format!("{word} of <rfs>");
+        (
+            Feature::WriteBehind,
+            setting,
+            "the module works without that word",
+        )
+    });
+    host.into_iter().chain(word).collect()
+}
+
 /// Refuses a configuration that the server `name` could not read, because the module would not start there.
-pub(super) fn require_words(
+pub(crate) fn require_words(
     what: &str,
     name: &str,
     configuration: &Configuration,
-    reply: &CheckModuleReply,
+    supports: impl Fn(Feature) -> bool,
 ) -> Result<(), Refusal> {
-    if let Some(host) = configuration.names.of_an_address()
-        && !reply.supports(Feature::Names)
-    {
-        let cannot = format!("read the name {host} as an address; it can read an IP address");
-        return Err(too_old(what, name, &cannot));
-    }
-    match configuration.rfs.newer_word() {
-        Some(word) if !reply.supports(Feature::WriteBehind) => {
-            let cannot = format!("read {word} of <rfs>; the module works without that word");
-            Err(too_old(what, name, &cannot))
+    for (feature, setting, alternative) in needed_features(configuration) {
+        if !supports(feature) {
+            return Err(too_old(
+                what,
+                name,
+                &format!("read {setting}; {alternative}"),
+            ));
         }
-        Some(_) | None => Ok(()),
     }
+    Ok(())
 }
 
 /// Makes another member check itself.
@@ -86,6 +102,19 @@ pub(super) async fn check_there(
     Ok(reply)
 }
 
+/// Asks another member only which features it supports.
+pub(super) async fn ask_release(
+    member: &Arc<Member>,
+    what: &str,
+    server: ServerId,
+) -> Result<CheckModuleReply, Refusal> {
+    let nothing = CheckModuleRequest {
+        is_farm: true,
+        ..CheckModuleRequest::default()
+    };
+    check_there(member, what, &nothing, server).await
+}
+
 /// Asks every member before the first entry about a `novelty`, because one that cannot read it would follow the log no further.
 pub(crate) async fn check_releases(
     member: &Arc<Member>,
@@ -94,13 +123,9 @@ pub(crate) async fn check_releases(
     feature: Feature,
 ) -> Result<(), Refusal> {
     let everybody = format!("the first {novelty} needs an answer from every member");
-    let nothing = CheckModuleRequest {
-        is_farm: true,
-        ..CheckModuleRequest::default()
-    };
     let state = member.state();
     for other in state.members.values().filter(|each| each.id != member.id()) {
-        let reply = check_there(member, what, &nothing, other.id).await;
+        let reply = ask_release(member, what, other.id).await;
         let reply = reply.map_err(|refusal| refusal.also(&everybody))?;
         if !reply.supports(feature) {
             return Err(too_old(
@@ -304,7 +329,42 @@ fn probe_one(wanted: &VirtualAddress) -> Result<Option<String>, AddressError> {
 
 #[cfg(test)]
 mod tests {
+    use api::peer::v1::EnrolRequest;
+
     use super::*;
+    use crate::core::app::checker_change::tests::package;
+
+    #[test]
+    fn regression_a_joining_server_must_be_able_to_read_the_modules() {
+        let of_0_1 = EnrolRequest {
+            knows_farms: true,
+            knows_documents: true,
+            ..EnrolRequest::default()
+        };
+        let of_0_2 = EnrolRequest {
+            features: Vec::new(),
+            ..EnrolRequest::of_this_release()
+        };
+        assert!(EnrolRequest::of_this_release().supports_all() && !of_0_1.supports_all());
+        for (edit, is_newer) in [
+            (
+                ("<check>", r#"<check><ip ident="a"><to addr="shop"/></ip>"#),
+                true,
+            ),
+            (("<rfs>", r#"<rfs cache="writebehind">"#), true),
+            (("60s", "90s"), false),
+        ] {
+            let package = package(&[edit], &[]);
+            let is_refused = |request: &EnrolRequest| {
+                require_words("", "s3", package.configuration(), |it| request.supports(it)).is_err()
+            };
+            assert_eq!(
+                [&of_0_1, &of_0_2].map(is_refused),
+                [is_newer, false],
+                "{edit:?}"
+            );
+        }
+    }
 
     #[tokio::test]
     async fn no_directory_is_made_where_a_disk_is_not_mounted() {
