@@ -1,7 +1,8 @@
 //! Standard output and standard error. Only `confirm` writes to the terminal besides this file.
 
 use crate::failure::{FAILED, Failure};
-use crate::render;
+use crate::render::{self, cluster, json, module};
+use api::v1::ChangeReply;
 use serde_json::Value;
 use std::io::{self, IsTerminal, Write};
 
@@ -32,6 +33,37 @@ impl Output {
             self.dress(&text())
         };
         self.bytes(rendered.as_bytes()).map(|()| 0)
+    }
+
+    /// Prints the plan of a dry run.
+    pub(crate) fn planned(&self, plan: &[String]) -> Result<u8, Failure> {
+        self.answer(|| json::planned(plan), || cluster::planned(plan))
+    }
+
+    /// Prints the result of a change.
+    pub(crate) fn changed(&self, lines: &[String]) -> Result<u8, Failure> {
+        self.answer(|| json::changed(lines), || cluster::changed(lines))
+    }
+
+    /// Prints the result of a change, or the plan of its dry run.
+    pub(crate) fn change(&self, is_dry_run: bool, reply: &ChangeReply) -> Result<u8, Failure> {
+        match is_dry_run {
+            true => self.planned(&reply.lines),
+            false => self.changed(&reply.lines),
+        }
+    }
+
+    /// The same for a change of the module `name`.
+    pub(crate) fn module_change(
+        &self,
+        name: &str,
+        is_dry_run: bool,
+        reply: &ChangeReply,
+    ) -> Result<u8, Failure> {
+        self.answer(
+            || json::change(name, is_dry_run, reply),
+            || module::change(is_dry_run, reply),
+        )
     }
 
     /// Prints one item of a stream, with `--json` as a document on one line.

@@ -16,7 +16,6 @@ use crate::args::apply::Apply;
 use crate::connection::DaemonClient;
 use crate::failure::{Failure, UNREACHABLE, USAGE};
 use crate::output::Output;
-use crate::render::{cluster::planned, json};
 use api::v1::Explained;
 use module::template::Filling;
 use perform::Mode;
@@ -198,8 +197,7 @@ impl Run<'_> {
             }
         }
         lines.extend(plan.remarks());
-        self.output
-            .answer(|| json::planned(&lines), || planned(&lines))
+        self.output.planned(&lines)
     }
 
     async fn converge(&self, wait: Duration) -> Result<u8, Failure> {

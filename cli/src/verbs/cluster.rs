@@ -12,8 +12,8 @@ use crate::output::Output;
 use crate::render::{cluster as text, json, placement};
 use api::console::v1::AcceptRequest;
 use api::v1::{
-    ChangeReply, ClusterPlanRequest, ClusterStateRequest, CreateTokenRequest, EventsRequest,
-    InitRequest, JoinRequest, LeaseProfile, LeaveRequest, RemoveRequest, RenewCertificateRequest,
+    ClusterPlanRequest, ClusterStateRequest, CreateTokenRequest, EventsRequest, InitRequest,
+    JoinRequest, LeaseProfile, LeaveRequest, RemoveRequest, RenewCertificateRequest,
     SetMemberRequest,
 };
 use std::fs;
@@ -60,7 +60,7 @@ async fn init(args: &Init, daemon: &DaemonClient, output: &Output) -> Result<u8,
     };
     let reply = answer(JOIN_WAIT_S, daemon.cluster().await?.init(request.clone())).await?;
     if args.dry_run {
-        return planned(&reply.plan, output);
+        return output.planned(&reply.plan);
     }
     output.answer(
         || json::init(&request, &reply),
@@ -79,7 +79,7 @@ async fn token(args: &Token, daemon: &DaemonClient, output: &Output) -> Result<u
     let mut reply = answer(0, daemon.cluster().await?.create_token(request)).await?;
     if args.dry_run {
         reply.plan.insert(0, text::good_until(&reply));
-        return planned(&reply.plan, output);
+        return output.planned(&reply.plan);
     }
     output.answer(|| json::token(&reply), || text::token(&reply, args.witness))
 }
@@ -98,7 +98,7 @@ async fn join(args: &Join, daemon: &DaemonClient, output: &Output) -> Result<u8,
     };
     let reply = answer(JOIN_WAIT_S, daemon.cluster().await?.join(request.clone())).await?;
     if args.dry_run {
-        return planned(&reply.plan, output);
+        return output.planned(&reply.plan);
     }
     output.answer(
         || json::join(&request, &reply),
@@ -119,12 +119,12 @@ async fn leave(args: &Leave, daemon: &DaemonClient, output: &Output) -> Result<u
     )
     .await?;
     if args.sure.dry_run {
-        return planned(&plan.lines, output);
+        return output.planned(&plan.lines);
     }
     confirm(&plan.lines, &args.sure)?;
     request.dry_run = false;
     let reply = answer(CHANGE_WAIT_S, daemon.cluster().await?.leave(request)).await?;
-    changed(&reply, output)
+    output.changed(&reply.lines)
 }
 
 /// Proceeds as `leave` does.
@@ -141,12 +141,12 @@ async fn remove(args: &Remove, daemon: &DaemonClient, output: &Output) -> Result
     )
     .await?;
     if args.sure.dry_run {
-        return planned(&plan.lines, output);
+        return output.planned(&plan.lines);
     }
     confirm(&plan.lines, &args.sure)?;
     request.dry_run = false;
     let reply = answer(CHANGE_WAIT_S, daemon.cluster().await?.remove(request)).await?;
-    changed(&reply, output)
+    output.changed(&reply.lines)
 }
 
 async fn renew(args: &Renew, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
@@ -155,10 +155,7 @@ async fn renew(args: &Renew, daemon: &DaemonClient, output: &Output) -> Result<u
         author: author(),
     };
     let reply = answer(CHANGE_WAIT_S, daemon.cluster().await?.renew(request)).await?;
-    if args.dry_run {
-        return planned(&reply.lines, output);
-    }
-    changed(&reply, output)
+    output.change(args.dry_run, &reply)
 }
 
 async fn set(args: &Set, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
@@ -170,10 +167,7 @@ async fn set(args: &Set, daemon: &DaemonClient, output: &Output) -> Result<u8, F
         author: author(),
     };
     let reply = answer(CHANGE_WAIT_S, daemon.cluster().await?.set(request)).await?;
-    if args.dry_run {
-        return planned(&reply.lines, output);
-    }
-    changed(&reply, output)
+    output.change(args.dry_run, &reply)
 }
 
 async fn accept(args: &Accept, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
@@ -185,10 +179,7 @@ async fn accept(args: &Accept, daemon: &DaemonClient, output: &Output) -> Result
         author: author(),
     };
     let reply = answer(CHANGE_WAIT_S, daemon.observer().await?.accept(request)).await?;
-    if args.dry_run {
-        return planned(&reply.lines, output);
-    }
-    changed(&reply, output)
+    output.change(args.dry_run, &reply)
 }
 
 async fn state(daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
@@ -219,19 +210,6 @@ async fn events(args: &Events, daemon: &DaemonClient, output: &Output) -> Result
         output.line(|| json::event(&event), || text::event(&event))?;
     }
     Ok(0)
-}
-
-/// Prints the answer to a dry run.
-pub(super) fn planned(plan: &[String], output: &Output) -> Result<u8, Failure> {
-    output.answer(|| json::planned(plan), || text::planned(plan))
-}
-
-/// Prints the answer to a change.
-pub(super) fn changed(reply: &ChangeReply, output: &Output) -> Result<u8, Failure> {
-    output.answer(
-        || json::changed(&reply.lines),
-        || text::changed(&reply.lines),
-    )
 }
 
 fn profile(lease: Lease) -> LeaseProfile {

@@ -6,7 +6,7 @@ use crate::connection::{DaemonClient, PACKAGE_WAIT_S, answer};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::package;
-use crate::render::{configuration as text, json, module as changes};
+use crate::render::{configuration as text, json};
 use api::v1::{ConfigurationReply, ConfigurationRequest, ConfigureRequest};
 use module::Package;
 use std::path::PathBuf;
@@ -118,8 +118,5 @@ async fn configure(
 ) -> Result<u8, Failure> {
     let (name, is_dry_run) = (request.module.clone(), request.dry_run);
     let reply = answer(PACKAGE_WAIT_S, daemon.module().await?.configure(request)).await?;
-    output.answer(
-        || json::change(&name, is_dry_run, &reply),
-        || changes::change(is_dry_run, &reply),
-    )
+    output.module_change(&name, is_dry_run, &reply)
 }

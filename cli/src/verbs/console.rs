@@ -12,7 +12,6 @@ use crate::author::author;
 use crate::connection::{DaemonClient, answer};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::render::cluster::planned;
 use crate::render::{console, json, module as text};
 
 const PEM_BYTES_MAX: u64 = 64 * 1024;
@@ -36,7 +35,7 @@ async fn open(args: &Open, daemon: &DaemonClient, output: &Output) -> Result<u8,
     };
     let reply = answer(0, daemon.access().await?.open_link(request)).await?;
     if args.dry_run {
-        return output.answer(|| json::planned(&reply.plan), || planned(&reply.plan));
+        return output.planned(&reply.plan);
     }
     output.answer(
         || console::link_json(&reply, args.port),

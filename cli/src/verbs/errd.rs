@@ -6,7 +6,7 @@ use crate::author::author;
 use crate::connection::{DaemonClient, answer};
 use crate::failure::{FAILED, Failure};
 use crate::output::Output;
-use crate::render::{cluster::planned, errd as text, json};
+use crate::render::errd as text;
 use api::v1::{CountFailuresRequest, Counting, SwitchClassRequest};
 
 pub(super) async fn errd(
@@ -24,7 +24,7 @@ pub(super) async fn errd(
     };
     let mut reply = answer(0, daemon.module().await?.switch_class(request)).await?;
     if !reply.plan.is_empty() {
-        return output.answer(|| json::planned(&reply.plan), || planned(&reply.plan));
+        return output.planned(&reply.plan);
     }
     if let Some(name) = &args.class {
         reply.classes.retain(|class| class.name == *name);
@@ -54,7 +54,7 @@ pub(super) async fn failures(
     };
     let reply = answer(0, daemon.module().await?.count_failures(request)).await?;
     if !reply.plan.is_empty() {
-        return output.answer(|| json::planned(&reply.plan), || planned(&reply.plan));
+        return output.planned(&reply.plan);
     }
     output.answer(|| text::failures_json(&reply), || text::failures(&reply))?;
     Ok(if reply.failures > reply.failures_max {

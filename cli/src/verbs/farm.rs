@@ -61,10 +61,7 @@ async fn traffic(
         author: author(),
     };
     let reply = answer(0, daemon.farm().await?.traffic(request)).await?;
-    output.answer(
-        || json::change(&module, args.dry_run, &reply),
-        || text::change(args.dry_run, &reply),
-    )
+    output.module_change(&module, args.dry_run, &reply)
 }
 
 pub(crate) async fn drain(

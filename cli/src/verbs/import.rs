@@ -9,7 +9,6 @@ use crate::connection::{DaemonClient, answer};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::package;
-use crate::render::{cluster as text, json};
 use api::plan::{Line, Plan};
 use api::v1::{ClusterStateRequest, InitRequest, LeaseProfile};
 use module::{Cluster, Notice, Server};
@@ -49,9 +48,9 @@ pub(super) async fn import(
     lines.extend(notices.iter().map(|notice| remark(&args.file, notice)));
     if args.dry_run {
         lines.extend(plan(is_first));
-        return output.answer(|| json::planned(&lines), || text::planned(&lines));
+        return output.planned(&lines);
     }
-    output.answer(|| json::changed(&lines), || text::changed(&lines))
+    output.changed(&lines)
 }
 
 /// The server of the file that this machine is. `None`: none, or more than one.

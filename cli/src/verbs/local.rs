@@ -5,7 +5,7 @@ use crate::failure::{CHECK_MODULE, Failure};
 use crate::output::Output;
 use crate::package;
 use crate::render::check::{Checked, Packed};
-use crate::render::{check as text, cluster::planned, json};
+use crate::render::{check as text, json};
 use module::Configuration;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -72,7 +72,7 @@ pub(super) fn pack(args: &Pack, output: &Output) -> Result<u8, Failure> {
     };
     if args.dry_run {
         let plan = text::pack_plan(&packed, file.exists());
-        return output.answer(|| json::planned(&plan), || planned(&plan));
+        return output.planned(&plan);
     }
     write(&file, &bytes).map_err(|source| Failure::Io {
         action: "write",

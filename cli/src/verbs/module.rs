@@ -154,10 +154,7 @@ async fn force(args: &Prim, daemon: &DaemonClient, output: &Output) -> Result<u8
         wait_s: waited.wait,
     };
     let reply = answer(waited.wait, daemon.module().await?.force(request)).await?;
-    output.answer(
-        || json::change(&name, is_dry_run, &reply),
-        || text::change(is_dry_run, &reply),
-    )?;
+    output.module_change(&name, is_dry_run, &reply)?;
     // The operator asked for the change and not for a dry run, so a script must see that nothing was done.
     let is_refused = is_dry_run && !waited.change.dry_run;
     Ok(if is_refused { REFUSED } else { 0 })
@@ -214,10 +211,7 @@ async fn diverged(args: &Diverged, daemon: &DaemonClient, output: &Output) -> Re
         };
         let mut client = daemon.module().await?;
         let reply = answer(DIVERGED_WAIT_S, client.discard_diverged(request)).await?;
-        return output.answer(
-            || json::change(&name, args.dry_run, &reply),
-            || text::change(args.dry_run, &reply),
-        );
+        return output.module_change(&name, args.dry_run, &reply);
     }
     let request = DivergedRequest {
         module: name.clone(),
@@ -329,8 +323,5 @@ async fn placed_request(placed: &Placed, daemon: &DaemonClient) -> Result<Module
 
 /// Prints the answer to a change, or to its dry run.
 fn changed(change: &Change, reply: &ChangeReply, output: &Output) -> Result<u8, Failure> {
-    output.answer(
-        || json::change(&change.name.get(), change.dry_run, reply),
-        || text::change(change.dry_run, reply),
-    )
+    output.module_change(&change.name.get(), change.dry_run, reply)
 }

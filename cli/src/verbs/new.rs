@@ -5,7 +5,7 @@ use crate::args::module::New;
 use crate::connection::DaemonClient;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::render::{cluster::planned, json, template as text};
+use crate::render::{json, template as text};
 use crate::safekit::typed;
 use api::plan::{Line, Plan};
 use module::template::{ALL, Filling, Template, TemplateError};
@@ -35,7 +35,7 @@ pub(super) async fn new(args: &New, daemon: &DaemonClient, output: &Output) -> R
     let step = text::step(directory, &names);
     if args.dry_run && !args.install {
         let plan = Plan::from_iter([step, Line::no_risk()]).printed();
-        return output.answer(|| json::planned(&plan), || planned(&plan));
+        return output.planned(&plan);
     }
     if !args.dry_run && !is_written {
         write(directory, &files).map_err(|source| Failure::Io {

@@ -1,6 +1,5 @@
 //! The verbs of `skcli cluster tiebreaker`, and `skcli cluster takeover`.
 
-use super::cluster::{changed, planned};
 use crate::args::tiebreaker::{SetTiebreaker, Takeover, TiebreakerVerb};
 use crate::author::author;
 use crate::confirm::confirm;
@@ -9,7 +8,7 @@ use crate::failure::{Failure, NOT_READY};
 use crate::output::Output;
 use crate::render::tiebreaker::{json, text};
 use api::v1::{
-    ChangeReply, SeizeRequest, SetTiebreakerRequest, TestTiebreakerRequest, TiebreakerStateRequest,
+    SeizeRequest, SetTiebreakerRequest, TestTiebreakerRequest, TiebreakerStateRequest,
     UnsetTiebreakerRequest,
 };
 use std::collections::HashMap;
@@ -56,7 +55,7 @@ async fn set(args: &SetTiebreaker, daemon: &DaemonClient, output: &Output) -> Re
         author: author(),
     };
     let reply = answer(RACE_WAIT_S, daemon.cluster().await?.set_tiebreaker(request)).await?;
-    told(&reply, args.dry_run, output)
+    output.change(args.dry_run, &reply)
 }
 
 async fn state(daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
@@ -70,7 +69,7 @@ async fn test(dry_run: bool, daemon: &DaemonClient, output: &Output) -> Result<u
     let mut cluster = daemon.cluster().await?;
     let reply = answer(RACE_WAIT_S, cluster.test_tiebreaker(request)).await?;
     let Some(view) = reply.found else {
-        return planned(&reply.plan, output);
+        return output.planned(&reply.plan);
     };
     output.answer(|| json(&view), || text(&view))?;
     let is_well = view.servers.iter().all(|each| each.is_healthy);
@@ -84,7 +83,7 @@ async fn unset(dry_run: bool, daemon: &DaemonClient, output: &Output) -> Result<
     };
     let mut cluster = daemon.cluster().await?;
     let reply = answer(VOTERS_WAIT_S, cluster.unset_tiebreaker(request)).await?;
-    told(&reply, dry_run, output)
+    output.change(dry_run, &reply)
 }
 
 /// A person sees the plan and is asked. For a script its `--reason` is the confirmation.
@@ -104,13 +103,5 @@ pub(crate) async fn takeover(
         confirm(&plan.lines, &args.sure)?;
     }
     let reply = answer(VOTERS_WAIT_S, cluster.seize(request(dry_run))).await?;
-    told(&reply, dry_run, output)
-}
-
-fn told(reply: &ChangeReply, dry_run: bool, output: &Output) -> Result<u8, Failure> {
-    if dry_run {
-        planned(&reply.lines, output)
-    } else {
-        changed(reply, output)
-    }
+    output.change(dry_run, &reply)
 }

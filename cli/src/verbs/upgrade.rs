@@ -1,14 +1,11 @@
 //! `skcli cluster upgrade`. The members carry the plan out, so it goes on without this command.
 
-use super::cluster::{changed, planned};
 use crate::args::upgrade::Upgrade;
 use crate::author::author;
 use crate::connection::{DaemonClient, answer};
 use crate::failure::Failure;
 use crate::output::Output;
-use api::v1::{
-    ChangeReply, Explained, UpgradeOutcome, UpgradeProgressRequest, UpgradeReply, UpgradeRequest,
-};
+use api::v1::{Explained, UpgradeOutcome, UpgradeProgressRequest, UpgradeReply, UpgradeRequest};
 use std::time::{Duration, Instant};
 use tonic::Code;
 
@@ -37,11 +34,10 @@ pub(super) async fn upgrade(
     };
     let reply = answer(PLAN_WAIT_S, daemon.cluster().await?.upgrade(request)).await?;
     if args.dry_run {
-        return planned(&reply.lines, output);
+        return output.planned(&reply.lines);
     }
     if reply.plan == 0 {
-        let lines = reply.lines;
-        return changed(&ChangeReply::new(lines, 0), output);
+        return output.changed(&reply.lines);
     }
     output.hint("it goes on without this command; on any member: skcli cluster upgrade --follow");
     follow(reply, daemon, output).await

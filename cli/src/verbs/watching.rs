@@ -7,7 +7,7 @@ use crate::author::author;
 use crate::connection::{DaemonClient, answer};
 use crate::failure::{FAILED, Failure};
 use crate::output::Output;
-use crate::render::{json, module as text, watching};
+use crate::render::{json, watching};
 use api::v1::{
     ModuleListRequest, ModuleStateReply, ModuleStateRequest, NoteRequest, ResourceReply,
     SetResourceRequest, SwitchCheckersRequest,
@@ -139,10 +139,7 @@ pub(super) async fn set(args: &Set, daemon: &DaemonClient, output: &Output) -> R
         author: args.by.clone().unwrap_or_else(author),
     };
     let reply = answer(0, daemon.module().await?.set_resource(request)).await?;
-    output.answer(
-        || json::change(&module, args.dry_run, &reply),
-        || text::change(args.dry_run, &reply),
-    )
+    output.module_change(&module, args.dry_run, &reply)
 }
 
 pub(super) async fn checkers(
@@ -158,10 +155,7 @@ pub(super) async fn checkers(
         author: author(),
     };
     let reply = answer(0, daemon.module().await?.switch_checkers(request)).await?;
-    output.answer(
-        || json::change(&module, args.dry_run, &reply),
-        || text::change(args.dry_run, &reply),
-    )
+    output.module_change(&module, args.dry_run, &reply)
 }
 
 pub(super) async fn note(

@@ -1,9 +1,9 @@
 //! Checkers and rules in plain words.
 
+use super::seconds;
 use module::{
     Action, Checker, Condition, Operand, Probe, ProcessProbe, ResourceState, Rule, When, Which,
 };
-use std::time::Duration;
 
 /// `tcp.web: port 80 of 10.0.0.1 accepts connections; every 10 s on the primary`
 pub(super) fn checker(checker: &Checker) -> String {
@@ -157,10 +157,6 @@ fn consequence(action: &Action) -> String {
         Action::RestartServices(names) => format!("the scripts restart {}", names.join(", ")),
         Action::Handler(program) => format!("bin/{program} is run"),
     }
-}
-
-fn seconds(time: Duration) -> String {
-    format!("{} s", time.as_secs_f64())
 }
 
 #[cfg(test)]
