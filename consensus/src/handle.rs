@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::Fatal;
 use parking_lot::Mutex;
@@ -44,7 +43,7 @@ const VOTE_LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// The state for operators. It is this member's view, not a decision.
 #[derive(Debug, Clone)]
 pub struct Status {
-    /// The leader, as this member knows it. A leader that has lost its quorum goes on calling itself leader: see `last_quorum_age`.
+    /// The leader, as this member knows it. A leader that has lost its quorum goes on calling itself leader.
     pub leader: Option<ServerId>,
     /// Raft term.
     pub term: u64,
@@ -52,8 +51,6 @@ pub struct Status {
     pub applied_index: u64,
     /// The state after that entry.
     pub state: Arc<ClusterState>,
-    /// On the leader: the time since a quorum last acknowledged it.
-    pub last_quorum_age: Option<Duration>,
     /// The voters of Raft's committed configuration; while it changes, the members that vote before and after. It follows the cluster state
     /// with some delay.
     pub voters: BTreeSet<ServerId>,
@@ -297,7 +294,6 @@ impl Consensus {
             term: metrics.current_term,
             applied_index: applied.position.index,
             state: applied.state.clone(),
-            last_quorum_age: metrics.last_quorum_acked.map(|at| at.elapsed()),
             voters: voters(metrics.committed_membership_config.get_joint_config()),
             configurations: metrics
                 .membership_config

@@ -171,19 +171,4 @@ impl ClusterState {
             |member| member.name.to_string(),
         )
     }
-
-    /// The servers that `server` waits for in `module`, because no primary is up and `server` may not lead. Empty when it waits for none.
-    #[must_use]
-    pub fn waits_for(&self, module: &ModuleName, server: ServerId) -> BTreeSet<ServerId> {
-        let Some(record) = self.modules.get(module) else {
-            return BTreeSet::new();
-        };
-        let down = |s: ServerId| self.members.get(&s).is_none_or(|m| m.is_down);
-        let is_led = record.primary.is_some_and(|p| !down(p));
-        if is_led || record.in_sync.contains(&server) {
-            BTreeSet::new()
-        } else {
-            record.in_sync.clone()
-        }
-    }
 }
