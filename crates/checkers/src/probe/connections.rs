@@ -3,12 +3,12 @@
 use crate::blocking::Place;
 use crate::look::{Fault, Found, Look};
 use async_trait::async_trait;
-use host_net::SocketTable;
-use std::io;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader};
 use std::net::IpAddr;
 
-/// The bit of `TCP_ESTABLISHED` in a set of states.
-const ESTABLISHED: u32 = 1 << 1;
+/// The state of an established connection in the tables of the kernel.
+const ESTABLISHED: &str = "01";
 
 pub(super) struct Connections {
     address: IpAddr,
@@ -41,13 +41,38 @@ impl Look for Connections {
     }
 }
 
+/// Reads `/proc`, because the table of `host-net` needs the kernel module `tcp_diag`, which this checker has never required.
 fn count(address: IpAddr) -> io::Result<usize> {
-    let (table, mut count) = (SocketTable::open()?, 0);
-    // An IPv6 socket also holds IPv4 connections.
-    for family in [libc::AF_INET, libc::AF_INET6] {
-        table.list(family, ESTABLISHED, |socket| {
-            count += usize::from(socket.local.ip().to_canonical() == address.to_canonical());
-        })?;
+    match address {
+        IpAddr::V6(six) => count_in("/proc/net/tcp6", &six.octets()),
+        // A socket for both families has IPv4 addresses in their IPv6 form.
+        IpAddr::V4(four) => {
+            Ok(count_in("/proc/net/tcp", &four.octets())? + count(four.to_ipv6_mapped().into())?)
+        }
+    }
+}
+
+fn count_in(table: &str, address: &[u8]) -> io::Result<usize> {
+    let file = match File::open(table) {
+        // A kernel without IPv6.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
+        opened => opened?,
+    };
+    let words = address
+        .as_chunks()
+        .0
+        .iter()
+        .map(|word| format!("{:08X}", u32::from_ne_bytes(*word)));
+    let wanted = words.collect::<Vec<_>>().concat();
+    let mut count = 0;
+    for line in BufReader::new(file).lines() {
+        let line = line?;
+        // Number, local end, remote end, state.
+        let mut fields = line.split_whitespace();
+        let is_ours = fields
+            .nth(1)
+            .is_some_and(|local| local.starts_with(&wanted));
+        count += usize::from(is_ours && fields.nth(1) == Some(ESTABLISHED));
     }
     Ok(count)
 }
