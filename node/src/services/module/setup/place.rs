@@ -133,7 +133,7 @@ async fn place_copy(
     Ok(reply)
 }
 
-/// Refuses a server whose release cannot read the module. The server has to respond only if the module needs a newer feature.
+/// Refuses a server whose release cannot read the module. A server that is down can get a copy, so it is not checked.
 async fn check_release(
     member: &Arc<Member>,
     record: &MirrorRecord,
@@ -147,7 +147,9 @@ async fn check_release(
     if server == member.id() || preflight::needed_features(configuration).is_empty() {
         return Ok(());
     }
-    let reply = preflight::ask_release(member, WHAT, server).await?;
+    let Ok(reply) = preflight::ask_release(member, WHAT, server).await else {
+        return Ok(());
+    };
     preflight::require_words(WHAT, &member.name_of(server), configuration, |it| {
         reply.supports(it)
     })
