@@ -1,17 +1,18 @@
 //! Generates the administration API and the calls between servers from their one definition.
 
-/// Messages of `sidekick.admin.v1` that the REST API answers with.
+/// Messages of `sidekick.admin.v1` that the REST API answers with. A message whose name ends in `View` needs no entry.
 const ADMIN_ANSWERS: &str = "ConfigurationVersion DivergedFile DivergedServer DivergedSet ExplainReply ExplainStep \
-    LogLine ReintegrationReply ResourceChange ResourceReply TiebreakerServer TiebreakerView";
+    LogLine ReintegrationReply ResourceChange ResourceReply TiebreakerServer";
 /// The same of `sidekick.console.v1`.
-const CONSOLE_ANSWERS: &str = "Beat Bucket Gone Headline Hearing HistoryReply MemberView MirrorFigures ModuleServer ModuleView Overview \
-    QuietTime";
+const CONSOLE_ANSWERS: &str =
+    "Beat Bucket Gone Headline Hearing HistoryReply MirrorFigures ModuleServer Overview QuietTime";
 /// The same of `graphs.proto`.
 const GRAPH_ANSWERS: &str = "Graphs ReplicationPoint ServerGraph ServerPoint";
 /// Messages that are also kept in files, which a later version may have written.
 const KEPT: &str = "Acceptance Event Sentence Trouble";
 /// Messages that people send as well, so an unknown field is a typing error.
 const SENT: &str = "Channel Grant GroupGrant Ldap OpenId";
+const ANSWER: &str = "#[derive(serde::Serialize, utoipa::ToSchema)]";
 
 fn main() -> std::io::Result<()> {
     let protos = [
@@ -43,8 +44,17 @@ fn main() -> std::io::Result<()> {
         for message in messages.split(' ') {
             builder = builder.message_attribute(
                 format!(".sidekick.{package}.v1.{message}"),
-                format!("#[derive(serde::Serialize, utoipa::ToSchema)] {reading}"),
+                format!("{ANSWER} {reading}"),
             );
+        }
+    }
+    for proto in protos {
+        for line in std::fs::read_to_string(proto)?.lines() {
+            if let ["message", name, ..] = line.split(' ').collect::<Vec<_>>()[..]
+                && name.ends_with("View")
+            {
+                builder = builder.message_attribute(name, ANSWER);
+            }
         }
     }
     builder.compile_protos(&protos, &["proto"])
