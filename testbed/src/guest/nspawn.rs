@@ -110,7 +110,12 @@ fn as_unit(guest: Guest<'_>, options: &[&str], script: &str) -> anyhow::Result<C
     let processes = fs::read_to_string(group(guest)?.join(INIT_PROCESSES)).unwrap_or_default();
     // A child of systemd is there too until it has entered its unit. It has the same namespaces.
     let init = processes.lines().next();
-    let init = init.with_context(|| format!("{} is booting: repeat the command in a few seconds", guest.name()))?;
+    let init = init.with_context(|| {
+        format!(
+            "{} is booting: repeat the command in a few seconds",
+            guest.name()
+        )
+    })?;
     let mut command = Command::new(lab::files::tool("nsenter").context("nsenter is missing")?);
     command.env_clear().args(["--all", "--target", init]);
     command.args(AS_UNIT.split_whitespace()).args(options);
