@@ -268,3 +268,43 @@ fn a_queued_change_waits_unless_the_peer_is_in_sync_and_near() {
     core.on(AckEvent::Fenced);
     assert_eq!(queued(&mut core, 0, 0), AnswerTime::Fenced);
 }
+
+#[test]
+fn only_the_running_session_is_in_sync_and_only_after_its_resync() {
+    let mut core = Core::new(false);
+    let in_sync = |core: &Core| [1, 2].map(|session| core.is_in_sync(session));
+    core.on(attached(2));
+    assert_eq!(in_sync(&core), [false, false]);
+    core.on(AckEvent::Resynced { session: 2 });
+    assert_eq!(in_sync(&core), [false, true]);
+    core.on(AckEvent::SessionLost { session: 2 });
+    assert_eq!(in_sync(&core), [false, false]);
+}
+
+#[test]
+fn a_lost_peer_may_hold_writes_in_memory_until_the_record_drops_it() {
+    let mut core = Core::new(true);
+    assert!(!core.counts_on_memory_of_peer(), "nothing was shipped");
+    for (event, expected) in [
+        (attached(1), false),
+        (AckEvent::SessionLost { session: 1 }, true),
+        (AckEvent::RecordSet { counts_peer: false }, false),
+    ] {
+        core.on(event);
+        assert_eq!(core.counts_on_memory_of_peer(), expected, "{event:?}");
+    }
+}
+
+#[test]
+fn no_event_ends_fencing() {
+    let mut core = Core::new(true);
+    assert!(!core.is_fenced());
+    for event in [
+        AckEvent::Fenced,
+        AckEvent::RecordSet { counts_peer: false },
+        attached(1),
+    ] {
+        core.on(event);
+        assert!(core.is_fenced(), "{event:?}");
+    }
+}
