@@ -103,7 +103,7 @@ pub struct MirrorRecord {
     pub last_cause: EventId,
 }
 
-/// The role that the record gives to a server. It does not consider which servers are alive: see [`super::ClusterState::waits_for`].
+/// The role that the record gives to a server. It does not consider which servers are alive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Standing {
     /// The server leads. `alone`: no other copy is whole, so it needs neither a lease nor its peer (R6).
