@@ -179,10 +179,10 @@ fn a_frame_of_a_later_epoch_is_acknowledged_when_it_is_applied() {
 }
 
 /// Goal: a copy that cannot apply an acknowledged change reports that before the call that ends the session returns.
+/// Method: the disk waits until the acknowledgement has arrived. Otherwise the refusal may overtake it, and the change is never acknowledged.
 #[test]
 fn a_change_that_was_acknowledged_and_cannot_be_applied_is_told() {
-    let copy = TestCopy::new();
-    let mirror = Mirror::with(tempfile::tempdir().unwrap(), copy, options(Some(3)));
+    let (place, mirror) = slow_mirror(options(Some(3)));
     mirror.ship(&create(b"file", 2));
     mirror.ship(&Change::Barrier);
     mirror.replicator.wait_idle(PATIENCE).unwrap();
@@ -191,7 +191,12 @@ fn a_change_that_was_acknowledged_and_cannot_be_applied_is_told() {
         parent: FileId::ROOT,
         name: b"file",
     };
+    place.stand_still();
     mirror.ship(&unlink);
+    mirror.replicator.wait_idle(PATIENCE).unwrap();
+    std::thread::sleep(A_WHILE);
+    assert_ne!(mirror.replicator.session(), 0, "the disk did not wait");
+    place.go_on();
     let Mirror {
         replicator,
         session,
@@ -199,7 +204,6 @@ fn a_change_that_was_acknowledged_and_cannot_be_applied_is_told() {
         ..
     } = mirror;
     eventually("the primary is told", || replicator.session() == 0);
-    assert_eq!(replicator.stats().frames_in_flight, 0, "acknowledged first");
     session.finish();
     let EndCause::NotApplied { seq: 3, error, .. } = ended.try_recv().unwrap() else {
         panic!("another end");
