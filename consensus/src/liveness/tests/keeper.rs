@@ -95,3 +95,24 @@ fn regression_of_two_serving_sides_the_one_that_served_longer_wins() {
         "an operator has chosen the other side"
     );
 }
+
+#[test]
+fn serving_sides_need_a_clear_lead_and_others_the_later_end() {
+    use crate::precedence::Service::{JustBooted, Ongoing};
+
+    let side = |service, served_minutes, continued_until_s| crate::precedence::Side {
+        has_written: true,
+        service,
+        continued_until_s,
+        served_minutes,
+    };
+    for (own, other, expected) in [
+        (side(Ongoing, 16, 0), side(Ongoing, 5, 9), true),
+        (side(Ongoing, 15, 9), side(Ongoing, 5, 0), false),
+        (side(JustBooted, 0, 9), side(JustBooted, 99, 8), true),
+        (side(JustBooted, 99, 9), side(JustBooted, 0, 9), false),
+    ] {
+        assert_eq!(own.has_served_longer(other), expected, "{own:?}");
+        assert!(!other.has_served_longer(own), "{other:?}");
+    }
+}

@@ -113,3 +113,29 @@ fn a_run_the_cluster_does_not_know_has_no_lease() {
         "a newer run is known"
     );
 }
+
+#[test]
+fn the_third_vote_gives_a_lease_only_while_it_is_lent() {
+    let mut pair = Script::new();
+    pair.set_up("cluster s1 s2");
+    pair.must("tiebreaker store");
+    pair.must("settle");
+    let mut holder = LeaseHolder::new(Timing::default(), S1, run(1));
+    for (is_lent, expected) in [(false, None), (true, Some(ms(11_500))), (false, None)] {
+        holder.count_third_vote(is_lent);
+        assert_eq!(holder.valid_until(&pair.state, ms(10_000)), expected);
+    }
+
+    // It stands in for no other voter.
+    holder.count_third_vote(true);
+    assert_eq!(holder.valid_until(&trio().state, ms(10_000)), None);
+}
+
+#[test]
+fn a_server_was_heard_when_it_sent_the_last_granted_heartbeat() {
+    let trio = trio();
+    let mut holder = LeaseHolder::new(Timing::default(), S1, run(1));
+    assert_eq!(holder.heard_at(&trio.state, ms(10_000)), None);
+    holder.on_answer(S2, ms(9000), GRANTED, ms(10_000));
+    assert_eq!(holder.heard_at(&trio.state, ms(10_000)), Some(ms(9000)));
+}
