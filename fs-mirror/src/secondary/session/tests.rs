@@ -30,6 +30,10 @@ struct Mirror {
 
 impl Mirror {
     fn of_empty_trees() -> Mirror {
+        Mirror::of_empty_trees_with(SessionOptions::default())
+    }
+
+    fn of_empty_trees_with(options: SessionOptions) -> Mirror {
         let (source, copy) = (tempfile::tempdir().unwrap(), TestCopy::new());
         // Equal in everything: the time of the top is shipped only when something in it changes.
         let made = std::time::SystemTime::UNIX_EPOCH + Duration::from_secs(77);
@@ -37,7 +41,7 @@ impl Mirror {
             let top = std::fs::File::open(top).unwrap();
             top.set_modified(made).unwrap();
         }
-        Mirror::over(source, copy)
+        Mirror::with(source, copy, options)
     }
 
     fn over(source: tempfile::TempDir, copy: TestCopy) -> Mirror {

@@ -280,7 +280,7 @@ proptest! {
 
     #[test]
     fn replaying_what_was_only_received_gives_the_same_tree(ops in ops(1..120)) {
-        let mut mirror = Mirror::with(tempfile::tempdir().unwrap(), TestCopy::new(), options(Some(3)));
+        let mut mirror = Mirror::of_empty_trees_with(options(Some(3)));
         mirror.primary.apply(&ops);
         mirror.ship(&Change::Barrier);
         mirror.replicator.wait_idle(PATIENCE).unwrap();
