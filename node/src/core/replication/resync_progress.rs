@@ -86,11 +86,7 @@ impl Reintegration {
             now.phase < ResyncPhase::Done && now.elapsed >= earlier.elapsed + SAMPLE_EVERY
         });
         shown.limit = earlier.and_then(|earlier| limit(earlier, &now));
-        let comparing = self
-            .samples
-            .iter()
-            .find(|sample| sample.phase == ResyncPhase::Comparing);
-        shown.time_left = comparing.and_then(|earlier| time_left(earlier, &now));
+        shown.time_left = time_left(&self.samples, &now);
         if counts && now.phase == ResyncPhase::Done {
             shown.complete();
         }
@@ -141,13 +137,46 @@ fn limit(earlier: &Progress, now: &Progress) -> Option<ResyncLimit> {
     .max_by_key(lately)
 }
 
-fn time_left(earlier: &Progress, now: &Progress) -> Option<Duration> {
-    let took = now.elapsed.saturating_sub(earlier.elapsed);
+/// The time and the bytes of the longest run of `samples` at less than half the median speed.
+fn longest_stall(samples: &[&Progress]) -> (Duration, u64) {
+    let step = |pair: &[&Progress]| {
+        (
+            pair[1].elapsed.saturating_sub(pair[0].elapsed),
+            pair[1].bytes_done.saturating_sub(pair[0].bytes_done),
+        )
+    };
+    let steps = Vec::from_iter(samples.windows(2).map(step));
+    let speed =
+        |(took, bytes): &(Duration, u64)| u128::from(*bytes) * 1000 / took.as_millis().max(1);
+    let mut speeds = Vec::from_iter(steps.iter().map(speed));
+    speeds.sort_unstable();
+    let median = speeds.get(speeds.len() / 2).copied().unwrap_or(0);
+    let stalls = steps.split(|it| 2 * speed(it) >= median);
+    let totals = stalls.map(|run| {
+        (
+            run.iter().map(|it| it.0).sum(),
+            run.iter().map(|it| it.1).sum(),
+        )
+    });
+    totals.max().unwrap_or_default()
+}
+
+/// A single stall, as when a disk flushes its cache, says nothing about the rest. Further ones count.
+fn time_left(samples: &VecDeque<Progress>, now: &Progress) -> Option<Duration> {
+    let samples = Vec::from_iter(
+        samples
+            .iter()
+            .filter(|it| it.phase == ResyncPhase::Comparing),
+    );
+    let (earlier, (stalled_for, stalled_bytes)) = (samples.first()?, longest_stall(&samples));
+    let took = now.elapsed.saturating_sub(earlier.elapsed + stalled_for);
     if now.phase != ResyncPhase::Comparing || took < SAMPLE_EVERY {
         return None;
     }
     let left = now.bytes_total.saturating_sub(now.bytes_done);
-    let done = now.bytes_done.saturating_sub(earlier.bytes_done);
+    let done = now
+        .bytes_done
+        .saturating_sub(earlier.bytes_done + stalled_bytes);
     let ms = (took.as_millis() * u128::from(left)).checked_div(done.into())?;
     u64::try_from(ms).ok().map(Duration::from_millis)
 }
@@ -168,6 +197,25 @@ mod tests {
             bytes_sent: bytes_done,
             ..Progress::default()
         }
+    }
+
+    #[test]
+    fn one_stall_is_not_extrapolated_but_repeated_ones_are() {
+        let seconds_left = |done: &[u64]| {
+            let sample = |(second, done): (u64, &u64)| Progress {
+                phase: ResyncPhase::Comparing,
+                elapsed: Duration::from_secs(second),
+                bytes_done: *done,
+                bytes_total: 1000,
+                ..Progress::default()
+            };
+            let samples = VecDeque::from_iter((0..).zip(done).map(sample));
+            time_left(&samples, samples.back().unwrap())
+                .unwrap()
+                .as_secs()
+        };
+        assert_eq!(seconds_left(&[0, 10, 20, 30, 31, 32, 42]), 95);
+        assert_eq!(seconds_left(&[0, 10, 10, 20, 20, 30, 30, 40]), 144);
     }
 
     #[test]
