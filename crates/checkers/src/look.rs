@@ -34,6 +34,9 @@ pub(crate) trait Look: Send + Sync {
 
     /// What it means when the look takes too long, for example that `10.0.0.1 does not answer`.
     fn silence(&self) -> Fault;
+
+    /// Called before the first check after a start of the application.
+    fn reset(&self) {}
 }
 
 /// Looks once, for no longer than `timeout`.

@@ -12,6 +12,7 @@ mod own_address;
 mod path;
 mod ping;
 mod process;
+mod protocol;
 mod tcp;
 mod unit;
 
@@ -58,7 +59,14 @@ pub(crate) enum Source {
 pub(crate) fn source_of(checker: &Checker, with: &Surroundings) -> Source {
     let programs = || with.programs.clone();
     let look: Arc<dyn Look> = match &checker.probe {
-        Probe::Tcp { host, port } => Arc::new(tcp::Tcp::new(Host::new(host, programs()), *port)),
+        Probe::Tcp {
+            host,
+            port,
+            protocol: Some(protocol),
+        } => Arc::new(protocol::Request::new(host, *port, *protocol, programs())),
+        Probe::Tcp { host, port, .. } => {
+            Arc::new(tcp::Tcp::new(Host::new(host, programs()), *port))
+        }
         Probe::Ping { host } => Arc::new(ping::Ping::new(Host::new(host, programs()))),
         Probe::Interface { name, address } => {
             Arc::new(interface::Interface::new(name.clone(), *address))

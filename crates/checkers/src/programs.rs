@@ -38,6 +38,11 @@ pub trait Programs: Send + Sync {
         true
     }
 
+    /// True while writes to the replicated directories wait for the secondary.
+    fn waits_for_secondary(&self) -> bool {
+        false
+    }
+
     /// Why the virtual address is not here alone, in words that name it; `None`: it is. It may block: a thread for blocking work calls it.
     fn other_owner(&self, address: IpAddr) -> Option<String>;
 }

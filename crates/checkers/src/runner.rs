@@ -9,7 +9,7 @@ use module::{Checker, Probe, ResourceState, When};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 /// The limits of the time from one look to the next, whatever a package says.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
@@ -18,6 +18,8 @@ const INTERVAL_MAX: Duration = Duration::from_secs(24 * 3600);
 /// The longest time between looks at another module, which must be followed at once when it fails over. The daemon has the answer in memory,
 /// unless the module is outside the cluster and down.
 const INTERVAL_OF_MODULES_MAX: Duration = Duration::from_secs(1);
+
+const RETRY_WHILE_STARTING: Duration = Duration::from_millis(250);
 
 /// So many looks in a row that leave the state open are worth a word.
 const UNCLEAR_MAX: u64 = 3;
@@ -131,6 +133,12 @@ async fn watch(look: &dyn Look, checker: &Checker, resources: &Resources, permit
     let mut ticks = interval_at(Instant::now() + delay, interval_of(checker));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let (mut unclear, mut clear_at) = (0, Instant::now() + delay);
+    if checker.has_protocol() && !delay.is_zero() {
+        look.reset();
+        if let Ok(found) = timeout(delay, first_response(look)).await {
+            resources.report(permit, name, ResourceState::Up, &found);
+        }
+    }
     loop {
         ticks.tick().await;
         let (state, found) = match once(look, checker.timeout).await {
@@ -148,6 +156,16 @@ async fn watch(look: &dyn Look, checker: &Checker, resources: &Resources, permit
         };
         (unclear, clear_at) = (0, Instant::now());
         resources.report(permit, name, state, &found);
+    }
+}
+
+/// Failures do not count while the application starts, but the status should not wait a whole interval for a success.
+async fn first_response(look: &dyn Look) -> String {
+    loop {
+        match look.look().await {
+            Ok(found) => return found,
+            Err(_) => sleep(RETRY_WHILE_STARTING).await,
+        }
     }
 }
 

@@ -34,7 +34,7 @@ pub use configuration::{
     Service, Spread, User, VirtualAddress, VirtualHost, Watching, When, Which, is_program_name,
 };
 pub use configuration::{BuiltIn, MirrorFact, OwnFact};
-pub use configuration::{NameUse, Names};
+pub use configuration::{NameUse, Names, ProbeProtocol};
 pub use configuration::{NotReplicated, ReplicationTuning, Schedule};
 pub use connection::{Connection, macro_value};
 pub use error::{ConfigError, ConfigErrors, ERRORS_MAX, Malformed, Problem, RuleProblem};

@@ -17,6 +17,6 @@
       </group></loadbalancing_list>
     </vip>
     <user nicestoptimeout="60s"><var name="PORT" value="%PORT%"/><var name="DIR" value="%DIR%"/></user>
-    <check><tcp ident="apache" when="both" action="restart"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
+    <check><tcp ident="apache" when="both" action="restart" protocol="http"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
   </service>
 </safe>

@@ -17,6 +17,6 @@
     </vip>
     <!-- Runs bin/start_both and bin/stop_both: write your start and stop commands there. -->
     <user><var name="PORT" value="%PORT%"/></user>
-    <check><tcp ident="port" when="both" action="restart"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
+    <check><tcp ident="port" when="both" action="restart" protocol="generic"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
   </service>
 </safe>

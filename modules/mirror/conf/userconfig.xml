@@ -12,6 +12,6 @@
     <!-- Runs bin/start_prim and bin/stop_prim: write your start and stop commands there. -->
     <user/>
     <!-- To restart the application when its port closes:
-    <check><tcp ident="port" when="prim" action="restart"><to addr="%ADDRESS%" port="8000"/></tcp></check> -->
+    <check><tcp ident="port" when="prim" action="restart" protocol="generic"><to addr="%ADDRESS%" port="8000"/></tcp></check> -->
   </service>
 </safe>

@@ -16,6 +16,6 @@
       <var name="ADDRESS" value="%ADDRESS%"/><var name="CLIENTS" value="%CLIENTS%"/>
       <var name="SIZE" value="%SIZE%"/><var name="GRACE" value="%GRACE%"/>
     </user>
-    <check><tcp ident="nfs" when="prim" action="restart"><to addr="%ADDRESS%" port="2049"/></tcp></check>
+    <check><tcp ident="nfs" when="prim" action="restart" protocol="nfs"><to addr="%ADDRESS%" port="2049"/></tcp></check>
   </service>
 </safe>

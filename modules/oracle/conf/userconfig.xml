@@ -14,7 +14,7 @@
     <rfs><replicated dir="%DIR%"/></rfs>
     <user><var name="ORACLE_HOME" value="%HOME%"/><var name="ORACLE_SID" value="%SID%"/><var name="PORT" value="%PORT%"/></user>
     <check>
-      <tcp ident="listener" when="prim" action="restart"><to addr="%ADDRESS%" port="%PORT%"/></tcp>
+      <tcp ident="listener" when="prim" action="restart" protocol="generic"><to addr="%ADDRESS%" port="%PORT%"/></tcp>
       <custom ident="instance" when="prim" exec="check_instance" action="restart"/>
     </check>
   </service>

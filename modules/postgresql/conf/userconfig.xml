@@ -11,6 +11,6 @@
     </real_interface></interface></interface_list></vip>
     <rfs cache="writebehind"><replicated dir="%DIR%"/></rfs> <!-- only syncs wait for the other server: the database syncs each commit -->
     <user nicestoptimeout="60s"><var name="PORT" value="%PORT%"/></user>
-    <check><tcp ident="postgresql" when="prim" action="restart"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
+    <check><tcp ident="postgresql" when="prim" action="restart" protocol="postgresql"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
   </service>
 </safe>

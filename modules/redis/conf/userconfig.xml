@@ -11,6 +11,6 @@
     </real_interface></interface></interface_list></vip>
     <rfs><replicated dir="%DIR%"/></rfs>
     <user nicestoptimeout="60s"><var name="PORT" value="%PORT%"/></user>
-    <check><tcp ident="redis" when="prim" action="restart"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
+    <check><tcp ident="redis" when="prim" action="restart" protocol="redis"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
   </service>
 </safe>

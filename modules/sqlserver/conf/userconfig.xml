@@ -10,6 +10,6 @@
     </real_interface></interface></interface_list></vip>
     <rfs><replicated dir="/var/opt/mssql"/></rfs> <!-- databases, settings, and the machine key that opens their secrets -->
     <user nicestoptimeout="120s"><var name="PORT" value="%PORT%"/></user>
-    <check><tcp ident="sqlserver" when="prim" action="restart"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
+    <check><tcp ident="sqlserver" when="prim" action="restart" protocol="generic"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
   </service>
 </safe>

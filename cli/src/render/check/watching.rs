@@ -36,7 +36,12 @@ pub(super) fn rule(rule: &Rule) -> String {
 /// What is true while the resource is up.
 fn up(probe: &Probe) -> String {
     match probe {
-        Probe::Tcp { host, port } => format!("port {port} of {host} accepts connections"),
+        Probe::Tcp {
+            host,
+            port,
+            protocol: Some(_),
+        } => format!("port {port} of {host} responds to a request"),
+        Probe::Tcp { host, port, .. } => format!("port {port} of {host} accepts connections"),
         Probe::Ping { host } => format!("{host} answers a ping"),
         Probe::Interface {
             name: Some(name), ..

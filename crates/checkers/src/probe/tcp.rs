@@ -33,11 +33,20 @@ impl Look for Tcp {
 
 /// Connects, and closes the connection at once.
 async fn connect(to: SocketAddr) -> Found {
+    open(to).await?;
+    Ok(format!(
+        "{} port {} accepts connections",
+        to.ip(),
+        to.port()
+    ))
+}
+
+pub(super) async fn open(to: SocketAddr) -> Result<TcpStream, Fault> {
     let (ip, port) = (to.ip(), to.port());
     let refused = || Err(Fault::Down(format!("{ip} port {port} refuses connections")));
     match TcpStream::connect(to).await {
         Ok(stream) if reaches_itself(&stream) => refused(),
-        Ok(_) => Ok(format!("{ip} port {port} accepts connections")),
+        Ok(stream) => Ok(stream),
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => refused(),
         Err(error) => {
             let said = format!("no connection to {ip} port {port}: {error}");

@@ -361,7 +361,15 @@ async fn a_program_that_is_missing_is_named() {
 fn regression_the_first_look_at_a_port_gives_the_application_time_to_listen() {
     for (when, intervals) in [(When::Prim, 1), (When::Second, 1), (When::Pre, 0)] {
         let (host, port) = ("127.0.0.1".to_owned(), 1);
-        let checker = checker("tcp.a", when, Probe::Tcp { host, port });
+        let checker = checker(
+            "tcp.a",
+            when,
+            Probe::Tcp {
+                host,
+                port,
+                protocol: None,
+            },
+        );
         assert_eq!(delay_of(&checker), checker.interval * intervals, "{when:?}");
     }
 }

@@ -2,13 +2,21 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use netlink_packet_core::NLM_F_DUMP;
+
+use netlink_packet_core::NlasIterator;
 
 use super::{Client, bytes_at};
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const SOCK_DESTROY: u16 = 21;
+/// The size of `struct inet_diag_msg`, which the attributes follow.
+const MESSAGE_BYTES: usize = 72;
+/// The attribute with `struct tcp_info`, and the offset of its field `tcpi_last_data_sent`.
+const INET_DIAG_INFO: u16 = 2;
+const LAST_DATA_SENT: usize = 44;
 
 /// Ports, addresses, interface and cookie: `struct inet_diag_sockid`.
 type SocketId = [u8; 48];
@@ -24,11 +32,33 @@ pub struct TcpSocket {
     pub remote: SocketAddr,
     /// The timer that runs for it: `idiag_timer`.
     pub timer: u8,
+    /// The number in `/proc/PID/fd`; 0 until the application has accepted the connection.
+    pub inode: u32,
+    /// The time since it last sent data, or was connected.
+    pub idle: Option<Duration>,
     family: u8,
     id: SocketId,
 }
 
 impl SocketTable {
+    /// The state bit of established connections.
+    pub const ESTABLISHED: u32 = 1 << 1;
+    /// The state bit of listening sockets.
+    pub const LISTENING: u32 = 1 << 10;
+
+    /// Passes the sockets of both families that are in `states` to `each`. IPv4 addresses are in their IPv4 form.
+    pub fn scan(states: u32, mut each: impl FnMut(TcpSocket)) -> io::Result<()> {
+        let table = SocketTable::open()?;
+        for family in [libc::AF_INET, libc::AF_INET6] {
+            table.list(family, states, |mut socket| {
+                socket.local.set_ip(socket.local.ip().to_canonical());
+                socket.remote.set_ip(socket.remote.ip().to_canonical());
+                each(socket);
+            })?;
+        }
+        Ok(())
+    }
+
     /// Connects in the network namespace of the calling thread.
     pub fn open() -> io::Result<SocketTable> {
         Client::open(libc::NETLINK_SOCK_DIAG).map(SocketTable)
@@ -56,7 +86,12 @@ impl SocketTable {
 
 /// `struct inet_diag_req_v2`.
 fn request(family: u8, states: u32, id: &SocketId) -> Vec<u8> {
-    let header = [family, libc::IPPROTO_TCP as u8, 0, 0];
+    let header = [
+        family,
+        libc::IPPROTO_TCP as u8,
+        1 << (INET_DIAG_INFO - 1),
+        0,
+    ];
     [&header[..], &states.to_ne_bytes(), id].concat()
 }
 
@@ -72,7 +107,13 @@ fn read_socket(body: &[u8]) -> Option<TcpSocket> {
         let port = u16::from_be_bytes(bytes_at(body, port_at)?);
         Some(SocketAddr::new(ip, port))
     };
+    let idle_ms = NlasIterator::new(body.get(MESSAGE_BYTES..)?)
+        .flatten()
+        .find(|attribute| attribute.kind() == INET_DIAG_INFO)
+        .and_then(|info| bytes_at(info.value(), LAST_DATA_SENT));
     Some(TcpSocket {
+        inode: u32::from_ne_bytes(bytes_at(body, MESSAGE_BYTES - 4)?),
+        idle: idle_ms.map(|ms| Duration::from_millis(u32::from_ne_bytes(ms).into())),
         local: end(4, 8)?,
         remote: end(6, 24)?,
         timer,

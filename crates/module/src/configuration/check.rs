@@ -1,5 +1,6 @@
 //! `<check>`: ports, hosts, interfaces, addresses, other modules and programs of the package that are looked at again and again.
 
+use super::ProbeProtocol;
 use super::gathering::{Gathering, INTERVAL, TIMEOUT, program_name, resource_name, rule_when_down};
 use super::names::NameUse;
 use super::reading::Reading;
@@ -82,7 +83,7 @@ type Read = (Checker, Option<(&'static str, Action)>);
 
 /// `None` while its target is empty, as in the modules that SafeKit publishes.
 fn read_tcp(element: &Element, reading: &mut Reading) -> Result<Option<Read>, ConfigError> {
-    reading.attributes(element, &["ident", "when", "action"])?;
+    reading.attributes(element, &["ident", "when", "action", "protocol"])?;
     reading.children(element, &["to"], &[])?;
     let resource = ident("tcp", element, reading)?;
     let when = when(element, ALL_STATES, When::Prim, reading)?;
@@ -100,7 +101,9 @@ fn read_tcp(element: &Element, reading: &mut Reading) -> Result<Option<Read>, Co
         );
         return Ok(None);
     }
+    let protocol = reading.value(element, "protocol")?;
     let probe = Probe::Tcp {
+        protocol: protocol.as_ref().map(ProbeProtocol::read).transpose()?,
         host: target(to, reading)?,
         port: port(&reading.needed(to, "port")?)?,
     };

@@ -2,6 +2,7 @@
 
 mod text;
 
+use super::ProbeProtocol;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -54,6 +55,20 @@ pub struct Checker {
     pub timeout: Duration,
 }
 
+impl Checker {
+    /// Whether it detects an application that accepts connections but does not respond.
+    #[must_use]
+    pub fn has_protocol(&self) -> bool {
+        matches!(
+            self.probe,
+            Probe::Tcp {
+                protocol: Some(_),
+                ..
+            }
+        )
+    }
+}
+
 /// `CLASS.ID`, for example `tcp.http`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct ResourceName {
@@ -95,6 +110,9 @@ pub enum Probe {
         host: String,
         /// The port.
         port: u16,
+        /// The application must also respond to a request in this protocol.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        protocol: Option<ProbeProtocol>,
     },
     /// A host answers ICMP echo requests.
     Ping {

@@ -44,6 +44,8 @@ const FENCED_STOP_MAX: Duration = Duration::from_secs(5);
 const FENCED_STOP_ARGUMENTS: [&str; 4] = ["force", "PRIM", "STOP", "stop"];
 /// How long each stop script of a secondary may run when it takes over, because nobody is served meanwhile.
 const TAKEOVER_STOP_DEADLINE: Duration = Duration::from_secs(10);
+/// How long each stop script may run for an application that does not respond, and so would not shut down either.
+const UNRESPONSIVE_STOP_DEADLINE: Duration = Duration::from_secs(15);
 /// After this time the state warns about a start script: it may be waiting for an application that it started in the foreground.
 const START_IS_SLOW: Duration = Duration::from_secs(10);
 
@@ -146,6 +148,8 @@ pub(crate) struct Application {
     /// The start script has succeeded, and left no process in the cgroup.
     has_left_nothing: bool,
     mark: StartedMark,
+    /// Limits the stop scripts until the next start.
+    stop_limit: Option<Duration>,
 }
 
 impl Application {
@@ -206,6 +210,7 @@ impl Application {
             has_died: false,
             has_left_nothing: false,
             mark: StartedMark::default(),
+            stop_limit: None,
         }
     }
 
@@ -328,6 +333,7 @@ impl Application {
         self.stop_for(StopAction::Stop);
         self.started_at = Instant::now();
         self.mark.set();
+        self.stop_limit = None;
         let (runner, had_died) = (self.runner.clone(), self.has_died);
         let elsewhere = self.elsewhere();
         self.begin(Work::Start, async move {
@@ -347,14 +353,18 @@ impl Application {
         self.runner.action = action;
     }
 
+    pub(crate) fn shorten_next_stop(&mut self) {
+        self.stop_limit = Some(UNRESPONSIVE_STOP_DEADLINE);
+    }
+
     /// Runs the stop scripts beside the agent: gently, then with force. Then kills the remaining processes. A start that is under way is
     /// abandoned.
     pub(crate) fn stop(&mut self) {
         let (runner, from) = (self.runner.clone(), self.state);
-        let mark = self.mark.clone();
+        let (mark, limit) = (self.mark.clone(), self.stop_limit);
         self.state = ScriptState::Wait;
         self.begin(Work::Stop, async move {
-            runner.leave(from, ScriptState::Wait, None).await;
+            runner.leave(from, ScriptState::Wait, limit).await;
             mark.clear();
             runner.kill_role().await;
             (ScriptEnd::Stopped, Life::Unwatched)

@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use checkers::Started;
 use consensus::state::{Member, ModuleName, Outline, Presence, ServerId};
+use fs_mirror::stream::stats::ReplicationStats;
 use module::Configuration;
 use parking_lot::Mutex;
 
@@ -45,6 +46,10 @@ pub(crate) struct ModulePrograms {
     owners: Mutex<BTreeMap<IpAddr, String>>,
     /// False while this server may serve without a majority.
     needs_lease: AtomicBool,
+    /// The number of frames that the secondary has acknowledged.
+    acknowledged: AtomicU64,
+    /// That number has not grown since the agent's previous turn, although frames are in flight.
+    waits_for_secondary: AtomicBool,
 }
 
 impl ModulePrograms {
@@ -65,6 +70,8 @@ impl ModulePrograms {
             runs: Mutex::default(),
             owners: Mutex::default(),
             needs_lease: AtomicBool::new(true),
+            acknowledged: AtomicU64::new(0),
+            waits_for_secondary: AtomicBool::new(false),
         })
     }
 
@@ -107,6 +114,18 @@ impl ModulePrograms {
     pub(super) fn note_right(&self, right: Right) {
         self.needs_lease
             .store(right != Right::Forever, Ordering::Relaxed);
+    }
+
+    pub(super) fn note_replication(&self, directories: &[ReplicationStats]) {
+        let in_flight: u64 = directories
+            .iter()
+            .map(|it| it.frames_in_flight as u64)
+            .sum();
+        let shipped: u64 = directories.iter().map(|it| it.frames_shipped).sum();
+        let acknowledged = shipped.saturating_sub(in_flight);
+        let is_unchanged = self.acknowledged.swap(acknowledged, Ordering::Relaxed) == acknowledged;
+        self.waits_for_secondary
+            .store(in_flight > 0 && is_unchanged, Ordering::Relaxed);
     }
 
     /// Notes which addresses another machine has, too.
@@ -214,6 +233,10 @@ impl checkers::Programs for ModulePrograms {
 
     fn may_serve(&self) -> bool {
         !self.needs_lease.load(Ordering::Relaxed) || self.member.lease_remaining().is_some()
+    }
+
+    fn waits_for_secondary(&self) -> bool {
+        self.waits_for_secondary.load(Ordering::Relaxed)
     }
 
     fn other_owner(&self, address: IpAddr) -> Option<String> {

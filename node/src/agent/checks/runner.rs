@@ -11,6 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use checkers::{Judge, Moment, Reason, Resources, RuleState, Runner, States, Verdict};
 use consensus::state::ModuleName;
+use fs_mirror::stream::stats::ReplicationStats;
 use module::{Action, BuiltIn, Checker, Origin, Package, Probe, ResourceName, Rule, When};
 use tokio::sync::watch;
 
@@ -235,6 +236,22 @@ impl CheckRunner {
     /// Notes the right of this server to act as primary.
     pub(crate) fn note_right(&self, right: Right) {
         self.programs.note_right(right);
+    }
+
+    /// Lets the probes tell a stalled secondary from a hung application.
+    pub(crate) fn note_replication(&self, directories: &[ReplicationStats]) {
+        self.programs.note_replication(directories);
+    }
+
+    /// True when `reason` is an application that does not respond to its probe.
+    pub(crate) fn is_unresponsive(&self, reason: &Reason) -> bool {
+        let states = self.resources.states();
+        self.checkers.iter().any(|it| {
+            it.has_protocol()
+                && it.when != When::Pre
+                && reason.resources.contains(&it.resource)
+                && states.get(&it.resource) == Some(&module::ResourceState::Down)
+        })
     }
 
     /// Sets whether a rule can give the role to the other server.

@@ -80,7 +80,7 @@ pub fn ports_of(configuration: &Configuration) -> BTreeSet<u16> {
     let addresses = configuration.addresses();
     let checkers = configuration.watching.checkers.iter();
     let of_checkers = checkers.filter_map(|checker| {
-        let Probe::Tcp { host, port } = &checker.probe else {
+        let Probe::Tcp { host, port, .. } = &checker.probe else {
             return None;
         };
         addresses.contains(&host.parse().ok()?).then_some(*port)

@@ -139,6 +139,7 @@ fn every_checker_has_its_defaults() {
             "tcp.web",
             When::Prim,
             Probe::Tcp {
+                protocol: None,
                 host: host(),
                 port: 80,
             },
@@ -247,7 +248,14 @@ fn the_attributes_of_a_checker_count() {
         "<check><tcp ident=\"web\" when=\"pre\"><to addr=\"[FD00::1]\" port=\"1\" interval=\"3\" timeout=\"500ms\"/></tcp></check>",
     );
     let host = "fd00::1".to_owned();
-    assert_eq!(checker.probe, Probe::Tcp { host, port: 1 });
+    assert_eq!(
+        checker.probe,
+        Probe::Tcp {
+            host,
+            port: 1,
+            protocol: None
+        }
+    );
     assert_eq!(checker.interval, seconds(3));
     assert_eq!(checker.timeout, Duration::from_millis(500));
     assert_eq!(rule.map(|rule| rule.1), Some(Action::Wait));

@@ -35,6 +35,7 @@ pub(super) const OWN: &[(&str, &str)] = &[
     ("service/rfs", "verifyat"),
     ("service/rfs", "cache"),
     ("service/check/custom", "timeout"),
+    ("service/check/tcp", "protocol"),
 ];
 
 pub(super) fn rows() -> impl Iterator<Item = Row> {

@@ -42,6 +42,11 @@ impl Supervision<'_> {
         {
             self.application.renew_helpers();
         }
+        if matches!(action, Action::Restart | Action::StopStart | Action::Stop)
+            && self.checks.is_unresponsive(&reason)
+        {
+            self.application.shorten_next_stop();
+        }
         match action {
             Action::Wait => return None,
             Action::StopStart

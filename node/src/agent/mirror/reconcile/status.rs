@@ -36,6 +36,7 @@ impl MirrorAgent {
         });
         let diverged_since = record.and_then(|it| it.diverged.get(&cx.me()).copied());
         let checks = &installed.checks;
+        checks.note_replication(&stats);
         cx.report.send_modify(|report| {
             report.look(self.role.running(), wanted);
             report.is_script_running = installed.application.is_busy();

@@ -66,7 +66,22 @@ pub(super) fn needed_features(
             "the module works without that word",
         )
     });
-    host.into_iter().chain(word).collect()
+    let checkers = &configuration.watching.checkers;
+    let probes = [(
+        checkers.iter().any(|it| it.has_protocol()),
+        "protocol of <tcp>",
+    )];
+    let probes = probes
+        .into_iter()
+        .filter(|(is_used, _)| *is_used)
+        .map(|(_, setting)| {
+            (
+                Feature::Probes,
+                setting.to_owned(),
+                "the module works without that attribute",
+            )
+        });
+    host.into_iter().chain(word).chain(probes).collect()
 }
 
 /// Refuses a configuration that the server `name` could not read, because the module would not start there.
