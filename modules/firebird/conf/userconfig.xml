@@ -9,7 +9,7 @@
     <vip><interface_list><interface><real_interface>
       <virtual_addr addr="%ADDRESS%"/>
     </real_interface></interface></interface_list></vip>
-    <rfs><replicated dir="%DIR%"/></rfs>
+    <rfs verifyat="0 3 1 * *"><replicated dir="%DIR%"/></rfs>
     <user nicestoptimeout="60s"><var name="PORT" value="%PORT%"/></user>
     <check><tcp ident="firebird" when="prim" action="restart" protocol="firebird"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
   </service>

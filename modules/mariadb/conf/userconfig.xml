@@ -10,7 +10,7 @@
     <vip><interface_list><interface><real_interface>
       <virtual_addr addr="%ADDRESS%"/>
     </real_interface></interface></interface_list></vip>
-    <rfs cache="writebehind"><replicated dir="%DIR%"/></rfs> <!-- only syncs wait for the other server: the database syncs each commit -->
+    <rfs cache="writebehind" verifyat="0 3 1 * *"><replicated dir="%DIR%"/></rfs> <!-- only syncs wait for the other server: the database syncs each commit -->
     <user nicestoptimeout="60s"><var name="PORT" value="%PORT%"/></user>
     <check><tcp ident="mariadb" when="prim" action="restart" protocol="mysql"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
   </service>

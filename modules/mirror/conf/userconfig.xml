@@ -8,7 +8,7 @@
     <vip><interface_list><interface><real_interface>
       <virtual_addr addr="%ADDRESS%"/>
     </real_interface></interface></interface_list></vip>
-    <rfs><replicated dir="%DIR%"/></rfs>
+    <rfs verifyat="0 3 1 * *"><replicated dir="%DIR%"/></rfs>
     <!-- Runs bin/start_prim and bin/stop_prim: write your start and stop commands there. -->
     <user/>
     <!-- To restart the application when its port closes:

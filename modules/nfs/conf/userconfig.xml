@@ -11,7 +11,7 @@
     <vip><interface_list><interface><real_interface>
       <virtual_addr addr="%ADDRESS%"/>
     </real_interface></interface></interface_list></vip>
-    <rfs><replicated dir="%DIR%"/></rfs>
+    <rfs verifyat="0 3 1 * *"><replicated dir="%DIR%"/></rfs>
     <user nicestoptimeout="60s">
       <var name="ADDRESS" value="%ADDRESS%"/><var name="CLIENTS" value="%CLIENTS%"/>
       <var name="SIZE" value="%SIZE%"/><var name="GRACE" value="%GRACE%"/>

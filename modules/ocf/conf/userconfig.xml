@@ -12,7 +12,7 @@
     <vip><interface_list><interface><real_interface>
       <virtual_addr addr="%ADDRESS%"/>
     </real_interface></interface></interface_list></vip>
-    <rfs><replicated dir="%DIR%"/></rfs>
+    <rfs verifyat="0 3 1 * *"><replicated dir="%DIR%"/></rfs>
     <user>
       <var name="AGENT" value="%AGENT%"/><var name="PARAMS" value="%PARAMS%"/>
       <var name="INTERVAL" value="%INTERVAL%"/><var name="TIMEOUT" value="%TIMEOUT%"/>

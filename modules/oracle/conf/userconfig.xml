@@ -11,7 +11,7 @@
     <vip><interface_list><interface><real_interface>
       <virtual_addr addr="%ADDRESS%"/>
     </real_interface></interface></interface_list></vip>
-    <rfs><replicated dir="%DIR%"/></rfs>
+    <rfs verifyat="0 3 1 * *"><replicated dir="%DIR%"/></rfs>
     <user><var name="ORACLE_HOME" value="%HOME%"/><var name="ORACLE_SID" value="%SID%"/><var name="PORT" value="%PORT%"/></user>
     <check>
       <tcp ident="listener" when="prim" action="restart" protocol="generic"><to addr="%ADDRESS%" port="%PORT%"/></tcp>

@@ -9,7 +9,7 @@
     <vip><interface_list><interface><real_interface>
       <virtual_addr addr="%ADDRESS%"/>
     </real_interface></interface></interface_list></vip>
-    <rfs><replicated dir="%DIR%"/></rfs>
+    <rfs verifyat="0 3 1 * *"><replicated dir="%DIR%"/></rfs>
     <user><var name="UNIT" value="%UNIT%"/></user>
     <!-- Systemd runs the application, so Sidekick looks whether the unit is active. -->
     <errd polltimer="10s"><proc name="%UNIT%" service="yes" class="prim" action="restart"/></errd>

@@ -8,7 +8,7 @@
     <vip><interface_list><interface><real_interface>
       <virtual_addr addr="%ADDRESS%"/>
     </real_interface></interface></interface_list></vip>
-    <rfs><replicated dir="/var/opt/mssql"/></rfs> <!-- databases, settings, and the machine key that opens their secrets -->
+    <rfs verifyat="0 3 1 * *"><replicated dir="/var/opt/mssql"/></rfs> <!-- databases, settings, and the machine key that opens their secrets -->
     <user nicestoptimeout="120s"><var name="PORT" value="%PORT%"/></user>
     <check><tcp ident="sqlserver" when="prim" action="restart" protocol="generic"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
   </service>

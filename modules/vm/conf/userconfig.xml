@@ -11,7 +11,7 @@
   <macro name="GRACE" value="120"/> <!-- seconds that the machine gets to shut down, 280 at most -->
   <service mode="mirror">
     <heart><heartbeat name="default"/></heart>
-    <rfs cache="writebehind"><replicated dir="%DIR%"/></rfs> <!-- only syncs wait for the other server: the machine flushes its disk -->
+    <rfs cache="writebehind" verifyat="0 3 1 * *"><replicated dir="%DIR%"/></rfs> <!-- only syncs wait for the other server: the machine flushes its disk -->
     <user>
       <var name="BRIDGE" value="%BRIDGE%"/><var name="FORMAT" value="%FORMAT%"/>
       <var name="MEMORY" value="%MEMORY%"/><var name="CPUS" value="%CPUS%"/><var name="GRACE" value="%GRACE%"/>
