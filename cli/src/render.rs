@@ -6,6 +6,7 @@ pub(crate) mod configuration;
 pub(crate) mod console;
 pub(crate) mod errd;
 pub(crate) mod farm;
+pub(crate) mod health;
 pub(crate) mod json;
 pub(crate) mod module;
 pub(crate) mod placement;

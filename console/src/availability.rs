@@ -320,9 +320,39 @@ impl<'a> Timeline<'a> {
                 }
                 self.name_outage(event);
             }
+            "service_interrupted" => self.on_interruption(event),
             "wanted_changed" => self.on_wish(server, event),
             _ => {}
         }
+    }
+
+    /// The primary records an interruption after its end, so this corrects time that was counted as up.
+    fn on_interruption(&mut self, event: &'a Event) {
+        let [Ok(from_ms), Ok(until_ms)] =
+            ["from_unix_ms", "until_unix_ms"].map(|name| field(event, name).parse::<u64>())
+        else {
+            return;
+        };
+        let first = self
+            .changes
+            .partition_point(|(at_ms, ..)| *at_ms <= from_ms)
+            .saturating_sub(1);
+        let later = self.changes.split_off(first);
+        let ends = later
+            .iter()
+            .skip(1)
+            .map(|(at_ms, ..)| *at_ms)
+            .chain([u64::MAX]);
+        for (&(at_ms, state, cause), end_ms) in later.iter().zip(ends) {
+            self.set(at_ms, state, cause);
+            if state == ServiceState::Up && from_ms.max(at_ms) < until_ms.min(end_ms) {
+                self.set(from_ms, ServiceState::Down, Some(event));
+                if until_ms < end_ms {
+                    self.set(until_ms, state, cause);
+                }
+            }
+        }
+        self.inferred_after = None;
     }
 
     /// A primary that has resynced its secondary is at work, even if its start is not on record.

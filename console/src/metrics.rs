@@ -170,6 +170,18 @@ fn of_module(out: &mut Exposition, overview: &Overview, module: &ModuleView) {
         &[name],
         own.takes_clients || own.sign == "ready",
     );
+    for evidence in &module.evidence {
+        out.flag(
+            "module_evidence",
+            &[name, ("kind", &evidence.kind), ("state", &evidence.state)],
+            true,
+        );
+    }
+    out.seconds(
+        "module_served_timestamp_seconds",
+        &[name],
+        own.served_unix_ms,
+    );
     match module.mode.as_str() {
         "mirror" => {
             of_mirror(out, module, own);

@@ -97,6 +97,7 @@ export const frenchEvents = {
   quiet_began: ({ modules }) => `aucun message sur ${modules ? "{modules}" : "tout le cluster"} pendant {minutes} min`,
   quiet_ended: ({ modules }) => `fin du silence pour ${modules ? "{modules}" : "tout le cluster"}`,
   restarted: "l’application a été redémarrée sur {server}",
+  service_interrupted: "le service a été interrompu sur {server} pendant {seconds} s",
   stop_confirmed: "reste arrêté sur {server}, où son démarrage automatique a été refusé",
   checkers_off: "les règles de bascule sont suspendues",
   checkers_on: "les règles de bascule sont rétablies",

@@ -21,6 +21,7 @@ fn main() -> std::io::Result<()> {
         "proto/sidekick/console/v1/graphs.proto",
         "proto/sidekick/console/v1/overview.proto",
         "proto/sidekick/peer/v1/peer.proto",
+        "proto/sidekick/peer/v1/probes.proto",
         "proto/sidekick/peer/v1/survey.proto",
     ];
     let mut builder = tonic_prost_build::configure()

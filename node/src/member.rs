@@ -21,6 +21,7 @@ use crate::listener::MemberDialer;
 use crate::membership::activity::ActivityFile;
 use crate::membership::lease_watch::LeaseWatch;
 use crate::modules::exclusive_locks::ExclusiveLocks;
+use crate::modules::probe_table::ProbeTable;
 use crate::modules::start_times::StartTimes;
 use crate::on_demand::OnDemand;
 use crate::paths::Paths;
@@ -60,6 +61,8 @@ pub struct Member {
     pub survey: watch::Sender<Arc<ServerSurvey>>,
     /// Counts the requests for a new survey.
     pub surveys_asked: watch::Sender<u64>,
+    /// What the probes of its modules have found.
+    pub(crate) probes: ProbeTable,
     /// What it has found of the tie-breaker.
     pub tiebreaker_check: parking_lot::Mutex<TiebreakerCheck>,
     /// What it has done without its peer.
@@ -71,7 +74,7 @@ pub struct Member {
 
 thread_safe! { Member:
     paths identity consensus security dialer tiebreakers incarnation watchdog lease_watch start_times exclusive_locks reported survey
-    surveys_asked tiebreaker_check activity start_is_applied is_excluded sessions
+    surveys_asked probes tiebreaker_check activity start_is_applied is_excluded sessions
 }
 
 /// The last check of the tie-breaker from this server.
@@ -83,6 +86,12 @@ pub struct TiebreakerCheck {
     pub failure: Option<String>,
     /// Since when this server could not take the third vote.
     pub unready_since_unix_ms: Option<u64>,
+    /// When the check finished.
+    pub checked_at: Option<tokio::time::Instant>,
+    /// When the credentials for a store expire.
+    pub expires_unix_ms: Option<u64>,
+    /// The member that runs the proxy for a store.
+    pub proxy_server: Option<String>,
 }
 
 /// Why the mirror stream to a server could not be opened.
@@ -130,6 +139,7 @@ impl Member {
             reported: OnDemand::default(),
             survey: watch::Sender::default(),
             surveys_asked: watch::Sender::default(),
+            probes: ProbeTable::default(),
             tiebreaker_check: parking_lot::Mutex::default(),
             activity: ActivityFile::default(),
             start_is_applied: watch::Sender::new(false),

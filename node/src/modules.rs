@@ -3,6 +3,7 @@
 pub(crate) mod covered;
 pub mod exclusive_locks;
 pub mod packages;
+pub(crate) mod probe_table;
 pub mod start_times;
 pub(crate) mod unfinished;
 pub mod versions;

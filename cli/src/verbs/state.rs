@@ -4,7 +4,7 @@ use crate::args::module::State;
 use crate::connection::{DaemonClient, answer};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::render::{json, module as text};
+use crate::render::{health, json, module as text};
 use api::v1::{
     ClusterStateRequest, ModuleListRequest, ModuleState, ModuleStateReply, ModuleStateRequest,
 };
@@ -34,8 +34,18 @@ pub(super) async fn state(
     let mut client = daemon.module().await?;
     match args.name.get() {
         Some(module) => {
-            let reply = answer(0, client.state(ModuleStateRequest { module })).await?;
-            output.answer(|| json::module(&reply), || text::state(&reply))
+            let state = answer(
+                0,
+                client.state(ModuleStateRequest {
+                    module: module.clone(),
+                }),
+            );
+            let (reply, view) = tokio::join!(state, super::status::module_view(daemon, &module));
+            let (reply, view) = (reply?, view.unwrap_or_default());
+            output.answer(
+                || health::added_to(json::module(&reply), &view),
+                || text::state(&reply) + &health::text(&view),
+            )
         }
         None => {
             let reply = answer(0, client.list(ModuleListRequest {})).await?;

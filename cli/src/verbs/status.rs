@@ -5,7 +5,7 @@ use crate::failure::{Failure, NOT_READY};
 use crate::output::Output;
 use crate::render::status::{json, text};
 use api::console::v1::update::Change;
-use api::console::v1::{CheckRequest, Overview, WatchRequest};
+use api::console::v1::{CheckRequest, ModuleView, Overview, WatchRequest};
 use std::time::Duration;
 
 /// The daemon sends a beat every two seconds. An old picture must not stay on the screen as if it were true.
@@ -54,6 +54,18 @@ pub(crate) async fn status(
             shown = now;
         }
     }
+}
+
+/// One module as the status has it; `None` if the daemon gives no status.
+pub(super) async fn module_view(daemon: &DaemonClient, name: &str) -> Option<ModuleView> {
+    let mut updates = answer(0, daemon.observer().await.ok()?.watch(WatchRequest {}))
+        .await
+        .ok()?;
+    let first = tokio::time::timeout(SILENCE_MAX, updates.message()).await;
+    let Change::Overview(overview) = first.ok()?.ok()??.change? else {
+        return None;
+    };
+    overview.modules.into_iter().find(|it| it.name == name)
 }
 
 fn apply(overview: &mut Overview, change: Change) {

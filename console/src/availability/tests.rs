@@ -235,3 +235,20 @@ fn logins_and_other_modules_take_no_room_and_a_cut_has_its_time() {
     let last = (1..=EVENTS_MAX).find(|_| !excerpt.add(event(1, "", "declared")));
     assert_eq!((last, excerpt.cut_unix_ms()), (Some(EVENTS_MAX), Some(7)));
 }
+
+#[test]
+fn a_crash_or_hang_of_the_application_is_an_outage() {
+    let hang = "55 db service_interrupted from_unix_ms=30000 until_unix_ms=45000";
+    assert_eq!(
+        periods(&[INSTALLED, RUNS, hang], true),
+        "10 stopped, 20 up, 30 down, 45 up"
+    );
+    let moved = [
+        "44 db switched_over from=s1 to=s2",
+        "48 db application_started server=s2",
+    ];
+    assert_eq!(
+        periods(&[INSTALLED, RUNS, moved[0], moved[1], hang], true),
+        "10 stopped, 20 up, 30 down, 48 up"
+    );
+}

@@ -20,6 +20,8 @@ tiebreaker_ready gauge 1 while this server could take the third vote.
 tiebreaker_vote_held gauge 1 while this server holds the third vote.
 module_state gauge 1 for the state that the module has on this server.
 module_ready gauge 1 while this server serves the module, or is its ready secondary.
+module_evidence gauge 1 for the state of each condition of health.
+module_served_timestamp_seconds gauge When this server last served the mirror successfully.
 module_primary gauge 1 while this server is PRIM or ALONE.
 module_in_sync_copies gauge Copies that have every acknowledged write.
 module_role_changes_total counter Changes of the primary by failover, switchover or force.

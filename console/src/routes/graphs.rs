@@ -88,7 +88,8 @@ async fn availability(
             from_unix_ms: until_unix_ms.saturating_sub(WINDOW_MS).max(cut_unix_ms),
             until_unix_ms,
             serves_now: overview.has_majority
-                && !matches!(module.sign.as_str(), "down" | "off" | "unknown"),
+                && !matches!(module.sign.as_str(), "down" | "off")
+                && (module.sign != "unknown" || module.servers.iter().any(|it| it.takes_clients)),
         };
         of_module(&excerpt.events, &question)
     };

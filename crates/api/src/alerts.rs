@@ -68,6 +68,12 @@ kinds! {
     ApplicationFailed "application_failed" Critical
         en "{module} does not start on {member}: {detail}"
         fr "{module} ne démarre pas sur {member} : {detail:en}"
+    Unresponsive "unresponsive" Critical
+        en "{module} does not respond on {member}: {detail}"
+        fr "{module} ne répond pas sur {member} : {detail:en}"
+    CutOff "cut_off" Critical
+        en "clients cannot reach {module}, because {member} is cut off from their network"
+        fr "les clients ne peuvent pas joindre {module}, car {member} est coupé de leur réseau"
     BootRefused "boot_refused" Critical
         en "{module} is stopped on {member}: {detail}"
         fr "{module} est arrêté sur {member} : {detail:en}"
@@ -89,6 +95,9 @@ kinds! {
     WritesDiverged "writes_diverged" Critical
         en "writes to {module} that {member} acknowledged are no longer served; they are saved on {member} in {names}"
         fr "des écritures de {module} confirmées par {member} ne sont plus servies ; elles sont sauvegardées sur {member} dans {names}"
+    CopiesDiffer "copies_differ" Critical
+        en "the copies of {module} differ; differences found while {holder} was primary: {count}"
+        fr "les copies de {module} diffèrent ; différences trouvées quand {holder} était primaire : {count}"
     OneCopy "one_copy" Warning
         en "{module} has only one copy, on {holder}"
         fr "{module} n'a plus qu'une copie, sur {holder}"
@@ -122,9 +131,48 @@ kinds! {
     NotReady "not_ready" Warning
         en "{module} is not ready on {member}: {detail}"
         fr "{module} n'est pas prêt sur {member} : {detail:en}"
+    StandbyUnwritable "standby_unwritable" Warning
+        en "{member} could not take over {module}: {detail}"
+        fr "{member} ne pourrait pas reprendre {module} : {detail:en}"
+    EvidenceMissing "evidence_missing" Warning
+        en "the health of {module} is unknown: {detail}"
+        fr "l'état de santé de {module} est inconnu : {detail:en}"
     SingleVoter "single_voter" Warning
         en "{member} is the only voter, so its loss stops {names} on the other server too"
         fr "{member} est le seul votant : sa perte arrête {names} sur l'autre serveur aussi"
+    ClientsBlocked "clients_blocked" Warning
+        en "clients may not reach {module}: {detail}"
+        fr "les clients risquent de ne pas joindre {module} : {detail:en}"
+    PortClosed "port_closed" Warning
+        en "{module} does not listen for clients on {member} as it did before: {detail}"
+        fr "{module} n'écoute plus les clients comme avant sur {member} : {detail:en}"
+    PortTaken "port_taken" Warning
+        en "{module} could not start on {member}, where another program listens on {detail}"
+        fr "{module} ne pourrait pas démarrer sur {member}, où un autre programme écoute sur {detail:en}"
+    DataOutside "data_outside" Warning
+        en "{module} writes data that is not replicated, in {detail}"
+        fr "{module} écrit des données non répliquées, dans {detail:en}"
+    LinkOutside "link_outside" Warning
+        en "links in {module} lead to data that is not replicated: {names}"
+        fr "des liens de {module} mènent à des données non répliquées : {names:en}"
+    ReplicationSlow "replication_slow" Warning
+        en "writes to {module} are delayed, because {member} is slow"
+        fr "les écritures de {module} sont retardées, car {member} est lent"
+    CheckersOff "checkers_off" Warning
+        en "the checkers of {module} are off, so a failed check causes no restart or failover"
+        fr "les contrôles de {module} sont désactivés : un échec ne provoque ni redémarrage ni bascule"
+    FailoverDisabled "failover_disabled" Warning
+        en "{module} would not fail over automatically: {detail}"
+        fr "{module} ne basculerait pas automatiquement : {detail:en}"
+    DrillFailed "drill_failed" Warning
+        en "the last drill of {module} failed on {member}: {detail}"
+        fr "le dernier exercice de {module} a échoué sur {member} : {detail:en}"
+    CredentialsExpire "credentials_expire" Warning
+        en "the credentials of {member} for the tie-breaker expire soon; days left: {days}"
+        fr "les identifiants de {member} pour l'arbitre expirent bientôt ; jours restants : {days}"
+    ProxyOnServer "proxy_on_server" Warning
+        en "the proxy for the tie-breaker runs on {member}, so the other server could not take over after its loss"
+        fr "le proxy de l'arbitre tourne sur {member} : l'autre serveur ne pourrait pas prendre le relais après sa perte"
     SingleServer "single_server" Warning
         en "{module} has only one server, {member}"
         fr "{module} n'a qu'un serveur, {member}"
@@ -182,6 +230,9 @@ kinds! {
     Starting "starting" Info
         en "{module} is starting on {member}"
         fr "{module} démarre sur {member}"
+    Checking "checking" Info
+        en "{module} is being checked"
+        fr "{module} est en cours de vérification"
     Stopping "stopping" Info
         en "{module} is stopping on {member}"
         fr "{module} s'arrête sur {member}"

@@ -4,6 +4,7 @@
 
 pub mod alerts;
 pub mod features;
+pub mod health;
 pub mod plan;
 mod released;
 pub mod rights;

@@ -203,6 +203,20 @@ pub(crate) fn named(condition: &Condition, local: &States) -> BTreeSet<ResourceN
     }
 }
 
+/// Whether `rule` would hold because `resource` is down, with the other resources as in `states`.
+pub fn acts_if_down(rule: &Rule, resource: &ResourceName, states: &States) -> bool {
+    let mut local = states.clone();
+    local.insert(resource.clone(), ResourceState::Down);
+    let scene = Scene {
+        local: &local,
+        remote: None,
+    };
+    let proof = scene.proof(&rule.condition).unwrap_or_default();
+    proof
+        .iter()
+        .any(|fact| !fact.is_remote && fact.name == *resource)
+}
+
 /// The resources of the class `custom` that rules name, on either server. Programs may set them although no checker has them.
 pub fn set_by_programs(rules: &[Rule]) -> BTreeSet<ResourceName> {
     let mut names = BTreeSet::new();

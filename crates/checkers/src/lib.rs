@@ -20,7 +20,7 @@ mod story;
 mod testing;
 mod words;
 
-pub use condition::set_by_programs;
+pub use condition::{acts_if_down, set_by_programs};
 pub use judge::{Judge, Reason, RuleState, Verdict};
 pub use moment::Moment;
 pub use programs::{Programs, Started};

@@ -68,9 +68,11 @@ pub(crate) fn source_of(checker: &Checker, with: &Surroundings) -> Source {
             Arc::new(tcp::Tcp::new(Host::new(host, programs()), *port))
         }
         Probe::Ping { host } => Arc::new(ping::Ping::new(Host::new(host, programs()))),
-        Probe::Interface { name, address } => {
-            Arc::new(interface::Interface::new(name.clone(), *address))
-        }
+        Probe::Interface { name, address } => Arc::new(interface::Interface::new(
+            name.clone(),
+            *address,
+            programs(),
+        )),
         Probe::Address { address } => Arc::new(address::Address::new(*address, programs())),
         Probe::OwnAddress { address } => Arc::new(own_address::OwnAddress::new(*address)),
         Probe::Connections { address } => Arc::new(connections::Connections::new(*address)),

@@ -38,6 +38,11 @@ pub trait Programs: Send + Sync {
         true
     }
 
+    /// True when `interface` reaches no machine of its LAN, although another server does.
+    fn is_cut_off(&self, _interface: &str) -> bool {
+        false
+    }
+
     /// True while writes to the replicated directories wait for the secondary.
     fn waits_for_secondary(&self) -> bool {
         false

@@ -343,6 +343,11 @@ impl Rows {
 const CHECKER: &str = "checker";
 
 impl Resource {
+    /// Whether the state is too old to be trusted.
+    pub fn is_overdue(&self) -> bool {
+        self.is_overdue
+    }
+
     fn new() -> Resource {
         Resource {
             state: ResourceState::Init,

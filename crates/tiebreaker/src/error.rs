@@ -71,7 +71,7 @@ pub enum Error {
         cause: io::Error,
     },
     #[error(
-        "no TLS with {host}: {cause}; check that it speaks https under this name, and that this server trusts its authority (update-ca-certificates)"
+        "no TLS with {host}: {cause}; check that it speaks https under this name, and that this server trusts its authority (update-ca-certificates); a self-signed certificate needs basicConstraints=CA:FALSE"
     )]
     Tls { host: String, cause: io::Error },
     #[error("the bucket or container of {place} does not exist: create it, or correct its name")]

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use chrono::Utc;
 use serde::{Deserialize, Serialize};
 
+use crate::secret::SecretFile;
 use crate::settings::is_plain;
 use crate::threads::{Lane, within};
 use crate::{Client, Error, Place, Store};
@@ -147,6 +148,22 @@ impl Client {
         )
         .await
         .map(drop)
+    }
+
+    /// When the credentials expire, in milliseconds since 1970. Only a SAS token says so.
+    pub async fn expiry_unix_ms(&self, store: &Store) -> Option<u64> {
+        let Place::Blob { secret_file, .. } = store.place.clone() else {
+            return None;
+        };
+        let read = move || Ok(blob::expiry(&SecretFile::read(&secret_file)?));
+        let read = self.threads.run(&store.folder, Lane::Upkeep, read);
+        let expiry = within(REQUEST_MAX, &store.place, read).await.ok()??;
+        expiry.timestamp_millis().try_into().ok()
+    }
+
+    /// The proxy through which this server reaches the store, as `HOST` or `HOST:PORT`.
+    pub fn proxy_of(&self, store: &Store) -> Option<String> {
+        web::proxy_for(&store.place, &self.proxies)
     }
 
     pub(crate) async fn check_store(&self, store: &Store, write: bool) -> Result<(), Error> {

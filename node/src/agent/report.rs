@@ -2,7 +2,7 @@
 
 mod shown;
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use checkers::Resources;
 use consensus::state::{Epoch, ModuleName, Wanted};
@@ -87,6 +87,12 @@ pub struct Report {
     pub excluded_by: Option<ModuleName>,
     /// What is watched; `None`: the module is not ready on this server.
     pub resources: Option<Resources>,
+    /// The configuration that this server has loaded.
+    pub configuration: Option<Arc<module::Configuration>>,
+    /// The running checkers. They may be those of an earlier configuration until the application restarts.
+    pub checkers: Arc<[module::Checker]>,
+    /// When a test write to the data disks last finished, and its error.
+    pub disk_probe: Option<(Instant, Option<String>)>,
     /// The failover rules in force.
     pub rules: Vec<RuleReport>,
     /// An operator has switched the rules off.
@@ -142,6 +148,9 @@ impl Default for Report {
             is_bystander: false,
             excluded_by: None,
             resources: None,
+            configuration: None,
+            checkers: Arc::default(),
+            disk_probe: None,
             rules: Vec::new(),
             are_checkers_off: false,
             package: None,

@@ -1,15 +1,18 @@
 //! Turns the cluster state and the reports of the members into troubles, signs and the headline (`docs/reference/status.md`).
 //!
-//! `modules`, `members`, `diverged`, `tiebreaker` and `readiness` find what is wrong at this moment. [`Troubles`] adds for how long it has been so.
+//! `modules`, `members`, `diverged`, `tiebreaker` and `readiness` find what is wrong at this moment, and `health` what is proved to
+//! work. [`Troubles`] adds for how long it has been so.
 
 mod diverged;
 mod headline;
+mod health;
 mod input;
 mod members;
 mod modules;
 mod names;
 pub mod past;
 mod readiness;
+mod test_results;
 #[cfg(test)]
 mod tests;
 mod tiebreaker;
@@ -17,7 +20,7 @@ mod tiebreaker;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::alerts::{Kind, Severity};
-use api::console::v1::{Headline, Sentence, Trouble};
+use api::console::v1::{EvidenceView, Headline, Sentence, Trouble};
 use consensus::state::ModuleName;
 
 pub use diverged::{SAVED_TREES, recorded_trees};
@@ -28,6 +31,7 @@ pub use names::{MEMBER_NAMES, member_names};
 pub use readiness::{
     ACCEPTANCES, Surveyed, acceptance_of, acceptances, foreseen, stopped_by_voter,
 };
+pub use test_results::{TEST_RESULTS, test_results, test_results_of};
 
 /// A trouble that was not there at the last look counts as this old at most, whatever the clock of another server says.
 const HEAD_START_MS_MAX: u64 = 3_000;
@@ -142,6 +146,7 @@ struct Findings {
     /// What is no trouble, but keeps the headline from saying that all is well.
     remarks: Vec<(Sign, Sentence)>,
     modules: BTreeMap<ModuleName, Sign>,
+    evidence: BTreeMap<ModuleName, Vec<EvidenceView>>,
 }
 
 /// The result of one look.
@@ -152,6 +157,8 @@ pub struct Verdict {
     pub headline: Headline,
     /// The sign of each module.
     pub modules: BTreeMap<ModuleName, Sign>,
+    /// The evidence for each module that is started.
+    pub evidence: BTreeMap<ModuleName, Vec<EvidenceView>>,
 }
 
 #[derive(Clone, Copy)]
@@ -193,6 +200,10 @@ impl Troubles {
         tiebreaker::judge(input, &mut found);
         if input.has_majority {
             readiness::judge(input, self.is_check, &mut found);
+            for record in input.state.outlines() {
+                health::judge(input, &record, &mut found);
+            }
+            health::hold_back_new_alerts(input, &mut found);
         }
         self.date(input, passed_ms, &mut found.troubles);
         found.troubles.retain(|each| {
@@ -216,6 +227,7 @@ impl Troubles {
                 .map(|each| each.trouble)
                 .collect(),
             modules: found.modules,
+            evidence: found.evidence,
         }
     }
 

@@ -2,14 +2,16 @@
 //!
 //! Each member keeps its own report (`own`, `disks`) and streams it to the others (`reporter`, `following`). `picture` draws the
 //! overview from them (`views`), and `updates` tells each watcher what has changed for it. All of that runs only while somebody
-//! watches; only `recorder`, `readiness`, `saved_trees` and `graphs` run always.
+//! watches; only `recorder`, `readiness`, `probes`, `connections`, `saved_trees` and `graphs` run always.
 
+mod connections;
 mod disks;
 mod figures;
 mod following;
 mod graphs;
-mod overview;
+pub(super) mod overview;
 mod own;
+pub(super) mod probes;
 pub(super) mod readiness;
 mod recorder;
 pub(super) mod reporter;
@@ -58,6 +60,9 @@ impl ObserverService {
         daemon.spawn_for_server(graphs::sampler::keep_sampled(Arc::clone(&daemon)));
         daemon.spawn_for_server(graphs::copies::keep_copied(Arc::clone(&daemon)));
         daemon.spawn_for_server(saved_trees::keep_recorded(Arc::clone(&daemon)));
+        daemon.spawn_for_server(probes::keep_probed(Arc::clone(&daemon)));
+        daemon.spawn_for_server(connections::keep_sent(Arc::clone(&daemon)));
+        daemon.spawn_for_server(connections::release_after_promotions(Arc::clone(&daemon)));
         ObserverServer::new(Self {
             daemon,
             picture: OnDemand::default(),

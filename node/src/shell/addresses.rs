@@ -13,6 +13,7 @@ use host_net::Mac;
 
 mod configure;
 mod connections;
+mod contact;
 mod holder;
 mod interfaces;
 mod keeper;
@@ -25,6 +26,7 @@ mod tests;
 
 pub use configure::{Removed, remove_all, remove_configured, remove_leftovers};
 pub(crate) use connections::reset as reset_connections;
+pub(crate) use contact::{lan_contact, responds};
 pub use holder::{AddressHolder, AddressTrouble, Urgency};
 pub use interfaces::{Interface, common_interface, find_interface, on_link};
 pub use keeper::{AddressKeeper, RENEW_EVERY};

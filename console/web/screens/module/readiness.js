@@ -1,12 +1,13 @@
 // Would the module survive the loss of a server? The troubles of the picture tell.
 
+import { moment } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { isLive, liveSign, picture, troubles } from "../../lib/picture.js";
-import { t, tell } from "../../lib/text.js";
+import { english, t, tell } from "../../lib/text.js";
 import { Fact } from "../../parts/plan.js";
-import { own } from "./texts.js";
+import { en, own } from "./texts.js";
 
-/** @import { ModuleView, Trouble } from "../../api.js" */
+/** @import { EvidenceView, ModuleServer, ModuleView, Trouble } from "../../api.js" */
 
 /**
  * A trouble of the cluster or of any member counts too, because a takeover needs their votes.
@@ -20,6 +21,29 @@ const finding = ({ weight, what, next_command, accepted }) => html`
     ${what && tell(what)}<br />
     <small>${accepted ? html`${own("accepted")} <span translate=${false}>${accepted.reason}</span>` : html`${t("next")} <code>${next_command}</code>`}</small>
   <//>`;
+
+/** @type {Record<string, string>} */
+const SIGN_OF_STATE = {
+  confirmed: "ready",
+  not_checked: "off",
+  accepted: "off",
+  pending: "under_way",
+  failed: "at_risk",
+};
+
+/** A later release may have names that this page lacks. @param {string} name */
+const label = (name) => (`evidence_${name}` in en ? own(/** @type {keyof en} */ (`evidence_${name}`)) : name);
+
+/** The alerts above already explain a failure. @param {EvidenceView} evidence */
+const condition = ({ kind, state, detail }) => html`
+  <${Fact} sign=${liveSign(SIGN_OF_STATE[state] ?? "unknown")}>
+    ${label(kind)} · ${label(isLive.value ? state : "unknown")}
+    ${["not_checked", "unknown"].includes(state) && html`<br /><small>${english(detail)}</small>`}
+  <//>`;
+
+/** @param {ModuleServer} server */
+const lastServed = ({ name, served_unix_ms }) =>
+  html`<small>${served_unix_ms ? own("lastServed", { name, time: moment(served_unix_ms) }) : own("neverServed", { name })}</small>`;
 
 /**
  * @param {ModuleView} module
@@ -47,5 +71,7 @@ export function Readiness({ module }) {
       <h2>${own("readiness")}</h2>
       ${sign && html`<${Fact} sign=${sign}>${text}<//>`}
       ${all.map(finding)}
+      ${module.evidence?.map(condition)}
+      ${module.mode === "mirror" && module.servers.map(lastServed)}
     </section>`;
 }

@@ -1,14 +1,17 @@
 //! `<intf>`: a network interface has a carrier, if this server has it.
 
+use crate::Programs;
 use crate::blocking::Place;
 use crate::look::{Fault, Found, Look};
 use async_trait::async_trait;
 use host_net::InterfaceEntry;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 pub(super) struct Interface {
     wanted: Wanted,
     place: Place,
+    programs: Arc<dyn Programs>,
 }
 
 #[derive(Clone)]
@@ -18,10 +21,15 @@ struct Wanted {
 }
 
 impl Interface {
-    pub(super) fn new(name: Option<String>, address: Option<IpAddr>) -> Interface {
+    pub(super) fn new(
+        name: Option<String>,
+        address: Option<IpAddr>,
+        programs: Arc<dyn Programs>,
+    ) -> Interface {
         Interface {
             wanted: Wanted { name, address },
             place: Place::new(),
+            programs,
         }
     }
 }
@@ -30,7 +38,22 @@ impl Interface {
 impl Look for Interface {
     async fn look(&self) -> Found {
         let wanted = self.wanted.clone();
-        let look = move || wanted.look_at(&entries()?);
+        let programs = Arc::clone(&self.programs);
+        let look = move || {
+            let entries = entries()?;
+            let found = wanted.look_at(&entries)?;
+            // An address may have a label such as `eth0:1`.
+            let name = wanted
+                .find(&entries)
+                .ok()
+                .and_then(|it| it.name.split(':').next());
+            match name.filter(|name| programs.is_cut_off(name)) {
+                Some(name) => Err(Fault::Down(format!(
+                    "{name} has a carrier, but only the other server reaches its network"
+                ))),
+                None => Ok(found),
+            }
+        };
         self.place.run(look).await?
     }
 
@@ -99,6 +122,7 @@ pub(super) fn entries() -> Result<Vec<InterfaceEntry>, Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::Nobody;
 
     fn entry(
         name: &str,
@@ -148,12 +172,12 @@ mod tests {
     async fn the_loopback_interface_has_a_carrier() {
         let address = Some("127.0.0.5".parse().unwrap());
         for interface in [
-            Interface::new(Some("lo".to_owned()), None),
-            Interface::new(None, address),
+            Interface::new(Some("lo".to_owned()), None, Nobody::at_all()),
+            Interface::new(None, address, Nobody::at_all()),
         ] {
             assert_eq!(interface.look().await, Ok("lo has a carrier".to_owned()));
         }
-        let missing = Interface::new(Some("nothing0".to_owned()), None)
+        let missing = Interface::new(Some("nothing0".to_owned()), None, Nobody::at_all())
             .look()
             .await;
         assert_eq!(missing, Ok("there is no interface nothing0".to_owned()));

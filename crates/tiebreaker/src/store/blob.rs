@@ -1,5 +1,6 @@
 //! Requests to Azure Blob Storage, with a shared access signature (SAS).
 
+use chrono::{DateTime, NaiveDate, NaiveTime, Utc};
 use http::Method;
 
 use super::web::Draft;
@@ -21,6 +22,19 @@ pub(super) fn sign(draft: &mut Draft, secret: &SecretFile) -> Result<(), Error> 
     Ok(())
 }
 
+/// The field `se` of the token: a date, or a time in UTC. A token with a stored access policy has none.
+pub(super) fn expiry(secret: &SecretFile) -> Option<DateTime<Utc>> {
+    expiry_of(secret.lines().find_map(|(_, line)| token(line))?)
+}
+
+fn expiry_of(token: &str) -> Option<DateTime<Utc>> {
+    let value = token.split('&').find_map(|part| part.strip_prefix("se="))?;
+    let value = value.to_ascii_uppercase().replace("%3A", ":");
+    let (date, time) = NaiveDate::parse_and_remainder(&value, "%F").ok()?;
+    let time = NaiveTime::parse_and_remainder(time, "T%R").map_or(NaiveTime::MIN, |(time, _)| time);
+    Some(date.and_time(time).and_utc())
+}
+
 /// The portal offers the token alone and in a URL; scripts keep it in a variable.
 fn token(line: &str) -> Option<&str> {
     let value = match assignment(line) {
@@ -32,4 +46,28 @@ fn token(line: &str) -> Option<&str> {
         .split('&')
         .any(|part| part.starts_with("sig="))
         .then_some(token)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_expiry_is_read_in_each_format_of_a_token() {
+        for (token, expected) in [
+            (
+                "sp=r&se=2027-01-02T03:04:05Z&sig=x",
+                Some("2027-01-02 03:04:00 UTC"),
+            ),
+            (
+                "se=2027-01-02T03%3a04Z&sig=x",
+                Some("2027-01-02 03:04:00 UTC"),
+            ),
+            ("se=2027-01-02&sig=x", Some("2027-01-02 00:00:00 UTC")),
+            ("si=policy&sig=x", None),
+        ] {
+            assert_eq!(
+                super::expiry_of(token).map(|it| it.to_string()).as_deref(),
+                expected
+            );
+        }
+    }
 }

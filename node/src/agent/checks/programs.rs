@@ -235,6 +235,10 @@ impl checkers::Programs for ModulePrograms {
         !self.needs_lease.load(Ordering::Relaxed) || self.member.lease_remaining().is_some()
     }
 
+    fn is_cut_off(&self, interface: &str) -> bool {
+        self.member.probes.is_cut_off(interface)
+    }
+
     fn waits_for_secondary(&self) -> bool {
         self.waits_for_secondary.load(Ordering::Relaxed)
     }

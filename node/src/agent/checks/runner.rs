@@ -20,6 +20,7 @@ use super::handler::Handling;
 use super::programs::ModulePrograms;
 use super::remote::AskServer;
 use super::restarts::Restarts;
+use crate::agent::Report;
 use crate::core::app::checker_change::Launch;
 use crate::core::mirror::right::Right;
 use crate::core::mirror::wait_rules::WaitRules;
@@ -52,7 +53,7 @@ pub(crate) struct CheckRunner {
     is_off: bool,
     /// What the application was started with, or will be.
     launch: Launch,
-    pub(crate) loaded: loaded::Loaded,
+    loaded: loaded::Loaded,
     /// The virtual addresses in force.
     addresses: Vec<IpAddr>,
     coming: Option<Coming>,
@@ -150,6 +151,17 @@ impl CheckRunner {
     /// True when an operator has switched the rules off.
     pub(crate) fn is_off(&self) -> bool {
         self.is_off
+    }
+
+    /// Writes the checkers, the rules and their state into `report`.
+    pub(crate) fn publish(&self, report: &mut Report, now: Duration) {
+        report.resources = Some(self.resources());
+        report.rules = self.rules(now);
+        report.are_checkers_off = self.is_off;
+        if *report.checkers != *self.checkers {
+            report.checkers = self.checkers.as_slice().into();
+        }
+        self.loaded.publish(report);
     }
 
     /// The table that programs and operators set, too.

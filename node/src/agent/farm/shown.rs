@@ -57,10 +57,7 @@ impl FarmAgent {
         };
         self.report.send_modify(|report| {
             report.farm = Some(farm);
-            report.resources = Some(self.checks.resources());
-            report.rules = self.checks.rules(view.now);
-            report.are_checkers_off = self.checks.is_off();
-            self.checks.loaded.publish(report);
+            self.checks.publish(report, view.now);
             report.epoch = record.map(|farm| farm.epoch);
             report.at = Instant::now();
         });

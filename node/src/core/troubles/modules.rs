@@ -225,7 +225,14 @@ impl Module<'_> {
         let fields = self.in_detail(host, host.last?.disk_failure.as_ref()?);
         let subject = format!("{}:{}", self.name(), host.name);
         let next = format!("journalctl -k    # on {}", host.name);
-        Some(Finding::new(Kind::DiskFailed, &subject, &fields, &next))
+        let mut finding = Finding::new(Kind::DiskFailed, &subject, &fields, &next);
+        if self
+            .candidates()
+            .any(|it| it.id != host.id && it.report.is_some_and(|report| report.takes_clients))
+        {
+            finding.sign = Sign::AtRisk;
+        }
+        Some(finding)
     }
 
     fn boot_refused(&self, host: &Host<'_>) -> Option<Finding> {

@@ -15,7 +15,7 @@ use super::{Finding, Findings, HealthInput};
 /// The document with the [`Acceptances`]. It is not sealed, so a witness shows the same status as the servers.
 pub const ACCEPTANCES: &str = "acceptances";
 const CLOCKS_APART_MS_MAX: u64 = 5_000;
-const DAY_MS: u64 = 86_400_000;
+pub(super) const DAY_MS: u64 = 86_400_000;
 /// The cluster renews its own certificate for the consoles ten days before this.
 const CONSOLE_CERTIFICATE_MS_MIN: u64 = 20 * DAY_MS;
 /// A sentence counts further names.
@@ -28,6 +28,7 @@ pub type Surveyed<'a> = (&'a str, &'a ModuleSurvey);
 pub(super) fn judge(input: &HealthInput<'_>, is_check: bool, found: &mut Findings) {
     let mut findings = Vec::from_iter(single_voter(input.state));
     findings.extend(clocks(input));
+    findings.extend(super::tiebreaker::findings(input));
     findings.extend(console_certificate(input));
     findings.extend(super::names::judge(input));
     for record in input.state.outlines() {
@@ -236,6 +237,7 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
         }
     }
     findings.extend(unfenced(module, surveys));
+    findings.extend(links_outside(module, surveys));
     if let [first, second] = *surveys {
         findings.extend(owners_differ(module, first, second));
         findings.extend(file_systems_differ(module, first, second));
@@ -255,6 +257,21 @@ fn unfenced(module: &str, surveys: &[Surveyed<'_>]) -> Option<Finding> {
         "skcli module config {module} DIRECTORY    # while it is stopped, with a start_prim that runs the program itself in the background"
     );
     Some(Finding::new(Kind::Unfenced, module, &fields, &next))
+}
+
+fn links_outside(module: &str, surveys: &[Surveyed<'_>]) -> Option<Finding> {
+    let names = listed(
+        surveys
+            .iter()
+            .flat_map(|(_, survey)| survey.links_outside.clone()),
+    )?;
+    let next = "skcli cluster check    # after moving that data into a replicated directory";
+    Some(Finding::new(
+        Kind::LinkOutside,
+        module,
+        &[("module", module), ("names", &names)],
+        next,
+    ))
 }
 
 /// Before the first reintegration the copies have different files, so one name may have two numbers; afterwards one number has two meanings.

@@ -224,6 +224,7 @@ impl Scene {
             troubles,
             headline,
             modules,
+            ..
         } = self.troubles.look(&input, passed_ms);
         let texts: Vec<&str> = headline
             .sentences

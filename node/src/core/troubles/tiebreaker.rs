@@ -4,6 +4,7 @@ use api::alerts::Kind;
 use api::peer::v1::TiebreakerReport;
 use consensus::state::ServerId;
 
+use super::readiness::DAY_MS;
 use super::{Course, Finding, Findings, HealthInput, Sign};
 use crate::core::cluster::tiebreaker::{TAKE_OVER, partner};
 
@@ -11,6 +12,7 @@ use crate::core::cluster::tiebreaker::{TAKE_OVER, partner};
 const FAILED_DELAY_MS: u64 = 60_000;
 /// The vote is returned, and a server is ready, within a few leases.
 const UNDER_WAY_MS_MAX: u64 = 60_000;
+const CREDENTIALS_MS_MIN: u64 = 14 * DAY_MS;
 const STATE: &str = "skcli cluster tiebreaker state";
 const TEST: &str = "skcli cluster tiebreaker test    # after mending it";
 
@@ -51,6 +53,47 @@ pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
             );
         }
     }
+}
+
+/// What will make the tie-breaker fail, although it works now.
+pub(super) fn findings(input: &HealthInput<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for member in input.state.members.values() {
+        let (name, Some(report)) = (member.name.as_str(), report_of(input, member.id)) else {
+            continue;
+        };
+        if let Some(until) = report
+            .expires_unix_ms
+            .filter(|at| *at <= input.now_unix_ms + CREDENTIALS_MS_MIN)
+        {
+            let days = (until.saturating_sub(input.now_unix_ms) / DAY_MS).to_string();
+            let fields = [
+                ("member", name),
+                ("days", &days),
+                ("until_unix_ms", &until.to_string()),
+            ];
+            let next = format!(
+                "skcli cluster check    # after writing a new token into the secret file on {name}"
+            );
+            findings.push(Finding::new(Kind::CredentialsExpire, name, &fields, &next));
+        }
+        if let Some(host) = &report.proxy_server
+            && !findings
+                .iter()
+                .any(|it| it.trouble.id == Kind::ProxyOnServer.id(host))
+        {
+            let next = format!(
+                "systemctl edit sidekick    # on {name}: set https_proxy to a third machine"
+            );
+            findings.push(Finding::new(
+                Kind::ProxyOnServer,
+                host,
+                &[("member", host)],
+                &next,
+            ));
+        }
+    }
+    findings
 }
 
 /// The command for a server of a pair that misses the other one.

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::alerts::Kind;
-use api::console::v1::{Headline, Overview};
-use api::peer::v1::{ServerSurvey, TiebreakerReport};
-use consensus::state::{ClusterState, ServerId};
+use api::console::v1::{Headline, ModuleView, Overview};
+use api::peer::v1::{ModuleProbes, ProbeOutcome, ServerSurvey, TiebreakerReport};
+use consensus::state::{ClusterState, ModuleName, ServerId};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::figures::{self, Figures};
 use super::following::Following;
 use super::own::{BEAT, GATHER, TICK, has_majority};
 use super::recorder::Recorder;
-use super::{readiness, views};
+use super::{probes, readiness, views};
 use crate::core::cluster::tiebreaker;
 use crate::core::troubles::past::Past;
 use crate::core::troubles::{HealthInput, Sign, Troubles};
@@ -56,7 +56,8 @@ pub(super) async fn keep_drawn(
 ) {
     loop {
         if let Some(member) = daemon.member().filter(|_| daemon.unfit().is_none()) {
-            let builder = OverviewBuilder::new(&daemon, member, &recorder, Troubles::default());
+            let builder =
+                OverviewBuilder::new(&daemon, member, Some(&recorder), Troubles::default());
             builder.run(&publisher).await;
         }
         publisher.send_replace(Some(Arc::new(of_outsider(&daemon))));
@@ -73,11 +74,14 @@ pub(super) async fn checked(
     member: Arc<Member>,
     recorder: &Recorder,
 ) -> Overview {
-    let (surveys, tiebreakers) = tokio::join!(
+    let (mut surveys, tiebreakers) = tokio::join!(
         readiness::renewed_everywhere(&member),
         checked_everywhere(&member, CHECK_TIEBREAKER_MAX)
     );
-    let mut builder = OverviewBuilder::new(daemon, member, recorder, Troubles::of_check());
+    if let Some(own) = surveys.get_mut(&member.id()) {
+        *own = Arc::new(probes::added_to(Arc::clone(own), daemon, &member).await);
+    }
+    let mut builder = OverviewBuilder::new(daemon, member, Some(recorder), Troubles::of_check());
     builder.wait_for_first_words(CHECK_WORD_MAX).await;
     builder
         .draw(Some(&Checked {
@@ -120,10 +124,40 @@ fn of_outsider(daemon: &Daemon) -> Picture {
     }
 }
 
+fn is_pending(probes: &ModuleProbes) -> bool {
+    let service = probes
+        .service
+        .iter()
+        .flat_map(|it| [&it.clients, &it.listening]);
+    service
+        .chain([&probes.application])
+        .flatten()
+        .any(|it| it.outcome() == ProbeOutcome::Pending)
+}
+
+/// Gives a command the same health that the status shows.
+pub(in crate::services) struct HealthWatch<'a>(OverviewBuilder<'a>);
+
+impl<'a> HealthWatch<'a> {
+    pub(in crate::services) async fn start(daemon: &'a Arc<Daemon>, member: &Arc<Member>) -> Self {
+        let mut builder =
+            OverviewBuilder::new(daemon, Arc::clone(member), None, Troubles::default());
+        builder.wait_for_first_words(FIRST_WORD_MAX).await;
+        HealthWatch(builder)
+    }
+
+    pub(in crate::services) fn module(&mut self, name: &ModuleName) -> ModuleView {
+        let mut modules = self.0.draw(None).overview.modules.into_iter();
+        modules
+            .find(|it| it.name == name.as_str())
+            .unwrap_or_default()
+    }
+}
+
 struct OverviewBuilder<'a> {
     daemon: &'a Arc<Daemon>,
     member: Arc<Member>,
-    recorder: &'a Recorder,
+    recorder: Option<&'a Recorder>,
     following: Following,
     troubles: Troubles,
     figures: Figures,
@@ -134,7 +168,7 @@ impl<'a> OverviewBuilder<'a> {
     fn new(
         daemon: &'a Arc<Daemon>,
         member: Arc<Member>,
-        recorder: &'a Recorder,
+        recorder: Option<&'a Recorder>,
         troubles: Troubles,
     ) -> Self {
         OverviewBuilder {
@@ -188,7 +222,22 @@ impl<'a> OverviewBuilder<'a> {
         }
         let state = self.member.state();
         self.following.update(self.daemon, &self.member, &state);
-        let _ = timeout(patience, self.following.first_reports(&state)).await;
+        let complete = async {
+            self.following.first_reports(&state).await;
+            while self.has_pending_probes(&state) {
+                self.following.news().await;
+            }
+        };
+        let _ = timeout(patience, complete).await;
+    }
+
+    fn has_pending_probes(&self, state: &ClusterState) -> bool {
+        let mut reports = self.following.reports.values().flat_map(|it| &it.modules);
+        reports.any(|(module, report)| {
+            let is_mirror = || state.modules.keys().any(|it| it.as_str() == module);
+            let probes = report.probes.as_ref().filter(|_| report.takes_clients);
+            probes.is_some_and(|it| is_pending(it) || it.service.is_none() && is_mirror())
+        })
     }
 
     fn draw(&mut self, checked: Option<&Checked>) -> Picture {
@@ -203,6 +252,16 @@ impl<'a> OverviewBuilder<'a> {
             for (server, reported) in &mut self.following.reports {
                 let reported = Arc::make_mut(reported);
                 reported.survey = checked.surveys.get(server).cloned();
+                for (module, found) in reported.survey.iter().flat_map(|it| &it.probes) {
+                    // A report that has arrived since may have the result that was still pending.
+                    if let Some(report) = reported
+                        .modules
+                        .get_mut(module)
+                        .filter(|_| found.service.is_some() && !is_pending(found))
+                    {
+                        Arc::make_mut(report).probes = Some(found.clone());
+                    }
+                }
                 if let Some(found) = checked.tiebreakers.get(server) {
                     reported.member.tiebreaker = Some(found.clone());
                 }
@@ -226,7 +285,11 @@ impl<'a> OverviewBuilder<'a> {
                 *sign,
                 self.figures.get(name),
             );
-            view.role_changes = self.recorder.role_changes(name);
+            view.role_changes = self
+                .recorder
+                .map(|it| it.role_changes(name))
+                .unwrap_or_default();
+            view.evidence = verdict.evidence.get(name).cloned().unwrap_or_default();
             Some(view)
         });
         let overview = Overview {

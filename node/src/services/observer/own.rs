@@ -13,7 +13,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{disks, saved_trees};
+use super::{disks, probes, saved_trees};
 use crate::agent::Report;
 use crate::core::troubles::Reported;
 use crate::daemon::Daemon;
@@ -77,6 +77,7 @@ impl Own<'_> {
     ) {
         let mut applied = self.member.consensus.watch();
         let mut surveys = self.member.survey.subscribe();
+        let mut probed = self.member.probes.modules.subscribe();
         // The figures of a slow disk follow later.
         let _ = timeout(FIRST_DISKS_MAX, disks.changed()).await;
         let mut beat_at = Instant::now();
@@ -84,7 +85,8 @@ impl Own<'_> {
             let revision = self.reported.revision;
             let state = Arc::clone(&applied.borrow_and_update().state);
             self.take_state(state);
-            self.look_at_modules();
+            let has_new_probes = probed.borrow_and_update().has_changed();
+            self.look_at_modules(has_new_probes);
             let measured = disks.borrow().clone();
             self.look_at_member(measured);
             let survey = Some(Arc::clone(&surveys.borrow_and_update()));
@@ -108,6 +110,7 @@ impl Own<'_> {
             tokio::select! {
                 Ok(()) = applied.changed() => {}
                 Ok(()) = surveys.changed() => {}
+                Ok(()) = probed.changed() => probed.mark_changed(),
                 Some(()) = agents.next() => {}
                 () = sleep(until_tick(TICK)) => {}
             }
@@ -131,11 +134,15 @@ impl Own<'_> {
         self.state = state;
     }
 
-    fn look_at_modules(&mut self) {
+    fn look_at_modules(&mut self, has_new_probes: bool) {
         for (record, agent) in &mut self.modules {
+            // The evidence of an agent that hangs must expire.
+            let is_fresh = agent
+                .as_ref()
+                .is_some_and(|it| it.borrow().at.elapsed() < probes::AGE_MAX);
             match agent.as_ref().map(watch::Receiver::has_changed) {
-                Some(Ok(false)) => continue,
-                Some(Ok(true)) => {}
+                Some(Ok(false)) if is_fresh && !has_new_probes => continue,
+                Some(Ok(_)) => {}
                 Some(Err(_)) | None => {
                     let report = self.daemon.agent(&record.name).map(|agent| agent.report());
                     *agent = report.filter(|report| report.has_changed().is_ok());
@@ -232,6 +239,7 @@ fn module_report(
     let mirror = state.modules.get(&record.name);
     ModuleReport {
         epoch: epoch.0,
+        probes: Some(probes::current(member, &record.name, &report)),
         saved: mirror.and_then(|it| saved_trees::saved(it, member.id(), &report)),
         unsaved: saved_trees::unsaved(&report),
         takes_clients: report.takes_clients(),

@@ -3,7 +3,8 @@
 use api::console::v1::{DaemonLogReply, DaemonLogRequest, RingsReply, RingsRequest};
 use api::peer::v1::reporter_server::Reporter;
 use api::peer::v1::{
-    ClockReply, ClockRequest, ModuleReport, ModuleSurvey, Needs, Reports, ServerSurvey,
+    ClientConnections, ClientConnectionsReply, ClockReply, ClockRequest, ModuleReport,
+    ModuleSurvey, Needs, Reports, ServerSurvey, StandbyProbeReply, StandbyProbeRequest,
     SurveyRequest, WatchReportsRequest,
 };
 use api::v1::{LogLine, LogRequest};
@@ -11,7 +12,7 @@ use futures_util::stream::{BoxStream, unfold};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-use super::{graphs, own, readiness};
+use super::{connections, graphs, own, probes, readiness};
 use crate::core::troubles::Reported;
 use crate::daemon::log_buffer;
 use crate::member::unix_ms;
@@ -51,7 +52,34 @@ impl Reporter for PeerService {
         self.require_peer(PeerCaller::of(&request)).await?;
         let survey = readiness::renewed(&self.member).await;
         let survey = survey.ok_or_else(|| Refusal::unavailable(NO_SURVEY, "it takes too long"))?;
-        Ok(Response::new(Arc::unwrap_or_clone(survey)))
+        Ok(Response::new(
+            probes::added_to(survey, &self.daemon, &self.member).await,
+        ))
+    }
+
+    async fn probe_from_standby(
+        &self,
+        request: Request<StandbyProbeRequest>,
+    ) -> Result<Response<StandbyProbeReply>, Status> {
+        let caller = self.require_peer(PeerCaller::of(&request)).await?;
+        let reply =
+            probes::standby::probe(&self.daemon, &self.member, caller, request.get_ref()).await;
+        let reply = reply.ok_or_else(|| {
+            Refusal::not_now(
+                "nothing was probed",
+                "this server is not the standby of that module",
+            )
+        })?;
+        Ok(Response::new(reply))
+    }
+
+    async fn record_connections(
+        &self,
+        request: Request<ClientConnections>,
+    ) -> Result<Response<ClientConnectionsReply>, Status> {
+        let caller = self.require_peer(PeerCaller::of(&request)).await?;
+        connections::record(&self.member, caller, request.into_inner());
+        Ok(Response::new(ClientConnectionsReply {}))
     }
 
     async fn survey_needs(

@@ -19,7 +19,7 @@ use consensus::{Applied, ProposeError};
 
 use super::lookup::{APPLIED_HERE_MAX, CHANGE_DEADLINE, state_for_change};
 use super::refusal::{NO_MAJORITY, Refusal, not_proposed};
-use crate::core::troubles::stopped_by_voter;
+use crate::core::troubles::{stopped_by_voter, test_results_of};
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
 use crate::services::farm::risks::farm_risks;
@@ -406,6 +406,14 @@ fn risks(before: &ClusterState, after: &ClusterState) -> Vec<String> {
     risks
 }
 
+/// The risk of promoting a copy after a verification has found differences.
+pub(crate) fn risk_of_differences(state: &ClusterState, record: &MirrorRecord) -> Option<String> {
+    let (results, name) = (test_results_of(state, record.installation), &record.name);
+    (results.differences > 0).then(|| {
+        format!("the copies of {name} differ, so clients may get other data than {} served: skcli module verify {name}", results.verified_by)
+    })
+}
+
 fn module_risks(
     state: &ClusterState,
     earlier: &MirrorRecord,
@@ -429,6 +437,9 @@ fn module_risks(
             one(from)
         )),
         (Some(_) | None, Some(_)) | (None, None) => {}
+    }
+    if later.primary.is_some() && later.primary != earlier.primary {
+        risks.extend(risk_of_differences(state, earlier));
     }
     if later.has_files() && earlier.in_sync.len() > 1 && later.in_sync.len() == 1 {
         risks.push(format!(

@@ -51,7 +51,7 @@ pub(crate) fn pin_neighbours(
     Ok(())
 }
 
-fn destination(entry: &NeighbourMessage) -> Option<IpAddr> {
+pub(super) fn destination(entry: &NeighbourMessage) -> Option<IpAddr> {
     entry.attributes.iter().find_map(|each| match each {
         NeighbourAttribute::Destination(NeighbourAddress::Inet(ip)) => Some((*ip).into()),
         NeighbourAttribute::Destination(NeighbourAddress::Inet6(ip)) => Some((*ip).into()),

@@ -1,5 +1,7 @@
 //! Whether the running application has the configuration that this server has loaded.
 
+use std::sync::Arc;
+
 use consensus::state::PackageHash;
 use module::Package;
 
@@ -9,6 +11,7 @@ use crate::core::app::script_order::ScriptState;
 
 pub(crate) struct Loaded {
     package: PackageHash,
+    configuration: Arc<module::Configuration>,
     newest: Launch,
     /// What the application was started with, if it has been running since before a change.
     running: Option<Launch>,
@@ -18,6 +21,7 @@ impl Loaded {
     pub(super) fn of(package: &Package) -> Loaded {
         Loaded {
             package: PackageHash(package.hash()),
+            configuration: Arc::new(package.configuration().clone()),
             newest: Launch::of(package),
             running: None,
         }
@@ -29,6 +33,7 @@ impl Loaded {
         self.running =
             Some(running).filter(|it| it.lacks(&next.newest).is_some() && !next.newest.is_updated);
         self.package = next.package;
+        self.configuration = Arc::clone(&next.configuration);
     }
 
     pub(super) fn follow(&mut self, state: ScriptState) {
@@ -38,8 +43,9 @@ impl Loaded {
         }
     }
 
-    pub(crate) fn publish(&self, report: &mut Report) {
+    pub(super) fn publish(&self, report: &mut Report) {
         report.package = Some(self.package);
+        report.configuration = Some(Arc::clone(&self.configuration));
         report.needs_restart = self.running.is_some();
     }
 }

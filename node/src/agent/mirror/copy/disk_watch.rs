@@ -1,4 +1,4 @@
-//! Notices a disk that does not answer, below a copy or the state directory.
+//! Notices a disk that hangs or rejects writes, below a copy or the state directory.
 //!
 //! A sync of the application may rightly take minutes, so the watch makes small ones of its own. It has a thread of its own, because the
 //! tasks of the daemon may wait for the same disk. It also looks at the calls of the mounts, because one of them may hang alone.
@@ -17,6 +17,7 @@ use consensus::state::ModuleName;
 use fs_mirror::{CopyGroup, Tuning};
 use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags, fstat, openat};
+use rustix::io::Errno;
 
 use super::sync_errors::CopyTrouble;
 use crate::agent::mirror::context::Context;
@@ -91,27 +92,36 @@ impl DiskWatch {
         // Modules that start together would all probe before the first one has its answer.
         let mut pause = self.period().mul_f64(rand::random());
         let mut ages = Vec::from_iter(copies.iter().map(|_| CallAges::default()));
-        let mut has_hung_call = false;
+        let (mut has_hung_call, mut has_failed) = (false, false);
+        // A copy is synced before it becomes a standby, which stands in for the first probe.
+        self.trouble.note_probe(None);
         while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
             has_hung_call = self.report_call(self.overdue_call(&mut ages, pause), has_hung_call);
             pause = self.period();
-            if !self.is_in_use() {
-                continue;
-            }
             // All or none, because a disk that is left out would go unwatched while another one hangs.
-            if !state_disk.is_due(pause) && !copies.iter().any(|(_, disk)| disk.is_due(pause)) {
+            let is_due =
+                state_disk.is_due(pause) || copies.iter().any(|(_, disk)| disk.is_due(pause));
+            if !(has_failed || is_due && self.is_in_use()) {
+                self.trouble.note_probe(None);
                 continue;
             }
             // Side by side, because one disk may hold both, and only the end of the daemon helps then.
             thread::scope(|scope| {
                 let _tried_again_later = thread::Builder::new().spawn_scoped(scope, || {
-                    self.probe_copies(&copies);
-                    if !has_hung_call {
-                        self.trouble.end_stall();
+                    let failure = self.probe_copies(&copies);
+                    has_failed = failure.is_some();
+                    match &failure {
+                        // A full disk still serves reads and overwrites, so it moves no role.
+                        Some((text, Some(Errno::ROFS | Errno::IO))) => {
+                            self.trouble.note_stall(text)
+                        }
+                        _ if has_hung_call => {}
+                        _ => self.trouble.end_stall(),
                     }
+                    self.trouble.note_probe(failure.map(|(text, _)| text));
                 });
                 let probe =
-                    || File::open(&state).map_or((), |state| state_disk.probe(state.as_fd()));
+                    || drop(File::open(&state).and_then(|state| state_disk.probe(state.as_fd())));
                 self.wait_for(&state, probe, |_| self.end_daemon());
             });
         }
@@ -124,11 +134,24 @@ impl DiskWatch {
         record.is_some_and(|record| hung_state::is_in_use(record, me))
     }
 
-    fn probe_copies(&self, copies: &[(&fs_mirror::Copy, WatchedDisk)]) {
+    /// Returns the first failure.
+    fn probe_copies(
+        &self,
+        copies: &[(&fs_mirror::Copy, WatchedDisk)],
+    ) -> Option<(String, Option<Errno>)> {
+        let mut failure = None;
         for (copy, disk) in copies {
-            let note = |stall: &str| self.trouble.note_stall(stall);
-            self.wait_for(copy.directory(), || disk.probe(copy.root()), note);
+            let (note, mut result) = (|stall: &str| self.trouble.note_stall(stall), Ok(()));
+            self.wait_for(copy.directory(), || result = disk.probe(copy.root()), note);
+            if let Err(error) = result {
+                let text = format!(
+                    "a test write in {} failed: {error}",
+                    copy.directory().display()
+                );
+                failure.get_or_insert((text, Errno::from_io_error(&error)));
+            }
         }
+        failure
     }
 
     /// Says which call of a mount has outlived its deadline.
@@ -209,15 +232,13 @@ impl WatchedDisk {
     }
 
     /// An error is an answer as well, but spares no other module its probe.
-    fn probe(&self, directory: BorrowedFd<'_>) {
+    fn probe(&self, directory: BorrowedFd<'_>) -> std::io::Result<()> {
         let began = Instant::now();
-        match sync_byte(directory).and_then(|()| Ok(fstat(directory)?)) {
-            Ok(stat) => {
-                let device = *self.device.get_or_init(|| stat.st_dev);
-                PROBED_AT.lock().insert((device, self.used_for), began);
-            }
-            Err(error) => tracing::debug!(%error, "the probe of a disk failed"),
-        }
+        sync_byte(directory)?;
+        let stat = fstat(directory)?;
+        let device = *self.device.get_or_init(|| stat.st_dev);
+        PROBED_AT.lock().insert((device, self.used_for), began);
+        Ok(())
     }
 }
 
@@ -227,9 +248,15 @@ fn sync_byte(directory: BorrowedFd<'_>) -> std::io::Result<()> {
         |flags| openat(directory, c".", flags | OFlags::CLOEXEC, Mode::empty()).map(File::from);
     match open(OFlags::TMPFILE | OFlags::WRONLY) {
         Ok(mut file) => file.write_all(&[1]).and_then(|()| file.sync_data()),
-        Err(_) => open(OFlags::DIRECTORY)
-            .map_err(Into::into)
-            .and_then(|itself| itself.sync_all()),
+        Err(error) => {
+            // This still finds a disk that hangs.
+            let synced = open(OFlags::DIRECTORY)?.sync_all();
+            if error == Errno::OPNOTSUPP {
+                synced
+            } else {
+                Err(error.into())
+            }
+        }
     }
 }
 
@@ -247,7 +274,9 @@ mod tests {
             device: fstat(&directory).unwrap().st_dev.into(),
         };
         assert!(of_other(DiskUse::Copy).is_due(PERIOD));
-        WatchedDisk::new(DiskUse::Copy).probe(directory.as_fd());
+        WatchedDisk::new(DiskUse::Copy)
+            .probe(directory.as_fd())
+            .unwrap();
         assert!(!of_other(DiskUse::Copy).is_due(PERIOD));
         assert!(of_other(DiskUse::Copy).is_due(Duration::ZERO));
         assert!(of_other(DiskUse::State).is_due(PERIOD));

@@ -153,6 +153,10 @@ impl CopyHealth {
         self.trouble.text()
     }
 
+    pub(crate) fn disk_probe(&self) -> Option<(tokio::time::Instant, Option<String>)> {
+        self.trouble.probe()
+    }
+
     pub(crate) fn is_degraded(&self) -> bool {
         let failures = self.failures();
         failures.disk.is_some() || failures.not_applied.is_some()

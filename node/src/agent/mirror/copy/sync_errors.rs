@@ -22,8 +22,10 @@ struct Troubles {
     told: Option<ReportedTrouble>,
     /// Why a received change was not applied.
     failure: Option<String>,
-    /// Says which disk hangs right now.
+    /// Says which disk hangs or rejects writes right now.
     stall: Option<String>,
+    /// When the last test write finished, and its error.
+    probe: Option<(Instant, Option<String>)>,
 }
 
 struct ReportedTrouble {
@@ -75,12 +77,17 @@ impl CopyTrouble {
         self.0.lock().stall = Some(text.to_owned());
     }
 
+    pub(super) fn note_probe(&self, error: Option<String>) {
+        self.0.lock().probe = Some((Instant::now(), error));
+    }
+
+    pub(super) fn probe(&self) -> Option<(Instant, Option<String>)> {
+        self.0.lock().probe.clone()
+    }
+
     pub(super) fn end_stall(&self) {
         if self.stall().is_some() {
-            self.set(
-                "its disk has hung, and answers again".to_owned(),
-                AFTER_STALL,
-            );
+            self.set("its disk accepts writes again".to_owned(), AFTER_STALL);
             self.0.lock().stall = None;
         }
     }

@@ -41,6 +41,12 @@ impl Verifications {
         self.last.lock().clone()
     }
 
+    /// The differences that the last one found. An incomplete one that found none proves nothing.
+    pub fn differences(&self) -> Option<u64> {
+        let last = self.last()?;
+        (last.failure.is_empty() || last.differences_total > 0).then_some(last.differences_total)
+    }
+
     /// Writes to the logs of the daemon and of the module.
     pub(super) fn warn(&self, module: &ModuleName, warning: &str) {
         tracing::warn!(%module, "{warning}");

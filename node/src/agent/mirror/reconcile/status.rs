@@ -50,10 +50,8 @@ impl MirrorAgent {
             report.waits = checks.waits_noticeably();
             report.is_bystander = is_bystander;
             report.excluded_by = self.exclusive.excluded_by(cx, installed.service());
-            report.resources = Some(checks.resources());
-            report.rules = checks.rules(cx.now());
-            report.are_checkers_off = checks.is_off();
-            checks.loaded.publish(report);
+            checks.publish(report, cx.now());
+            report.disk_probe = self.health.disk_probe();
             report.failures = failures;
             report.copies = Arc::downgrade(&installed.copy);
             report.service = Some(installed.service().clone());

@@ -26,11 +26,8 @@ pub(super) async fn check_host(member: &Member, store: &Store) -> Result<Option<
     let addresses: Vec<IpAddr> = found.into_iter().flatten().map(|at| at.ip()).collect();
     let state = member.state();
     for ip in addresses.iter().filter(|ip| !ip.is_loopback()) {
-        let mut members = state.members.values();
-        let server = match members.find(|it| it.addresses.iter().any(|at| at.ip() == *ip)) {
-            Some(server) => server.name.clone(),
-            None if is_own(*ip) => member.name(),
-            None => continue,
+        let Some(server) = owner_of(member, &state, *ip) else {
+            continue;
         };
         return Err(format!(
             "the store runs on {server} ({ip}), and would be lost with it; it must lie on a third machine"
@@ -42,6 +39,24 @@ pub(super) async fn check_host(member: &Member, store: &Store) -> Result<Option<
             member.name()
         )
     }))
+}
+
+/// The server that runs the proxy for `store`. A proxy on loopback is harmless, because each server then has its own.
+pub(super) async fn proxy_server(member: &Member, store: &Store) -> Option<String> {
+    let proxy: http::uri::Authority = member.tiebreakers.proxy_of(store)?.parse().ok()?;
+    let found = tokio::net::lookup_host((proxy.host().trim_matches(['[', ']']), 80))
+        .await
+        .ok()?;
+    let mut addresses = found.map(|it| it.ip()).filter(|ip| !ip.is_loopback());
+    addresses.find_map(|ip| owner_of(member, &member.state(), ip))
+}
+
+fn owner_of(member: &Member, state: &ClusterState, ip: IpAddr) -> Option<String> {
+    let mut members = state.members.values();
+    match members.find(|it| it.addresses.iter().any(|at| at.ip() == ip)) {
+        Some(server) => Some(server.name.to_string()),
+        None => is_own(ip).then(|| member.name().to_string()),
+    }
 }
 
 /// The kernel reaches an address of its own from that address. Connecting sends nothing.

@@ -22,7 +22,9 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// A fence agent is a program that logs in, and management boards have few sessions.
 const CHECK_SWITCH_EVERY: Duration = Duration::from_secs(180);
 /// A store that is full, or a key that may only read, shows only in a write.
-const WRITE_EVERY: Duration = Duration::from_secs(3600);
+const WRITE_EVERY: Duration = Duration::from_secs(30);
+/// A check that is this much overdue hangs.
+const LATE_MAX: Duration = Duration::from_secs(50);
 /// One lost ping is no fault.
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);
 
@@ -48,11 +50,14 @@ pub(crate) async fn keep_checked(daemon: Arc<Daemon>) {
     }
 }
 
-async fn watch_over(member: &Member, kind: TiebreakerKind, settings: &str) {
-    let check_every = match kind {
+fn interval(kind: TiebreakerKind) -> Duration {
+    match kind {
         TiebreakerKind::Store | TiebreakerKind::Router => CHECK_EVERY,
         TiebreakerKind::Switch => CHECK_SWITCH_EVERY,
-    };
+    }
+}
+
+async fn watch_over(member: &Member, kind: TiebreakerKind, settings: &str) {
     let (mut check_at, mut write_at) = (Instant::now(), Instant::now());
     let mut checked_run = None;
     loop {
@@ -75,7 +80,7 @@ async fn watch_over(member: &Member, kind: TiebreakerKind, settings: &str) {
                 failure = check(member, settings, writes).await;
             }
             note(member, settings, failure);
-            check_at = Instant::now() + check_every;
+            check_at = Instant::now() + interval(kind);
             if writes {
                 write_at = Instant::now() + WRITE_EVERY;
             }
@@ -120,6 +125,12 @@ async fn check(member: &Member, settings: &str, writes: bool) -> Option<String> 
         (Ok(()), Settings::Store(store))
             if is_in_force && (writes || state.vote_holder().is_some()) =>
         {
+            let expiry = member.tiebreakers.expiry_unix_ms(store).await;
+            let proxy = fitness::proxy_server(member, store).await;
+            {
+                let mut last = member.tiebreaker_check.lock();
+                (last.expires_unix_ms, last.proxy_server) = (expiry, proxy);
+            }
             fitness::check(member, &state, store).await.err()
         }
         (Ok(()), _) => None,
@@ -143,6 +154,7 @@ fn note(member: &Member, settings: &str, failure: Option<String>) {
     }
     settings.clone_into(&mut last.settings);
     last.failure = failure;
+    last.checked_at = Some(Instant::now());
 }
 
 /// What this server knows without asking anybody; `None` without a tie-breaker.
@@ -154,14 +166,22 @@ pub(crate) fn report(member: &Member) -> Option<TiebreakerReport> {
         settings,
         failure,
         unready_since_unix_ms,
+        checked_at,
+        expires_unix_ms,
+        proxy_server,
     } = member.tiebreaker_check.lock().clone();
     let is_checked = settings == set.settings;
+    let is_store = is_checked && set.kind == TiebreakerKind::Store;
     Some(TiebreakerReport {
         is_checked,
         failure: failure.filter(|_| is_checked),
         is_ready: vote.is_ready,
         obstacle: vote.obstacle,
         unready_since_unix_ms: unready_since_unix_ms.filter(|_| !vote.is_ready),
+        is_overdue: is_checked
+            && checked_at.is_some_and(|at| at.elapsed() > interval(set.kind) + LATE_MAX),
+        expires_unix_ms: expires_unix_ms.filter(|_| is_store),
+        proxy_server: proxy_server.filter(|_| is_store),
         warnings: Vec::new(),
     })
 }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::health::{Condition, State};
 use api::peer::v1::{ControlRequest, Verb};
+use api::plan::Line;
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::Switchover;
 use consensus::state::{ClusterState, Command, Epoch, ModuleName, VACANT};
@@ -15,8 +17,9 @@ use crate::agent::{self, SwapRefused};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::status::state::excluded_on_peer;
+use crate::services::observer::overview::HealthWatch;
 use crate::services::rpc::agents::ask_agent;
-use crate::services::rpc::change::VerbChange;
+use crate::services::rpc::change::{VerbChange, risk_of_differences};
 use crate::services::rpc::lookup::{newest_mirror_heard_of, require_member};
 use crate::services::rpc::preconditions::{check_epoch, under_way};
 use crate::services::rpc::refusal::Refusal;
@@ -66,15 +69,19 @@ pub(super) async fn here(
                 to: record.peer_of(member.id()).unwrap_or(VACANT),
             }))
             .await?;
-        return Ok(ChangeReply::new(change.lines(), record.epoch.0));
+        let health = HealthWatch::start(daemon, &member)
+            .await
+            .module(&record.name);
+        let faults = health.evidence_in(&[Condition::Data, Condition::Standby], &[State::Failed]);
+        let risks = faults.iter().map(|it| Line::risk(&it.detail));
+        return Ok(ChangeReply::new(change.lines(), record.epoch.0).followed_by(risks));
     }
     let epoch = hand_over(daemon, &member, &record.name, request)
         .await
         .map_err(|refusal| refusal.next(state_command))?;
-    Ok(ChangeReply::new(
-        [swapped(&member.state(), &record.name, epoch)],
-        epoch.0,
-    ))
+    let state = member.state();
+    let reply = ChangeReply::new([swapped(&state, &record.name, epoch)], epoch.0);
+    Ok(reply.followed_by(risk_of_differences(&state, &record).map(Line::risk)))
 }
 
 /// Asks the agent, which takes one switchover for each epoch. Returns the new epoch.

@@ -21,6 +21,7 @@ use super::exports;
 use super::needs::NAMES_MAX;
 use super::walk::Walk;
 use crate::shell::blocking::blocking;
+use crate::shell::footprint::{PLACES_MAX, exists_locally};
 use crate::shell::scripts::ScriptEnvironment;
 
 /// The disks, the directory of users and systemd may take this long together, besides the walk.
@@ -130,7 +131,14 @@ fn read_files(
     walk_max: Duration,
 ) -> Option<(ModuleSurvey, Numbers, Databases)> {
     let roots = roots.open(&needs.directories)?;
-    walks.resize_with(roots.len(), Walk::default);
+    if walks.is_empty() {
+        walks.extend(
+            needs
+                .directories
+                .iter()
+                .map(|it| Walk::new(it, &needs.directories)),
+        );
+    }
     let share = walk_max / u32::try_from(roots.len().max(1)).ok()?;
     let mut survey = ModuleSurvey {
         exported: exports::of(&needs.directories),
@@ -161,6 +169,16 @@ fn read_files(
         let disk = rustix::fs::fstatvfs(&root).ok()?;
         let content = walk.advance(root.as_fd(), Instant::now() + share);
         numbers.extend(content.owners);
+        if !content.links.is_empty() {
+            let mounts = mountinfo::read("self").ok()?;
+            let links = content
+                .links
+                .iter()
+                .filter(|(_, target)| exists_locally(target, &mounts));
+            let links =
+                links.map(|(link, target)| format!("{} -> {}", link.display(), target.display()));
+            survey.links_outside.extend(links.take(PLACES_MAX));
+        }
         survey.copies.push(CopySurvey {
             directory: directory.clone(),
             file_system: name.map_or_else(|| format!("{kind:#x}"), |(_, name)| (*name).to_owned()),

@@ -1,15 +1,21 @@
-//! Finds the owners and the size of a copy, a little at a time, so that a large tree costs no more for each survey than a small one.
+//! Finds the owners, the size and the outward links of a copy, a little at a time, so that a large tree costs no more for each survey than a small one.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::os::fd::BorrowedFd;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
 use std::time::Instant;
 
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, fstat, openat, statat};
+
+use crate::core::probes::outside::{is_data, resolve};
 
 /// Most users and groups of one copy that are compared: those with the lowest numbers, where the accounts of services are.
 const OWNERS_MAX: usize = 1024;
 /// Each level holds a descriptor. Deeper directories are not read.
 const DEPTH_MAX: usize = 48;
+const LINKS_MAX: usize = 256;
 const BLOCK_BYTES: u64 = 512;
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -17,6 +23,8 @@ pub(super) struct Content {
     /// Each number, and whether it is that of a group.
     pub(super) owners: BTreeSet<(u32, bool)>,
     pub(super) bytes: u64,
+    /// Each symbolic link that leads to data outside the mirror, and its target.
+    pub(super) links: BTreeSet<(PathBuf, PathBuf)>,
 }
 
 #[derive(Default)]
@@ -25,9 +33,21 @@ pub(super) struct Walk {
     position: Vec<i64>,
     this_pass: Content,
     last_pass: Content,
+    /// The directory that is being read.
+    path: PathBuf,
+    /// All replicated directories of the module.
+    mirrored: Vec<PathBuf>,
 }
 
 impl Walk {
+    pub(super) fn new(directory: &str, mirrored: &[String]) -> Walk {
+        Walk {
+            path: directory.into(),
+            mirrored: mirrored.iter().map(PathBuf::from).collect(),
+            ..Walk::default()
+        }
+    }
+
     /// Goes on until `until`, or to the end of a pass that this call has begun. Returns all that is known.
     pub(super) fn advance(&mut self, root: BorrowedFd<'_>, until: Instant) -> Content {
         while let Ok(top) = fstat(root) {
@@ -43,6 +63,7 @@ impl Walk {
         }
         Content {
             owners: &self.this_pass.owners | &self.last_pass.owners,
+            links: &self.this_pass.links | &self.last_pass.links,
             bytes: self.this_pass.bytes.max(self.last_pass.bytes),
         }
     }
@@ -80,9 +101,15 @@ impl Walk {
                 let is_mounted = is_directory && found.st_dev != top.st_dev;
                 if !is_mounted {
                     self.note(&found);
-                    let descends = is_directory && depth < DEPTH_MAX;
-                    if descends && !self.read(here, name, top, depth + 1, until) {
-                        return false;
+                    if is_directory && depth < DEPTH_MAX {
+                        self.path.push(OsStr::from_bytes(name.to_bytes()));
+                        let is_done = self.read(here, name, top, depth + 1, until);
+                        self.path.pop();
+                        if !is_done {
+                            return false;
+                        }
+                    } else if FileType::from_raw_mode(found.st_mode) == FileType::Symlink {
+                        self.note_link(here, OsStr::from_bytes(name.to_bytes()));
                     }
                 }
             }
@@ -96,8 +123,18 @@ impl Walk {
         true
     }
 
+    fn note_link(&mut self, parent: BorrowedFd<'_>, name: &OsStr) {
+        let Ok(target) = rustix::fs::readlinkat(parent, name, Vec::new()) else {
+            return;
+        };
+        let target = resolve(&self.path, OsStr::from_bytes(target.to_bytes()).as_ref());
+        if self.this_pass.links.len() < LINKS_MAX && is_data(&target, &self.mirrored) {
+            self.this_pass.links.insert((self.path.join(name), target));
+        }
+    }
+
     fn note(&mut self, found: &Stat) {
-        let Content { owners, bytes } = &mut self.this_pass;
+        let Content { owners, bytes, .. } = &mut self.this_pass;
         // Root is root everywhere.
         let both = [(found.st_uid, false), (found.st_gid, true)];
         owners.extend(both.into_iter().filter(|(number, _)| *number != 0));

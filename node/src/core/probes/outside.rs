@@ -1,0 +1,78 @@
+//! Which paths outside the replicated directories hold data that a failover would lose. Only their names can tell.
+
+use std::path::{Component, Path, PathBuf};
+
+/// Programs, settings and the kernel's file systems.
+const SYSTEM: [&str; 9] = [
+    "/bin", "/sbin", "/lib", "/lib64", "/usr", "/etc", "/dev", "/proc", "/sys",
+];
+/// A path with one of these words is expendable.
+const EXPENDABLE: [&str; 14] = [
+    "log", "logs", "cache", "caches", "tmp", "temp", "run", "lock", "locks", "lck", "pid", "sock",
+    "out", "err",
+];
+
+/// Whether `path` looks like data and lies outside `mirrored`.
+pub(crate) fn is_data(path: &Path, mirrored: &[PathBuf]) -> bool {
+    let is_system =
+        SYSTEM.iter().any(|top| path.starts_with(top)) && !path.starts_with("/usr/local/var");
+    if !path.is_absolute() || is_system || mirrored.iter().any(|top| path.starts_with(top)) {
+        return false;
+    }
+    // The parents of a replicated directory hold data, whatever their names.
+    let shared = mirrored
+        .iter()
+        .map(|top| top.iter().zip(path).take_while(|(a, b)| a == b).count());
+    !path.iter().skip(shared.max().unwrap_or(0)).any(|name| {
+        let name = name.to_string_lossy().to_lowercase();
+        name.split(|it: char| !it.is_alphabetic())
+            .any(|word| EXPENDABLE.contains(&word))
+    })
+}
+
+/// Whether a file system of this type keeps data on this server alone. Accessing another one may block.
+pub(crate) fn is_local_disk(kind: &str) -> bool {
+    [
+        "ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "overlay",
+    ]
+    .contains(&kind)
+}
+
+/// Where a link in `directory` leads, without following further links.
+pub(crate) fn resolve(directory: &Path, target: &Path) -> PathBuf {
+    let mut path = directory.to_owned();
+    for part in target.components() {
+        match part {
+            Component::ParentDir => _ = path.pop(),
+            Component::CurDir => {}
+            _ => path.push(part),
+        }
+    }
+    path
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logs_caches_programs_and_replicated_files_are_not_data_outside() {
+        let mirrored = ["/srv/db", "/var/cache/shop/a"].map(PathBuf::from);
+        for (target, expected) in [
+            ("/mnt/fast", true),
+            ("../../db2/catalog.db", true),
+            ("/var/lib/blog/posts", true),
+            ("/var/cache/shop/b", true),
+            ("../wal", false),
+            ("/var/cache/shop/a/x", false),
+            ("/var/log/syslog", false),
+            ("/opt/shop/access_log.1", false),
+            ("/home/shop/.cache/x", false),
+            ("/tmp/sort", false),
+            ("/usr/bin/python3", false),
+        ] {
+            let path = resolve(Path::new("/srv/db/data"), Path::new(target));
+            assert_eq!(is_data(&path, &mirrored), expected, "{target}");
+        }
+    }
+}

@@ -1,0 +1,489 @@
+//! A module is healthy only while there is fresh evidence for each [`Condition`] (`docs/guide/health.md`).
+//!
+//! A failed probe raises an alert, and every alert about a condition fails it, whichever file has raised it. So alerts and evidence agree.
+
+use std::collections::BTreeMap;
+
+use api::alerts::Kind;
+use api::console::v1::EvidenceView;
+use api::health::{Condition, State};
+use api::peer::v1::{ModuleProbes, ProbeOutcome, ProbeResult};
+use consensus::state::{MirrorRecord, Outline, ServerId, THIRD_VOTER};
+
+use super::readiness::{acceptances, offer_acceptance};
+use super::test_results::test_results_of;
+use super::{Course, Finding, Findings, HealthInput, Sign};
+
+const MINUTE_MS: u64 = 60_000;
+/// One probe interval, so that a single failed probe notifies nobody.
+const CONFIRMED_MS: u64 = 10_000;
+
+/// The condition that an alert disproves.
+fn condition_of(kind: Kind) -> Option<Condition> {
+    use Kind::*;
+    Some(match kind {
+        NoPrimary | ApplicationFailed | Unresponsive => Condition::Application,
+        CutOff | ClientsBlocked | PortClosed | NfsExport => Condition::Clients,
+        DataOutside | LinkOutside => Condition::Data,
+        StandbyUnwritable | PortTaken | DrillFailed | ProgramMissing | OwnersDiffer
+        | VersionsDiffer | DiskSmaller | Unchecked => Condition::Standby,
+        CopiesDiffer | ReplicationSlow | OneCopy | DiskFailed | FileSystemsDiffer => {
+            Condition::Copies
+        }
+        CheckersOff | FailoverDisabled | Unfenced | SingleVoter | SingleServer
+        | TiebreakerFailed | CredentialsExpire | ProxyOnServer => Condition::Failover,
+        _ => return None,
+    })
+}
+
+struct Assessment<'a> {
+    input: &'a HealthInput<'a>,
+    record: &'a Outline,
+    found: &'a mut Findings,
+    conditions: BTreeMap<Condition, (State, String)>,
+}
+
+/// Call it after all other alerts are raised.
+pub(super) fn judge(input: &HealthInput<'_>, record: &Outline, found: &mut Findings) {
+    let sign = found.modules[&record.name];
+    let mut module = Assessment {
+        input,
+        record,
+        found,
+        conditions: BTreeMap::new(),
+    };
+    let mirror = input.state.modules.get(&record.name);
+    if let Some(mirror) = mirror {
+        module.test_results(mirror);
+    }
+    if sign == Sign::Off {
+        return;
+    }
+    module.application();
+    if let Some(mirror) = mirror {
+        module.service(mirror);
+        module.standby(mirror);
+        module.quorum(mirror);
+    }
+    module.checkers();
+    module.add_alerts();
+    module.conclude(sign);
+}
+
+impl<'a> Assessment<'a> {
+    fn set(&mut self, condition: Condition, state: State, detail: &str) {
+        let known = self.conditions.get(&condition);
+        if known.is_none_or(|(known, _)| state > *known) {
+            self.conditions
+                .insert(condition, (state, detail.to_owned()));
+        }
+    }
+
+    fn probes(&self, server: ServerId) -> Option<&'a ModuleProbes> {
+        self.input
+            .report(&self.record.name, server)?
+            .probes
+            .as_ref()
+    }
+
+    fn serves(&self, server: ServerId) -> bool {
+        self.record.active.contains(&server)
+            && self
+                .input
+                .report(&self.record.name, server)
+                .is_some_and(|it| it.takes_clients)
+    }
+
+    /// Adds a result of `server`. A failure raises `kind` about `subject`.
+    fn add(
+        &mut self,
+        server: ServerId,
+        result: Option<&ProbeResult>,
+        kind: Kind,
+        subject: ServerId,
+    ) {
+        let Some(condition) = condition_of(kind) else {
+            return;
+        };
+        if self.probes(server).is_none() {
+            let detail = format!(
+                "{} runs an earlier release",
+                self.input.state.name_of(server)
+            );
+            return self.set(condition, State::NotChecked, &detail);
+        }
+        let Some(result) = result else {
+            return self.set(
+                condition,
+                State::Pending,
+                "the first probe has not finished",
+            );
+        };
+        let state = match result.outcome() {
+            ProbeOutcome::Failed => {
+                return self.raise(kind, Some(subject), &[("detail", &result.detail)]);
+            }
+            ProbeOutcome::Confirmed => State::Confirmed,
+            ProbeOutcome::NotChecked => State::NotChecked,
+            ProbeOutcome::Pending => State::Pending,
+            ProbeOutcome::Unknown => State::Unknown,
+        };
+        self.set(condition, state, &result.detail);
+    }
+
+    fn raise(&mut self, kind: Kind, server: Option<ServerId>, fields: &[(&str, &str)]) {
+        let (state, module) = (self.input.state, self.record.name.as_str());
+        let member = server.map(|it| state.name_of(it)).unwrap_or_default();
+        // An alert that is about the module alone keeps its acceptance across a failover.
+        let (is_per_server, delay_ms, next) = match kind {
+            Kind::Unresponsive => (
+                true,
+                CONFIRMED_MS,
+                format!("skcli module log {module}    # on {member}"),
+            ),
+            Kind::CutOff => (
+                false,
+                CONFIRMED_MS,
+                format!("ip neighbour    # on {member}: check its cable, VLAN and virtual switch"),
+            ),
+            Kind::CopiesDiffer => (
+                false,
+                0,
+                format!(
+                    "skcli module verify {module}    # lists them; --repair keeps the files of the current primary"
+                ),
+            ),
+            Kind::StandbyUnwritable => (
+                true,
+                CONFIRMED_MS,
+                format!("df -h; df -i; journalctl -k    # on {member}"),
+            ),
+            Kind::ClientsBlocked => (
+                false,
+                MINUTE_MS,
+                format!(
+                    "ss -ltn; nft list ruleset    # on {member}: the application must listen, and the firewall must admit the standby"
+                ),
+            ),
+            Kind::PortClosed => (
+                true,
+                MINUTE_MS,
+                format!(
+                    "ss -ltnp    # on {member}; then compare the application's settings on both servers"
+                ),
+            ),
+            Kind::PortTaken => (
+                true,
+                MINUTE_MS,
+                format!(
+                    "ss -ltnp    # on {member}; then stop that program and keep it from starting"
+                ),
+            ),
+            Kind::DataOutside => (
+                false,
+                0,
+                format!(
+                    "skcli module restart {module}    # after moving the data into a replicated directory"
+                ),
+            ),
+            Kind::ReplicationSlow => (
+                true,
+                MINUTE_MS,
+                format!(
+                    "skcli module stats {module}    # then check the disk and the link of {member}"
+                ),
+            ),
+            Kind::CheckersOff => (
+                false,
+                60 * MINUTE_MS,
+                format!("skcli module checkers on -m {module}"),
+            ),
+            Kind::DrillFailed => (
+                true,
+                0,
+                format!("skcli module drill {module}    # after fixing the cause on {member}"),
+            ),
+            _ => (false, MINUTE_MS, format!("skcli module state {module}")),
+        };
+        let subject = if is_per_server {
+            format!("{module}:{member}")
+        } else {
+            module.to_owned()
+        };
+        let fields = [&[("module", module), ("member", &member)], fields].concat();
+        let mut finding = Finding::new(kind, &subject, &fields, &next).after(delay_ms, None);
+        match kind {
+            Kind::Unresponsive if self.record.hosts().any(|it| self.responds(it)) => {
+                finding.sign = Sign::AtRisk
+            }
+            Kind::CopiesDiffer => finding.sign = Sign::AtRisk,
+            Kind::EvidenceMissing => {
+                (finding.sign, finding.course) = (Sign::Unknown, Course::Planned)
+            }
+            Kind::Unresponsive | Kind::CutOff | Kind::StandbyUnwritable => {}
+            _ => offer_acceptance(state, &acceptances(state), &mut finding.trouble),
+        }
+        self.found.troubles.push(finding);
+    }
+
+    fn responds(&self, server: ServerId) -> bool {
+        let result = self.probes(server).and_then(|it| it.application.as_ref());
+        self.serves(server) && result.is_none_or(|it| it.outcome() != ProbeOutcome::Failed)
+    }
+
+    fn application(&mut self) {
+        let serving = Vec::from_iter(self.record.hosts().filter(|it| self.serves(*it)));
+        if serving.is_empty() {
+            self.set(
+                Condition::Application,
+                State::Unknown,
+                "no server reports that it serves",
+            );
+        }
+        for server in serving {
+            let result = self.probes(server).and_then(|it| it.application.as_ref());
+            self.add(server, result, Kind::Unresponsive, server);
+        }
+    }
+
+    fn service(&mut self, mirror: &MirrorRecord) {
+        let Some(primary) = mirror.primary.filter(|it| self.serves(*it)) else {
+            for condition in [Condition::Clients, Condition::Data] {
+                self.set(
+                    condition,
+                    State::Unknown,
+                    "no server reports that it serves",
+                );
+            }
+            return;
+        };
+        let service = self
+            .probes(primary)
+            .and_then(|it| it.service.clone())
+            .unwrap_or_default();
+        if service.is_cut_off {
+            self.raise(Kind::CutOff, Some(primary), &[]);
+        } else if self.responds(primary) {
+            self.add(
+                primary,
+                service.clients.as_ref(),
+                Kind::ClientsBlocked,
+                primary,
+            );
+            self.add(
+                primary,
+                service.listening.as_ref(),
+                Kind::PortClosed,
+                primary,
+            );
+        } else {
+            self.set(
+                Condition::Clients,
+                State::Unknown,
+                "the application does not respond",
+            );
+        }
+        self.add(primary, service.files.as_ref(), Kind::DataOutside, primary);
+        if let Some(standby) = mirror
+            .peer_of(primary)
+            .filter(|it| mirror.in_sync.contains(it))
+        {
+            self.add(
+                primary,
+                service.standby_ports.as_ref(),
+                Kind::PortTaken,
+                standby,
+            );
+            if self.probes(primary).is_some_and(|it| it.is_secondary_slow) {
+                self.raise(Kind::ReplicationSlow, Some(standby), &[]);
+            }
+        }
+    }
+
+    fn standby(&mut self, mirror: &MirrorRecord) {
+        let standby = mirror.primary.and_then(|it| mirror.peer_of(it));
+        let report = standby.and_then(|it| self.input.report(&mirror.name, it));
+        let is_scheduled = report.is_some_and(|it| it.waits_for_schedule);
+        let (state, detail) = match mirror.in_sync.len() {
+            _ if !mirror.has_files() => (State::NotChecked, "nothing is replicated"),
+            _ if is_scheduled => (State::NotChecked, "the standby is resynced by schedule"),
+            2.. => (State::Confirmed, "both are in sync"),
+            _ => (State::Failed, "the standby is not in sync"),
+        };
+        self.set(Condition::Copies, state, detail);
+        let Some((standby, shown)) = standby.zip(report.and_then(|it| it.shown.as_ref())) else {
+            return self.set(Condition::Standby, State::Unknown, "no standby reports");
+        };
+        let name = self.input.state.name_of(standby);
+        let detail = format!("{name}: {}", shown.detail);
+        match super::sign_of_server(self.input, self.record, standby) {
+            _ if is_scheduled => self.set(Condition::Standby, State::NotChecked, &detail),
+            Sign::Ready => {
+                let disk = self.probes(standby).and_then(|it| it.disk.as_ref());
+                self.add(standby, disk, Kind::StandbyUnwritable, standby);
+            }
+            Sign::UnderWay => self.set(Condition::Standby, State::Pending, &detail),
+            Sign::Off | Sign::Unknown | Sign::AtRisk | Sign::Down => {
+                self.set(Condition::Standby, State::Failed, &detail)
+            }
+        }
+        if self.probes(standby).is_some_and(|it| it.is_failover_off) {
+            self.raise(
+                Kind::FailoverDisabled,
+                None,
+                &[("detail", "its configuration has failover=\"off\"")],
+            );
+        } else if let Some(other) = &shown.excluded_by {
+            let detail = format!("{name} runs {other} of the same exclusive group");
+            self.raise(Kind::FailoverDisabled, None, &[("detail", &detail)]);
+        }
+    }
+
+    /// Whether the standby would have a quorum after the loss of the primary.
+    fn quorum(&mut self, mirror: &MirrorRecord) {
+        let (input, voters) = (self.input, self.input.state.voters());
+        let remaining = voters
+            .iter()
+            .filter(|it| Some(**it) != mirror.primary && !input.is_down(**it));
+        let standby = mirror.primary.and_then(|it| mirror.peer_of(it));
+        let tiebreaker = standby.and_then(|it| input.live(it)?.member.tiebreaker.as_ref());
+        let (state, detail) = match tiebreaker {
+            // `single_voter` covers this, and can be accepted.
+            _ if voters.len() == 1 => (State::NotChecked, "the cluster has one voter"),
+            _ if 2 * remaining.count() <= voters.len() => {
+                (State::Failed, "no quorum would remain without the primary")
+            }
+            _ if !voters.contains(&THIRD_VOTER) => (
+                State::Confirmed,
+                "a quorum would remain without the primary",
+            ),
+            None => (
+                State::Pending,
+                "the standby has not reported on the tie-breaker",
+            ),
+            Some(it) if it.is_overdue => (
+                State::Unknown,
+                "the last check of the tie-breaker is too old",
+            ),
+            Some(it) if it.is_checked && it.is_ready => {
+                (State::Confirmed, "the standby can use the tie-breaker")
+            }
+            Some(_) => (
+                State::Pending,
+                "the standby is not ready to use the tie-breaker",
+            ),
+        };
+        self.set(Condition::Failover, state, detail);
+    }
+
+    fn checkers(&mut self) {
+        let (input, record) = (self.input, self.record);
+        let mut reports = record
+            .hosts()
+            .filter_map(|it| input.report(&record.name, it)?.shown.as_ref());
+        if reports.any(|it| it.checkers_off) {
+            self.raise(Kind::CheckersOff, None, &[]);
+        } else {
+            self.set(Condition::Failover, State::Confirmed, "the checkers are on");
+        }
+    }
+
+    /// These stay while the module is stopped.
+    fn test_results(&mut self, mirror: &MirrorRecord) {
+        let mut results = test_results_of(self.input.state, mirror.installation);
+        // The primary knows a result before the cluster state has it.
+        if let Some(primary) = mirror.primary
+            && let Some(count) = self.probes(primary).and_then(|it| it.differences)
+        {
+            (results.differences, results.verified_by) = (count, self.input.state.name_of(primary));
+        }
+        if results.differences > 0 {
+            let count = results.differences.to_string();
+            self.raise(
+                Kind::CopiesDiffer,
+                None,
+                &[("holder", &results.verified_by), ("count", &count)],
+            );
+        }
+        for server in mirror.hosts() {
+            if let Some(detail) = results.drill_failures.get(&server.0) {
+                self.raise(Kind::DrillFailed, Some(server), &[("detail", detail)]);
+            }
+        }
+    }
+
+    fn add_alerts(&mut self) {
+        let is_mirror = self.input.state.modules.contains_key(&self.record.name);
+        let needs_quorum = is_mirror || !self.record.addresses.is_empty();
+        let alerts = self.found.troubles.iter().filter_map(|it| {
+            let trouble = &it.trouble;
+            let applies = trouble.module == self.record.name.as_str()
+                || trouble.module.is_empty() && needs_quorum;
+            let condition =
+                condition_of(it.kind).filter(|_| applies && it.course == Course::Lasting)?;
+            let state = if trouble.accepted.is_some() {
+                State::Accepted
+            } else {
+                State::Failed
+            };
+            Some((condition, state, trouble.what.as_ref()?.text.clone()))
+        });
+        for (condition, state, detail) in Vec::from_iter(alerts) {
+            self.set(condition, state, &detail);
+        }
+    }
+
+    /// A module that is not ready by its roles already has a sentence that says why.
+    fn conclude(mut self, sign: Sign) {
+        let (record, worst) = (self.record, self.conditions.values().max().cloned());
+        if let Some((state, detail)) =
+            worst.filter(|(state, _)| sign == Sign::Ready && *state > State::Accepted)
+        {
+            let fields = [("module", record.name.as_str()), ("detail", &detail)];
+            let (sign, remark) = match state {
+                State::Pending => (Sign::UnderWay, Some(Kind::Checking)),
+                State::Unknown => (Sign::Unknown, Some(Kind::EvidenceMissing)),
+                _ => (Sign::AtRisk, None),
+            };
+            self.found.modules.insert(record.name.clone(), sign);
+            let is_explained = self
+                .found
+                .troubles
+                .iter()
+                .any(|it| matches!(it.kind, Kind::VoteHeld | Kind::VoteNotReady));
+            if let Some(kind) = remark.filter(|_| !is_explained) {
+                self.found.remarks.push((sign, kind.sentence(&fields)));
+                self.raise(Kind::EvidenceMissing, None, &fields[1..]);
+            }
+        }
+        let views = self
+            .conditions
+            .into_iter()
+            .map(|(condition, (state, detail))| EvidenceView {
+                kind: condition.name().to_owned(),
+                state: state.name().to_owned(),
+                detail,
+            });
+        self.found
+            .evidence
+            .insert(record.name.clone(), views.collect());
+    }
+}
+
+/// Keeps the alerts that release 0.2 lacks from opening while a server runs it: its console would announce their end again and again.
+pub(super) fn hold_back_new_alerts(input: &HealthInput<'_>, found: &mut Findings) {
+    let mut live = input.state.members.keys().filter_map(|id| input.live(*id));
+    if !live.any(|it| it.modules.values().any(|module| module.probes.is_none())) {
+        return;
+    }
+    for finding in &mut found.troubles {
+        use Kind::*;
+        if matches!(
+            finding.kind,
+            Unresponsive | CutOff | CopiesDiffer | StandbyUnwritable | EvidenceMissing
+        ) || (ClientsBlocked..=ProxyOnServer).contains(&finding.kind)
+        {
+            finding.delay_ms = u64::MAX;
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! The results of the probes on this server, shared between the tasks that make them and the reports and checkers that read them.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use api::peer::v1::{ServedRecord, ServiceProbes};
+use bytes::Bytes;
+use consensus::state::{ModuleName, PackageHash, ServerId};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// An interface counts as cut off only while the other server keeps confirming it.
+const CUT_OFF_FOR: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(crate) struct ProbeTable {
+    pub(crate) modules: watch::Sender<BTreeMap<ModuleName, ModuleEntry>>,
+    /// The clients of each virtual IP for which this server is the standby, as in `ClientConnections`.
+    pub(crate) connections: Mutex<BTreeMap<IpAddr, Bytes>>,
+    /// By virtual IP: its interface, and when that was last found cut off.
+    cut_off: Mutex<BTreeMap<IpAddr, (String, Instant)>>,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct ModuleEntry {
+    pub(crate) service: Option<(Run, ServiceProbes)>,
+    pub(crate) probed_at: Option<Instant>,
+    pub(crate) served: ServedRecord,
+    /// The requests for a survey that `service` responds to.
+    pub(crate) round: u64,
+}
+
+/// What was probed. A result counts only while this stays the same.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub(crate) started_unix_ms: u64,
+    pub(crate) package: PackageHash,
+    pub(crate) standby: Option<ServerId>,
+}
+
+impl ProbeTable {
+    pub(crate) fn entry(&self, module: &ModuleName) -> ModuleEntry {
+        self.modules
+            .borrow()
+            .get(module)
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    /// Records the interface of `address` as cut off, or with `None` as connected.
+    pub(crate) fn set_cut_off(&self, address: IpAddr, interface: Option<String>) {
+        let mut all = self.cut_off.lock();
+        all.retain(|ip, (_, at)| *ip != address && at.elapsed() < CUT_OFF_FOR);
+        all.extend(interface.map(|name| (address, (name, Instant::now()))));
+    }
+
+    pub(crate) fn is_cut_off(&self, interface: &str) -> bool {
+        self.cut_off
+            .lock()
+            .values()
+            .any(|(name, at)| name == interface && at.elapsed() < CUT_OFF_FOR)
+    }
+}

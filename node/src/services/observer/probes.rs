@@ -1,0 +1,226 @@
+//! Gathers the evidence for the health of the modules on this server, also while nobody watches.
+//!
+//! Each mirror has a task that follows the report of its agent. [`primary`] probes the service with the help of [`standby`], and [`records`]
+//! keeps the results that must outlast this server. No agent waits for any of this.
+
+mod primary;
+pub(in crate::services) mod records;
+mod served;
+pub(super) mod standby;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::peer::v1::ProbeOutcome::{Confirmed, Failed, NotChecked, Unknown};
+use api::peer::v1::{ModuleProbes, ProbeResult, ServerSurvey, ServiceProbes};
+use consensus::state::{ModuleName, Outline};
+use module::{Probe, When};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::agent::Report;
+use crate::core::probes::application;
+use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::modules::probe_table::Run;
+use crate::shell::footprint::Scope;
+
+/// Older evidence is unknown.
+pub(super) const AGE_MAX: Duration = Duration::from_secs(60);
+/// How long a check waits for new probes.
+const RENEW_MAX: Duration = Duration::from_secs(15);
+const AGENT_RETRY: Duration = Duration::from_millis(100);
+
+/// One mirror on this server.
+#[derive(Clone)]
+pub(in crate::services) struct Subject {
+    pub(in crate::services) daemon: Arc<Daemon>,
+    pub(in crate::services) member: Arc<Member>,
+    pub(in crate::services) module: ModuleName,
+    reports: Option<watch::Receiver<Report>>,
+}
+
+impl Subject {
+    /// The next report of the agent, which publishes at least two a second. Cancel safe.
+    pub(in crate::services) async fn next_report(&mut self) -> Report {
+        loop {
+            if let Some(reports) = &mut self.reports
+                && reports.changed().await.is_ok()
+            {
+                return reports.borrow_and_update().clone();
+            }
+            sleep(AGENT_RETRY).await;
+            self.reports = self.daemon.agent(&self.module).map(|it| it.report());
+        }
+    }
+}
+
+pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
+    let member = daemon.until_member().await;
+    let mut applied = member.consensus.watch();
+    // Dropping a set aborts its tasks.
+    let mut tasks = BTreeMap::<(ModuleName, u64), JoinSet<()>>::new();
+    loop {
+        let state = Arc::clone(&applied.borrow_and_update().state);
+        let here = state
+            .modules
+            .values()
+            .filter(|it| it.servers.contains(&member.id()));
+        let mut before = std::mem::take(&mut tasks);
+        for record in here {
+            let key = (record.name.clone(), record.installation);
+            let running = before.remove(&key).unwrap_or_else(|| {
+                let subject = Subject {
+                    daemon: Arc::clone(&daemon),
+                    member: Arc::clone(&member),
+                    module: record.name.clone(),
+                    reports: None,
+                };
+                let mut running = JoinSet::new();
+                running.spawn(primary::keep_probed(subject.clone()));
+                running.spawn(records::keep_recorded(subject));
+                running
+            });
+            tasks.insert(key, running);
+        }
+        for ((module, _), mut ended) in before {
+            ended.shutdown().await;
+            member
+                .probes
+                .modules
+                .send_modify(|all| _ = all.remove(&module));
+        }
+        if applied.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Adds the evidence of all modules to a requested survey, once the probes have run for the same request.
+pub(super) async fn added_to(
+    survey: Arc<ServerSurvey>,
+    daemon: &Daemon,
+    member: &Member,
+) -> ServerSurvey {
+    let mut table = member.probes.modules.subscribe();
+    let renewed = table.wait_for(|all| {
+        all.values()
+            .all(|it| it.service.is_none() || it.round >= survey.round)
+    });
+    // A late result counts by its age.
+    drop(timeout(RENEW_MAX, renewed).await);
+    let of = |record: Outline| {
+        let report = daemon.agent(&record.name)?.report().borrow().clone();
+        Some((
+            record.name.to_string(),
+            current(member, &record.name, &report),
+        ))
+    };
+    ServerSurvey {
+        probes: member.state().outlines().filter_map(of).collect(),
+        ..Arc::unwrap_or_clone(survey)
+    }
+}
+
+/// The evidence of one module at this moment.
+pub(super) fn current(member: &Member, module: &ModuleName, report: &Report) -> ModuleProbes {
+    let entry = member.probes.entry(module);
+    let run = run_of(member, module, report);
+    let service = entry.service.filter(|(probed, _)| Some(*probed) == run);
+    let is_fresh = entry.probed_at.is_some_and(|at| at.elapsed() <= AGE_MAX);
+    let has_files = report
+        .configuration
+        .as_ref()
+        .is_some_and(|it| !it.rfs.directories.is_empty());
+    ModuleProbes {
+        application: application_result(report),
+        service: service.map(|(_, it)| {
+            if is_fresh {
+                it
+            } else {
+                unknown("the probes do not finish")
+            }
+        }),
+        disk: report.disk_probe.as_ref().map(|probe| match probe {
+            _ if !has_files => NotChecked.with("nothing is replicated"),
+            (_, Some(error)) => Failed.with(error),
+            (at, None) if at.elapsed() > AGE_MAX => {
+                Unknown.with("a test write on the standby does not finish")
+            }
+            (_, None) => Confirmed.with("it can write and sync on its data disk"),
+        }),
+        is_secondary_slow: report.is_peer_slow,
+        differences: report
+            .peer_commands
+            .as_ref()
+            .and_then(|it| it.verifications.differences()),
+        served_unix_ms: Some(entry.served.at_unix_ms / 60_000 * 60_000).filter(|at| *at > 0),
+        is_failover_off: report.service.as_ref().is_some_and(|it| !it.failover),
+    }
+}
+
+fn application_result(report: &Report) -> Option<ProbeResult> {
+    let configuration = report
+        .configuration
+        .as_ref()
+        .filter(|_| report.takes_clients())?;
+    if report.at.elapsed() > AGE_MAX {
+        return Some(Unknown.with("the daemon has stopped supervising the application"));
+    }
+    let resources = report.resources.as_ref()?.snapshot();
+    Some(application::evaluate(
+        configuration,
+        &report.checkers,
+        &resources,
+    ))
+}
+
+fn unknown(why: &str) -> ServiceProbes {
+    let result = Some(Unknown.with(why));
+    ServiceProbes {
+        clients: result.clone(),
+        listening: result.clone(),
+        files: result.clone(),
+        standby_ports: result,
+        is_cut_off: false,
+    }
+}
+
+/// `None` unless this server serves the mirror.
+fn run_of(member: &Member, module: &ModuleName, report: &Report) -> Option<Run> {
+    let state = member.state();
+    let record = state
+        .modules
+        .get(module)
+        .filter(|_| report.takes_clients())?;
+    Some(Run {
+        started_unix_ms: member.start_times.of(module.as_str())?,
+        package: report.package?,
+        standby: record
+            .peer_of(member.id())
+            .filter(|it| record.in_sync.contains(it)),
+    })
+}
+
+/// A unit that runs on the standby belongs to the module only if it is meant to run there.
+fn scope_of(member: &Member, module: &ModuleName, report: &Report) -> Scope {
+    let units = report.checkers.iter().filter_map(|it| match &it.probe {
+        Probe::Unit { name } if (it.when == When::Prim) == report.takes_clients() => {
+            Some(name.clone())
+        }
+        _ => None,
+    });
+    Scope {
+        module: module.to_string(),
+        root: member.paths.root().to_owned(),
+        units: units.collect(),
+        mirrored: report
+            .configuration
+            .iter()
+            .flat_map(|it| it.rfs.directories.clone())
+            .collect(),
+        local: member.paths.state(),
+    }
+}

@@ -1,0 +1,317 @@
+//! Probes a mirror that this server serves: after each start, at intervals, and on request.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use api::peer::v1::ProbeOutcome::{self, Confirmed, Failed, NotChecked, Pending, Unknown};
+use api::peer::v1::reporter_client::ReporterClient;
+use api::peer::v1::{
+    LanContact, ProbeResult, ServiceProbes, StandbyProbeReply, StandbyProbeRequest,
+};
+use module::Configuration;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::served::{self, Served};
+use super::{Subject, application_result, run_of, scope_of, standby, unknown};
+use crate::agent::Report;
+use crate::core::probes::application::endpoints;
+use crate::core::probes::network::{self, PORTS_MAX};
+use crate::modules::probe_table::{ModuleEntry, Run};
+use crate::services::observer::dial;
+use crate::shell::blocking::blocking;
+use crate::shell::footprint::{Footprint, PLACES_MAX};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// An application gets this time to open its ports, as it does from `<tcp>`.
+const START_GRACE: Duration = Duration::from_secs(10);
+/// A new failure counts only if a second probe after this pause finds it too.
+const CONFIRM_AFTER: Duration = Duration::from_secs(1);
+const STANDBY_DEADLINE: Duration = Duration::from_secs(6);
+/// The pause after a scan of the processes is this many times its duration, up to `SCAN_PAUSE_MAX`.
+const SCAN_PAUSE_FACTOR: u32 = 200;
+const SCAN_PAUSE_MAX: Duration = Duration::from_secs(50);
+
+/// The probes of one start of the application.
+struct Prober {
+    run: Run,
+    began: Instant,
+    probe_at: Instant,
+    scan_at: Instant,
+    footprint: Footprint,
+    /// Kept until the next start, because applications close their files in between.
+    outside: BTreeSet<String>,
+    /// What this server reached when the standby last missed a virtual IP.
+    lans: HashMap<String, LanContact>,
+    /// The ports on which clients can connect.
+    ports: Vec<u32>,
+    last: ServiceProbes,
+}
+
+pub(super) async fn keep_probed(mut subject: Subject) {
+    let mut served = Served::load(subject.member.paths.module(&subject.module)).await;
+    let mut requests = subject.member.surveys_asked.subscribe();
+    let (mut prober, mut entry) = (None::<Prober>, ModuleEntry::default());
+    let mut report = subject.next_report().await;
+    loop {
+        let round = *requests.borrow_and_update();
+        let run = run_of(&subject.member, &subject.module, &report);
+        prober.take_if(|it| Some(it.run.started_unix_ms) != run.map(|run| run.started_unix_ms));
+        if let Some(run) = run {
+            let prober = prober.get_or_insert_with(|| Prober::new(run));
+            let is_urgent = std::mem::replace(&mut prober.run, run) != run || round != entry.round;
+            if is_urgent || Instant::now() >= prober.probe_at {
+                prober
+                    .renew(&subject, &report, &mut served, is_urgent)
+                    .await;
+                entry.probed_at = Some(Instant::now());
+            }
+        }
+        entry.service = prober.as_ref().map(|it| (it.run, it.last.clone()));
+        (entry.round, entry.served) = (round, served.record.clone());
+        subject.member.probes.modules.send_if_modified(|all| {
+            let before = all.insert(subject.module.clone(), entry.clone());
+            before.is_none_or(|it| it.service != entry.service || it.round != entry.round)
+        });
+        if prober.is_some() {
+            served.save_if_due().await;
+        }
+        tokio::select! {
+            biased;
+            next = subject.next_report() => report = next,
+            _ = requests.changed() => {}
+        }
+    }
+}
+
+fn has(probes: &ServiceProbes, outcome: ProbeOutcome) -> bool {
+    let results = [&probes.clients, &probes.listening, &probes.standby_ports];
+    results
+        .into_iter()
+        .flatten()
+        .any(|it| it.outcome() == outcome)
+}
+
+impl Prober {
+    fn new(run: Run) -> Prober {
+        let now = Instant::now();
+        Prober {
+            run,
+            began: now,
+            probe_at: now,
+            scan_at: now,
+            footprint: Footprint::default(),
+            outside: BTreeSet::new(),
+            lans: HashMap::new(),
+            ports: Vec::new(),
+            last: ServiceProbes::default(),
+        }
+    }
+
+    async fn renew(
+        &mut self,
+        subject: &Subject,
+        report: &Report,
+        served: &mut Served,
+        is_urgent: bool,
+    ) {
+        let known = served::ports(&served.record, self.run.package);
+        let is_starting = self.began.elapsed() < START_GRACE;
+        let mut found = self
+            .probe(subject, report, known, is_urgent || is_starting)
+            .await;
+        if is_starting {
+            let results = [&mut found.clients, &mut found.listening]
+                .into_iter()
+                .flatten();
+            results
+                .filter(|it| it.outcome() == Failed)
+                .for_each(|it| it.set_outcome(Pending));
+        } else if found != self.last && (has(&found, Failed) || has(&found, Unknown)) {
+            sleep(CONFIRM_AFTER).await;
+            found = self.probe(subject, report, known, true).await;
+        }
+        let pause = match has(&found, Pending) || has(&found, Unknown) {
+            true => (self.began.elapsed() / 8).min(CONFIRM_AFTER),
+            // Soon after a start, the application may still open ports and files.
+            false => self.began.elapsed().clamp(CONFIRM_AFTER, INTERVAL),
+        };
+        self.probe_at = Instant::now() + pause;
+        // A firewall may block the standby alone, so its probes do not count here.
+        let is_fine = |result: Option<&ProbeResult>| {
+            result.is_some_and(|it| matches!(it.outcome(), Confirmed | NotChecked))
+        };
+        if is_fine(application_result(report).as_ref())
+            && is_fine(found.listening.as_ref())
+            && !found.is_cut_off
+        {
+            let ports = if report.needs_restart {
+                Vec::new()
+            } else {
+                self.ports.clone()
+            };
+            served.confirm(self.run.package, ports);
+        }
+        self.last = found;
+    }
+
+    async fn probe(
+        &mut self,
+        subject: &Subject,
+        report: &Report,
+        known: &[u32],
+        is_urgent: bool,
+    ) -> ServiceProbes {
+        let Some(configuration) = &report.configuration else {
+            return ServiceProbes::default();
+        };
+        if let Err(error) = self.scan(subject, report, is_urgent).await {
+            return unknown(&format!(
+                "the processes of the module cannot be listed: {error}"
+            ));
+        }
+        let addresses = configuration.addresses();
+        let named = endpoints(&report.checkers, &addresses);
+        let own = self.footprint.listeners.clone().unwrap_or_default();
+        self.ports = network::client_ports(&own, &addresses);
+        let request = self.request(subject, configuration, &named, &own);
+        let has_ports = !request.listeners.is_empty();
+        let reply = self.ask_standby(subject, request).await;
+        let (clients, standby_ports) = match &reply {
+            Err(result) => (result.clone(), result.clone()),
+            Ok(reply) => (
+                network::clients(&named, reply),
+                match reply.taken_ports.as_slice() {
+                    [] if has_ports => Confirmed
+                        .with("it is ready, and the ports of the application are free there"),
+                    [] => NotChecked.with("no port of the application is known"),
+                    taken => Failed.with(network::port_list(taken)),
+                },
+            ),
+        };
+        let reply = reply.unwrap_or_default();
+        let listening = match named.is_empty() && self.footprint.listeners.is_some() {
+            true => network::listening(&own, &addresses, known, &reply.served_ports),
+            false => NotChecked.with(""),
+        };
+        let compared = standby::compare_lans(
+            &subject.member,
+            configuration,
+            |ip| reply.unreachable.contains_key(ip),
+            &reply.unreachable,
+        );
+        let is_cut_off;
+        (self.lans, is_cut_off) = compared.await;
+        ServiceProbes {
+            clients: Some(clients),
+            listening: Some(listening),
+            files: Some(self.files(configuration)),
+            standby_ports: Some(standby_ports),
+            is_cut_off,
+        }
+    }
+
+    async fn scan(
+        &mut self,
+        subject: &Subject,
+        report: &Report,
+        is_urgent: bool,
+    ) -> std::io::Result<()> {
+        let began = Instant::now();
+        if !is_urgent && began < self.scan_at {
+            return Ok(());
+        }
+        let scope = scope_of(&subject.member, &subject.module, report);
+        let since = if is_urgent { began } else { began - INTERVAL };
+        self.footprint = blocking(move || scope.scan(since.into_std())).await?;
+        self.scan_at = began + (began.elapsed() * SCAN_PAUSE_FACTOR).min(SCAN_PAUSE_MAX);
+        self.outside.append(&mut self.footprint.outside);
+        while self.outside.len() > PLACES_MAX {
+            self.outside.pop_last();
+        }
+        Ok(())
+    }
+
+    fn files(&self, configuration: &Configuration) -> ProbeResult {
+        if configuration.rfs.directories.is_empty() {
+            NotChecked.with("nothing is replicated")
+        } else if !self.outside.is_empty() {
+            Failed.with(Vec::from_iter(self.outside.iter().cloned()).join(", "))
+        } else if self.footprint.has_processes {
+            Confirmed.with("no open file and no link leads to data outside the mirror")
+        } else {
+            NotChecked.with("no process of the application is known")
+        }
+    }
+
+    fn request(
+        &self,
+        subject: &Subject,
+        configuration: &Configuration,
+        named: &[SocketAddr],
+        own: &[SocketAddr],
+    ) -> StandbyProbeRequest {
+        let addresses = configuration.addresses();
+        let is_named = |it: &&SocketAddr| named.iter().any(|named| named.port() == it.port());
+        let own = Vec::from_iter(
+            own.iter()
+                .filter(|it| is_named(it) || self.ports.contains(&it.port().into())),
+        );
+        // A named port may belong to a process outside the module, such as Docker's proxy. Without files, that may run on both servers.
+        let foreign = self
+            .footprint
+            .foreign
+            .iter()
+            .filter(|it| is_named(it) && !configuration.rfs.directories.is_empty());
+        let listeners = own
+            .iter()
+            .copied()
+            .chain(foreign)
+            .filter(|it| network::serves(**it, &addresses));
+        let at = |ip: &IpAddr| Vec::from_iter(own.iter().map(|it| SocketAddr::new(*ip, it.port())));
+        let endpoints = match named {
+            [] => addresses.iter().flat_map(at).collect(),
+            named => named.to_vec(),
+        };
+        let texts = |all: BTreeSet<&SocketAddr>| {
+            all.iter()
+                .take(PORTS_MAX)
+                .map(ToString::to_string)
+                .collect()
+        };
+        StandbyProbeRequest {
+            module: subject.module.to_string(),
+            endpoints: texts(endpoints.iter().collect()),
+            listeners: texts(listeners.collect()),
+            lans: self.lans.clone(),
+        }
+    }
+
+    /// The error is the result of everything that needs the standby.
+    async fn ask_standby(
+        &self,
+        subject: &Subject,
+        request: StandbyProbeRequest,
+    ) -> Result<StandbyProbeReply, ProbeResult> {
+        let standby = self
+            .run
+            .standby
+            .ok_or_else(|| NotChecked.with("no standby is in sync"))?;
+        let call = async {
+            let channel = dial(&subject.member, standby).await.ok()?;
+            Some(
+                ReporterClient::new(channel)
+                    .probe_from_standby(request)
+                    .await,
+            )
+        };
+        let name = subject.member.name_of(standby);
+        match timeout(STANDBY_DEADLINE, call).await {
+            Ok(Some(Ok(reply))) => Ok(reply.into_inner()),
+            Ok(Some(Err(status))) if status.code() == tonic::Code::Unimplemented => {
+                Err(NotChecked.with(format!("{name} runs an earlier release")))
+            }
+            _ => Err(Unknown.with(format!("{name} has not probed the service"))),
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! What the processes and containers of a module listen on, and where they write outside the mirror.
+//!
+//! It reads `/proc`, and accesses a file only after the table of mounts has shown it on a local disk. So it never waits for a mirror.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use host_net::SocketTable;
+use mountinfo::Mount;
+use parking_lot::Mutex;
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+
+use super::cgroup::Cgroup;
+use super::open_files::about;
+use crate::core::probes::outside::{is_data, is_local_disk};
+
+/// After this time the remaining processes, which are the youngest, are left out.
+const SCAN_MAX: Duration = Duration::from_secs(3);
+/// The most places outside the mirror that are reported.
+pub(crate) const PLACES_MAX: usize = 8;
+
+/// The modules share one list of the machine's processes.
+static MACHINE: Mutex<Option<Arc<Machine>>> = Mutex::new(None);
+
+/// What belongs to a module.
+pub(crate) struct Scope {
+    pub(crate) module: String,
+    /// The root directory of the daemon.
+    pub(crate) root: PathBuf,
+    pub(crate) units: Vec<String>,
+    pub(crate) mirrored: Vec<PathBuf>,
+    /// Files below this directory are local by design.
+    pub(crate) local: PathBuf,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Footprint {
+    /// The listening sockets of the module; `None` without the kernel module `tcp_diag`.
+    pub(crate) listeners: Option<Vec<SocketAddr>>,
+    /// Those of other programs.
+    pub(crate) foreign: Vec<SocketAddr>,
+    /// Directories and volumes with data that is not replicated.
+    pub(crate) outside: BTreeSet<String>,
+    pub(crate) has_processes: bool,
+}
+
+struct Machine {
+    listed_at: Instant,
+    mounts: Vec<Mount>,
+    /// By the name of a systemd service, without its suffix.
+    units: BTreeMap<String, Vec<u32>>,
+    /// The mount namespaces that do not have the root file system of this machine, with their processes.
+    containers: Vec<(Vec<Mount>, Vec<u32>)>,
+}
+
+impl Machine {
+    fn listed_since(since: Instant) -> io::Result<Arc<Machine>> {
+        let mut shared = MACHINE.lock();
+        match shared.as_ref().filter(|it| it.listed_at >= since) {
+            Some(machine) => Ok(Arc::clone(machine)),
+            None => Ok(Arc::clone(shared.insert(Arc::new(Machine::list()?)))),
+        }
+    }
+
+    fn list() -> io::Result<Machine> {
+        let (listed_at, mounts) = (Instant::now(), mountinfo::read("self")?);
+        let mut units = BTreeMap::<_, Vec<_>>::new();
+        let mut namespaces = BTreeMap::<_, Vec<_>>::new();
+        for process in numbers_in("/proc") {
+            if let Ok(namespace) = fs::read_link(format!("/proc/{process}/ns/mnt")) {
+                namespaces.entry(namespace).or_default().push(process);
+            }
+            let groups = about(process, "cgroup").unwrap_or_default();
+            if let Some(unit) = groups
+                .split(['/', '\n'])
+                .find_map(|it| it.strip_suffix(".service"))
+            {
+                units.entry(unit.to_owned()).or_default().push(process);
+            }
+        }
+        let root = mounts.iter().rfind(|it| it.point == Path::new("/"));
+        let is_root = |mount: &Mount| {
+            root.is_none_or(|it| (it.device, &it.root) == (mount.device, &mount.root))
+        };
+        let containers = namespaces.into_values().filter_map(|processes| {
+            let mounts = mountinfo::read(&processes[0].to_string()).ok()?;
+            (!mounts.iter().any(is_root)).then_some((mounts, processes))
+        });
+        Ok(Machine {
+            listed_at,
+            units,
+            containers: containers.collect(),
+            mounts,
+        })
+    }
+}
+
+impl Scope {
+    /// Units and containers that have started after `since` may be missed. Blocks.
+    pub(crate) fn scan(&self, since: Instant) -> io::Result<Footprint> {
+        let machine = Machine::listed_since(since)?;
+        let (mut footprint, mut sockets) = (Footprint::default(), BTreeSet::new());
+        let cgroup = Cgroup::of_root(&self.root)
+            .map_err(io::Error::other)?
+            .existing_child(&self.module);
+        let members = cgroup
+            .map(|it| it.members())
+            .transpose()
+            .map_err(io::Error::other)?;
+        let mut processes =
+            BTreeSet::from_iter(members.into_iter().flatten().map(i32::cast_unsigned));
+        for unit in &self.units {
+            processes.extend(
+                machine
+                    .units
+                    .get(unit.trim_end_matches(".service"))
+                    .into_iter()
+                    .flatten(),
+            );
+        }
+        for (mounts, members) in machine
+            .containers
+            .iter()
+            .filter(|(mounts, _)| self.owns(&machine, mounts))
+        {
+            processes.extend(members);
+            let volumes = mounts.iter().filter(|it| {
+                it.is_writable && is_local_disk(&it.kind) && volume_name(it).is_some()
+            });
+            let volumes = volumes.filter(|it| {
+                is_data(
+                    &Path::new("/volume").join(it.point.strip_prefix("/").unwrap_or(&it.point)),
+                    &[],
+                )
+            });
+            footprint.outside.extend(volumes.map(volume_text));
+        }
+        let began = Instant::now();
+        for process in processes.iter().take_while(|_| began.elapsed() < SCAN_MAX) {
+            self.scan_process(*process, &mut sockets, &mut footprint.outside);
+        }
+        footprint.has_processes = !processes.is_empty();
+        let mut own = Vec::new();
+        let listed = SocketTable::scan(SocketTable::LISTENING, |it| {
+            match sockets.contains(&it.inode) {
+                true => own.push(it.local),
+                false => footprint.foreign.push(it.local),
+            }
+        });
+        footprint.listeners = listed.is_ok().then_some(own);
+        Ok(footprint)
+    }
+
+    /// A container belongs to the module if it can write to the mirror, or has a volume of the Compose project of that name.
+    fn owns(&self, machine: &Machine, mounts: &[Mount]) -> bool {
+        let mirrors = machine
+            .mounts
+            .iter()
+            .filter(|it| it.kind.starts_with("fuse") && self.mirrored.contains(&it.point));
+        let devices = Vec::from_iter(mirrors.map(|it| it.device));
+        let prefix = format!("{}_", self.module);
+        mounts.iter().any(|it| {
+            it.is_writable && devices.contains(&it.device)
+                || volume_name(it).is_some_and(|name| name.starts_with(&prefix))
+        })
+    }
+
+    fn scan_process(
+        &self,
+        process: u32,
+        sockets: &mut BTreeSet<u32>,
+        outside: &mut BTreeSet<String>,
+    ) {
+        let (mut mounts, mut output) = (None, Vec::new());
+        for descriptor in numbers_in(&format!("/proc/{process}/fd")) {
+            let link = format!("/proc/{process}/fd/{descriptor}");
+            let Ok(path) = fs::read_link(&link) else {
+                continue;
+            };
+            let inode = path
+                .to_str()
+                .and_then(|it| it.strip_prefix("socket:[")?.strip_suffix(']'));
+            sockets.extend(inode.and_then(|it| it.parse::<u32>().ok()));
+            if descriptor <= 2 {
+                output.push(path.clone());
+            }
+            let is_candidate = outside.len() < PLACES_MAX
+                && !self.mirrored.is_empty()
+                && is_data(&path, &self.mirrored)
+                && !path.starts_with(&self.local)
+                && !output.contains(&path);
+            if is_candidate && let Some(id) = mount_if_writable(process, descriptor) {
+                let mounts = mounts.get_or_insert_with(|| {
+                    mountinfo::read(&process.to_string()).unwrap_or_default()
+                });
+                let mount = mounts
+                    .iter()
+                    .find(|it| it.id == id && is_local_disk(&it.kind) && !self.has_image(it));
+                // An empty file is a lock, and a deleted one is temporary.
+                if let Some(mount) = mount
+                    && fs::metadata(&link)
+                        .is_ok_and(|it| it.is_file() && it.len() > 0 && it.nlink() > 0)
+                {
+                    outside.insert(match volume_name(mount) {
+                        Some(_) => volume_text(mount),
+                        None => path.parent().unwrap_or(&path).display().to_string(),
+                    });
+                }
+            }
+        }
+    }
+
+    /// Whether `mount` is a loop mount of a replicated file.
+    fn has_image(&self, mount: &Mount) -> bool {
+        let (major, minor) = mount.device;
+        let image = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/loop/backing_file"));
+        image.is_ok_and(|image| {
+            self.mirrored
+                .iter()
+                .any(|top| Path::new(&image).starts_with(top))
+        })
+    }
+}
+
+/// Whether `path` exists on a local disk. One that leads through a symbolic link counts, because following that could block.
+pub(crate) fn exists_locally(path: &Path, mounts: &[Mount]) -> bool {
+    let mut crossed = mounts
+        .iter()
+        .filter(|it| path.starts_with(&it.point) && it.point != Path::new("/"));
+    crossed.all(|it| is_local_disk(&it.kind))
+        && openat2(
+            CWD,
+            path,
+            OFlags::PATH | OFlags::CLOEXEC,
+            Mode::empty(),
+            ResolveFlags::NO_SYMLINKS,
+        )
+        .err()
+            != Some(rustix::io::Errno::NOENT)
+}
+
+/// Docker and Podman keep a volume in `volumes/NAME/_data`.
+fn volume_name(mount: &Mount) -> Option<&str> {
+    mount
+        .root
+        .parent()
+        .filter(|_| mount.root.ends_with("_data"))?
+        .file_name()?
+        .to_str()
+}
+
+/// Without the name of the volume, because an anonymous one gets another at each start.
+fn volume_text(mount: &Mount) -> String {
+    format!("the container volume at {}", mount.point.display())
+}
+
+fn mount_if_writable(process: u32, descriptor: u32) -> Option<u64> {
+    let info = about(process, &format!("fdinfo/{descriptor}"))?;
+    let field = |name| {
+        info.lines()
+            .find_map(|line| line.strip_prefix(name))
+            .map(str::trim)
+    };
+    let flags = i32::from_str_radix(field("flags:")?, 8).ok()?;
+    field("mnt_id:")?
+        .parse()
+        .ok()
+        .filter(|_| flags & libc::O_ACCMODE != libc::O_RDONLY)
+}
+
+fn numbers_in(directory: &str) -> impl Iterator<Item = u32> + use<> {
+    let entries = fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .map_while(Result::ok);
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+}
