@@ -24,6 +24,8 @@ pub(crate) enum ModuleVerb {
     Restart(Waited),
     /// Exchange primary and secondary
     Swap(Waited),
+    /// Test the standby: switch over, probe the service there, and switch back. Clients are disconnected twice
+    Drill(Drill),
     /// First start: the files of this server become the reference. With --force: lead with a copy that lacks
     /// acknowledged writes
     Prim(Prim),
@@ -394,6 +396,15 @@ pub(crate) struct Waited {
     /// Refuse when the module is at another epoch than this one, which `module state` has shown
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) expect_epoch: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Drill {
+    #[command(flatten)]
+    pub(crate) change: Change,
+    /// For an application that opens its port late: tolerate failed probes for this long after its start
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "0", hide_default_value = true)]
+    pub(crate) grace: u64,
 }
 
 /// A change on one server of the module, or on all.

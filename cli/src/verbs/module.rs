@@ -2,7 +2,7 @@
 
 use super::{asking, configuration, errd, local, new, state, stats, watching};
 use crate::args::module::{
-    Change, Diverged, Install, Log, ModuleVerb, Named, Placed, Prim, Verify, Waited,
+    Change, Diverged, Drill, Install, Log, ModuleVerb, Named, Placed, Prim, Verify, Waited,
 };
 use crate::author::author;
 use crate::connection::{DaemonClient, PACKAGE_WAIT_S, answer};
@@ -20,6 +20,8 @@ use tonic::Code;
 
 /// A server may take this long to read, or to remove, the files that it set aside.
 const DIVERGED_WAIT_S: u64 = 60;
+/// The daemon allows 15 minutes for each of the two stops and starts of a drill.
+const DRILL_WAIT_S: u64 = 3600;
 
 pub(crate) async fn run(
     verb: &ModuleVerb,
@@ -35,6 +37,7 @@ pub(crate) async fn run(
         ModuleVerb::Stop(args) => stop(args, daemon, output).await,
         ModuleVerb::Restart(args) => restart(args, daemon, output).await,
         ModuleVerb::Swap(args) => swap(args, daemon, output).await,
+        ModuleVerb::Drill(args) => drill(args, daemon, output).await,
         ModuleVerb::Prim(args) => prim(args, daemon, output).await,
         ModuleVerb::Second(args) => second(args, daemon, output).await,
         ModuleVerb::Place(args) => place(args, daemon, output).await,
@@ -120,6 +123,15 @@ async fn restart(args: &Waited, daemon: &DaemonClient, output: &Output) -> Resul
 async fn swap(args: &Waited, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
     let request = waited_request(args, daemon).await?;
     let reply = answer(request.wait_s, daemon.module().await?.swap(request)).await?;
+    changed(&args.change, &reply, output)
+}
+
+async fn drill(args: &Drill, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
+    let request = ModuleRequest {
+        wait_s: args.grace,
+        ..request(&args.change)
+    };
+    let reply = answer(DRILL_WAIT_S, daemon.module().await?.drill(request)).await?;
     changed(&args.change, &reply, output)
 }
 

@@ -164,7 +164,8 @@ fn signed(right: &Right, message: Bytes, author: String) -> Result<Bytes, Proble
     let signed = match right.call {
         _ if right.remote == Remote::No => return Err(only_on_a_server()),
         "Module/Start" | "Module/Stop" | "Module/Restart" | "Module/Swap" | "Module/Prim"
-        | "Module/Second" | "Module/Place" | "Module/Resync" | "Module/Uninstall" => {
+        | "Module/Second" | "Module/Place" | "Module/Resync" | "Module/Drill"
+        | "Module/Uninstall" => {
             let mut request = sign!(ModuleRequest);
             request.from_script = false;
             request.errand.clear();

@@ -19,6 +19,7 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(stop))
         .routes(routes!(restart))
         .routes(routes!(swap))
+        .routes(routes!(drill))
         .routes(routes!(resync))
         .routes(routes!(prim))
         .routes(routes!(second))
@@ -44,6 +45,7 @@ enum Verb {
     Stop,
     Restart,
     Swap,
+    Drill,
     Resync,
     Prim,
     Second,
@@ -81,6 +83,12 @@ async fn restart(change: Change, Path(module): Path<String>) -> Result<Outcome, 
 #[utoipa::path(post, path = "/api/v1/modules/{module}/swap", security(("bearer" = ["Module/Swap"])))]
 async fn swap(change: Change, Path(module): Path<String>) -> Result<Outcome, Problem> {
     run(change, Verb::Swap, module, Target::default()).await
+}
+
+/// Tests the standby: switches over, probes the service, and switches back
+#[utoipa::path(post, path = "/api/v1/modules/{module}/drill", security(("bearer" = ["Module/Drill"])))]
+async fn drill(change: Change, Path(module): Path<String>) -> Result<Outcome, Problem> {
+    run(change, Verb::Drill, module, Target::default()).await
 }
 
 /// Compares the whole copy of the secondary, and replaces what differs
@@ -146,7 +154,12 @@ async fn run(
         server: server.to_owned(),
         dry_run: change.is_dry_run,
         author: change.person.author(),
-        wait_s: change.daemon_wait_s(),
+        // For a drill, this is the time for which a failed probe is tolerated.
+        wait_s: if matches!(verb, Verb::Drill) {
+            0
+        } else {
+            change.daemon_wait_s()
+        },
         from_script: false,
         chooses_first_primary: false,
         expected_epoch: change.expected_epoch,
@@ -158,6 +171,7 @@ async fn run(
         Verb::Stop => ("stop", client.stop(request).boxed()),
         Verb::Restart => ("restart", client.restart(request).boxed()),
         Verb::Swap => ("swap", client.swap(request).boxed()),
+        Verb::Drill => ("drill", client.drill(request).boxed()),
         Verb::Resync => ("resync", client.resync(request).boxed()),
         Verb::Prim => ("prim", client.prim(request).boxed()),
         Verb::Second => ("second", client.second(request).boxed()),

@@ -136,6 +136,7 @@ pub const RIGHTS: &[Right] = &[
     change("Module/Restart", ITS_OPERATOR, Remote::Small),
     change("Module/Swap", ITS_OPERATOR, Remote::Small),
     change("Module/Verify", ITS_OPERATOR, Remote::Small),
+    change("Module/Drill", ITS_OPERATOR, Remote::Small),
     change("Module/Resync", ITS_OPERATOR, Remote::Small),
     change("Access/Quiet", ITS_OPERATOR, Remote::No),
     change("Module/Install", ADMINISTRATOR, Remote::Large),

@@ -30,7 +30,7 @@ use super::access::gate::may_read;
 use crate::daemon::Daemon;
 use crate::modules::packages;
 use checks::{checkers, errd, resources};
-use control::{force, prim, restart, start, stop, swap};
+use control::{drill, force, prim, restart, start, stop, swap};
 use copies::{discard, diverged, verify};
 use setup::{config, install, place, uninstall};
 use status::{ask, explain, log, note, state};
@@ -142,6 +142,14 @@ impl Module for ModuleService {
         request: Request<api::v1::VerifyRequest>,
     ) -> Result<Response<api::v1::VerifyReply>, Status> {
         let reply = verify::verify(&self.daemon, request.into_inner()).await?;
+        Ok(Response::new(reply))
+    }
+
+    async fn drill(
+        &self,
+        request: Request<ModuleRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        let reply = drill::drill(&self.daemon, request.into_inner()).await?;
         Ok(Response::new(reply))
     }
 

@@ -177,6 +177,8 @@ fn cases(arena: &Arena, fresh: &Fresh) -> anyhow::Result<Vec<Case>> {
             &[&["new"], &me[..]].concat(),
             ToTheRefusal,
         ),
+        case("module drill", "s2", &of(MODULE), ToAPlan),
+        case("module drill", "s1", &of(IDLE), ToTheRefusal),
         case("module resync", "s2", &of(MODULE), ToAPlan),
         case("module resync", "s1", &of(IDLE), ToTheRefusal),
         case("module verify", "s1", &[IDLE, "--repair"], ToTheRefusal),

@@ -194,6 +194,13 @@ impl Module for Calls {
         ))
     }
 
+    async fn drill(
+        &self,
+        request: Request<ModuleRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        echo("drill", request)
+    }
+
     async fn resync(
         &self,
         request: Request<ModuleRequest>,

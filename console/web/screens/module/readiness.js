@@ -3,7 +3,10 @@
 import { moment } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { isLive, liveSign, picture, troubles } from "../../lib/picture.js";
+import { may } from "../../lib/session.js";
 import { english, t, tell } from "../../lib/text.js";
+import { ask } from "../../parts/change.js";
+import { Action } from "../../parts/loading.js";
 import { Fact } from "../../parts/plan.js";
 import { en, own } from "./texts.js";
 
@@ -61,6 +64,19 @@ function verdict(module, open) {
   return ["ready", isMirror && server ? own("couldTakeOver", { server }) : own("nothingFound")];
 }
 
+/** @param {ModuleView} module */
+const drill = ({ name, epoch }) =>
+  ask({
+    title: own("drillTitle", { name }),
+    confirm: own("drillNamed", { name }),
+    order: () => ({
+      method: "POST",
+      path: `/modules/${name}/drill`,
+      query: { wait: "600" },
+      headers: { "If-Match": `"${epoch}"` },
+    }),
+  });
+
 /** @param {{module: ModuleView}} props */
 export function Readiness({ module }) {
   const all = troublesOf(module);
@@ -68,7 +84,10 @@ export function Readiness({ module }) {
   const [sign, text] = verdict(module, open) ?? [];
   return html`
     <section class="card stack" aria-label=${own("readiness")}>
-      <h2>${own("readiness")}</h2>
+      <div class="bar">
+        <h2>${own("readiness")}</h2>
+        ${module.mode === "mirror" && may("Module/Drill", module.name) && html`<${Action} isOff=${!module.primary || module.in_sync.length < 2} run=${() => drill(module)}>${own("drill")}…<//>`}
+      </div>
       ${sign && html`<${Fact} sign=${sign}>${text}<//>`}
       ${all.map(finding)}
       ${module.evidence?.map(condition)}

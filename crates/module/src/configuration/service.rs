@@ -1,5 +1,6 @@
 //! `<service>`: behaviour of the module as a whole.
 
+use super::Schedule;
 use super::reading::Reading;
 use crate::error::ConfigError;
 use crate::xml::Element;
@@ -68,6 +69,8 @@ pub struct Service {
     pub restarts_max: u64,
     /// `loop_interval`; zero: restarts are not counted.
     pub restarts_within: Duration,
+    /// `drillat`: when a mirror runs a drill.
+    pub drill_at: Option<Schedule>,
 }
 
 const ATTRIBUTES: &[&str] = &[
@@ -80,6 +83,7 @@ const ATTRIBUTES: &[&str] = &[
     "loop_interval",
     "automatic_reboot",
     "exclusive",
+    "drillat",
 ];
 
 impl Service {
@@ -103,7 +107,15 @@ impl Service {
         let exclusive = reading
             .value(element, "exclusive")?
             .map(|group| group.text.to_string());
+        let drill_at = Schedule::read(element, reading, "drillat")?;
+        if drill_at.is_some() && mode != Mode::Mirror {
+            reading.notice(
+                element.at,
+                "drillat has no effect, because only a mirror has a standby".to_owned(),
+            );
+        }
         let service = Service {
+            drill_at,
             exclusive: exclusive.filter(|group| mode == Mode::Mirror && !group.is_empty()),
             boot,
             boot_delay,

@@ -5,6 +5,7 @@
 
 pub(crate) mod boot_start;
 pub(crate) mod copy_check;
+pub(in crate::services) mod drill;
 pub(super) mod force;
 pub(super) mod former_copies;
 pub(super) mod prim;
@@ -177,6 +178,7 @@ async fn control_here(
     match request.verb() {
         Verb::Swap => swap::here(daemon, request).await,
         Verb::Restart => restart::here(daemon, request).await,
+        Verb::Drill => drill::here(daemon, request).await,
         Verb::Resync => super::copies::verify::resync_here(daemon, request).await,
         Verb::DisableUnits => super::setup::units::here(daemon, request).await,
         Verb::Place => super::setup::place::here(daemon, request).await,

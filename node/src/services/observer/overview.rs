@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::alerts::Kind;
 use api::console::v1::{Headline, ModuleView, Overview};
-use api::peer::v1::{ModuleProbes, ProbeOutcome, ServerSurvey, TiebreakerReport};
+use api::peer::v1::{ModuleProbes, ModuleReport, ProbeOutcome, ServerSurvey, TiebreakerReport};
 use consensus::state::{ClusterState, ModuleName, ServerId};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -144,6 +144,21 @@ impl<'a> HealthWatch<'a> {
             OverviewBuilder::new(daemon, Arc::clone(member), None, Troubles::default());
         builder.wait_for_first_words(FIRST_WORD_MAX).await;
         HealthWatch(builder)
+    }
+
+    /// The report of `server` from which [`HealthWatch::module`] was last computed.
+    pub(in crate::services) fn report(
+        &self,
+        name: &ModuleName,
+        server: ServerId,
+    ) -> Option<&ModuleReport> {
+        let reported = self
+            .0
+            .following
+            .reports
+            .get(&server)
+            .filter(|it| it.is_live)?;
+        reported.modules.get(name.as_str()).map(Arc::as_ref)
     }
 
     pub(in crate::services) fn module(&mut self, name: &ModuleName) -> ModuleView {

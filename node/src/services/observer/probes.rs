@@ -25,6 +25,7 @@ use crate::core::probes::application;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::modules::probe_table::Run;
+use crate::services::module::control::drill;
 use crate::shell::footprint::Scope;
 
 /// Older evidence is unknown.
@@ -80,6 +81,7 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
                 };
                 let mut running = JoinSet::new();
                 running.spawn(primary::keep_probed(subject.clone()));
+                running.spawn(drill::keep_scheduled(subject.clone()));
                 running.spawn(records::keep_recorded(subject));
                 running
             });

@@ -20,12 +20,12 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    pub(super) fn read(
-        rfs: &Element,
+    pub(in crate::configuration) fn read(
+        element: &Element,
         reading: &mut Reading,
         name: &'static str,
     ) -> Result<Option<Schedule>, ConfigError> {
-        let value = reading.value(rfs, name)?;
+        let value = reading.value(element, name)?;
         value
             .filter(|value| !["", "none"].contains(&value.text.as_str()))
             .map(|value| Schedule::parse(&value.text).ok_or_else(|| value.wrong(EXPECTED)))

@@ -31,6 +31,7 @@ type Attribute = (&'static str, &'static str, Answer);
 /// Attributes that only Sidekick has.
 pub(super) const OWN: &[(&str, &str)] = &[
     ("service", "exclusive"),
+    ("service", "drillat"),
     ("service/user", "starttimeout"),
     ("service/rfs", "verifyat"),
     ("service/rfs", "cache"),

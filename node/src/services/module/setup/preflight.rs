@@ -67,10 +67,16 @@ pub(super) fn needed_features(
         )
     });
     let checkers = &configuration.watching.checkers;
-    let probes = [(
-        checkers.iter().any(|it| it.has_protocol()),
-        "protocol of <tcp>",
-    )];
+    let probes = [
+        (
+            checkers.iter().any(|it| it.has_protocol()),
+            "protocol of <tcp>",
+        ),
+        (
+            configuration.service.drill_at.is_some(),
+            "drillat of <service>",
+        ),
+    ];
     let probes = probes
         .into_iter()
         .filter(|(is_used, _)| *is_used)
