@@ -222,7 +222,7 @@ const STORIES: &[Story] = &[
 ];
 
 /// Goal: somebody who types what `skcli module new` says has an application that fails over. Method: for each template,
-/// make the module, write through the application, cut the power of the primary, and read it back. Then exchange the roles, and read it again.
+/// make the module, write through the application, freeze it until it is restarted, cut the power of the primary, and read it back. Then exchange the roles, and read it again.
 pub(super) fn templates(arena: &mut Arena, applications: Applications) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
     let mut played = 0.0;
@@ -274,6 +274,17 @@ fn play(arena: &mut Arena, story: &Story, figures: &mut Figures) -> anyhow::Resu
     )?;
     let (is_written, said) = shell(arena, "s1", &password, story.write)?;
     ensure!(is_written, "not written: {said}");
+    let check = || {
+        skcli
+            .run(&["cluster", "check"])
+            .map_err(|error| format!("{error:#}"))
+    };
+    wait::until("a healthy module", SOON, check)?;
+    // The other two name no port.
+    if !["mirror", "ocf"].contains(&story.template) {
+        recovers_from_a_hang(arena, figures)?;
+        read_back(arena, story, &password).context("after the hang")?;
+    }
     let cut = arena.lab_mut().power_cut("s1")?.done_ns;
     read_back(arena, story, &password).context("after the power cut")?;
     figures.set("served_ms", ms_since(cut));
@@ -286,6 +297,32 @@ fn play(arena: &mut Arena, story: &Story, figures: &mut Figures) -> anyhow::Resu
     skcli.run(&["module", "uninstall", NAME])?;
     for server in arena.cluster().server_names() {
         fs::remove_dir_all(arena.lab().data_below(&server).join(NAME))?;
+    }
+    Ok(())
+}
+
+/// Freezes the processes of the module and of its containers on s1.
+fn recovers_from_a_hang(arena: &Arena, figures: &mut Figures) -> anyhow::Result<()> {
+    let skcli = arena.cluster().skcli("s2")?;
+    let freeze = format!(
+        "kill -STOP $(grep -lsE '/{NAME}/start_prim|libpod-' /proc/[0-9]*/cgroup | cut -d/ -f3)"
+    );
+    let (frozen, (_, output)) = (wait::boot_ns(), shell(arena, "s1", "", &freeze)?);
+    for (state, figure, limit_ms) in [
+        ("failed", "hang_reported_ms", 30_000.0),
+        ("confirmed", "hang_recovered_ms", 90_000.0),
+    ] {
+        let left = Duration::from_millis((limit_ms - ms_since(frozen)) as u64);
+        wait::until(figure, left, || {
+            let status = skcli
+                .json(&["status"])
+                .map_err(|error| format!("{error:#}"))?;
+            let evidence = &status["modules"][0]["evidence"][0];
+            (evidence["state"] == state)
+                .then_some(())
+                .ok_or_else(|| format!("{evidence} {output}"))
+        })?;
+        figures.set(figure, ms_since(frozen));
     }
     Ok(())
 }

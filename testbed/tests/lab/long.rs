@@ -1,5 +1,8 @@
 //! The tests of `make test-long`. A test's place states its tier: `make test` runs all but those in this module (`.config/nextest.toml`).
 
+mod health;
+mod sabotage;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -10,6 +10,7 @@ mod campaigns;
 mod console;
 mod daemon;
 mod faults;
+mod health;
 mod identity;
 mod life;
 mod long;

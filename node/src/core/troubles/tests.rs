@@ -1,6 +1,7 @@
 //! Situations that the real `apply` made, and what is said of them.
 
 mod diverged;
+mod health;
 mod readiness;
 mod tiebreaker;
 

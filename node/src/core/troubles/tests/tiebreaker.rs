@@ -77,3 +77,28 @@ fn a_held_vote_is_a_trouble_only_when_it_lasts_beside_the_other_server() {
     scene.of(S1).is_live = false;
     assert!(!scene.look(0).contains("vote_held"));
 }
+
+#[test]
+fn a_tiebreaker_that_works_now_may_still_not_allow_a_failover() {
+    let cases: [(Change, &str); 4] = [
+        (
+            |it| side(it, S2).expires_unix_ms = Some(it.now_unix_ms + 15 * DAY_MS),
+            "| ready |",
+        ),
+        (
+            |it| side(it, S2).expires_unix_ms = Some(it.now_unix_ms + DAY_MS),
+            "| at_risk | credentials_expire:s2",
+        ),
+        (
+            |it| side(it, S2).proxy_server = Some("s1".to_owned()),
+            "| at_risk | proxy_on_server:s1",
+        ),
+        (|it| side(it, S2).is_overdue = true, "| unknown |"),
+    ];
+    for (change, expected) in cases {
+        let mut scene = pair();
+        change(&mut scene);
+        let status = scene.look(0);
+        assert!(status.ends_with(expected), "{status}");
+    }
+}

@@ -1,0 +1,105 @@
+//! Health needs evidence.
+
+use api::peer::v1::ProbeOutcome::{Confirmed, Failed, NotChecked, Unknown};
+use api::peer::v1::{ModuleProbes, ServiceProbes};
+
+use super::*;
+
+fn probes(scene: &mut Scene, server: ServerId) -> &mut ModuleProbes {
+    let report = scene.of(server).modules.get_mut("db").unwrap();
+    Arc::make_mut(report).probes.get_or_insert_default()
+}
+
+fn probed() -> Scene {
+    let (mut scene, fine) = (Scene::well(), || Some(Confirmed.with("")));
+    probes(&mut scene, S2).disk = fine();
+    let primary = probes(&mut scene, S1);
+    primary.application = fine();
+    primary.service = Some(ServiceProbes {
+        clients: fine(),
+        listening: fine(),
+        files: fine(),
+        standby_ports: fine(),
+        is_cut_off: false,
+    });
+    scene
+}
+
+#[test]
+fn missing_or_old_evidence_is_never_green() {
+    let cases: [(Change, &str); 5] = [
+        (
+            |it| probes(it, S1).application = Some(NotChecked.with("")),
+            "ready: all is well | ready |",
+        ),
+        (
+            |it| probes(it, S1).service = None,
+            "under_way: db is being checked | under_way |",
+        ),
+        (
+            |it| probes(it, S2).disk = Some(Unknown.with("old")),
+            "unknown: the health of db is unknown: old | unknown |",
+        ),
+        (
+            |it| probes(it, S1).is_secondary_slow = true,
+            "at_risk: writes to db are delayed, because s2 is slow | at_risk | replication_slow:db:s2",
+        ),
+        (
+            |it| probes(it, S1).application = Some(Failed.with("why")),
+            "down: db does not respond on s1: why | down | unresponsive:db:s1",
+        ),
+    ];
+    for (change, expected) in cases {
+        let mut scene = probed();
+        change(&mut scene);
+        assert_eq!(scene.look(0), expected);
+    }
+}
+
+#[test]
+fn evidence_that_stays_missing_raises_an_alert() {
+    let mut scene = probed();
+    probes(&mut scene, S1).service = None;
+    scene.look(0);
+    assert!(
+        scene
+            .look(60_000)
+            .ends_with("| unknown | evidence_missing:db!")
+    );
+}
+
+#[test]
+fn a_failed_disk_of_the_standby_does_not_show_the_module_as_down() {
+    let mut scene = probed();
+    scene.says(S2, Second, NotReady).disk_failure = Some("why".to_owned());
+    assert_eq!(
+        scene.look(0),
+        "at_risk: the disk of s2 failed under db: why | at_risk | disk_failed:db:s2!"
+    );
+}
+
+#[test]
+fn the_sample_of_test_results_version_1_raises_its_alerts() {
+    let mut scene = probed();
+    let installation = u8::try_from(scene.story.record().installation).unwrap();
+    let content = [
+        b"\x0a\x11\x08",
+        &[installation][..],
+        b"\x10\x03\x1a\x02s1\x22\x07\x08\x02\x12\x03why",
+    ]
+    .concat();
+    scene.story.state.documents.insert(
+        TEST_RESULTS.to_owned(),
+        Document {
+            version: 1,
+            content,
+        },
+    );
+    assert!(
+        scene
+            .look(0)
+            .ends_with("| at_risk | copies_differ:db! drill_failed:db:s2!")
+    );
+    probes(&mut scene, S1).differences = Some(0);
+    assert!(scene.look(0).ends_with("| at_risk | drill_failed:db:s2!"));
+}
