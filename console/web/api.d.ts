@@ -174,6 +174,12 @@ export interface Event {
   text: string;
 }
 
+export interface EvidenceView {
+  detail: string;
+  kind: string;
+  state: string;
+}
+
 export interface ExplainReply {
   notes: Array<LogLine>;
   now: Array<string>;
@@ -370,6 +376,7 @@ export interface ModuleServer {
   reintegration_bytes: number;
   reintegration_done_bytes: number;
   resources: Array<ResourceReply>;
+  served_unix_ms?: number | null;
   sign: string;
   state: string;
   takes_clients: boolean;
@@ -381,6 +388,7 @@ export interface ModuleView {
   addresses: Array<string>;
   directories: Array<string>;
   epoch: number;
+  evidence: Array<EvidenceView>;
   in_sync: Array<string>;
   last_gap_ms?: number | null;
   last_move?: Event | null;
