@@ -15,6 +15,7 @@ fn overview() -> Overview {
     let server = ModuleServer {
         name: "s1".into(),
         state: "PRIM".into(),
+        served_unix_ms: Some(60_000),
         reintegration: Some(ReintegrationReply {
             time_left_ms: Some(1),
             ..ReintegrationReply::default()
@@ -34,6 +35,7 @@ fn overview() -> Overview {
         mode: mode.into(),
         servers: vec![server.clone()],
         last_gap_ms: Some(1900),
+        evidence: vec![Default::default()],
         ..ModuleView::default()
     };
     let trouble = |(kind, is_open): (&str, bool)| Trouble {

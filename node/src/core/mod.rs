@@ -4,7 +4,7 @@
 //! * [`farm`] decides about farm and light modules;
 //! * [`app`] decides about the application of a module of any kind, and [`vip`] about its virtual addresses;
 //! * [`placement`] says what each server would carry after the loss of another one;
-//! * [`troubles`] says what people must know, and `probes` what the observations of one server prove;
+//! * [`troubles`] says what people must know;
 //! * [`cluster`] decides about ties, voters and upgrades;
 //! * `access` checks changes to the users and notifications of the console.
 
@@ -14,7 +14,6 @@ pub mod cluster;
 pub mod farm;
 pub mod mirror;
 pub mod placement;
-pub(crate) mod probes;
 pub mod replication;
 pub mod troubles;
 pub mod vip;

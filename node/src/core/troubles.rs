@@ -11,6 +11,7 @@ mod members;
 mod modules;
 mod names;
 pub mod past;
+pub(crate) mod probes;
 mod readiness;
 mod test_results;
 #[cfg(test)]

@@ -17,7 +17,7 @@ use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
 use super::cgroup::Cgroup;
 use super::open_files::about;
-use crate::core::probes::outside::{is_data, is_local_disk};
+use crate::core::troubles::probes::outside::{is_data, is_local_disk};
 
 /// After this time the remaining processes, which are the youngest, are left out.
 const SCAN_MAX: Duration = Duration::from_secs(3);

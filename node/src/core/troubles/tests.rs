@@ -381,7 +381,7 @@ fn faults_of_a_module_are_told_at_once_with_their_cause() {
                 scene.drop_s2();
                 scene.says(S2, Second, NotReady).disk_failure = Some("{member}".to_owned());
             },
-            "down: the disk of s2 failed under db: {member}. further troubles: 1 | down | disk_failed:db:s2! one_copy:db<disk_failed:db:s2",
+            "at_risk: the disk of s2 failed under db: {member}. further troubles: 1 | at_risk | disk_failed:db:s2! one_copy:db<disk_failed:db:s2",
         ),
         (
             |scene| _ = scene.says(S2, Wait, NotReady),

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::agent::Report;
-use crate::core::probes::application;
+use crate::core::troubles::probes::application;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::modules::probe_table::Run;

@@ -276,7 +276,15 @@ fn regression_the_unit_that_was_started_is_stopped() {
 
 #[test]
 fn regression_samba_shares_no_port() {
-    let server = Server::with("samba", &[("smbd", ""), ("smbpasswd", "cat"), ("id", "")]);
+    let server = Server::with(
+        "samba",
+        &[
+            ("smbd", ""),
+            ("smbpasswd", "cat"),
+            ("pdbedit", ""),
+            ("id", ""),
+        ],
+    );
     let other = std::net::TcpListener::bind("0.0.0.0:0").unwrap();
     let port = other.local_addr().unwrap().port().to_string();
     let (is_started, said) = server.run("start_prim", &[("PORT", &port)]);

@@ -69,16 +69,6 @@ fn evidence_that_stays_missing_raises_an_alert() {
 }
 
 #[test]
-fn a_failed_disk_of_the_standby_does_not_show_the_module_as_down() {
-    let mut scene = probed();
-    scene.says(S2, Second, NotReady).disk_failure = Some("why".to_owned());
-    assert_eq!(
-        scene.look(0),
-        "at_risk: the disk of s2 failed under db: why | at_risk | disk_failed:db:s2!"
-    );
-}
-
-#[test]
 fn the_sample_of_test_results_version_1_raises_its_alerts() {
     let mut scene = probed();
     let installation = u8::try_from(scene.story.record().installation).unwrap();

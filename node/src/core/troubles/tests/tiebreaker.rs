@@ -30,7 +30,7 @@ fn a_tiebreaker_ends_the_finding_of_the_single_voter() {
 fn a_failing_tiebreaker_shows_at_once_and_alerts_when_it_lasts() {
     let mut scene = pair();
     side(&mut scene, S1).failure = Some("no answer".to_owned());
-    let said = "at_risk: s1 cannot use the tie-breaker, so it could not go on alone: no answer | ready | tiebreaker_failed:s1";
+    let said = "at_risk: s1 cannot use the tie-breaker, so it could not go on alone: no answer | at_risk | tiebreaker_failed:s1";
     assert_eq!(scene.look(0), said);
     assert_eq!(scene.look(60_000), format!("{said}!"));
 }
@@ -39,7 +39,7 @@ fn a_failing_tiebreaker_shows_at_once_and_alerts_when_it_lasts() {
 fn a_server_that_is_not_ready_is_no_trouble_at_first() {
     let mut scene = pair();
     side(&mut scene, S2).is_ready = false;
-    let said = "s2 is not ready to take the third vote | ready |";
+    let said = "s2 is not ready to take the third vote | under_way |";
     assert_eq!(scene.look(0), format!("under_way: {said}"));
     assert_eq!(
         scene.look(60_000),

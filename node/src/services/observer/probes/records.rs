@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::{Subject, current};
 use crate::agent::{Report, Verifications};
 use crate::core::mirror::plan::Running;
-use crate::core::probes::interruption::{Interruptions, Service};
+use crate::core::troubles::probes::interruption::{Interruptions, Service};
 use crate::core::troubles::{TEST_RESULTS, test_results, test_results_of};
 use crate::member::{Member, unix_ms};
 use crate::services::module::setup::preflight::check_releases;

@@ -12,7 +12,7 @@ use module::Configuration;
 
 use super::{scope_of, served};
 use crate::agent::Report;
-use crate::core::probes::network::{PORTS_MAX, conflicts, is_cut_off};
+use crate::core::troubles::probes::network::{PORTS_MAX, conflicts, is_cut_off};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::shell::addresses::{Interface, VirtualAddress, find_interface, lan_contact, responds};

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, fstat, openat, statat};
 
-use crate::core::probes::outside::{is_data, resolve};
+use crate::core::troubles::probes::outside::{is_data, resolve};
 
 /// Most users and groups of one copy that are compared: those with the lowest numbers, where the accounts of services are.
 const OWNERS_MAX: usize = 1024;
