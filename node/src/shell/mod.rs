@@ -8,7 +8,6 @@ pub mod announce;
 pub mod blocking;
 pub mod cgroup;
 pub(crate) mod durable_file;
-pub(crate) mod footprint;
 pub mod heap;
 pub mod open_files;
 pub mod process;

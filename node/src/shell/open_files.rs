@@ -3,6 +3,7 @@
 //! Paths are compared as the file system itself knows them (device, and path from its root), not as a process sees them. A container has
 //! the directory at another path, and another mount may cover it.
 
+pub(crate) mod footprint;
 mod volumes;
 
 use std::collections::HashSet;

@@ -26,7 +26,7 @@ use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::modules::probe_table::Run;
 use crate::services::module::control::drill;
-use crate::shell::footprint::Scope;
+use crate::shell::open_files::footprint::Scope;
 
 /// Older evidence is unknown.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(60);

@@ -20,7 +20,7 @@ use crate::core::troubles::probes::network::{self, PORTS_MAX};
 use crate::modules::probe_table::{ModuleEntry, Run};
 use crate::services::observer::dial;
 use crate::shell::blocking::blocking;
-use crate::shell::footprint::{Footprint, PLACES_MAX};
+use crate::shell::open_files::footprint::{Footprint, PLACES_MAX};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// An application gets this time to open its ports, as it does from `<tcp>`.

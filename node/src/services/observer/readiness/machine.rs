@@ -21,7 +21,7 @@ use super::exports;
 use super::needs::NAMES_MAX;
 use super::walk::Walk;
 use crate::shell::blocking::blocking;
-use crate::shell::footprint::{PLACES_MAX, exists_locally};
+use crate::shell::open_files::footprint::{PLACES_MAX, exists_locally};
 use crate::shell::scripts::ScriptEnvironment;
 
 /// The disks, the directory of users and systemd may take this long together, besides the walk.

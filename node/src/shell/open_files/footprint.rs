@@ -15,9 +15,9 @@ use mountinfo::Mount;
 use parking_lot::Mutex;
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
-use super::cgroup::Cgroup;
-use super::open_files::about;
+use super::about;
 use crate::core::troubles::probes::outside::{is_data, is_local_disk};
+use crate::shell::cgroup::Cgroup;
 
 /// After this time the remaining processes, which are the youngest, are left out.
 const SCAN_MAX: Duration = Duration::from_secs(3);
