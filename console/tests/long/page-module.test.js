@@ -108,6 +108,19 @@ browserSuite("the page of a module", prepare, () => {
     await marie.sees("No line matches.", log);
   });
 
+  it("it shows the evidence of health, and runs a drill", async () => {
+    await atRest("shop", ticket);
+    const marie = await visit("s1", { ticket });
+    await marie.open("modules/shop");
+    await marie.sees("Its data is inside the mirror · confirmed", card(marie, "Readiness"));
+    await marie.sees("No successful service is on record for s2", card(marie, "Readiness"));
+    await marie.press("Drill…");
+    await marie.sees(/clients are disconnected twice/i, marie.dialog);
+    await marie.confirm("Run the drill of shop");
+    await marie.sees("s2 last served successfully", card(marie, "Readiness"));
+    assert.equal((await get("/events?module=shop&kind=drill_passed")).events.length, 1);
+  });
+
   it("it tells how to connect without the password, verifies, resyncs, and follows the readiness", async () => {
     await atRest("shop", ticket);
     const marie = await visit("s1", { ticket });

@@ -35,7 +35,7 @@ const SIGN_OF_STATE = {
 };
 
 /** A later release may have names that this page lacks. @param {string} name */
-const label = (name) => (`evidence_${name}` in en ? own(/** @type {keyof en} */ (`evidence_${name}`)) : name);
+const label = (name) => (`evidence_${name}` in en ? own(/** @type {keyof typeof en} */ (`evidence_${name}`)) : name);
 
 /** The alerts above already explain a failure. @param {EvidenceView} evidence */
 const condition = ({ kind, state, detail }) => html`
