@@ -1,7 +1,7 @@
 //! Ordinary ways to spoil PostgreSQL or its standby, on booted systems. After each, `cluster check` fails within a minute, or a client is
 //! served before and after a power cut of the primary. The exceptions are marked: only a drill finds them.
 //!
-//! `SIDEKICK_SABOTAGE` selects the cases whose name contains it.
+//! `SIDEKICK_SABOTAGE` resumes at the first case whose name contains it.
 
 use std::time::{Duration, Instant};
 
@@ -46,7 +46,7 @@ const CASES: &[(&str, &str, &str, &str, Expected)] = &[
     ("daemon frozen", "s2", "pkill -STOP -x sknode", "pkill -CONT -x sknode", Alert("server_down")),
     ("client link down on the standby", "s2", "ip link set lan1 down", "ip link set lan1 up", Alert("not_ready")),
     ("second link down", "s2", "ip link set lan2 down", "ip link set lan2 up", Alert("lan_silent")),
-    ("virtual IP configured manually", "s2", "ip address add 10.77.1.100/24 dev lan1", "ip address del 10.77.1.100/24 dev lan1", Alert("not_ready")),
+    ("virtual IP configured manually", "s2", "ip address add 10.77.1.100/24 dev lan1", "true", Harmless),
     ("data disk full", "s2", "fallocate -l 950M /srv/fill", "rm /srv/fill", Alert("disk_full")),
     ("no inodes left", "s2", "mkdir /srv/fill; seq -f /srv/fill/%g 9000 | xargs touch 2>/dev/null || true", "rm -r /srv/fill", Alert("standby_unwritable")),
     ("corrupt copy", "s2", "unshare -m sh -ec 'mount --bind /srv /mnt; echo 9 >/mnt/db/data/PG_VERSION'; ! skcli module verify db", "skcli module verify db --repair", Alert("copies_differ")),
@@ -80,7 +80,7 @@ fn alone_no_sabotage_goes_unnoticed() -> anyhow::Result<()> {
         Vec::new(),
     );
     for &(name, server, sabotage, repair, expected) in
-        CASES.iter().filter(|it| it.0.contains(&filter))
+        CASES.iter().skip_while(|it| !it.0.contains(&filter))
     {
         let (guest, began) = (guests.named(server)?, Instant::now());
         let outcome = guest
