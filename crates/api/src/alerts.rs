@@ -146,6 +146,9 @@ kinds! {
     PortClosed "port_closed" Warning
         en "{module} does not listen for clients on {member} as it did before: {detail}"
         fr "{module} n'écoute plus les clients comme avant sur {member} : {detail:en}"
+    PortWasClosed "port_was_closed" Warning
+        en "{module} did not listen for clients when it last ran on {member}: {detail}"
+        fr "{module} n'écoutait pas les clients lors de sa dernière exécution sur {member} : {detail:en}"
     PortTaken "port_taken" Warning
         en "{module} could not start on {member}, where another program listens on {detail}"
         fr "{module} ne pourrait pas démarrer sur {member}, où un autre programme écoute sur {detail:en}"

@@ -271,7 +271,9 @@ fn a_drill_returns_from_a_standby_with_other_settings() {
         site.shell("s2", &format!("echo '{settings}' >settings"));
         let output = site.fails("module drill web");
         assert!(
-            output.contains(reason) && output.contains("s1 serves again"),
+            output.contains(reason)
+                && !output.contains("not started")
+                && output.contains("s1 serves again"),
             "{output}"
         );
         let module = site.wait_for(&["drill_failed:web:s2"]);
@@ -280,6 +282,7 @@ fn a_drill_returns_from_a_standby_with_other_settings() {
             "{module}"
         );
     }
+    site.wait_for(&["port_was_closed:web:s2"]);
     site.shell("s2", "rm settings");
     assert_eq!(
         site.run("module drill web")

@@ -25,8 +25,8 @@ fn condition_of(kind: Kind) -> Option<Condition> {
         NoPrimary | ApplicationFailed | Unresponsive => Condition::Application,
         CutOff | ClientsBlocked | PortClosed | NfsExport => Condition::Clients,
         DataOutside | LinkOutside => Condition::Data,
-        StandbyUnwritable | PortTaken | DrillFailed | ProgramMissing | OwnersDiffer
-        | VersionsDiffer | DiskSmaller | Unchecked => Condition::Standby,
+        StandbyUnwritable | PortTaken | PortWasClosed | DrillFailed | ProgramMissing
+        | OwnersDiffer | VersionsDiffer | DiskSmaller | Unchecked => Condition::Standby,
         CopiesDiffer | ReplicationSlow | OneCopy | DiskFailed | FileSystemsDiffer => {
             Condition::Copies
         }
@@ -169,7 +169,7 @@ impl<'a> Assessment<'a> {
                 true,
                 MINUTE_MS,
                 format!(
-                    "ss -ltnp    # on {member}; then compare the application's settings on both servers"
+                    "skcli module swap {module}    # if the other server works; then compare the application's settings on both"
                 ),
             ),
             Kind::PortTaken => (
@@ -198,7 +198,7 @@ impl<'a> Assessment<'a> {
                 60 * MINUTE_MS,
                 format!("skcli module checkers on -m {module}"),
             ),
-            Kind::DrillFailed => (
+            Kind::DrillFailed | Kind::PortWasClosed => (
                 true,
                 0,
                 format!("skcli module drill {module}    # after fixing the cause on {member}"),
@@ -326,6 +326,9 @@ impl<'a> Assessment<'a> {
             Sign::Off | Sign::Unknown | Sign::AtRisk | Sign::Down => {
                 self.set(Condition::Standby, State::Failed, &detail)
             }
+        }
+        if let Some(lost) = self.probes(standby).and_then(|it| it.lost_ports.as_ref()) {
+            self.raise(Kind::PortWasClosed, Some(standby), &[("detail", lost)]);
         }
         if self.probes(standby).is_some_and(|it| it.is_failover_off) {
             self.raise(

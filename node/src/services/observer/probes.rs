@@ -159,6 +159,7 @@ pub(super) fn current(member: &Member, module: &ModuleName, report: &Report) -> 
             .as_ref()
             .and_then(|it| it.verifications.differences()),
         served_unix_ms: Some(entry.served.at_unix_ms / 60_000 * 60_000).filter(|at| *at > 0),
+        lost_ports: entry.served.lost_ports,
         is_failover_off: report.service.as_ref().is_some_and(|it| !it.failover),
     }
 }

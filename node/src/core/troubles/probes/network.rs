@@ -65,9 +65,13 @@ pub(crate) fn listening(
             && (has_none || listeners.iter().any(|it| u32::from(it.port()) == **port))
     };
     let lost = BTreeSet::from_iter(here.iter().chain(other).filter(is_lost));
+    let describe = |port: &u32| match listeners.iter().find(|it| u32::from(it.port()) == *port) {
+        Some(listener) => format!("port {port} is open only at {}", listener.ip()),
+        None => format!("port {port} is closed"),
+    };
     match lost.is_empty() {
         true => NotChecked.with(""),
-        false => Failed.with(port_list(lost)),
+        false => Failed.with(Vec::from_iter(lost.into_iter().map(describe)).join(", ")),
     }
 }
 
@@ -93,8 +97,8 @@ pub(crate) fn clients(named: &[SocketAddr], reply: &StandbyProbeReply) -> ProbeR
     }
 }
 
-pub(crate) fn port_list<'a>(ports: impl IntoIterator<Item = &'a u32>) -> String {
-    Vec::from_iter(ports.into_iter().map(|port| format!("port {port}"))).join(", ")
+pub(crate) fn port_list(ports: &[u32]) -> String {
+    Vec::from_iter(ports.iter().map(|port| format!("port {port}"))).join(", ")
 }
 
 #[cfg(test)]
@@ -133,12 +137,17 @@ mod tests {
     fn a_port_is_lost_when_it_moves_to_loopback_or_none_is_left() {
         let cases: [(&str, &[u32], &[u32], &str); 7] = [
             ("", &[], &[], ""),
-            ("", &[80], &[], "port 80"),
-            ("127.0.0.1:80 [::]:81", &[], &[80, 81], "port 80"),
-            ("[::]:8080", &[], &[80], "port 80"),
+            ("", &[80], &[], "port 80 is closed"),
+            (
+                "127.0.0.1:80 [::]:81",
+                &[],
+                &[80, 81],
+                "port 80 is open only at 127.0.0.1",
+            ),
+            ("[::]:8080", &[], &[80], "port 80 is closed"),
             ("[::]:8080", &[80], &[80], ""),
             ("10.0.0.9:80", &[80, 81], &[], ""),
-            ("[::]:40000", &[80], &[], "port 80"),
+            ("[::]:40000", &[80], &[], "port 80 is closed"),
         ];
         for (listeners, here, other, expected) in cases {
             let result = listening(&sockets(listeners), &[[10, 0, 0, 9].into()], here, other);

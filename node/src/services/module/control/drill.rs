@@ -35,7 +35,7 @@ pub(crate) async fn drill(
     daemon: &Arc<Daemon>,
     request: ModuleRequest,
 ) -> Result<ChangeReply, Refusal> {
-    at_primary(daemon, request, Verb::Drill, NOT_STARTED).await
+    at_primary(daemon, request, Verb::Drill, "the drill has not succeeded").await
 }
 
 /// Runs the drills of `drillat` while this server is the primary.
@@ -141,13 +141,17 @@ impl Drill<'_> {
             Condition::Copies,
         ];
         match view
-            .evidence_in(&needed, &[State::Failed, State::Unknown, State::Pending])
+            .evidence_in(&needed, &[State::Failed, State::Unknown])
             .first()
         {
             Some(fault) => {
                 Err(Refusal::not_now(NOT_STARTED, &fault.detail).next("skcli cluster check"))
             }
-            None => Ok(standby),
+            None if view.evidence_in(&needed, &[State::Pending]).is_empty() => Ok(standby),
+            None => Err(self.refusal(
+                NOT_STARTED,
+                "the module is still being checked after a start, a switchover or another drill",
+            )),
         }
     }
 
@@ -162,7 +166,7 @@ impl Drill<'_> {
             Line::step(format!("{module} switches over to {standby}")),
             Line::step(format!("{home} probes it as a client")),
             Line::step(format!(
-                "{module} switches back to {home}, immediately if it fails on {standby}"
+                "{module} switches back to {home}, also if it fails on {standby}"
             )),
             Line::risk("clients are disconnected twice"),
         ];

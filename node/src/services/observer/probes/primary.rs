@@ -56,7 +56,8 @@ pub(super) async fn keep_probed(mut subject: Subject) {
     loop {
         let round = *requests.borrow_and_update();
         let run = run_of(&subject.member, &subject.module, &report);
-        prober.take_if(|it| Some(it.run.started_unix_ms) != run.map(|run| run.started_unix_ms));
+        let ended =
+            prober.take_if(|it| Some(it.run.started_unix_ms) != run.map(|run| run.started_unix_ms));
         if let Some(run) = run {
             let prober = prober.get_or_insert_with(|| Prober::new(run));
             let is_urgent = std::mem::replace(&mut prober.run, run) != run || round != entry.round;
@@ -73,8 +74,8 @@ pub(super) async fn keep_probed(mut subject: Subject) {
             let before = all.insert(subject.module.clone(), entry.clone());
             before.is_none_or(|it| it.service != entry.service || it.round != entry.round)
         });
-        if prober.is_some() {
-            served.save_if_due().await;
+        if prober.is_some() || ended.is_some() {
+            served.save_if_due(prober.is_some()).await;
         }
         tokio::select! {
             biased;
@@ -151,6 +152,9 @@ impl Prober {
                 self.ports.clone()
             };
             served.confirm(self.run.package, ports);
+        }
+        if let Some(lost) = found.listening.as_ref().filter(|it| it.outcome() == Failed) {
+            served.record.lost_ports = Some(lost.detail.clone());
         }
         self.last = found;
     }

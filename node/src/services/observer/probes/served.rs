@@ -40,13 +40,19 @@ impl Served {
             at_unix_ms: unix_ms(),
             package_hash: package.to_string(),
             ports,
+            lost_ports: None,
         };
     }
 
-    pub(super) async fn save_if_due(&mut self) {
+    /// While the module is serving, a new time alone is not worth a sync.
+    pub(super) async fn save_if_due(&mut self, is_serving: bool) {
         let (now, saved) = (&self.record, &self.saved);
-        let is_same = (&now.ports, &now.package_hash) == (&saved.ports, &saved.package_hash);
-        if is_same && now.at_unix_ms.abs_diff(saved.at_unix_ms) < SAVE_EVERY_MS {
+        let is_same = ServedRecord {
+            at_unix_ms: saved.at_unix_ms,
+            ..now.clone()
+        } == *saved;
+        let unit_ms = if is_serving { SAVE_EVERY_MS } else { 60_000 };
+        if is_same && now.at_unix_ms / unit_ms == saved.at_unix_ms / unit_ms {
             return;
         }
         let (path, bytes) = (self.path.clone(), now.encode_to_vec());
@@ -84,13 +90,14 @@ mod tests {
             ServedRecord {
                 at_unix_ms: 7,
                 package_hash: "ab".into(),
-                ports: vec![80]
+                ports: vec![80],
+                lost_ports: None
             }
         );
         let package = PackageHash([1; 32]);
         assert!(ports(&served.record, package).is_empty());
         served.confirm(package, vec![443]);
-        served.save_if_due().await;
+        served.save_if_due(true).await;
         assert_eq!(
             ports(&Served::load(directory.path().into()).await.record, package),
             [443]
