@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::Read as _;
-use std::net::{IpAddr, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
@@ -326,7 +326,7 @@ echo $! >pid
     let network = site.arena.lab().client_network().unwrap();
     let connect = move || {
         network.enter().unwrap();
-        let addresses: [IpAddr; 2] = [topology::virtual_v4().into(), topology::virtual_v6().into()];
+        let addresses = [topology::virtual_v4(), topology::virtual_v6()];
         Vec::from_iter(
             addresses
                 .repeat(500)

@@ -14,13 +14,14 @@ use std::time::Duration;
 
 use api::peer::v1::ProbeOutcome::{Confirmed, Failed, NotChecked, Unknown};
 use api::peer::v1::{ModuleProbes, ProbeResult, ServerSurvey, ServiceProbes};
-use consensus::state::{ModuleName, Outline};
+use consensus::state::{Epoch, ModuleName, Outline};
 use module::{Probe, When};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::agent::Report;
+use crate::core::mirror::plan::Running;
 use crate::core::troubles::probes::application;
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -32,6 +33,7 @@ use crate::shell::open_files::footprint::Scope;
 pub(super) const AGE_MAX: Duration = Duration::from_secs(60);
 /// How long a check waits for new probes.
 const RENEW_MAX: Duration = Duration::from_secs(15);
+const UNCHANGED_MAX: Duration = Duration::from_secs(5);
 const AGENT_RETRY: Duration = Duration::from_millis(100);
 
 /// One mirror on this server.
@@ -41,19 +43,52 @@ pub(in crate::services) struct Subject {
     pub(in crate::services) member: Arc<Member>,
     pub(in crate::services) module: ModuleName,
     reports: Option<watch::Receiver<Report>>,
+    /// Of the report that was last returned.
+    seen: Option<(Summary, Instant)>,
+}
+
+/// The parts of a report to which the tasks react immediately.
+#[derive(Clone, Copy, PartialEq)]
+struct Summary {
+    running: Running,
+    epoch: Option<Epoch>,
+    run: Option<Run>,
+    has_failed: bool,
+    resource_changes: Option<u64>,
+    differences: Option<u64>,
 }
 
 impl Subject {
-    /// The next report of the agent, which publishes at least two a second. Cancel safe.
+    /// The next report of the agent with another [`Summary`], or any after `UNCHANGED_MAX`. Evaluating all of them, two a second, would be
+    /// costly with many modules. Cancel safe.
     pub(in crate::services) async fn next_report(&mut self) -> Report {
         loop {
             if let Some(reports) = &mut self.reports
                 && reports.changed().await.is_ok()
             {
-                return reports.borrow_and_update().clone();
+                let report = reports.borrow_and_update();
+                let now = Summary {
+                    running: report.running,
+                    epoch: report.epoch,
+                    run: run_of(&self.member, &self.module, &report),
+                    has_failed: report.application_trouble.is_some(),
+                    resource_changes: report.resources.as_ref().map(|it| *it.changed().borrow()),
+                    differences: report
+                        .peer_commands
+                        .as_ref()
+                        .and_then(|it| it.verifications.differences()),
+                };
+                if self
+                    .seen
+                    .is_none_or(|(seen, at)| seen != now || at.elapsed() >= UNCHANGED_MAX)
+                {
+                    self.seen = Some((now, Instant::now()));
+                    return report.clone();
+                }
+            } else {
+                sleep(AGENT_RETRY).await;
+                self.reports = self.daemon.agent(&self.module).map(|it| it.report());
             }
-            sleep(AGENT_RETRY).await;
-            self.reports = self.daemon.agent(&self.module).map(|it| it.report());
         }
     }
 }
@@ -78,6 +113,7 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
                     member: Arc::clone(&member),
                     module: record.name.clone(),
                     reports: None,
+                    seen: None,
                 };
                 let mut running = JoinSet::new();
                 running.spawn(primary::keep_probed(subject.clone()));

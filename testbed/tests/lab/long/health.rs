@@ -50,7 +50,6 @@ fn alone_pgbench_on_saturated_cores_causes_no_restart_and_no_failover() {
 
 /// It judges the programs of `SIDEKICK_BIN_DIR`, or else the release build.
 #[test]
-#[expect(clippy::print_stdout, reason = "the figure is the result")]
 fn alone_a_hundred_idle_modules_cost_a_tenth_of_a_core() {
     if std::env::var_os("SIDEKICK_BIN_DIR").is_none() {
         let mut again = std::process::Command::new(std::env::current_exe().unwrap());
@@ -89,6 +88,8 @@ fn alone_a_hundred_idle_modules_cost_a_tenth_of_a_core() {
             .sum::<f64>()
             / 100.0
     };
+    // Probes are more frequent just after a start.
+    std::thread::sleep(Duration::from_secs(20));
     let (began, before) = (Instant::now(), ["s1", "s2"].map(|it| (it, seconds(it))));
     std::thread::sleep(Duration::from_secs(60));
     let percents = before

@@ -69,7 +69,6 @@ struct Pair<'a> {
 }
 
 #[test]
-#[expect(clippy::print_stdout, reason = "progress of a long test")]
 fn alone_no_sabotage_goes_unnoticed() -> anyhow::Result<()> {
     needs::skip_if(guest::missing_for_containers());
     needs::programs(&["psql"]);

@@ -41,10 +41,11 @@ pub(crate) async fn drill(
 /// Runs the drills of `drillat` while this server is the primary.
 pub(in crate::services) async fn keep_scheduled(mut subject: Subject) {
     let (mut before, mut serves_since) = (SystemTime::now(), Instant::now());
+    let mut was_serving = false;
     loop {
         let report = subject.next_report().await;
         let now = SystemTime::now();
-        if !report.takes_clients() {
+        if !(std::mem::replace(&mut was_serving, report.takes_clients()) && was_serving) {
             serves_since = Instant::now();
         }
         let schedule = report.service.and_then(|it| it.drill_at);

@@ -10,7 +10,7 @@ use api::peer::v1::{
     LanContact, ProbeResult, ServiceProbes, StandbyProbeReply, StandbyProbeRequest,
 };
 use module::Configuration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::served::{self, Served};
 use super::{Subject, application_result, run_of, scope_of, standby, unknown};
@@ -27,6 +27,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const START_GRACE: Duration = Duration::from_secs(10);
 /// A new failure counts only if a second probe after this pause finds it too.
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);
+const RETRY_MIN: Duration = Duration::from_millis(250);
 const STANDBY_DEADLINE: Duration = Duration::from_secs(6);
 /// The pause after a scan of the processes is this many times its duration, up to `SCAN_PAUSE_MAX`.
 const SCAN_PAUSE_FACTOR: u32 = 200;
@@ -46,6 +47,8 @@ struct Prober {
     /// The ports on which clients can connect.
     ports: Vec<u32>,
     last: ServiceProbes,
+    /// What the checkers last said. A change makes the other probes due.
+    application: Option<ProbeOutcome>,
 }
 
 pub(super) async fn keep_probed(mut subject: Subject) {
@@ -61,7 +64,9 @@ pub(super) async fn keep_probed(mut subject: Subject) {
         if let Some(run) = run {
             let prober = prober.get_or_insert_with(|| Prober::new(run));
             let is_urgent = std::mem::replace(&mut prober.run, run) != run || round != entry.round;
-            if is_urgent || Instant::now() >= prober.probe_at {
+            let outcome = application_result(&report).map(|it| it.outcome());
+            let has_changed = std::mem::replace(&mut prober.application, outcome) != outcome;
+            if is_urgent || has_changed || Instant::now() >= prober.probe_at {
                 prober
                     .renew(&subject, &report, &mut served, is_urgent)
                     .await;
@@ -77,10 +82,12 @@ pub(super) async fn keep_probed(mut subject: Subject) {
         if prober.is_some() || ended.is_some() {
             served.save_if_due(prober.is_some()).await;
         }
+        let probe_at = prober.as_ref().map(|it| it.probe_at);
         tokio::select! {
             biased;
             next = subject.next_report() => report = next,
             _ = requests.changed() => {}
+            () = sleep_until(probe_at.unwrap_or_else(Instant::now)), if probe_at.is_some() => {}
         }
     }
 }
@@ -106,6 +113,7 @@ impl Prober {
             lans: HashMap::new(),
             ports: Vec::new(),
             last: ServiceProbes::default(),
+            application: None,
         }
     }
 
@@ -133,7 +141,7 @@ impl Prober {
             found = self.probe(subject, report, known, true).await;
         }
         let pause = match has(&found, Pending) || has(&found, Unknown) {
-            true => (self.began.elapsed() / 8).min(CONFIRM_AFTER),
+            true => (self.began.elapsed() / 8).clamp(RETRY_MIN, CONFIRM_AFTER),
             // Soon after a start, the application may still open ports and files.
             false => self.began.elapsed().clamp(CONFIRM_AFTER, INTERVAL),
         };
@@ -153,7 +161,16 @@ impl Prober {
             };
             served.confirm(self.run.package, ports);
         }
-        if let Some(lost) = found.listening.as_ref().filter(|it| it.outcome() == Failed) {
+        // The application may have been stopped during the probe.
+        let still_serves = subject
+            .reports
+            .as_ref()
+            .is_some_and(|it| it.borrow().takes_clients());
+        if let Some(lost) = found
+            .listening
+            .as_ref()
+            .filter(|it| still_serves && it.outcome() == Failed)
+        {
             served.record.lost_ports = Some(lost.detail.clone());
         }
         self.last = found;

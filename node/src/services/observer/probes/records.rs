@@ -40,7 +40,7 @@ struct Unrecorded {
 pub(super) async fn keep_recorded(mut subject: Subject) {
     let (mut interruptions, mut unrecorded) = (Interruptions::default(), Unrecorded::default());
     let (mut verifications, mut seen) = (None::<Arc<Verifications>>, None);
-    let mut retry_at = Instant::now();
+    let (mut retry_at, mut last) = (Instant::now(), Service::Elsewhere);
     loop {
         let report = subject.next_report().await;
         // Read those of the previous report, because a switchover may follow a verification immediately.
@@ -53,9 +53,10 @@ pub(super) async fn keep_recorded(mut subject: Subject) {
             .peer_commands
             .as_ref()
             .map(|it| Arc::clone(&it.verifications));
-        unrecorded
-            .outages
-            .extend(interruptions.observe(unix_ms(), service(&subject, &report)));
+        // The previous state has lasted until now, because a change is reported immediately.
+        let before = std::mem::replace(&mut last, service(&subject, &report));
+        let ended = [before, last].map(|it| interruptions.observe(unix_ms(), it));
+        unrecorded.outages.extend(ended.into_iter().flatten());
         if unrecorded.outages.len() > UNRECORDED_MAX {
             unrecorded.outages.pop_front();
         }
