@@ -9,6 +9,7 @@ const ROUNDS_S: &[(&str, u64)] = &[
     ("active_active_power_cut", 45),
     ("earlier_split", 50),
     ("farm_mirror_power_cut", 30),
+    ("farm_of_apache", 65),
     ("faulty_copy_of_primary", 60),
     ("faulty_copy_of_secondary", 75),
     ("faulty_state_of_primary", 40),
@@ -27,9 +28,13 @@ const ROUNDS_S: &[(&str, u64)] = &[
     ("storm", 60),
     ("switch_takeover", 25),
     ("switch_unused", 50),
+    ("templates", 170),
+    ("templates_further", 150),
+    ("templates_large", 175),
     ("tiebreaker_changes", 40),
     ("ups_shutdown", 45),
     ("virtual_machine_by_virsh", 50),
+    ("virtual_machine_hangs", 60),
 ];
 
 /// The line before the first round. `fault` is the length that the user has given to the fault.

@@ -52,6 +52,31 @@ impl Starter {
     }
 }
 
+/// Goal: a frozen QEMU is reported and restarted in time, without the grace period of an orderly stop.
+pub(super) fn hangs(arena: &mut Arena) -> anyhow::Result<Figures> {
+    let mut figures = Figures::default();
+    let directory = arena.lab().site().directory();
+    let (reports, package) = (directory.join("reports"), directory.join("patient"));
+    install(arena, Starter::Qemu, &reports)?;
+    wait_counting(&reports)?;
+    let (skcli, path) = (arena.cluster().skcli("s1")?, package.display().to_string());
+    skcli.run(&["module", "config", "vm", "--export", &path])?;
+    shell(
+        arena,
+        "s1",
+        &format!(r#"sed -i '/macro name="GRACE"/s/"0"/"120"/' {path}/conf/userconfig.xml"#),
+    )?;
+    skcli.run(&["module", "config", "vm", &path])?;
+    super::templates::recovers_from_a_hang(arena, "s1", &mut figures)?;
+    wait_counting(&reports)?;
+    // The boot sector ignores the power button.
+    skcli.run(&["module", "config", "vm", "--restore", "v1"])?;
+    skcli.run(&["module", "stop", "vm", "--all", "--wait", "50"])?;
+    skcli.run(&["module", "uninstall", "vm"])?;
+    std::fs::remove_dir_all(package)?;
+    Ok(figures)
+}
+
 /// Goal: a machine keeps every acknowledged write over a switchover, a restart by its checker and a power cut. Method: all its
 /// lives report to one file, in which no number may come again.
 pub(super) fn virtual_machine(arena: &mut Arena, starter: Starter) -> anyhow::Result<Figures> {

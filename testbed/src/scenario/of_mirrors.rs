@@ -354,6 +354,13 @@ pub(super) const ALL: &[Scenario] = &[
         round: machine::with_uefi,
     },
     Scenario {
+        name: "virtual_machine_hangs",
+        about: "the template vm: a frozen QEMU is reported within 30 s, and runs again within 90 s",
+        start: Start::FormedWith(Starter::Qemu),
+        bounds: &[],
+        round: machine::hangs,
+    },
+    Scenario {
         name: "virtual_machine",
         about: "the template vm: a machine that counts on its disk is moved, paused and loses its server",
         start: Start::FormedWith(Starter::Qemu),

@@ -282,7 +282,7 @@ fn play(arena: &mut Arena, story: &Story, figures: &mut Figures) -> anyhow::Resu
     wait::until("a healthy module", SOON, check)?;
     // The other two name no port.
     if !["mirror", "ocf"].contains(&story.template) {
-        recovers_from_a_hang(arena, figures)?;
+        recovers_from_a_hang(arena, "s1", figures)?;
         read_back(arena, story, &password).context("after the hang")?;
     }
     let cut = arena.lab_mut().power_cut("s1")?.done_ns;
@@ -301,13 +301,16 @@ fn play(arena: &mut Arena, story: &Story, figures: &mut Figures) -> anyhow::Resu
     Ok(())
 }
 
-/// Freezes the processes of the module and of its containers on s1.
-fn recovers_from_a_hang(arena: &Arena, figures: &mut Figures) -> anyhow::Result<()> {
+/// Freezes the processes of the module and of its containers on `server`. The lab must have no other module.
+pub(super) fn recovers_from_a_hang(
+    arena: &Arena,
+    server: &str,
+    figures: &mut Figures,
+) -> anyhow::Result<()> {
     let skcli = arena.cluster().skcli("s2")?;
-    let freeze = format!(
-        "kill -STOP $(grep -lsE '/{NAME}/start_prim|libpod-' /proc/[0-9]*/cgroup | cut -d/ -f3)"
-    );
-    let (frozen, (_, output)) = (wait::boot_ns(), shell(arena, "s1", "", &freeze)?);
+    let freeze =
+        "kill -STOP $(grep -lsE '/start_(prim|both)|libpod-' /proc/[0-9]*/cgroup | cut -d/ -f3)";
+    let (frozen, (_, output)) = (wait::boot_ns(), shell(arena, server, "", freeze)?);
     for (state, figure, limit_ms) in [
         ("failed", "hang_reported_ms", 30_000.0),
         ("confirmed", "hang_recovered_ms", 90_000.0),

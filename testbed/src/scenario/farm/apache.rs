@@ -8,7 +8,7 @@ use crate::scenario::figures::Figures;
 use crate::wait;
 use std::collections::BTreeSet;
 
-/// Goal: all servers answer, the others go on without one that loses power, and it answers again after its return.
+/// Goal: all servers answer, one that hangs is restarted, the others go on without one that loses power, and it answers again after its return.
 pub(super) fn apache(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
     let template = format!(
@@ -18,6 +18,9 @@ pub(super) fn apache(arena: &mut Arena) -> anyhow::Result<Figures> {
     );
     let package = web::new_module(arena, "web", &template)?;
     let _capture = web::start(arena, &package, &SERVERS)?;
+    wait_answered_by(arena, &SERVERS)?;
+
+    crate::scenario::templates::recovers_from_a_hang(arena, "s1", &mut figures)?;
     wait_answered_by(arena, &SERVERS)?;
 
     let cut = arena.lab_mut().power_cut("s3")?.done_ns;
