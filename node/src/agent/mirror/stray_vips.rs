@@ -86,7 +86,34 @@ fn removable(state: &ClusterState, module: &ModuleName) -> Vec<IpAddr> {
     addresses.copied().filter(|ip| !is_of_member(ip)).collect()
 }
 
+/// The modules share one list of addresses, because its cost grows with their number. After an error each one lists them itself.
+async fn may_be_configured(addresses: &[IpAddr]) -> bool {
+    static LAST: tokio::sync::Mutex<Option<(Instant, Vec<IpAddr>)>> =
+        tokio::sync::Mutex::const_new(None);
+    let mut last = LAST.lock().await;
+    if last
+        .as_ref()
+        .is_none_or(|(at, _)| at.elapsed() >= LOOK_EVERY / 2)
+    {
+        let listed = blocking(|| host_net::Netlink::open()?.addresses()).await;
+        *last = listed.ok().map(|all| {
+            (
+                Instant::now(),
+                all.iter()
+                    .filter(|it| it.is_permanent)
+                    .map(|it| it.ip)
+                    .collect(),
+            )
+        });
+    }
+    last.as_ref()
+        .is_none_or(|(_, permanent)| addresses.iter().any(|it| permanent.contains(it)))
+}
+
 async fn remove(module: &ModuleName, addresses: Vec<IpAddr>) -> Option<AddressTrouble> {
+    if !may_be_configured(&addresses).await {
+        return None;
+    }
     let removed = match blocking(move || remove_and_tell(&addresses)).await {
         Ok(removed) => removed,
         Err(error) => {
