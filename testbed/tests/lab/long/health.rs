@@ -30,7 +30,7 @@ fn alone_pgbench_on_saturated_cores_causes_no_restart_and_no_failover() {
     let site = Site::empty();
     from_template(&site, "db", "postgresql", "ADDRESS=10.77.1.100");
     let pgbench = format!(
-        "PGPASSWORD={} pgbench -h 10.77.1.100 -U postgres",
+        "PGDATABASE=postgres PGPASSWORD={} pgbench -h 10.77.1.100 -U postgres",
         site.shell("s1", "cat db/password")
     );
     site.shell(CLIENT, &format!("{pgbench} -iq -s 5"));
@@ -42,7 +42,7 @@ fn alone_pgbench_on_saturated_cores_causes_no_restart_and_no_failover() {
     };
     let before = run();
     for _ in 0..2 * minutes {
-        site.shell(CLIENT, &format!("for _ in $(seq $(nproc)); do timeout 30 sha256sum /dev/zero & done; {pgbench} -n -c 16 -T 30; wait"));
+        site.shell(CLIENT, &format!("for _ in $(seq $(nproc)); do timeout 30 sha256sum /dev/zero & done; {pgbench} -n -c 16 -T 30 && wait"));
     }
     assert_eq!(run(), before);
     assert!(!site.run("cluster events").contains("interrupted"));
