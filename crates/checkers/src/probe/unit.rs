@@ -2,6 +2,7 @@
 
 use crate::look::{Fault, Found, Look};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::process::Stdio;
 use tokio::process::Command;
 
@@ -9,6 +10,7 @@ pub(super) struct Unit {
     name: String,
     /// The program that is asked.
     systemctl: &'static str,
+    restarts: Mutex<Restarts>,
 }
 
 impl Unit {
@@ -16,23 +18,56 @@ impl Unit {
         Unit {
             name: name.to_owned(),
             systemctl: "systemctl",
+            restarts: Mutex::default(),
         }
     }
 }
 
+/// With `Restart=` and a long `RestartSec=`, a unit that cannot run never reaches its start limit, and so never fails.
+#[derive(Default)]
+struct Restarts {
+    count: u64,
+    /// The consecutive checks that have found a restart.
+    checks: u32,
+}
+
+impl Restarts {
+    const CHECKS_MAX: u32 = 3;
+
+    fn is_looping(&mut self, answer: &str) -> bool {
+        let count = value(answer, "NRestarts")
+            .and_then(|it| it.parse().ok())
+            .unwrap_or(0);
+        let is_waiting = value(answer, "SubState") == Some("auto-restart");
+        let has_restarted = std::mem::replace(&mut self.count, count) < count;
+        self.checks = if is_waiting || has_restarted {
+            self.checks.saturating_add(1)
+        } else {
+            0
+        };
+        // A worker that exits on purpose is restarted too.
+        self.checks >= Self::CHECKS_MAX && is_waiting && value(answer, "Result") != Some("success")
+    }
+}
+
 /// What `systemctl show` is asked.
-const PROPERTIES: &str = "--property=Id,ActiveState,SubState,LoadState,ConsistsOf";
+const PROPERTIES: &str =
+    "--property=Id,ActiveState,SubState,LoadState,ConsistsOf,NRestarts,Result,SystemState";
 
 #[async_trait]
 impl Look for Unit {
     async fn look(&self) -> Found {
-        let answer = self.show(std::slice::from_ref(&self.name)).await?;
-        let found = judge(&self.name, &answer)?;
-        let parts = parts_of(&answer);
-        if parts.is_empty() {
-            return Ok(found);
+        let found = self.check().await;
+        // systemd stops the unit while the daemon is still handing its role over.
+        if found.is_err()
+            && self
+                .show(&[])
+                .await
+                .is_ok_and(|it| value(&it, "SystemState") == Some("stopping"))
+        {
+            return Err(Fault::Unclear("the server is shutting down".to_owned()));
         }
-        judge_parts(&self.name, &self.show(&parts).await?)
+        found
     }
 
     fn silence(&self) -> Fault {
@@ -42,6 +77,22 @@ impl Look for Unit {
 }
 
 impl Unit {
+    async fn check(&self) -> Found {
+        let answer = self.show(std::slice::from_ref(&self.name)).await?;
+        if self.restarts.lock().is_looping(&answer) {
+            return Err(Fault::Down(format!(
+                "{} keeps failing, and systemd keeps restarting it",
+                self.name
+            )));
+        }
+        let found = judge(&self.name, &answer)?;
+        let parts = parts_of(&answer);
+        if parts.is_empty() {
+            return Ok(found);
+        }
+        judge_parts(&self.name, &self.show(&parts).await?)
+    }
+
     async fn show(&self, units: &[String]) -> Result<String, Fault> {
         let asked = Command::new(self.systemctl)
             .args(["show", PROPERTIES, "--"])
@@ -110,6 +161,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_crash_loop_is_down_but_a_single_restart_is_not() {
+        let run = |checks: [(u32, &str, &str); 3]| {
+            let mut restarts = Restarts::default();
+            checks.map(|(count, state, result)| {
+                restarts.is_looping(&format!(
+                    "NRestarts={count}\nSubState={state}\nResult={result}"
+                ))
+            })
+        };
+        let (failed, running) = (
+            |count| (count, "auto-restart", "exit-code"),
+            |count| (count, "running", "success"),
+        );
+        assert_eq!(
+            run([failed(0), running(2), failed(4)]),
+            [false, false, true]
+        );
+        assert_eq!(run([running(1), running(1), failed(1)]), [false; 3]);
+        assert_eq!(
+            run([1, 2, 3].map(|it| (it, "auto-restart", "success"))),
+            [false; 3]
+        );
+    }
+
+    #[test]
     fn a_unit_is_up_while_it_is_active() {
         let down = |text: &str| Err(Fault::Down(text.to_owned()));
         let unclear = |text: &str| Err(Fault::Unclear(text.to_owned()));
@@ -161,8 +237,12 @@ mod tests {
             ("false", "systemctl failed"),
             ("true", "systemctl says nothing about x"),
         ] {
-            let name = "x".to_owned();
-            let found = Unit { name, systemctl }.look().await;
+            let found = Unit {
+                systemctl,
+                ..Unit::new("x")
+            }
+            .look()
+            .await;
             let is_expected = matches!(&found, Err(Fault::Unclear(why)) if why.starts_with(said));
             assert!(is_expected, "{systemctl}: {found:?}");
         }
