@@ -1,7 +1,9 @@
 //! `<tcp protocol="...">`: the application responds to a request. The kernel accepts connections even for a frozen process.
 //!
-//! No probe logs in, and any response counts, including an error or a closed connection. A restart would not fix crash recovery, a full
+//! No probe needs a password, and any response counts, including an error or a closed connection. A restart would not fix crash recovery, a full
 //! connection limit or a changed password. The requests are chosen so that the servers do not log them.
+
+mod mysql_socket;
 
 use super::host::Host;
 use super::tcp;
@@ -31,6 +33,8 @@ pub(super) struct Request {
     programs: Arc<dyn Programs>,
     /// Since the application started.
     has_responded: AtomicBool,
+    /// MariaDB has rejected root on its Unix socket, which is not tried again.
+    is_root_rejected: AtomicBool,
 }
 
 impl Request {
@@ -46,10 +50,27 @@ impl Request {
             protocol,
             programs,
             has_responded: AtomicBool::new(false),
+            is_root_rejected: AtomicBool::new(false),
         }
     }
 
     async fn send(&self, to: SocketAddr) -> Found {
+        if self.protocol == ProbeProtocol::Mysql
+            && !self.is_root_rejected.load(Ordering::Relaxed)
+            && let Some(stream) = mysql_socket::connect(to).await
+        {
+            self.is_root_rejected.store(
+                mysql_socket::rejects_root(stream).await.unwrap_or(false),
+                Ordering::Relaxed,
+            );
+        } else {
+            self.send_over_tcp(to).await?;
+        }
+        self.has_responded.store(true, Ordering::Relaxed);
+        Ok(format!("{} port {} responds", to.ip(), to.port()))
+    }
+
+    async fn send_over_tcp(&self, to: SocketAddr) -> Result<(), Fault> {
         let local = match self.protocol {
             ProbeProtocol::Mysql => from_loopback(to).await.ok(),
             _ => None,
@@ -60,8 +81,7 @@ impl Request {
         };
         // An error means that the application has closed the connection, which is a response.
         let _ = exchange(&mut stream, self.protocol).await;
-        self.has_responded.store(true, Ordering::Relaxed);
-        Ok(format!("{} port {} responds", to.ip(), to.port()))
+        Ok(())
     }
 
     /// Why a missing response does not prove a hang.
@@ -136,7 +156,8 @@ fn request(protocol: ProbeProtocol) -> Vec<u8> {
     match protocol {
         // GSSENCRequest, which a new backend handles before it reads pg_hba.conf.
         ProbeProtocol::Postgresql => words(&[8, 80_877_104]),
-        ProbeProtocol::Mysql => mysql_handshake(),
+        // The plugin is unknown, so the server asks for another one, and no login has failed.
+        ProbeProtocol::Mysql => mysql_handshake(b"sidekick_probe\0\0none\0"),
         ProbeProtocol::Redis => b"PING\r\n".to_vec(),
         // It reaches no page and no backend.
         ProbeProtocol::Http => b"OPTIONS * HTTP/1.0\r\n\r\n".to_vec(),
@@ -149,19 +170,12 @@ fn request(protocol: ProbeProtocol) -> Vec<u8> {
     }
 }
 
-/// Names a user and an unknown authentication plugin. The server then asks for another plugin, and no login has failed.
-fn mysql_handshake() -> Vec<u8> {
+/// `login` is the user, an empty password and the authentication plugin.
+fn mysql_handshake(login: &[u8]) -> Vec<u8> {
     // CLIENT_LONG_PASSWORD, CLIENT_PROTOCOL_41, CLIENT_SECURE_CONNECTION and CLIENT_PLUGIN_AUTH
     let capabilities = 0x0008_8201_u32.to_le_bytes();
     let (packet_max, latin1) = (1024_u32.to_le_bytes(), [8]);
-    let body = [
-        &capabilities[..],
-        &packet_max,
-        &latin1,
-        &[0; 23],
-        b"sidekick_probe\0\0none\0",
-    ]
-    .concat();
+    let body = [&capabilities[..], &packet_max, &latin1, &[0; 23], login].concat();
     [&[body.len() as u8, 0, 0, 1], &body[..]].concat()
 }
 
