@@ -12,6 +12,7 @@ mod failover;
 mod farm;
 mod gathering;
 mod heart;
+mod matching;
 mod mending;
 mod names;
 mod probe_protocol;
@@ -19,6 +20,7 @@ mod reading;
 mod rfs;
 mod routes;
 mod service;
+mod systemd;
 mod user;
 mod value;
 mod vhost;
@@ -30,11 +32,13 @@ pub use built_in::{BuiltIn, MirrorFact, OwnFact};
 pub use cluster::{Cluster, Server};
 pub use gathering::is_program_name;
 pub use heart::{Heart, Heartbeat};
+pub use matching::Matching;
 pub use names::{NameUse, Names};
 pub use probe_protocol::ProbeProtocol;
 pub use rfs::{AckMode, DIRECTORIES_MAX, NotReplicated, Replication, ReplicationTuning, Schedule};
 pub use routes::Routes;
 pub use service::{Boot, Mode, Service};
+pub use systemd::{Units, is_system_unit, unit_name};
 pub use user::User;
 pub use vhost::VirtualHost;
 pub use vip::{Announcements, VirtualAddress};
@@ -72,6 +76,12 @@ pub struct Configuration {
     pub rfs: Replication,
     /// `<user>`: the scripts; without it none is run.
     pub user: Option<User>,
+    /// `<systemd>`: the units that run on the primary.
+    #[serde(skip_serializing_if = "Units::is_empty")]
+    pub units: Units,
+    /// `<match>`: what must be the same on both servers.
+    #[serde(skip_serializing_if = "Matching::is_empty")]
+    pub matching: Matching,
     /// `<vhost>`: the host name that the scripts and the application see.
     pub virtual_host: Option<VirtualHost>,
     /// `<errd>`, `<check>` and `<failover>`: the checkers, and the rules that turn their results into actions.
@@ -147,7 +157,8 @@ impl Configuration {
     fn of_service(element: &Element, reading: &mut Reading) -> Result<Configuration, ConfigError> {
         let (mode, service) = Service::read(element, reading)?;
         let known = [
-            "heart", "farm", "vip", "rfs", "user", "vhost", "errd", "check", "failover",
+            "heart", "farm", "vip", "rfs", "user", "vhost", "errd", "check", "failover", "systemd",
+            "match",
         ];
         reading.children(element, &known, &[])?;
         farm::refuse_other_modes(element, mode)?;
@@ -174,9 +185,18 @@ impl Configuration {
             Some(vhost) => Some(VirtualHost::read(vhost, reading)?),
             None => None,
         };
+        let (units, unit_checks) = match reading.optional(element, "systemd")? {
+            Some(systemd) => Units::read(systemd, reading)?,
+            None => Default::default(),
+        };
+        let matching = match reading.optional(element, "match")? {
+            Some(matching) => Matching::read(matching, reading)?,
+            None => Matching::default(),
+        };
         let mut watching = gathering::read(
             element,
-            user.is_some(),
+            user.is_some() || !units.is_empty(),
+            unit_checks,
             &virtual_addresses,
             brought,
             &BuiltIn::of(mode, &heart),
@@ -197,6 +217,8 @@ impl Configuration {
             balancing,
             rfs,
             user: user.map(|user| reading.names.fill_in(user)),
+            units,
+            matching,
             virtual_host,
             watching,
             names: std::mem::take(&mut reading.names),

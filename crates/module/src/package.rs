@@ -99,6 +99,23 @@ impl Package {
         start::of(&self.entries, &self.configuration)
     }
 
+    /// The words of the lines `# KEY:` in `bin/start_prim`.
+    #[must_use]
+    pub fn declared(&self, key: &str) -> Vec<String> {
+        let script = self
+            .files()
+            .find(|(name, _)| *name == "bin/start_prim")
+            .map(|it| String::from_utf8_lossy(it.1))
+            .unwrap_or_default();
+        let lines = script
+            .lines()
+            .filter_map(|it| it.strip_prefix("# ")?.strip_prefix(key)?.strip_prefix(':'));
+        lines
+            .flat_map(str::split_whitespace)
+            .map(str::to_owned)
+            .collect()
+    }
+
     /// The name of this package: the BLAKE3 hash of its bytes.
     #[must_use]
     pub fn hash(&self) -> [u8; 32] {

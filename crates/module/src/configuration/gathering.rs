@@ -3,6 +3,7 @@
 use super::failover::Failover;
 use super::reading::Reading;
 use super::rfs::{Needed, mount_check};
+use super::systemd::UnitCheck;
 use super::value::Value;
 use super::vip::VirtualAddress;
 use super::watching::{
@@ -49,12 +50,16 @@ pub(super) struct Gathering {
 pub(super) fn read(
     service: &Element,
     has_scripts: bool,
+    unit_checks: Vec<UnitCheck>,
     virtual_addresses: &[VirtualAddress],
     brought: Vec<Checker>,
     built_in: &BuiltIn,
     reading: &mut Reading,
 ) -> Result<Watching, ConfigError> {
     let mut gathering = Gathering::default();
+    for (at, checker, rule) in unit_checks {
+        gathering.add(at, checker, Some(rule))?;
+    }
     let failover = Failover::read(reading.optional(service, "failover")?, reading)?;
     if let Some(errd) = reading.optional(service, "errd")? {
         errd::read(errd, reading, &mut gathering)?;

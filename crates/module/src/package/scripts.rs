@@ -43,7 +43,7 @@ pub(super) fn notices(entries: &[PackageEntry], configuration: &Configuration) -
         texts.push("the scripts in bin/ are not run, because the configuration has no <user/> within <service>".to_owned());
     }
     if start::of(entries, configuration) == Start::Outside {
-        texts.push("bin/start_prim starts a unit, a container or a virtual machine, which fencing cannot freeze: without <rfs> it may run on both servers at once; let the script run the program itself, in the background".to_owned());
+        texts.push("bin/start_prim starts a unit, a container or a virtual machine, which fencing cannot freeze: without <rfs> it may run on both servers at once; list the unit in <systemd>, or let the script run the program itself, in the background".to_owned());
     }
     texts.into_iter().map(|text| Notice { at, text }).collect()
 }

@@ -270,6 +270,30 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
         Works,
         &[("name", "B", Works), ("value", "2", Works)],
     ),
+    ("service/systemd", Works, &[("stoptimeout", "60s", Works)]),
+    (
+        "service/systemd/unit",
+        Works,
+        &[("name", "shop.service", Works), ("check", "off", Works)],
+    ),
+    ("service/match", Works, &[]),
+    ("service/match/file", Works, &[("path", "/etc/shop", Works)]),
+    (
+        "service/match/ignore",
+        Works,
+        &[("path", "/etc/shop/local.conf", Works)],
+    ),
+    (
+        "service/match/require",
+        Works,
+        &[("path", "/opt/shop", Works)],
+    ),
+    ("service/match/account", Works, &[("name", "shop", Works)]),
+    (
+        "service/match/package",
+        Works,
+        &[("name", "redis-server", Works)],
+    ),
     ("service/vhost", Works, &[]),
     (
         "service/vhost/virtualhostname",

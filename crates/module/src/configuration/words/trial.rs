@@ -14,7 +14,9 @@ const BASE: &str = r#"<safe>
   <vip><interface_list><interface arpreroute="on"><real_interface><virtual_addr addr="10.0.0.9"/></real_interface></interface></interface_list></vip>
   <rfs><replicated dir="/srv/a"><notreplicated regexpath="tmp"/><tocheck path="b"/></replicated><flow name="lan"/></rfs>
   <user><var name="A" value="%A%"/></user>
-  <vhost><virtualhostname name="a"/></vhost>
+  <systemd><unit name="u"/></systemd>
+    <match><file path="/a"/><ignore path="/a/b"/><require path="/c"/><account name="a"/><package name="a"/></match>
+    <vhost><virtualhostname name="a"/></vhost>
   <errd><proc name="a" class="prim"/></errd>
   <check>
     <tcp ident="a"><to addr="a" port="1"/></tcp>

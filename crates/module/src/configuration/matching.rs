@@ -1,0 +1,132 @@
+//! `<match>`: what must be the same on both servers, outside the replicated directories.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::is_program_name;
+use super::reading::Reading;
+use super::value::Value;
+use crate::error::ConfigError;
+use crate::xml::Element;
+
+const ENTRIES_MAX: usize = 256;
+/// These identify a server, or let people log in to it.
+const SERVER_PATHS: &str = "/boot /dev /proc /run /sys /var/lib/sidekick /etc/sidekick /etc/NetworkManager /etc/crypttab /etc/fstab /etc/group \
+    /etc/gshadow /etc/hostname /etc/hosts /etc/krb5.keytab /etc/localtime /etc/machine-id /etc/mtab /etc/netplan /etc/network /etc/nsswitch.conf /etc/os-release \
+    /etc/passwd /etc/resolv.conf /etc/shadow /etc/ssh /etc/sudoers /etc/systemd/network /etc/systemd/system/multi-user.target.wants /root/.ssh";
+
+/// `<match>`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Matching {
+    /// Files and directories that are compared, and copied on request.
+    pub files: BTreeSet<PathBuf>,
+    /// Paths below those that are left out.
+    pub ignored: BTreeSet<PathBuf>,
+    /// Paths that only have to exist.
+    pub required: BTreeSet<PathBuf>,
+    /// Users that must have the same number, as must their primary groups.
+    pub accounts: BTreeSet<String>,
+    /// Packages that must be installed.
+    pub packages: BTreeSet<String>,
+}
+
+impl Matching {
+    /// Whether nothing has to match.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Matching::default()
+    }
+
+    /// False for a path that is, contains or is inside one that belongs to the server itself.
+    #[must_use]
+    pub fn may_copy(path: &Path) -> bool {
+        !SERVER_PATHS
+            .split(' ')
+            .any(|own| path.starts_with(own) || Path::new(own).starts_with(path))
+    }
+
+    pub(super) fn read(element: &Element, reading: &Reading) -> Result<Matching, ConfigError> {
+        reading.attributes(element, &[])?;
+        reading.children(
+            element,
+            &["file", "ignore", "require", "account", "package"],
+            &[],
+        )?;
+        let mut found = Matching::default();
+        for (count, child) in element.children.iter().enumerate() {
+            let kind = child.name.as_str();
+            let attribute = if matches!(kind, "account" | "package") {
+                "name"
+            } else {
+                "path"
+            };
+            reading.attributes(child, &[attribute])?;
+            reading.childless(child)?;
+            let value = reading.needed(child, attribute)?;
+            match kind {
+                _ if count == ENTRIES_MAX => {
+                    return Err(value.wrong(format!("at most {ENTRIES_MAX} entries in <match>")));
+                }
+                "file" if !Matching::may_copy(&path(&value)?) => {
+                    return Err(value.wrong("a path of the application, not of the server itself"));
+                }
+                "file" => found.files.insert(path(&value)?),
+                "ignore" => found.ignored.insert(path(&value)?),
+                "require" => found.required.insert(path(&value)?),
+                "account" => found.accounts.insert(name(value)?),
+                _package => found.packages.insert(name(value)?),
+            };
+        }
+        Ok(found)
+    }
+}
+
+fn path(value: &Value) -> Result<PathBuf, ConfigError> {
+    let text = value.text.trim_end_matches('/');
+    match text.strip_prefix('/').is_some_and(is_program_name) {
+        true => Ok(text.into()),
+        false => Err(value.wrong("an absolute path without \".\" and \"..\", such as /etc/shop")),
+    }
+}
+
+fn name(value: Value) -> Result<String, ConfigError> {
+    let text = &value.text;
+    match !text.is_empty()
+        && !text.starts_with('-')
+        && text
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || "._+-@".contains(it))
+    {
+        true => Ok(value.text),
+        false => Err(value.wrong("a name of letters, digits, ., _, +, - and @")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Configuration;
+
+    #[test]
+    fn the_identity_of_a_server_is_never_copied() {
+        let read = |path| {
+            Configuration::parse(&format!(
+                r#"<safe><service mode="mirror"><match><file path="{path}"/></match></service></safe>"#
+            ))
+        };
+        for path in [
+            "/",
+            "/etc",
+            "/etc/shadow",
+            "/etc/ssh/ssh_host_rsa_key",
+            "/etc/shop/../passwd",
+            "etc/shop",
+            "/etc/systemd/system",
+        ] {
+            assert!(read(path).is_err(), "{path}");
+        }
+        assert!(read("/etc/hosts.shop/").is_ok());
+    }
+}
