@@ -9,6 +9,7 @@ pub(crate) mod farm;
 pub(crate) mod import;
 pub(crate) mod misplaced;
 pub(crate) mod module;
+pub(crate) mod protect;
 pub(crate) mod remote;
 pub(crate) mod tiebreaker;
 pub(crate) mod upgrade;
@@ -84,6 +85,10 @@ pub(crate) enum Verb {
         #[arg(long)]
         watch: bool,
     },
+    /// Protect an application that already runs on this server, with its data in place. Shows the plan and asks
+    Protect(protect::Protect),
+    /// Run a protected application without Sidekick again, on the server with the newest data
+    Unprotect(protect::Unprotect),
     /// Make the cluster that a file describes, or bring it to that state; run it on each machine, in any order
     Apply(apply::Apply),
     /// Print the file that describes the running cluster

@@ -1,4 +1,4 @@
-//! The question before a change that cannot be undone.
+//! The question before a change that is costly or cannot be undone.
 
 use crate::args::cluster::Sure;
 use crate::failure::Failure;
@@ -21,7 +21,25 @@ pub(crate) fn confirm(plan: &[String], sure: &Sure) -> Result<(), Failure> {
             next: "repeat the command with --yes".to_owned(),
         });
     }
-    let typed = ask(plan).map_err(|source| Failure::Io {
+    require_yes(
+        plan,
+        &format!("this cannot be undone; type {WORD} to go on: "),
+    )
+}
+
+/// Asks whether to carry out a plan that was just shown.
+pub(crate) fn approve() -> Result<(), Failure> {
+    if !io::stdin().is_terminal() {
+        return Err(Failure::Usage {
+            what: "nothing was changed, because there is no terminal to ask on".to_owned(),
+            next: "repeat the command with --yes".to_owned(),
+        });
+    }
+    require_yes(&[], &format!("type {WORD} to continue: "))
+}
+
+fn require_yes(plan: &[String], question: &str) -> Result<(), Failure> {
+    let typed = ask(plan, question).map_err(|source| Failure::Io {
         action: "ask on",
         path: "the terminal".into(),
         source,
@@ -36,12 +54,12 @@ pub(crate) fn confirm(plan: &[String], sure: &Sure) -> Result<(), Failure> {
     }
 }
 
-fn ask(plan: &[String]) -> io::Result<String> {
+fn ask(plan: &[String], question: &str) -> io::Result<String> {
     let mut out = io::stderr().lock();
     for line in plan {
         writeln!(out, "{}", crate::render::clean(line))?;
     }
-    write!(out, "this cannot be undone; type {WORD} to go on: ")?;
+    write!(out, "{question}")?;
     out.flush()?;
     let mut typed = String::new();
     io::stdin().lock().read_line(&mut typed)?;

@@ -7,6 +7,7 @@ use api::console::v1::observer_client::ObserverClient;
 use api::v1::cluster_client::ClusterClient;
 use api::v1::farm_client::FarmClient;
 use api::v1::module_client::ModuleClient;
+use api::v1::protection_client::ProtectionClient;
 use hyper_util::rt::TokioIo;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -85,6 +86,10 @@ impl DaemonClient {
 
     pub(crate) async fn access(&self) -> Result<AccessClient<Line>, Failure> {
         Ok(AccessClient::new(self.line().await?))
+    }
+
+    pub(crate) async fn protection(&self) -> Result<ProtectionClient<Line>, Failure> {
+        Ok(ProtectionClient::new(self.line().await?))
     }
 
     pub(crate) async fn farm(&self) -> Result<FarmClient<Line>, Failure> {

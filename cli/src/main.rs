@@ -55,6 +55,8 @@ fn run(args: &Args, output: &Output) -> Result<u8, Failure> {
         Verb::Manual { directory } => verbs::completions::manual(directory),
         Verb::Status { watch } => block_on(verbs::status::status(*watch, &daemon, output)),
         Verb::Apply(file) => block_on(verbs::apply::apply(file, &args.socket(), &daemon, output)),
+        Verb::Protect(args) => block_on(verbs::protect::protect(args, &daemon, output)),
+        Verb::Unprotect(args) => block_on(verbs::protect::unprotect(args, &daemon, output)),
         Verb::Export => block_on(verbs::apply::export::export(&daemon, output)),
         Verb::Cluster { verb } => block_on(verbs::cluster::run(verb, &daemon, output)),
         Verb::Module { verb } => block_on(verbs::module::run(verb, &daemon, output)),

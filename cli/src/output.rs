@@ -115,6 +115,15 @@ impl Output {
         }
     }
 
+    /// Prints a line that precedes the answer; with `--json` on standard error, so that the output stays one document.
+    pub(crate) fn progress(&self, line: &str) -> Result<(), Failure> {
+        if !self.is_json {
+            return self.bytes(format!("{}\n", self.dress(line)).as_bytes());
+        }
+        let _ = writeln!(io::stderr(), "{}", render::clean(line));
+        Ok(())
+    }
+
     /// Tells a person something beside the answer. Scripts do not see it.
     pub(crate) fn hint(&self, text: &str) {
         let is_person = io::stdout().is_terminal() && io::stderr().is_terminal();

@@ -11,6 +11,7 @@ pub(crate) mod json;
 pub(crate) mod module;
 pub(crate) mod placement;
 mod progress;
+pub(crate) mod protect;
 pub(crate) mod stats;
 pub(crate) mod status;
 mod table;

@@ -13,6 +13,7 @@ mod import;
 mod local;
 pub(crate) mod module;
 mod new;
+pub(crate) mod protect;
 mod state;
 mod stats;
 pub(crate) mod status;

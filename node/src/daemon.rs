@@ -492,6 +492,11 @@ impl Daemon {
         if member.identity.kind == MemberKind::Witness {
             return Ok(());
         }
+        let root = self.paths.root().to_owned();
+        crate::shell::blocking::blocking(move || {
+            crate::modules::units::kill_all(&root, LEFTOVERS_DEADLINE)
+        })
+        .await?;
         Cgroup::of_root(self.paths.root())?
             .kill(LEFTOVERS_DEADLINE)
             .await?;

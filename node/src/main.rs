@@ -53,6 +53,12 @@ struct Arguments {
     /// Make the replicated directories accessible while the daemon is stopped, and exit. Writes to them are not replicated.
     #[arg(long, conflicts_with = "cover")]
     uncover: bool,
+    /// Kill the systemd units that a crashed daemon has left running, and exit. sidekick.service runs this when the daemon has ended.
+    #[arg(long, conflicts_with_all = ["cover", "uncover"])]
+    fence: bool,
+    /// Run one task for the daemon, from standard input to standard output.
+    #[arg(long, hide = true)]
+    task: bool,
     /// Write the man page into this directory and end, for a package.
     #[arg(long, value_name = "DIR", hide = true)]
     manual: Option<PathBuf>,
@@ -74,9 +80,19 @@ fn main() -> anyhow::Result<()> {
         return clap_mangen::generate_to(Arguments::command(), directory)
             .context("write the man page");
     }
-    if arguments.cover || arguments.uncover {
+    if arguments.task {
+        let request = std::io::read_to_string(std::io::stdin())?;
+        let response = protect::task::serve(&arguments.root[0], request.as_bytes());
+        return Ok(std::io::Write::write_all(
+            &mut std::io::stdout(),
+            &response,
+        )?);
+    }
+    if arguments.cover || arguments.uncover || arguments.fence {
         let action = if arguments.cover {
             covers::cover
+        } else if arguments.fence {
+            covers::fence
         } else {
             covers::uncover
         };

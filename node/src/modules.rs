@@ -6,4 +6,5 @@ pub mod packages;
 pub(crate) mod probe_table;
 pub mod start_times;
 pub(crate) mod unfinished;
+pub(crate) mod units;
 pub mod versions;

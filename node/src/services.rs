@@ -33,6 +33,9 @@ pub const ALL: Services = Services {
         Routes::new(ClusterService::new(Arc::clone(daemon)).server())
             .add_service(ModuleService::new(Arc::clone(daemon)).server())
             .add_service(farm::FarmService::server(Arc::clone(daemon)))
+            .add_service(module::protection::ProtectionService::server(Arc::clone(
+                daemon,
+            )))
             .add_service(observer::ObserverService::server(Arc::clone(daemon)))
     },
     for_members: |daemon, member, security| {
@@ -40,7 +43,10 @@ pub const ALL: Services = Services {
         member
             .consensus
             .routes()
-            .add_service(ReporterServer::new(peer.clone()))
+            .add_service(
+                ReporterServer::new(peer.clone())
+                    .max_decoding_message_size(protect::task::BYTES_MAX),
+            )
             .add_service(peer.server())
     },
     ask_server: module::status::state::ask_server,

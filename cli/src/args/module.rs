@@ -26,6 +26,8 @@ pub(crate) enum ModuleVerb {
     Swap(Waited),
     /// Test the standby: switch over, probe the service there, and switch back. Clients are disconnected twice
     Drill(Drill),
+    /// Give the standby the configuration files and account numbers of the primary. Shows the differences and asks
+    Match(super::protect::Match),
     /// First start: the files of this server become the reference. With --force: lead with a copy that lacks
     /// acknowledged writes
     Prim(Prim),

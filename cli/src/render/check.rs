@@ -88,6 +88,12 @@ pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
             }
         }
     }
+    if !configuration.units.is_empty() {
+        line("units", configuration.units.names.join(" "));
+    }
+    for path in &configuration.matching.files {
+        line("compares", path.display().to_string());
+    }
     match &configuration.user {
         Some(user) => {
             if let Some(scripts) = &checked.scripts {

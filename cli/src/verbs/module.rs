@@ -37,6 +37,7 @@ pub(crate) async fn run(
         ModuleVerb::Stop(args) => stop(args, daemon, output).await,
         ModuleVerb::Restart(args) => restart(args, daemon, output).await,
         ModuleVerb::Swap(args) => swap(args, daemon, output).await,
+        ModuleVerb::Match(args) => super::protect::match_servers(args, daemon, output).await,
         ModuleVerb::Drill(args) => drill(args, daemon, output).await,
         ModuleVerb::Prim(args) => prim(args, daemon, output).await,
         ModuleVerb::Second(args) => second(args, daemon, output).await,

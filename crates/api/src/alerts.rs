@@ -144,8 +144,8 @@ kinds! {
         en "clients may not reach {module}: {detail}"
         fr "les clients risquent de ne pas joindre {module} : {detail:en}"
     PortClosed "port_closed" Warning
-        en "{module} does not listen for clients on {member} as it did before: {detail}"
-        fr "{module} n'écoute plus les clients comme avant sur {member} : {detail:en}"
+        en "{module} does not listen for clients on {member}: {detail}"
+        fr "{module} n'écoute pas les clients sur {member} : {detail:en}"
     PortWasClosed "port_was_closed" Warning
         en "{module} did not listen for clients when it last ran on {member}: {detail}"
         fr "{module} n'écoutait pas les clients lors de sa dernière exécution sur {member} : {detail:en}"
@@ -188,6 +188,12 @@ kinds! {
     OwnersDiffer "owners_differ" Warning
         en "owners of the files of {module} do not have the same numbers on {first} and {second}: {names}"
         fr "des propriétaires des fichiers de {module} n'ont pas les mêmes numéros sur {first} et {second} : {names:en}"
+    SettingsDiffer "settings_differ" Warning
+        en "configuration files of {module} differ between {first} and {second}: {names}"
+        fr "des fichiers de configuration de {module} diffèrent entre {first} et {second} : {names}"
+    UnitUnguarded "unit_unguarded" Warning
+        en "units of {module} could start on {member} while it is the standby, because their drop-in was removed or edited: {names}"
+        fr "des unités de {module} pourraient démarrer sur {member} lorsqu'il est en secours, car leur drop-in a été supprimé ou modifié : {names}"
     NfsExport "nfs_export" Warning
         en "clients of the kernel's NFS server on {member} do not survive a failover of {module}: {names}"
         fr "les clients du serveur NFS du noyau sur {member} ne survivent pas à une bascule de {module} : {names:en}"

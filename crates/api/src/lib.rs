@@ -38,6 +38,38 @@ pub mod peer {
 
 pub use admin::v1;
 
+impl v1::ProtectRequest {
+    /// The arguments of `skcli` that make this request.
+    pub fn command(&self) -> Vec<&str> {
+        use std::slice::from_ref;
+        let options = [
+            ("--address", from_ref(&self.address)),
+            ("--name", from_ref(&self.module)),
+            ("--standby", from_ref(&self.standby)),
+            ("--dir", &self.directories),
+            ("--file", &self.files),
+            ("--local", &self.local),
+            ("--without", &self.without),
+        ];
+        let options = options.into_iter().flat_map(|(name, values)| {
+            values
+                .iter()
+                .filter(|it| !it.is_empty())
+                .flat_map(move |it| [name, it])
+        });
+        let flags = [
+            self.no_data.then_some("--no-data"),
+            self.replace_standby.then_some("--replace-standby"),
+        ];
+        ["protect"]
+            .into_iter()
+            .chain(self.units.iter().map(String::as_str))
+            .chain(options)
+            .chain(flags.into_iter().flatten())
+            .collect()
+    }
+}
+
 /// The `kind` of the refusal to start a mirror until an operator has chosen a copy.
 pub const KIND_CHOOSE_COPY: &str = "choose_copy";
 /// The `kind` of the refusal of a witness's token to a server.

@@ -19,11 +19,37 @@ pub fn cover(paths: &Paths) -> anyhow::Result<()> {
     }
 }
 
+/// `sknode --fence`: systemd kills the scripts of a daemon that has crashed, but not the units of its modules. Does nothing while a daemon runs.
+///
+/// # Errors
+/// A process survives.
+pub fn fence(paths: &Paths) -> anyhow::Result<()> {
+    match take_lock(paths) {
+        Err(error) if error.is::<StartError>() => Ok(()),
+        _lock => Ok(crate::modules::units::kill_all(
+            paths.root(),
+            super::LEFTOVERS_DEADLINE,
+        )?),
+    }
+}
+
 /// `sknode --uncover`.
 ///
 /// # Errors
 /// A daemon runs, or a module could not be uncovered. The others are.
 pub fn uncover(paths: &Paths) -> anyhow::Result<()> {
+    for (module, units) in protect::guard::blocked(paths.root()) {
+        let files = Vec::from_iter(units.iter().map(|it| {
+            protect::guard::drop_in(paths.root(), it)
+                .display()
+                .to_string()
+        }));
+        eprintln!(
+            "sidekick: the units of module {module} stay blocked, because the other server may have newer data. To run them here:\n    rm {} && systemctl daemon-reload",
+            module::shell_words(&files)
+        );
+    }
+
     if modules(paths).next().is_none() {
         return Ok(());
     }

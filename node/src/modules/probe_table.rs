@@ -19,6 +19,8 @@ pub(crate) struct ProbeTable {
     pub(crate) modules: watch::Sender<BTreeMap<ModuleName, ModuleEntry>>,
     /// The clients of each virtual IP for which this server is the standby, as in `ClientConnections`.
     pub(crate) connections: Mutex<BTreeMap<IpAddr, Bytes>>,
+    /// The connection of the last successful probe by each standby, and its time.
+    pub(crate) channels: Mutex<BTreeMap<ServerId, (Instant, tonic::transport::Channel)>>,
     /// By virtual IP: its interface, and when that was last found cut off.
     cut_off: Mutex<BTreeMap<IpAddr, (String, Instant)>>,
 }

@@ -22,9 +22,18 @@ impl ServerSecret {
 
     /// The key with which consoles sign tickets.
     pub(crate) fn ticket_key(&self) -> [u8; 32] {
+        self.key(b"tickets")
+    }
+
+    /// The key of the digests by which servers compare configuration files.
+    pub(crate) fn digest_key(&self) -> [u8; 32] {
+        self.key(b"settings")
+    }
+
+    fn key(&self, purpose: &[u8]) -> [u8; 32] {
         let mut key = [0; 32];
         self.0
-            .expand(&[b"tickets"], hmac::HMAC_SHA256)
+            .expand(&[purpose], hmac::HMAC_SHA256)
             .and_then(|material| material.fill(&mut key))
             .expect("the key is one hash long");
         key

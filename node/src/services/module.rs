@@ -1,6 +1,7 @@
 //! The `Module` service: the verbs of `skcli module`. This file only hands each call to the file of its verb.
 //!
 //! * [`setup`]: `install`, `config`, `place`, `uninstall`;
+//! * [`protection`]: `skcli protect`, `skcli unprotect`, `match`, in a service of their own;
 //! * [`control`]: `start`, `stop`, `restart`, `swap`, `prim`, `second`;
 //! * [`copies`]: `verify`, `resync`, `diverged`;
 //! * [`checks`]: `checkers`, `resources`, `rules`, `set`, `errd`, `failures`;
@@ -9,6 +10,7 @@
 mod checks;
 pub(super) mod control;
 pub(super) mod copies;
+pub(super) mod protection;
 pub(super) mod setup;
 pub(super) mod status;
 

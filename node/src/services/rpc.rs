@@ -14,3 +14,4 @@ pub(super) mod forward;
 pub(super) mod lookup;
 pub(super) mod preconditions;
 pub(super) mod refusal;
+pub(super) mod task;

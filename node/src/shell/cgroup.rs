@@ -17,6 +17,7 @@ use super::blocking::blocking;
 
 #[cfg(test)]
 mod tests;
+mod units;
 mod watch;
 
 pub use watch::Watch;
@@ -100,11 +101,9 @@ impl Cgroup {
     /// # Errors
     /// `NoHierarchy`; `Io` when it cannot be made.
     pub fn of_root(root: &Path) -> Result<Cgroup, CgroupError> {
-        let mounts = Path::new("/proc/self/mounts");
-        let text = fs::read_to_string(mounts).map_err(failed("read", mounts))?;
-        let hierarchy = hierarchy(&text).ok_or(CgroupError::NoHierarchy)?;
+        let hierarchy = mounted_hierarchy()?;
         let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        Cgroup::of_root_in(&hierarchy, &own, root)
+        Cgroup::of_root_in(hierarchy, &own, root)
     }
 
     /// `own` is the text of `/proc/self/cgroup`. A cgroup at the top counts as long as it exists: an earlier release has left it, and the
@@ -444,6 +443,18 @@ fn make(path: &Path) -> Result<(), CgroupError> {
 /// An open file of a removed cgroup answers ENODEV.
 fn is_gone(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(libc::ENODEV)
+}
+
+/// Remembered, because the table of mounts grows with each module, and each probe would read it.
+fn mounted_hierarchy() -> Result<&'static Path, CgroupError> {
+    static FOUND: std::sync::OnceLock<PathBuf> = std::sync::OnceLock::new();
+    if let Some(found) = FOUND.get() {
+        return Ok(found);
+    }
+    let mounts = Path::new("/proc/self/mounts");
+    let text = fs::read_to_string(mounts).map_err(failed("read", mounts))?;
+    let found = hierarchy(&text).ok_or(CgroupError::NoHierarchy)?;
+    Ok(FOUND.get_or_init(|| found))
 }
 
 /// The mount point of cgroup v2, from the text of `/proc/self/mounts`. Next to an older hierarchy it is not `/sys/fs/cgroup` but below it.

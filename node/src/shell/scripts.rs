@@ -183,6 +183,12 @@ impl Scripts {
         &self.environment.module
     }
 
+    /// The root directory of the daemon.
+    #[must_use]
+    pub fn root(&self) -> &Path {
+        &self.environment.root
+    }
+
     /// The replicated directories.
     #[must_use]
     pub fn directories(&self) -> &[PathBuf] {

@@ -91,7 +91,13 @@ pub(super) fn create_directory(path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn disable(name: &str, stops: bool) -> Result<(), Failure> {
+/// `is_replaced`: the module does not serve the data of this unit, so a database must be unused.
+pub(super) fn disable(name: &str, stops: bool, is_replaced: bool) -> Result<(), Failure> {
+    let unused = protect::databases::require_unused(
+        Path::new("/"),
+        &Vec::from_iter(is_replaced.then(|| name.to_owned())),
+    );
+    unused.map_err(|it| super::stopped(tonic::Code::FailedPrecondition, &it.why, &it.next))?;
     let verbs: &[&str] = if stops {
         &["disable", "stop"]
     } else {

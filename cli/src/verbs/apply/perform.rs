@@ -36,7 +36,10 @@ impl Run<'_> {
         match step {
             Step::MakeDirectory(_) | Step::Disable { .. } | Step::Dissolve if dry_run => {}
             Step::MakeDirectory(path) => machine::create_directory(path)?,
-            Step::Disable { unit, stops } => machine::disable(unit, *stops)?,
+            Step::Disable { unit, stops } => {
+                let is_replaced = self.goal.wishes.iter().any(|it| it.replaced.contains(unit));
+                machine::disable(unit, *stops, is_replaced)?;
+            }
             Step::Found => return self.found(dry_run).await,
             Step::Dissolve => self.dissolve().await?,
             Step::Join { address, .. } => {

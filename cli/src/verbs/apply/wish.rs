@@ -26,6 +26,8 @@ pub(super) struct Wish {
     pub(super) directories: Vec<PathBuf>,
     /// The units of systemd that would run the application beside the module.
     pub(super) units: Vec<String>,
+    /// Those whose data the module does not serve.
+    pub(super) replaced: Vec<String>,
     /// Where clients find it; empty without a virtual address.
     pub(super) addresses: Vec<String>,
     /// Where the template keeps the password, if it makes one.
@@ -158,6 +160,7 @@ impl Wish {
             replicated: configuration.rfs.directories.clone(),
             directories: Vec::new(),
             units: Vec::new(),
+            replaced: package.declared("replaces"),
             addresses: addresses.map(|it| format!("{it}{port}")).collect(),
             password: connection.password_file,
         })

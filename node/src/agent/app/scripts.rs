@@ -23,6 +23,7 @@ use tokio::task::JoinHandle;
 use crate::core::app::script_order::{ScriptState, StopAction};
 use crate::core::mirror::planner::ScriptActivity;
 use crate::member::Member;
+use crate::modules::units::Units;
 use crate::paths;
 use crate::shell::cgroup::{Cgroup, CgroupError};
 use crate::shell::scripts::{
@@ -176,6 +177,11 @@ impl Application {
         let cgroup = Cgroup::of_root(member.paths.root())?.child(module.as_ref())?;
         let scripts = Arc::new(Scripts::new(cgroup, environment, log_bytes_max));
         let mut application = Self::with(scripts, configuration.user.clone());
+        application.runner.units = Units::new(
+            member.paths.root(),
+            module.as_ref(),
+            configuration.units.clone(),
+        );
         if configuration.rfs.is_left_out {
             let path = member.paths.run().join(format!("started-{module}"));
             application.mark = StartedMark(Some(path));
@@ -191,6 +197,7 @@ impl Application {
         Self {
             directories: scripts.directories().to_vec(),
             runner: Runner {
+                units: Units::new(scripts.root(), scripts.module(), module::Units::default()),
                 scripts,
                 user,
                 present: Arc::new(present),
@@ -225,6 +232,18 @@ impl Application {
             ..next.runner
         };
         let (runner, state) = (self.runner.clone(), self.state);
+        if matches!(state, ScriptState::Alone | ScriptState::Prim) {
+            runner.units.permit();
+        }
+        if state == ScriptState::Stop {
+            runner.units.extend();
+        } else if runner.units.is_used() {
+            let runner = runner.clone();
+            tokio::spawn(async move {
+                runner.guard_units().await;
+                runner.units.stop_each().await;
+            });
+        }
         if !self.is_busy() && !matches!(state, ScriptState::Stop | ScriptState::Wait) {
             self.updating.push(runner, "update", state);
         }
@@ -247,6 +266,10 @@ impl Application {
     /// A process survives.
     pub(crate) async fn end_leftovers(&self) -> Result<(), CgroupError> {
         let killed = self.kill_rest(KILL_DEADLINE).await;
+        self.runner.units.settle().await;
+        if killed.is_ok() {
+            self.runner.units.forget();
+        }
         if !self.is_stop_due() {
             return killed;
         }
@@ -281,6 +304,15 @@ impl Application {
     /// The state whose scripts have run, or are running.
     pub(crate) fn state(&self) -> ScriptState {
         self.state
+    }
+
+    /// What starts the application, for messages.
+    pub(crate) fn starter(&self) -> &'static str {
+        if self.runner.units.is_used() {
+            "the start"
+        } else {
+            self.state.application().0.start
+        }
     }
 
     /// True while a script runs that the next step waits for.
@@ -333,6 +365,7 @@ impl Application {
         self.stop_for(StopAction::Stop);
         self.started_at = Instant::now();
         self.mark.set();
+        self.runner.units.permit();
         self.stop_limit = None;
         let (runner, had_died) = (self.runner.clone(), self.has_died);
         let elsewhere = self.elsewhere();
@@ -404,7 +437,12 @@ impl Application {
     fn change(&mut self, work: Work, to: ScriptState, limit: Option<Duration>) -> bool {
         let from = std::mem::replace(&mut self.state, to);
         // The former configuration may have left processes running for which the new one has no script.
-        let has_work = self.runner.has_scripts_between(from, to) || self.runner.has_processes();
+        let has_work = self.runner.has_scripts_between(from, to)
+            || self.runner.has_processes()
+            || from == ScriptState::Stop && self.runner.units.is_used();
+        if to == ScriptState::Stop {
+            self.runner.units.forget();
+        }
         if !self.is_busy() && !has_work {
             return false;
         }
@@ -530,6 +568,9 @@ impl Application {
         self.state = ScriptState::Wait;
         self.renew_helpers();
         self.runner.kill_application().await;
+        // `kill_rest` waits for the processes, and reports those that survive.
+        let _ = self.runner.units.kill(Duration::ZERO).await;
+        self.runner.units.settle().await;
         let has_stopped = self.runner.user.is_none() || self.stop_fenced().await;
         self.settle_mark(has_stopped);
     }
@@ -553,7 +594,11 @@ impl Application {
 
     /// Kills the remaining processes, without the stop script, and waits for their end.
     pub(crate) async fn kill_rest(&self, deadline: Duration) -> Result<(), CgroupError> {
-        self.runner.scripts.cgroup().kill(deadline).await
+        let (scripts, units) = tokio::join!(
+            self.runner.scripts.cgroup().kill(deadline),
+            self.runner.units.kill(deadline)
+        );
+        scripts.and(units)
     }
 
     /// Returns when the scripts under way end, or else the application; never returns when there is neither.
@@ -565,7 +610,9 @@ impl Application {
         self.under_way = None;
         let (end, life) = ended
             .unwrap_or_else(|error| (ScriptEnd::StartFailed(error.to_string()), Life::Unwatched));
-        self.has_left_nothing = end == ScriptEnd::Started && matches!(life, Life::Unwatched);
+        self.has_left_nothing = end == ScriptEnd::Started
+            && matches!(life, Life::Unwatched)
+            && !self.runner.units.is_used();
         if matches!(end, ScriptEnd::Started | ScriptEnd::Died) {
             self.has_died = false;
             self.watched.life = life;

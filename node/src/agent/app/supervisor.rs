@@ -127,7 +127,7 @@ impl Supervision<'_> {
 
     /// Tries again a few times, then stops the module here, so that the other server can lead.
     fn on_start_failed(&mut self, why: &str) {
-        let script = self.application.state().application().0.start;
+        let script = self.application.starter();
         self.kept.start_failures += 1;
         tracing::error!(module = %self.kept.module, failures = self.kept.start_failures, "{script} failed: {why}");
         self.application

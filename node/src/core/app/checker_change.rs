@@ -12,6 +12,7 @@ use module::{Checker, Configuration, Package, Probe, When};
 pub struct Launch {
     variables: BTreeMap<String, String>,
     files: blake3::Hash,
+    units: Vec<String>,
     /// The package has the script `update`, which brings a change to the application that runs.
     pub is_updated: bool,
 }
@@ -38,6 +39,7 @@ impl Launch {
                 .flat_map(|user| user.variables.clone())
                 .collect(),
             files: files.finalize(),
+            units: package.configuration().units.names.clone(),
             is_updated: package.files().any(|(name, _)| name == "bin/update"),
         }
     }
@@ -46,6 +48,8 @@ impl Launch {
     pub fn lacks(&self, next: &Launch) -> Option<&'static str> {
         if self.variables != next.variables {
             Some("other variables")
+        } else if self.units != next.units {
+            Some("other units")
         } else {
             (self.files != next.files).then_some("other scripts or files")
         }

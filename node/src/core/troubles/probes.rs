@@ -4,4 +4,4 @@
 pub(crate) mod application;
 pub(crate) mod interruption;
 pub(crate) mod network;
-pub(crate) mod outside;
+pub(crate) mod tablespaces;

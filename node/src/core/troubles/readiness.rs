@@ -218,11 +218,28 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
     for &(server, survey) in surveys {
         let failure = survey.failure.as_ref();
         findings.extend(failure.map(|why| unchecked(module, server, why)));
+        // A package that no server has any more was replaced by an upgrade.
+        let mut packages = survey.missing_packages.clone();
+        packages.retain(|name| surveys.iter().any(|it| it.1.versions.contains_key(name)));
+        let missing = Vec::from_iter(
+            packages
+                .iter()
+                .map(|it| format!("package {it}"))
+                .chain(survey.missing.clone()),
+        );
         for (kind, names, next) in [
             (
                 Kind::ProgramMissing,
-                &survey.missing,
-                format!("skcli cluster check    # after installing them on {server}"),
+                &missing,
+                match packages.join(" ").as_str() {
+                    "" => format!("skcli cluster check    # after installing them on {server}"),
+                    names => format!("{} {names}    # on {server}", survey.install_command),
+                },
+            ),
+            (
+                Kind::UnitUnguarded,
+                &survey.unguarded,
+                format!("skcli module match {module}"),
             ),
             (
                 Kind::NfsExport,
@@ -240,6 +257,7 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
     findings.extend(links_outside(module, surveys));
     if let [first, second] = *surveys {
         findings.extend(owners_differ(module, first, second));
+        findings.extend(settings_differ(module, first, second));
         findings.extend(file_systems_differ(module, first, second));
         findings.extend(versions_differ(module, first, second));
         findings.extend(disk_smaller(module, first, second));
@@ -254,7 +272,7 @@ fn unfenced(module: &str, surveys: &[Surveyed<'_>]) -> Option<Finding> {
     surveys.iter().find(|(_, survey)| survey.is_unfenced)?;
     let fields = [("module", module)];
     let next = format!(
-        "skcli module config {module} DIRECTORY    # while it is stopped, with a start_prim that runs the program itself in the background"
+        "skcli module config {module} DIRECTORY    # while it is stopped, with the unit in <systemd> or a start_prim that runs the program itself in the background"
     );
     Some(Finding::new(Kind::Unfenced, module, &fields, &next))
 }
@@ -294,11 +312,29 @@ fn owners_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Opt
     }
     let names = listed(names)?;
     let fields = of_pair(module, first, second, &names);
-    let next = format!(
-        "id NAME    # on {} and {}; then make the numbers equal with usermod -u and groupmod -g",
-        first.0, second.0
-    );
+    let next = format!("skcli module match {module}");
     Some(Finding::new(Kind::OwnersDiffer, module, &fields, &next))
+}
+
+/// A survey that has failed has no digests, and is a finding by itself.
+fn settings_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Option<Finding> {
+    let [ours, theirs] = [first.1, second.1].map(|it| it.failure.is_none().then_some(&it.settings));
+    let (ours, theirs) = ours.zip(theirs)?;
+    let names = listed(
+        ours.keys()
+            .chain(theirs.keys())
+            .filter(|it| ours.get(*it) != theirs.get(*it))
+            .cloned(),
+    )?;
+    let next = format!(
+        "skcli module match {module}    # shows the differences, and asks before it copies"
+    );
+    Some(Finding::new(
+        Kind::SettingsDiffer,
+        module,
+        &of_pair(module, first, second, &names),
+        &next,
+    ))
 }
 
 fn file_systems_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Option<Finding> {

@@ -1,7 +1,8 @@
 //! The verbs that say which modules there are, where, and with which configuration: `install`, `config`, `place` and `uninstall`.
 
 pub(crate) mod config;
-mod difference;
+pub(super) mod difference;
+mod existing;
 pub(super) mod install;
 pub(crate) mod leases;
 mod names;

@@ -7,6 +7,7 @@ pub(super) mod accept;
 mod exports;
 pub(in crate::services) mod findings;
 mod machine;
+pub(in crate::services) mod matching;
 mod names;
 mod needs;
 mod walk;
@@ -25,6 +26,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::dial;
 use crate::core::troubles::past::Past;
+use crate::core::troubles::probes::tablespaces::Tablespaces;
 use crate::core::troubles::{Surveyed, foreseen, member_names};
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -54,7 +56,10 @@ struct Known {
     needs: Needs,
     hosts: Hosts,
     start: Start,
+    /// `None` without `<systemd>` and `<match>`.
+    matching: Option<module::Matching>,
     machine: Machine,
+    tablespaces: Tablespaces,
     /// The newest event of the module at its last survey.
     surveyed_after: Option<EventId>,
 }
@@ -171,17 +176,24 @@ impl Surveyor {
                 let package = packages::read(&path)?.and_then(|bytes| Package::read(&bytes).ok());
                 Ok(package.map(|it| {
                     let hosts = it.configuration().names.kept.clone();
-                    (needs::of(&it), hosts, it.start())
+                    (
+                        needs::of(&it),
+                        hosts,
+                        it.start(),
+                        matching::of(it.configuration()),
+                    )
                 }))
             });
-            let (needs, hosts, start) = needs.await.ok()??;
+            let (needs, hosts, start, matching) = needs.await.ok()??;
             let known = Known {
                 installation: record.installation,
                 package: record.package,
                 needs,
                 hosts,
                 start,
+                matching,
                 machine: Machine::default(),
+                tablespaces: Tablespaces::default(),
                 surveyed_after: None,
             };
             self.known.insert(record.name.clone(), known);
@@ -193,7 +205,21 @@ impl Surveyor {
             let report = self.daemon.agent(&record.name)?.report();
             Roots::Open(report.borrow().copies.clone())
         };
-        let survey = known.machine.survey(&known.needs, roots, walk_max).await?;
+        let mut survey = known.machine.survey(&known.needs, roots, walk_max).await?;
+        if let Some(wanted) = known.matching.clone() {
+            matching::add_to(&mut survey, &self.member, &record.name, wanted).await;
+        }
+        let started = self
+            .member
+            .probes
+            .entry(&record.name)
+            .service
+            .map(|it| it.0.started_unix_ms);
+        known.tablespaces.add_dropped(
+            &mut survey.links_outside,
+            started,
+            Instant::now().into_std(),
+        );
         known.surveyed_after = newest;
         let is_unfenced = match known.start {
             Start::Harmless => false,
@@ -227,7 +253,9 @@ pub(super) async fn renewed(member: &Member) -> Option<Arc<ServerSurvey>> {
 }
 
 /// New surveys of all members that count as up and give one.
-pub(super) async fn renewed_everywhere(member: &Member) -> BTreeMap<ServerId, Arc<ServerSurvey>> {
+pub(in crate::services) async fn renewed_everywhere(
+    member: &Member,
+) -> BTreeMap<ServerId, Arc<ServerSurvey>> {
     let ask = |server: ServerId| async move {
         if server == member.id() {
             return Some((server, renewed(member).await?));

@@ -5,7 +5,7 @@ use api::peer::v1::reporter_server::Reporter;
 use api::peer::v1::{
     ClientConnections, ClientConnectionsReply, ClockReply, ClockRequest, ModuleReport,
     ModuleSurvey, Needs, Reports, ServerSurvey, StandbyProbeReply, StandbyProbeRequest,
-    SurveyRequest, WatchReportsRequest,
+    SurveyRequest, TaskMessage, WatchReportsRequest,
 };
 use api::v1::{LogLine, LogRequest};
 use futures_util::stream::{BoxStream, unfold};
@@ -19,6 +19,7 @@ use crate::member::unix_ms;
 use crate::services::cluster::upgrade::programs;
 use crate::services::module::status::log;
 use crate::services::rpc::caller::PeerCaller;
+use crate::services::rpc::task;
 use crate::services::{PeerService, Refusal};
 
 const NO_SURVEY: &str = "there is no survey";
@@ -91,6 +92,21 @@ impl Reporter for PeerService {
         let survey =
             survey.ok_or_else(|| Refusal::not_now(NO_SURVEY, "a directory cannot be opened"))?;
         Ok(Response::new(survey))
+    }
+
+    async fn run_task(
+        &self,
+        request: Request<TaskMessage>,
+    ) -> Result<Response<TaskMessage>, Status> {
+        self.require_servers(PeerCaller::of(&request)).await?;
+        let json = task::here(
+            self.member.paths.root(),
+            "the task was not run",
+            request.into_inner().json.into(),
+        )
+        .await?
+        .into();
+        Ok(Response::new(TaskMessage { json }))
     }
 
     async fn read_clock(

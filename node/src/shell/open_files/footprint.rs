@@ -13,10 +13,10 @@ use std::{fs, io};
 use host_net::SocketTable;
 use mountinfo::Mount;
 use parking_lot::Mutex;
+use protect::paths::{is_data, is_local_disk};
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
 use super::about;
-use crate::core::troubles::probes::outside::{is_data, is_local_disk};
 use crate::shell::cgroup::Cgroup;
 
 /// After this time the remaining processes, which are the youngest, are left out.

@@ -12,6 +12,7 @@ use super::helpers::{Helpers, PRESTART};
 use super::{KILL_DEADLINE, ScriptEnd};
 use crate::agent::app::open_files::{Occupancy, holder_of};
 use crate::core::app::script_order::{Pair, ScriptState, StopAction, entered, left};
+use crate::modules::units::Units;
 use crate::shell::cgroup::{Cgroup, CgroupError, Watch};
 use crate::shell::scripts::{Run, ScriptOutcome, Scripts};
 
@@ -27,6 +28,7 @@ const PREPARES: [&str; 2] = ["config", "postconfig"];
 pub(super) struct Runner {
     pub(super) scripts: Arc<Scripts>,
     pub(super) user: Option<User>,
+    pub(super) units: Units,
     /// The files in `bin/`, none when no script shall run.
     pub(super) present: Arc<BTreeSet<String>>,
     /// The start script that was begun last, and when.
@@ -68,8 +70,28 @@ impl Runner {
         *self.last_begun.lock() = Some((script.to_owned(), Instant::now()));
     }
 
-    /// Runs all start scripts of a primary in `state`, that of the application last.
+    /// Starts the application of a primary in `state`: first its scripts, then its units.
     pub(super) async fn start(&self, state: ScriptState) -> (ScriptEnd, Option<Watch>) {
+        let started = self.start_scripts(state).await;
+        if started.0 == ScriptEnd::Started
+            && let Err(why) = self.units.start().await
+        {
+            return (ScriptEnd::StartFailed(why), None);
+        }
+        started
+    }
+
+    /// A failure is only logged. The readiness check reports a unit without its drop-in.
+    pub(super) async fn guard_units(&self) {
+        if let Err(why) = self.units.install().await {
+            self.note(&format!(
+                "error: the units could start without the module: {why}"
+            ));
+        }
+    }
+
+    /// Runs all start scripts of a primary in `state`, that of the application last.
+    async fn start_scripts(&self, state: ScriptState) -> (ScriptEnd, Option<Watch>) {
         let Some(user) = &self.user else {
             return (ScriptEnd::Started, None);
         };
@@ -107,6 +129,16 @@ impl Runner {
     /// Runs the scripts that precede a change, and the stop scripts of the state that the module leaves, each within `limit` if there is
     /// one.
     pub(super) async fn leave(&self, from: ScriptState, to: ScriptState, limit: Option<Duration>) {
+        if from == ScriptState::Stop {
+            self.guard_units().await;
+        }
+        if to == ScriptState::Wait
+            && from != ScriptState::Second
+            && let Err(why) = self.units.stop(limit).await
+        {
+            self.note(&format!("warning: {why}"));
+        }
+
         let Some(user) = &self.user else {
             return;
         };

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use consensus::state::ModuleName;
 use fs_mirror::Gate;
+use protect::guard::Guard;
 
+use crate::modules::units;
 use crate::shell::blocking::blocking;
 use crate::shell::cgroup::{Cgroup, CgroupError};
 
@@ -24,6 +26,7 @@ pub(crate) struct Freezer {
     module: ModuleName,
     /// The cgroup of the module.
     cgroup: Cgroup,
+    guard: Guard,
     is_frozen: bool,
 }
 
@@ -35,6 +38,7 @@ impl Freezer {
     pub(crate) fn new(root: &Path, module: ModuleName) -> Result<Freezer, CgroupError> {
         let cgroup = Cgroup::of_root(root)?.child(module.as_ref())?;
         Ok(Freezer {
+            guard: Guard::new(root, module.as_ref()),
             module,
             cgroup,
             is_frozen: false,
@@ -49,8 +53,8 @@ impl Freezer {
         }
         // Some runs may be frozen although another one failed.
         self.is_frozen = true;
-        let cgroup = self.cgroup.clone();
-        let (runs, failure) = blocking(move || set_frozen(&cgroup, is_frozen)).await;
+        let (cgroup, guard) = (self.cgroup.clone(), self.guard.clone());
+        let (runs, failure) = blocking(move || set_frozen(&cgroup, &guard, is_frozen)).await;
         if let Some(error) = failure {
             let error = format!("{:#}", anyhow::Error::new(error));
             tracing::warn!(module = %self.module, error, "could not freeze the application, or let it go on");
@@ -83,10 +87,14 @@ impl Freezer {
 }
 
 /// Freezes or thaws every run that may hold the application. Returns how many there are, and the first failure.
-fn set_frozen(cgroup: &Cgroup, is_frozen: bool) -> (usize, Option<CgroupError>) {
+fn set_frozen(cgroup: &Cgroup, guard: &Guard, is_frozen: bool) -> (usize, Option<CgroupError>) {
     let (mut runs, mut failure) = (0, None);
-    for script in START_SCRIPTS {
-        match cgroup.children_of(script) {
+    let of_scripts = START_SCRIPTS.map(|script| cgroup.children_of(script));
+    for listed in of_scripts
+        .into_iter()
+        .chain([units::prepare_freeze(guard, is_frozen)])
+    {
+        match listed {
             Ok(found) => {
                 for run in found {
                     runs += 1;

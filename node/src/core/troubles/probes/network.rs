@@ -35,6 +35,14 @@ pub(crate) fn client_ports(listeners: &[SocketAddr], addresses: &[IpAddr]) -> Ve
         .collect()
 }
 
+/// The fixed ports that are meant for other machines, at whatever address.
+pub(crate) fn external_ports(listeners: &[SocketAddr]) -> impl Iterator<Item = u32> {
+    listeners
+        .iter()
+        .filter(|it| !it.ip().is_loopback() && it.port() < EPHEMERAL_FROM)
+        .map(|it| it.port().into())
+}
+
 /// The ports of `wanted` that cannot be bound beside `existing`.
 pub(crate) fn conflicts(wanted: &[SocketAddr], existing: &[SocketAddr]) -> Vec<u32> {
     let overlap = |a: &SocketAddr, b: &SocketAddr| {

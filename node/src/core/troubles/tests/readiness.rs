@@ -294,3 +294,43 @@ fn the_stored_acceptances_open() {
     };
     assert_eq!(acceptances(&state), [stored]);
 }
+
+#[test]
+fn settings_and_packages_are_compared_with_the_other_server() {
+    let full = ModuleSurvey {
+        settings: [("/etc/a".to_owned(), 1)].into(),
+        versions: [("redis".to_owned(), "8.0".to_owned())].into(),
+        missing_packages: vec!["obsolete".to_owned()],
+        ..ModuleSurvey::default()
+    };
+    let found = |other: &ModuleSurvey| {
+        let findings =
+            crate::core::troubles::readiness::foreseen("shop", &[("s1", &full), ("s2", other)]);
+        Vec::from_iter(
+            findings
+                .into_iter()
+                .map(|it| format!("{}: {}", it.id, it.next_command.split("  ").next().unwrap())),
+        )
+    };
+    assert!(found(&full).is_empty());
+    let bare = ModuleSurvey {
+        missing_packages: vec!["obsolete".to_owned(), "redis".to_owned()],
+        install_command: "dnf install".to_owned(),
+        ..ModuleSurvey::default()
+    };
+    assert_eq!(
+        found(&bare),
+        [
+            "program_missing:shop:s2: dnf install redis",
+            "settings_differ:shop: skcli module match shop"
+        ]
+    );
+    let failed = ModuleSurvey {
+        failure: Some("a disk hangs".to_owned()),
+        ..ModuleSurvey::default()
+    };
+    assert_eq!(
+        found(&failed),
+        ["unchecked:shop:s2: skcli module state -m shop"]
+    );
+}

@@ -29,7 +29,7 @@ const SEARCH_MAX: Duration = Duration::from_secs(10);
 const RESPONSE_MAX: Duration = Duration::from_secs(20);
 
 /// Refuses unless `server` has its copy. One that is down passes, because the cluster state does not promote it.
-pub(super) async fn require(
+pub(crate) async fn require(
     daemon: &Daemon,
     member: &Arc<Member>,
     record: &MirrorRecord,

@@ -97,6 +97,14 @@ pub(crate) async fn change(
         refuse_other_directories(WHAT, mirror, new.configuration())?;
     }
     refuse_other_local_files(WHAT, &record.name, &old, &new)?;
+    super::existing::refuse_shared_units(
+        &member,
+        WHAT,
+        &request.module,
+        &new,
+        &Vec::from_iter(record.hosts()),
+    )
+    .await?;
 
     let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run).awaited();
     let hash = PackageHash(new.hash());
@@ -135,6 +143,13 @@ pub(crate) async fn change(
     lines.extend(change.lines_or(vec![done]));
     let risks = risks_of_writes(&record.name, old.configuration(), new.configuration());
     lines.extend(risks.into_iter().map(Line::risk));
+    let released = old
+        .configuration()
+        .units
+        .names
+        .iter()
+        .filter(|it| !new.configuration().units.names.contains(it));
+    lines.extend(released.map(|unit| Line::risk(format!("{unit} may run on both servers from now on; to keep it off, run on both: systemctl disable {unit}"))));
     if !record.active.is_empty() {
         lines.extend(pending_cache(&record.name, &old, &new).map(Line::advice));
         lines.extend(risk_of_checkers(&record.name, &old, &new).map(Line::risk));

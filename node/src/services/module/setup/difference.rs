@@ -32,7 +32,7 @@ pub(super) fn difference(old: &Package, new: &Package) -> Vec<String> {
     lines
 }
 
-fn of_texts(old: &[u8], new: &[u8]) -> Vec<String> {
+pub(crate) fn of_texts(old: &[u8], new: &[u8]) -> Vec<String> {
     let (Some(old), Some(new)) = (module::text_of(old), module::text_of(new)) else {
         return vec!["  (no text)".to_owned()];
     };

@@ -49,6 +49,9 @@ pub(crate) async fn install(
         )
         .await?;
     }
+    super::existing::refuse_empty_start(&member, WHAT, &package, &servers).await?;
+    super::existing::refuse_shared_units(&member, WHAT, &request.module, &package, &servers)
+        .await?;
     let mut needs = preflight::request_of(configuration);
     needs.makes_directories = request.makes_directories && !request.dry_run;
     let mut both_have_files = false;

@@ -87,7 +87,20 @@ pub(super) fn needed_features(
                 "the module works without that attribute",
             )
         });
-    host.into_iter().chain(word).chain(probes).collect()
+    let has_units = !configuration.units.is_empty() || !configuration.matching.is_empty();
+    let units = has_units.then(|| {
+        (
+            Feature::Units,
+            "<systemd> and <match>".to_owned(),
+            "the template service works without them",
+        )
+    });
+    units
+        .into_iter()
+        .chain(host)
+        .chain(word)
+        .chain(probes)
+        .collect()
 }
 
 /// Refuses a configuration that the server `name` could not read, because the module would not start there.
@@ -124,7 +137,7 @@ pub(super) async fn check_there(
 }
 
 /// Asks another member only which features it supports.
-pub(super) async fn ask_release(
+pub(crate) async fn ask_release(
     member: &Arc<Member>,
     what: &str,
     server: ServerId,
@@ -171,7 +184,7 @@ pub(crate) fn too_old(what: &str, name: &str, cannot: &str) -> Refusal {
 }
 
 /// What a module with this configuration needs of a server.
-pub(super) fn request_of(configuration: &Configuration) -> CheckModuleRequest {
+pub(crate) fn request_of(configuration: &Configuration) -> CheckModuleRequest {
     CheckModuleRequest {
         directories: configuration
             .rfs

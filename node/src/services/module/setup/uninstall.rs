@@ -23,6 +23,8 @@ pub(crate) async fn uninstall(
     let member = require_member(daemon, WHAT)?;
     check_newest(&member, WHAT, &request.module, request.expected_epoch).await?;
     let record = require_module(&member, WHAT, &request.module).await?;
+    let package = super::config::read_package(&member, WHAT, &record.package).await;
+    let has_units = package.is_ok_and(|it| !it.configuration().units.is_empty());
     let name = record.name;
     let mirror = member.state().modules.get(&name).cloned();
     let files = if mirror.is_some() {
@@ -40,5 +42,6 @@ pub(crate) async fn uninstall(
     let mut lines = change.lines_or(vec![done]);
     let warning = mirror.and_then(|mirror| former_copies::warning(&member, &mirror));
     lines.extend(warning.map(Line::risk));
+    lines.extend(has_units.then(|| Line::advice(format!("its units stay blocked; to unblock them on the server with the newest data, run there: skcli unprotect {name} --force"))));
     Ok(ChangeReply::new(lines, record.epoch.0))
 }

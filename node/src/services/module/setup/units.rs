@@ -7,6 +7,7 @@ use api::alerts::Kind;
 use api::peer::v1::{ControlRequest, Verb};
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, DisableUnitsRequest};
+use protect::databases::FindExisting;
 use tonic::{Code, Status};
 
 use crate::daemon::Daemon;
@@ -14,6 +15,7 @@ use crate::services::module::control::{numbered, run_on};
 use crate::services::observer::readiness::findings;
 use crate::services::rpc::lookup::{newest_outline, require_member};
 use crate::services::rpc::refusal::Refusal;
+use crate::services::rpc::task;
 
 const WHAT: &str = "the units were not disabled";
 const STOP_MAX: Duration = Duration::from_secs(300);
@@ -70,6 +72,17 @@ pub(crate) async fn here(
         let (_, record) = newest_outline(&member, WHAT, &request.module).await?;
         if !is_in_use || record.active.contains(&member.id()) {
             continue;
+        }
+        let package = super::config::read_package(&member, WHAT, &record.package).await?;
+        let search = FindExisting {
+            units: package.declared("replaces"),
+            ..FindExisting::default()
+        };
+        if let Some(conflict) = task::run(&member, member.id(), WHAT, search)
+            .await?
+            .conflict
+        {
+            return Err(task::refusal(WHAT, name.as_str(), conflict));
         }
         if request.dry_run {
             lines.push(Line::step(format!(

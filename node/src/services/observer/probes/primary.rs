@@ -9,6 +9,7 @@ use api::peer::v1::reporter_client::ReporterClient;
 use api::peer::v1::{
     LanContact, ProbeResult, ServiceProbes, StandbyProbeReply, StandbyProbeRequest,
 };
+use fs_mirror::tick::until_tick;
 use module::Configuration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -28,6 +29,9 @@ const START_GRACE: Duration = Duration::from_secs(10);
 /// A new failure counts only if a second probe after this pause finds it too.
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);
 const RETRY_MIN: Duration = Duration::from_millis(250);
+/// Many modules share a TLS connection. An older one may lead over a LAN that has failed since.
+const REUSE_WITHIN: Duration = Duration::from_millis(1500);
+const TICK: Duration = Duration::from_secs(1);
 const STANDBY_DEADLINE: Duration = Duration::from_secs(6);
 /// The pause after a scan of the processes is this many times its duration, up to `SCAN_PAUSE_MAX`.
 const SCAN_PAUSE_FACTOR: u32 = 200;
@@ -145,7 +149,13 @@ impl Prober {
             // Soon after a start, the application may still open ports and files.
             false => self.began.elapsed().clamp(CONFIRM_AFTER, INTERVAL),
         };
-        self.probe_at = Instant::now() + pause;
+        // On a common tick, so that the probes of many modules share their wakeups and their connection.
+        self.probe_at = Instant::now()
+            + if pause == INTERVAL {
+                pause - TICK + until_tick(TICK)
+            } else {
+                pause
+            };
         // A firewall may block the standby alone, so its probes do not count here.
         let is_fine = |result: Option<&ProbeResult>| {
             result.is_some_and(|it| matches!(it.outcome(), Confirmed | NotChecked))
@@ -211,8 +221,13 @@ impl Prober {
             ),
         };
         let reply = reply.unwrap_or_default();
-        let listening = match named.is_empty() && self.footprint.listeners.is_some() {
-            true => network::listening(&own, &addresses, known, &reply.served_ports),
+        // The named ports of a module with units are only those of its databases.
+        let has_units = !configuration.units.is_empty() && !addresses.is_empty();
+        let mut known = known.to_vec();
+        known.extend(network::external_ports(&own).filter(|_| has_units));
+        let listening = match (named.is_empty() || has_units) && self.footprint.listeners.is_some()
+        {
+            true => network::listening(&own, &addresses, &known, &reply.served_ports),
             false => NotChecked.with(""),
         };
         let compared = standby::compare_lans(
@@ -319,12 +334,23 @@ impl Prober {
             .standby
             .ok_or_else(|| NotChecked.with("no standby is in sync"))?;
         let call = async {
-            let channel = dial(&subject.member, standby).await.ok()?;
-            Some(
-                ReporterClient::new(channel)
-                    .probe_from_standby(request)
-                    .await,
-            )
+            let channels = &subject.member.probes.channels;
+            let recent = channels
+                .lock()
+                .get(&standby)
+                .cloned()
+                .filter(|(at, _)| at.elapsed() < REUSE_WITHIN);
+            let channel = match recent {
+                Some((_, channel)) => channel,
+                None => dial(&subject.member, standby).await.ok()?,
+            };
+            let reply = ReporterClient::new(channel.clone())
+                .probe_from_standby(request)
+                .await;
+            channels
+                .lock()
+                .extend(reply.is_ok().then(|| (standby, (Instant::now(), channel))));
+            Some(reply)
         };
         let name = subject.member.name_of(standby);
         match timeout(STANDBY_DEADLINE, call).await {

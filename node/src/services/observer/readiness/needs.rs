@@ -20,6 +20,9 @@ struct Named {
 pub(super) fn of(package: &Package) -> Needs {
     let (configuration, mut named) = (package.configuration(), Named::default());
     let watching = &configuration.watching;
+    named
+        .units
+        .extend(configuration.units.names.iter().cloned());
     for checker in &watching.checkers {
         if let Probe::Unit { name } = &checker.probe {
             named.units.insert(name.clone());

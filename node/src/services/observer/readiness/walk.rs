@@ -7,9 +7,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 use std::time::Instant;
 
+use protect::paths::{is_data, resolve};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, fstat, openat, statat};
-
-use crate::core::troubles::probes::outside::{is_data, resolve};
 
 /// Most users and groups of one copy that are compared: those with the lowest numbers, where the accounts of services are.
 const OWNERS_MAX: usize = 1024;

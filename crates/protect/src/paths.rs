@@ -13,7 +13,7 @@ const EXPENDABLE: [&str; 14] = [
 ];
 
 /// Whether `path` looks like data and lies outside `mirrored`.
-pub(crate) fn is_data(path: &Path, mirrored: &[PathBuf]) -> bool {
+pub fn is_data(path: &Path, mirrored: &[PathBuf]) -> bool {
     let is_system =
         SYSTEM.iter().any(|top| path.starts_with(top)) && !path.starts_with("/usr/local/var");
     if !path.is_absolute() || is_system || mirrored.iter().any(|top| path.starts_with(top)) {
@@ -23,7 +23,14 @@ pub(crate) fn is_data(path: &Path, mirrored: &[PathBuf]) -> bool {
     let shared = mirrored
         .iter()
         .map(|top| top.iter().zip(path).take_while(|(a, b)| a == b).count());
-    !path.iter().skip(shared.max().unwrap_or(0)).any(|name| {
+    !is_expendable(&PathBuf::from_iter(
+        path.iter().skip(shared.max().unwrap_or(0)),
+    ))
+}
+
+/// Whether the name of `path` marks it as a log, a cache or a temporary file.
+pub(crate) fn is_expendable(path: &Path) -> bool {
+    path.iter().any(|name| {
         let name = name.to_string_lossy().to_lowercase();
         name.split(|it: char| !it.is_alphabetic())
             .any(|word| EXPENDABLE.contains(&word))
@@ -31,7 +38,7 @@ pub(crate) fn is_data(path: &Path, mirrored: &[PathBuf]) -> bool {
 }
 
 /// Whether a file system of this type keeps data on this server alone. Accessing another one may block.
-pub(crate) fn is_local_disk(kind: &str) -> bool {
+pub fn is_local_disk(kind: &str) -> bool {
     [
         "ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "overlay",
     ]
@@ -39,7 +46,7 @@ pub(crate) fn is_local_disk(kind: &str) -> bool {
 }
 
 /// Where a link in `directory` leads, without following further links.
-pub(crate) fn resolve(directory: &Path, target: &Path) -> PathBuf {
+pub fn resolve(directory: &Path, target: &Path) -> PathBuf {
     let mut path = directory.to_owned();
     for part in target.components() {
         match part {

@@ -1,0 +1,71 @@
+//! `skcli protect`, `skcli unprotect` and `skcli module match`.
+
+use clap::Args;
+
+use super::cluster::Sure;
+use super::module::Named;
+use super::values::module_name;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example, on the server where the application runs:\n  skcli protect shop.service postgresql --address 10.0.1.100"
+)]
+pub(crate) struct Protect {
+    /// The systemd units of the application. Without any, list the services that run here
+    #[arg(value_name = "UNIT", requires = "address")]
+    pub(crate) units: Vec<String>,
+    /// A free IP address that follows the application, or `none`
+    #[arg(long, value_name = "IP", requires = "units")]
+    pub(crate) address: Option<String>,
+    /// Name of the module [default: that of the first unit]
+    #[arg(long, value_parser = module_name)]
+    pub(crate) name: Option<String>,
+    /// The second server, in a cluster of more than two
+    #[arg(long, value_name = "SERVER")]
+    pub(crate) standby: Option<String>,
+    /// Replicate this directory too; may be repeated
+    #[arg(long, value_name = "DIR")]
+    pub(crate) dir: Vec<String>,
+    /// Copy and compare this configuration file or directory too; may be repeated
+    #[arg(long, value_name = "PATH")]
+    pub(crate) file: Vec<String>,
+    /// Neither replicate nor compare this path; may be repeated
+    #[arg(long, value_name = "PATH")]
+    pub(crate) local: Vec<String>,
+    /// Leave this timer or socket out; may be repeated
+    #[arg(long, value_name = "UNIT")]
+    pub(crate) without: Vec<String>,
+    /// The application keeps no data: replicate nothing
+    #[arg(long, conflicts_with = "dir")]
+    pub(crate) no_data: bool,
+    /// Replace the standby's instance even if it is in use; its data is saved
+    #[arg(long)]
+    pub(crate) replace_standby: bool,
+    /// Do not wait for the first sync
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    #[command(flatten)]
+    pub(crate) sure: Sure,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Unprotect {
+    #[command(flatten)]
+    pub(crate) name: Named,
+    /// For an uninstalled module: unblock its units on this server, whose data may be stale
+    #[arg(long)]
+    pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) sure: Sure,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Match {
+    #[command(flatten)]
+    pub(crate) name: Named,
+    /// The server whose files are copied [default: the primary]
+    #[arg(long, value_name = "SERVER")]
+    pub(crate) from: Option<String>,
+    #[command(flatten)]
+    pub(crate) sure: Sure,
+}

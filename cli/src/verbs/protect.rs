@@ -1,0 +1,219 @@
+//! `skcli protect`, `skcli unprotect` and `skcli module match`. Each shows the plan of a dry run, asks, and repeats the call.
+
+use std::time::{Duration, Instant};
+
+use api::plan::Kind;
+use api::v1::{
+    ChangeReply, Explained, ListServicesRequest, MatchRequest, ModuleState, ModuleStateRequest,
+    ProtectRequest, Quality, UnprotectRequest,
+};
+
+use crate::args::cluster::Sure;
+use crate::args::protect::{Match, Protect, Unprotect};
+use crate::author::author;
+use crate::connection::{DaemonClient, answer};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::{confirm, render};
+
+/// Each step of the daemon has a shorter deadline.
+const WAIT_S: u64 = 4 * 3600;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// A standby that shows no sync for this long needs an operator.
+const STALL_MAX: Duration = Duration::from_secs(60);
+
+pub(crate) async fn protect(
+    args: &Protect,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let Some(address) = args.address.clone() else {
+        return list(daemon, output).await;
+    };
+    let request = ProtectRequest {
+        module: args.name.clone().unwrap_or_default(),
+        units: args.units.clone(),
+        address,
+        standby: args.standby.clone().unwrap_or_default(),
+        directories: args.dir.clone(),
+        files: args.file.clone(),
+        local: args.local.clone(),
+        without: args.without.clone(),
+        no_data: args.no_data,
+        replace_standby: args.replace_standby,
+        plan_digest: String::new(),
+        dry_run: true,
+        author: author(),
+    };
+    let mut client = daemon.protection().await?;
+    let planned = answer(WAIT_S, client.protect(request.clone())).await?;
+    let (module, plan) = (planned.module, planned.change.unwrap_or_default());
+    if args.sure.dry_run {
+        return output.module_change(&module, true, &plan);
+    }
+    if show_and_ask(plan, &args.sure, output)? {
+        output.progress("preparing the standby and restarting the application; this continues if you press Ctrl-C")?;
+    }
+    let mut done = answer(
+        WAIT_S,
+        client.protect(ProtectRequest {
+            dry_run: false,
+            plan_digest: planned.plan_digest,
+            ..request
+        }),
+    )
+    .await?
+    .change
+    .unwrap_or_default();
+    if !args.no_wait {
+        wait_for_sync(&module, daemon, output).await?;
+        done = done.followed_by([format!(
+            "the standby is in sync; to test it: skcli module drill {module}"
+        )]);
+    }
+    output.module_change(&module, false, &done)
+}
+
+pub(crate) async fn unprotect(
+    args: &Unprotect,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let module = args.name.get();
+    let request = |dry_run| UnprotectRequest {
+        module: module.clone(),
+        force: args.force,
+        dry_run,
+        author: author(),
+    };
+    change(&module, &args.sure, output, async |dry_run| {
+        answer(
+            WAIT_S,
+            daemon.protection().await?.unprotect(request(dry_run)),
+        )
+        .await
+    })
+    .await
+}
+
+pub(super) async fn match_servers(
+    args: &Match,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let module = args.name.get();
+    let request = |dry_run| MatchRequest {
+        module: module.clone(),
+        from: args.from.clone().unwrap_or_default(),
+        dry_run,
+        author: author(),
+    };
+    change(&module, &args.sure, output, async |dry_run| {
+        answer(
+            WAIT_S,
+            daemon.protection().await?.match_servers(request(dry_run)),
+        )
+        .await
+    })
+    .await
+}
+
+/// With `--yes` the plan is not printed: it may quote a password, and the output of a script ends up in logs.
+async fn change(
+    module: &str,
+    sure: &Sure,
+    output: &Output,
+    call: impl AsyncFn(bool) -> Result<ChangeReply, Failure>,
+) -> Result<u8, Failure> {
+    if !sure.dry_run && !sure.yes {
+        let plan = call(true).await?;
+        if !show_and_ask(plan.clone(), sure, output)? {
+            return output.module_change(module, false, &plan);
+        }
+    }
+    output.module_change(module, sure.dry_run, &call(sure.dry_run).await?)
+}
+
+/// False if the plan changes nothing.
+fn show_and_ask(reply: ChangeReply, sure: &Sure, output: &Output) -> Result<bool, Failure> {
+    let plan = reply.into_plan();
+    if plan.lines.iter().all(|it| it.kind() != Kind::Step) {
+        return Ok(false);
+    }
+    output.progress(&plan.printed().join("\n"))?;
+    if sure.yes {
+        Ok(true)
+    } else {
+        confirm::approve().map(|()| true)
+    }
+}
+
+async fn list(daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
+    let view = answer(
+        0,
+        daemon
+            .protection()
+            .await?
+            .list_services(ListServicesRequest {}),
+    )
+    .await?;
+    output.answer(
+        || serde_json::json!(view),
+        || render::protect::services(&view),
+    )
+}
+
+async fn wait_for_sync(
+    module: &str,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<(), Failure> {
+    let (mut client, mut active_at, mut show_at) =
+        (daemon.module().await?, Instant::now(), Instant::now());
+    loop {
+        let state = answer(
+            0,
+            client.state(ModuleStateRequest {
+                module: module.to_owned(),
+            }),
+        )
+        .await?;
+        if state
+            .servers
+            .iter()
+            .any(|it| it.state() == ModuleState::Second && it.quality() == Quality::Ready)
+        {
+            return Ok(());
+        }
+        if let Some(line) = state
+            .servers
+            .iter()
+            .find_map(render::protect::sync_progress)
+        {
+            active_at = Instant::now();
+            if active_at >= show_at {
+                show_at = active_at + PROGRESS_INTERVAL;
+                output.progress(&line)?;
+            }
+        } else if active_at.elapsed() >= STALL_MAX {
+            let explained = Explained {
+                what: format!("module {module} is installed, but its standby is not in sync"),
+                why: Vec::from_iter(
+                    state
+                        .servers
+                        .iter()
+                        .map(|it| format!("{}: {}", it.server, it.detail)),
+                )
+                .join("; "),
+                next_command: "skcli status".to_owned(),
+                ..Explained::default()
+            };
+            return Err(Failure::Refused {
+                code: tonic::Code::DeadlineExceeded,
+                explained: Box::new(explained),
+            });
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

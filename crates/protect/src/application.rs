@@ -1,0 +1,255 @@
+//! An application as discovery has found it, and the module that protects it. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+use module::Matching;
+use module::template::escaped;
+use serde::{Deserialize, Serialize};
+
+use crate::accounts::Names;
+
+/// Paths, each with the reason why it is listed.
+pub type Places = BTreeMap<PathBuf, String>;
+
+/// Everything that belongs to an application on one server.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Application {
+    /// The units to start, in order.
+    pub units: Vec<String>,
+    /// Those, and the services that their timers and sockets start.
+    pub guarded: Vec<String>,
+    /// The units that start at boot.
+    pub enabled: Vec<String>,
+    /// The data directories.
+    pub replicated: Places,
+    /// The bytes in each of them.
+    pub sizes: BTreeMap<PathBuf, u64>,
+    /// The age of the oldest of them.
+    pub age_s: Option<u64>,
+    /// The symbolic links that lead to its directories.
+    pub links: BTreeSet<PathBuf>,
+    /// The accounts that own their files.
+    pub owners: Names,
+    /// Further accounts that the units name.
+    pub other_accounts: Names,
+    /// The files of `matching` that exist.
+    pub compared: Places,
+    /// What stays on each server.
+    pub local: Places,
+    /// The directories of those, which the standby needs too.
+    pub local_directories: BTreeSet<PathBuf>,
+    /// What must be the same on the standby.
+    pub matching: Matching,
+    /// Where it waits for clients. `true` means TCP.
+    pub listeners: BTreeSet<(SocketAddr, bool)>,
+    /// The protocol on each port of a known database.
+    pub protocols: BTreeMap<u16, String>,
+    /// All its data belongs to databases that sync their commits.
+    pub is_write_behind: bool,
+    /// What a failover may cost.
+    pub risks: Vec<String>,
+}
+
+/// How a port can be reached.
+#[derive(Debug, PartialEq)]
+pub enum Reach {
+    /// At the virtual IP.
+    Everywhere,
+    /// Only from the server itself.
+    Loopback(IpAddr),
+    /// Only at this address, which does not move.
+    Only(IpAddr),
+}
+
+impl Application {
+    /// How each port can be reached once the server has the virtual IP `address`.
+    pub fn ports(&self, address: Option<IpAddr>) -> BTreeMap<u16, Reach> {
+        let reach = |port| {
+            let bound = Vec::from_iter(
+                self.listeners
+                    .iter()
+                    .filter(|it| it.0.port() == port)
+                    .map(|it| it.0.ip()),
+            );
+            let serves = |ip: &IpAddr| {
+                Some(*ip) == address
+                    || ip.is_unspecified()
+                        && (ip.is_ipv6() || address.is_none_or(|it| it.is_ipv4()))
+            };
+            match bound.iter().find(|it| !it.is_loopback()) {
+                _ if bound.iter().any(serves) => Reach::Everywhere,
+                Some(ip) => Reach::Only(*ip),
+                None => Reach::Loopback(bound[0]),
+            }
+        };
+        self.listeners
+            .iter()
+            .map(|it| (it.0.port(), reach(it.0.port())))
+            .collect()
+    }
+
+    /// Whether another program that listens on `other` keeps this application from starting.
+    pub(crate) fn needs_address(&self, (other, is_tcp): (SocketAddr, bool)) -> bool {
+        let mut same_port = self
+            .listeners
+            .iter()
+            .filter(|it| (it.0.port(), it.1) == (other.port(), is_tcp));
+        same_port.any(|(own, _)| {
+            own.ip() == other.ip() || own.ip().is_unspecified() || other.ip().is_unspecified()
+        })
+    }
+
+    /// The protocol and the address of each probe.
+    pub fn probes(&self, address: Option<IpAddr>) -> Vec<(&str, SocketAddr)> {
+        let probe = |(port, reach)| {
+            let ip = match reach {
+                Reach::Everywhere => address.unwrap_or([127, 0, 0, 1].into()),
+                Reach::Loopback(ip) => ip,
+                Reach::Only(_) => return None,
+            };
+            Some((
+                self.protocols.get(&port)?.as_str(),
+                SocketAddr::new(ip, port),
+            ))
+        };
+        self.ports(address).into_iter().filter_map(probe).collect()
+    }
+
+    /// The text of `conf/userconfig.xml`.
+    pub fn configuration(&self, address: Option<IpAddr>) -> String {
+        let address_line = |it| {
+            format!(
+                r#"<interface_list><interface><real_interface><virtual_addr addr="{it}"/></real_interface></interface></interface_list>"#
+            )
+        };
+        let directory_line = |directory: &PathBuf| {
+            let inside = self
+                .local
+                .keys()
+                .filter_map(|it| it.strip_prefix(directory).ok());
+            let inside = elements("notreplicated path", inside.map(|it| it.display())).concat();
+            format!(
+                r#"<replicated dir="{}">{inside}</replicated>"#,
+                escaped(&directory.display().to_string())
+            )
+            .replace("\"></replicated>", "\"/>")
+        };
+        let probe_line = |(protocol, to): (&str, SocketAddr)| {
+            let (ip, port) = (to.ip(), to.port());
+            format!(
+                r#"<tcp ident="{protocol}_{port}" when="prim" action="restart" protocol="{protocol}"><to addr="{ip}" port="{port}"/></tcp>"#
+            )
+        };
+        let paths =
+            |start, paths: &BTreeSet<PathBuf>| elements(start, paths.iter().map(|it| it.display()));
+        let Matching {
+            files,
+            ignored,
+            required,
+            accounts,
+            packages,
+        } = &self.matching;
+        let matching = [
+            paths("file path", files),
+            paths("ignore path", ignored),
+            paths("require path", required),
+            elements("account name", accounts),
+            elements("package name", packages),
+        ];
+        let cache = if self.is_write_behind {
+            r#" cache="writebehind""#
+        } else {
+            ""
+        };
+        let sections = [
+            section("vip", "", address.map(address_line)),
+            section(
+                "rfs",
+                &format!(r#"{cache} verifyat="0 3 1 * *""#),
+                self.replicated.keys().map(directory_line),
+            ),
+            section("systemd", "", elements("unit name", &self.units)),
+            section("match", "", matching.concat()),
+            section(
+                "check",
+                "",
+                self.probes(address).into_iter().map(probe_line),
+            ),
+        ];
+        format!(
+            "<!-- Created by skcli protect. -->\n<safe>\n  <service mode=\"mirror\">\n{}  </service>\n</safe>\n",
+            sections.concat()
+        )
+    }
+}
+
+fn elements(start: &str, values: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
+    values
+        .into_iter()
+        .map(|it| format!(r#"<{start}="{}"/>"#, escaped(&it.to_string())))
+        .collect()
+}
+
+fn section(name: &str, attributes: &str, lines: impl IntoIterator<Item = String>) -> String {
+    let body = String::from_iter(lines.into_iter().map(|it| format!("      {it}\n")));
+    if body.is_empty() {
+        body
+    } else {
+        format!("    <{name}{attributes}>\n{body}    </{name}>\n")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_stay_text_in_the_configuration() {
+        let odd = PathBuf::from("/srv/a \"b\" <c> & --> 5%");
+        let application = Application {
+            units: vec!["shop.service".to_owned()],
+            replicated: [(odd.clone(), String::new())].into(),
+            local: [(odd.join("cache"), String::new())].into(),
+            matching: Matching {
+                files: ["/etc/a&b".into()].into(),
+                ..Matching::default()
+            },
+            ..Application::default()
+        };
+        let (read, _) =
+            module::Configuration::parse(&application.configuration("fd00::9".parse().ok()))
+                .unwrap();
+        assert_eq!(read.rfs.not_replicated[&odd].words(), ["cache"]);
+        assert_eq!(
+            (read.rfs.directories, read.matching),
+            (vec![odd], application.matching)
+        );
+    }
+
+    #[test]
+    fn a_database_is_probed_only_where_it_listens_on_both_servers() {
+        let probes = |listeners: &str, address: &str| {
+            let application = Application {
+                listeners: listeners
+                    .split(' ')
+                    .map(|it| (it.parse().unwrap(), true))
+                    .collect(),
+                protocols: [(1, "redis".to_owned())].into(),
+                ..Application::default()
+            };
+            String::from_iter(
+                application
+                    .probes(address.parse().ok())
+                    .iter()
+                    .map(|it| it.1.to_string()),
+            )
+        };
+        assert_eq!(probes("0.0.0.0:1 0.0.0.0:2", "10.0.0.9"), "10.0.0.9:1");
+        assert_eq!(probes("127.0.0.1:1 [::1]:1", "10.0.0.9"), "127.0.0.1:1");
+        assert_eq!(probes("10.0.0.1:1", "10.0.0.9"), "");
+        assert_eq!(probes("0.0.0.0:1", "fd00::9"), "");
+    }
+}

@@ -1,0 +1,341 @@
+//! The databases that Sidekick knows, and whether one of them holds data of users.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::processes::{self, Process};
+use crate::{Error, Result, tree};
+
+/// PostgreSQL numbers the databases and tables of users from here on.
+const FIRST_USER_OID: u32 = 16384;
+/// A Redis snapshot without keys is smaller.
+const EMPTY_SNAPSHOT_BYTES_MAX: u64 = 512;
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) struct Database {
+    /// Its unit in Debian.
+    unit: &'static str,
+    /// The names of its processes, whose working directory is the data directory.
+    programs: &'static [&'static str],
+    /// Where the distributions keep its data. `*` is any name.
+    places: &'static [&'static str],
+    /// For `<tcp>`.
+    pub(crate) protocol: &'static str,
+    /// It syncs each commit, so `cache="writebehind"` loses none.
+    pub(crate) syncs: bool,
+}
+
+const KNOWN: [Database; 4] = [
+    Database {
+        unit: "postgresql",
+        programs: &["postgres", "postmaster"],
+        places: &[
+            "var/lib/postgresql/*/*",
+            "var/lib/pgsql/data",
+            "var/lib/pgsql/*/data",
+        ],
+        protocol: "postgresql",
+        syncs: true,
+    },
+    Database {
+        unit: "mariadb",
+        programs: &["mariadbd", "mysqld"],
+        places: &["var/lib/mysql", "var/lib/mariadb"],
+        protocol: "mysql",
+        syncs: true,
+    },
+    Database {
+        unit: "redis-server",
+        programs: &["redis-server", "valkey-server"],
+        places: &["var/lib/redis"],
+        protocol: "redis",
+        syncs: false,
+    },
+    Database {
+        unit: "firebird3.0",
+        programs: &[],
+        places: &["var/lib/firebird/*/data"],
+        protocol: "firebird",
+        syncs: false,
+    },
+];
+
+pub(crate) fn of(process: &Process) -> Option<&'static Database> {
+    KNOWN
+        .iter()
+        .find(|it| it.programs.contains(&process.name.as_str()))
+}
+
+/// Whether `directory` belongs to a known database, and has more than its installation creates.
+pub(crate) fn has_user_data(directory: &Path) -> bool {
+    let below = |pattern| expand(directory, pattern).into_iter();
+    if directory.join("PG_VERSION").exists() {
+        return below("base/*")
+            .chain(below("base/*/*"))
+            .chain(below("pg_tblspc/*"))
+            .any(|it| {
+                tree::name(&it)
+                    .parse()
+                    .is_ok_and(|oid: u32| oid >= FIRST_USER_OID)
+            });
+    }
+    if directory.join("ibdata1").exists() {
+        let is_system = |name: &str| {
+            ["mysql", "performance_schema", "sys"].contains(&name) || name.starts_with(['#', '.'])
+        };
+        return below("*/*")
+            .any(|it| !is_system(tree::name(tree::parent(&it))) && !it.ends_with("test/db.opt"));
+    }
+    below("*").chain(below("appendonlydir/*")).any(|path| {
+        let size = fs::metadata(&path).map_or(0, |it| it.len());
+        match path.extension().and_then(|it| it.to_str()) {
+            Some("aof" | "fdb") => size > 0,
+            // Keys follow the opcodes SELECTDB and RESIZEDB.
+            Some("rdb") => {
+                size > EMPTY_SNAPSHOT_BYTES_MAX
+                    || fs::read(&path)
+                        .is_ok_and(|it| it.windows(3).any(|it| matches!(it, [0xfe, 0..16, 0xfb])))
+            }
+            _ => false,
+        }
+    })
+}
+
+fn expand(top: &Path, pattern: &str) -> Vec<PathBuf> {
+    pattern
+        .split('/')
+        .fold(vec![top.to_owned()], |paths, part| {
+            paths
+                .iter()
+                .flat_map(|it| {
+                    if part == "*" {
+                        tree::children(it)
+                    } else {
+                        vec![it.join(part)]
+                    }
+                })
+                .collect()
+        })
+}
+
+/// Redis may have its keys in memory alone. One that asks for a password was configured by somebody, and counts too.
+pub(crate) fn redis_has_keys(process: &Process) -> bool {
+    if of(process).is_none_or(|it| it.protocol != "redis") {
+        return false;
+    }
+    let query = |address| {
+        let (mut stream, mut response) = (
+            TcpStream::connect_timeout(&address, QUERY_TIMEOUT)?,
+            String::new(),
+        );
+        stream.set_read_timeout(Some(QUERY_TIMEOUT))?;
+        stream.write_all(b"INFO keyspace\r\nQUIT\r\n")?;
+        stream
+            .take(4096)
+            .read_to_string(&mut response)
+            .map(|_| response)
+    };
+    processes::listeners([process]).first().is_some_and(|it| {
+        query(it.0).map_or(true, |it| it.contains("keys=") || it.starts_with('-'))
+    })
+}
+
+/// The risk of a Redis without an append-only file. Fails if the restart itself could lose its keys.
+pub(crate) fn redis_risk(process: &Process) -> Result<Option<String>> {
+    const REMEDY: &str = "redis-cli config set appendonly yes && redis-cli config rewrite";
+    let (unit, directory) = (&process.unit, process.link("cwd").unwrap_or_default());
+    if process
+        .written()
+        .iter()
+        .any(|it| tree::name(&it.0).ends_with(".aof"))
+    {
+        return Ok(None);
+    }
+    if !tree::children(&directory)
+        .iter()
+        .any(|it| tree::name(it).ends_with(".rdb"))
+        && redis_has_keys(process)
+    {
+        return Err(Error::new(
+            format!("{unit} has saved no snapshot, so its restart could lose all keys"),
+            REMEDY,
+        ));
+    }
+    Ok(Some(format!(
+        "{unit} keeps new keys in memory, so a failover loses those since its last snapshot, as does a restart with `save \"\"`; first run: {REMEDY}"
+    )))
+}
+
+/// Fails if one of `units` is a database that holds data of users.
+pub fn require_unused(root: &Path, units: &[String]) -> Result<()> {
+    for database in KNOWN
+        .iter()
+        .filter(|it| units.iter().any(|unit| unit == it.unit))
+    {
+        // A daemon below another root does not own the machine.
+        let mut running = if root == Path::new("/") {
+            processes::all()
+        } else {
+            Vec::new()
+        };
+        running.retain(|it| {
+            of(it).is_some_and(|it| it.unit == database.unit)
+                && !it.unit.is_empty()
+                && !module::is_system_unit(&it.unit)
+        });
+        let usual = database.places.iter().flat_map(|it| expand(root, it));
+        let places =
+            BTreeSet::from_iter(usual.chain(running.iter().filter_map(|it| it.link("cwd"))));
+        let found = places
+            .iter()
+            .find(|it| has_user_data(it))
+            .map(|it| it.display().to_string());
+        let in_memory = || {
+            running
+                .iter()
+                .any(redis_has_keys)
+                .then(|| "memory".to_owned())
+        };
+        if let Some(place) = found.or_else(in_memory) {
+            let unit = database.unit;
+            return Err(Error::new(
+                format!("{unit} has data in {place}, which a template would not serve"),
+                format!("skcli protect {unit} --address ADDRESS"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Looks for data that a template would hide or change.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct FindExisting {
+    /// The replicated directories.
+    pub directories: Vec<PathBuf>,
+    /// What the template creates in them. The first two names mark a directory as its own.
+    pub creates: Vec<String>,
+    /// The units that it replaces.
+    pub units: Vec<String>,
+}
+
+/// The result of [`FindExisting`].
+#[derive(Serialize, Deserialize)]
+pub struct Existing {
+    /// The data of the template is there, so it would not start empty.
+    pub has_own_data: bool,
+    /// Other data.
+    pub conflict: Option<Error>,
+}
+
+impl FindExisting {
+    pub(crate) fn run(self, root: &Path) -> Result<Existing> {
+        let is_database = |it: &&Path| {
+            ["PG_VERSION", "ibdata1"]
+                .iter()
+                .any(|name| it.join(name).exists())
+        };
+        let is_expected = |name: &str| {
+            name == "lost+found"
+                || name.starts_with('.')
+                || self
+                    .creates
+                    .iter()
+                    .any(|it| it == name.trim_end_matches(".new"))
+        };
+        let foreign = self.directories.iter().find_map(|directory| {
+            let inside = tree::children(directory)
+                .into_iter()
+                .find(|it| !is_expected(tree::name(it)));
+            inside.or_else(|| directory.ancestors().find(is_database).map(Path::to_owned))
+        });
+        let foreign = foreign.map(|it| {
+            Error::new(
+                format!(
+                    "{} is not a file of this template, which would start empty beside it",
+                    it.display()
+                ),
+                "skcli protect UNIT --address ADDRESS",
+            )
+        });
+        Ok(Existing {
+            has_own_data: self.directories.iter().any(|directory| {
+                self.creates
+                    .iter()
+                    .take(2)
+                    .all(|name| directory.join(name).exists())
+            }),
+            conflict: require_unused(root, &self.units).err().or(foreign),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fresh_installation_is_not_in_use() {
+        let cases: [(&str, &[u8]); 5] = [
+            ("PG_VERSION base/5/1259 base/16384/1259", b""),
+            ("PG_VERSION base/5/1259 base/5/16390", b""),
+            (
+                "ibdata1 mysql/user.frm sys/db.opt test/db.opt shop/db.opt",
+                b"",
+            ),
+            ("dump.rdb dump.rdb", b"REDIS0011\xfe\x00\xfb\x01\x00"),
+            ("appendonlydir/a.aof appendonlydir/a.aof", b"*2"),
+        ];
+        for (files, content) in cases {
+            let directory = tempfile::tempdir().unwrap();
+            let (fresh, added) = files.rsplit_once(' ').unwrap();
+            fresh
+                .split(' ')
+                .for_each(|it| tree::replace(&directory.path().join(it), b"").unwrap());
+            assert!(!has_user_data(directory.path()), "{fresh}");
+            tree::replace(&directory.path().join(added), content).unwrap();
+            assert!(has_user_data(directory.path()), "{files}");
+        }
+    }
+
+    #[test]
+    fn a_template_conflicts_with_files_beside_it_and_a_database_around_it() {
+        let root = tempfile::tempdir().unwrap();
+        for file in [
+            "own/data/a",
+            "own/password",
+            "other/data/a",
+            "begun/password",
+            "begun/data.new/a",
+            "other/17/a",
+            "cluster/PG_VERSION",
+        ] {
+            tree::replace(&root.path().join(file), b"").unwrap();
+        }
+        let find = |name| {
+            let task = FindExisting {
+                directories: vec![root.path().join(name)],
+                creates: vec!["data".to_owned(), "password".to_owned()],
+                units: Vec::new(),
+            };
+            task.run(root.path())
+                .map(|it| (it.has_own_data, it.conflict.is_some()))
+                .unwrap()
+        };
+        assert_eq!(
+            ["own", "begun", "new", "other", "cluster/new"].map(find),
+            [
+                (true, false),
+                (false, false),
+                (false, false),
+                (false, true),
+                (false, true)
+            ]
+        );
+    }
+}

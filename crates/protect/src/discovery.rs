@@ -1,0 +1,243 @@
+//! Finds what belongs to a running application, from its units and their processes. Changes nothing.
+
+mod data;
+mod running;
+mod settings;
+mod units;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use crate::accounts::{Account, Accounts, Kind};
+use crate::application::Application;
+use crate::error::Result;
+use crate::processes::{self, Process};
+use crate::systemd::{Systemd, Unit, is_among};
+use crate::{databases, tree};
+pub use running::{AwaitStart, ListServices, Service};
+
+const STATE_PARENTS: [&str; 4] = ["/var/lib", "/var/spool", "/var/opt", "/srv"];
+/// Many services run as these users, so their files say nothing about one of them.
+const SHARED_USERS: [&str; 5] = ["root", "nobody", "daemon", "www-data", "apache"];
+
+/// What the operator has typed.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Discover {
+    /// The units of the application.
+    pub units: Vec<String>,
+    /// Timers and sockets that do not belong to it.
+    pub without: Vec<String>,
+    /// Further data directories.
+    pub directories: Vec<PathBuf>,
+    /// Further configuration files.
+    pub files: Vec<PathBuf>,
+    /// Paths that stay on each server.
+    pub local: Vec<PathBuf>,
+    /// The application has no data.
+    pub has_no_data: bool,
+}
+
+/// The facts from which paths are derived.
+struct Subject<'a> {
+    request: &'a Discover,
+    /// Including the services of timers and sockets.
+    units: Vec<Unit>,
+    processes: Vec<&'a Process>,
+    accounts: Accounts,
+    /// The users that it runs as, without root.
+    users: Vec<Account>,
+}
+
+impl Discover {
+    pub(crate) fn run(self, root: &Path) -> Result<Application> {
+        let (systemd, processes) = (Systemd::of(root), processes::all());
+        let mut found = units::resolve(root, &self, &processes)?;
+        // Only an instance of a template has properties.
+        let instances = Vec::from_iter(found.guarded.iter().map(|it| it.replace("@.", "@0.")));
+        let subject = Subject::new(&self, systemd.show(&instances)?, &processes)?;
+        found.matching.accounts = subject.users.iter().map(|it| it.name.clone()).collect();
+        found.other_accounts = subject
+            .words(&["Group", "SupplementaryGroups"])
+            .map(|it| (Kind::Group, it))
+            .collect();
+        let hints = settings::find(&subject, &mut found)?;
+        data::find(&subject, &hints, &mut found)?;
+        settings::finish(&subject, &mut found);
+        settings::add_links(&subject, &hints, &mut found);
+        found.age_s = found
+            .replicated
+            .keys()
+            .filter_map(|it| tree::age_s(it))
+            .max();
+        processes::require_unused(
+            &processes,
+            &found.guarded,
+            &Vec::from_iter(found.replicated.keys().cloned()),
+        )?;
+        subject.find_ports(&mut found)?;
+        found.risks.extend(subject.cron_jobs(&found));
+        Ok(found)
+    }
+}
+
+impl<'a> Subject<'a> {
+    fn new(request: &'a Discover, units: Vec<Unit>, all: &'a [Process]) -> Result<Subject<'a>> {
+        let names = Vec::from_iter(units.iter().map(|it| it.id().to_owned()));
+        let processes = Vec::from_iter(all.iter().filter(|it| is_among(&it.unit, &names)));
+        let ids = processes
+            .iter()
+            .flat_map(|it| it.ids(&["Uid:"]))
+            .map(|it| it.to_string());
+        let keys = BTreeSet::from_iter(ids.chain(units.iter().flat_map(|it| it.list(&["User"]))));
+        let accounts = Accounts::read(keys.clone())?;
+        let users = keys.iter().filter_map(|key| {
+            accounts
+                .named(Kind::User, key)
+                .or_else(|| accounts.numbered(Kind::User, key.parse().ok()?))
+        });
+        let users = users.filter(|it| it.id != 0).cloned().collect();
+        Ok(Subject {
+            request,
+            units,
+            processes,
+            accounts,
+            users,
+        })
+    }
+
+    fn words(&self, properties: &[&str]) -> impl Iterator<Item = String> {
+        self.units.iter().flat_map(move |it| it.list(properties))
+    }
+
+    fn own_users(&self) -> impl Iterator<Item = &Account> {
+        self.users
+            .iter()
+            .filter(|it| !SHARED_USERS.contains(&it.name.as_str()))
+    }
+
+    /// The names under which its directories may be known.
+    fn names(&self) -> BTreeSet<&str> {
+        self.units
+            .iter()
+            .map(Unit::stem)
+            .chain(self.own_users().map(|it| it.name.as_str()))
+            .collect()
+    }
+
+    fn find_ports(&self, found: &mut Application) -> Result<()> {
+        found.listeners = processes::listeners(self.processes.iter().copied());
+        for pair in Vec::from_iter(
+            self.units
+                .iter()
+                .filter(|it| it.is_active())
+                .flat_map(|it| it.list(&["Listen"])),
+        )
+        .windows(2)
+        {
+            found
+                .listeners
+                .extend(pair[0].parse().ok().map(|it| (it, pair[1] == "(Stream)")));
+        }
+        for unit in &self.units {
+            let servers = Vec::from_iter(
+                self.processes
+                    .iter()
+                    .copied()
+                    .filter(|it| it.unit == unit.id() && databases::of(it).is_some()),
+            );
+            let Some(database) = servers.first().and_then(|it| databases::of(it)) else {
+                continue;
+            };
+            let port = processes::listeners(servers.iter().copied())
+                .iter()
+                .filter(|it| it.1)
+                .map(|it| it.0.port())
+                .min();
+            found
+                .protocols
+                .extend(port.map(|it| (it, database.protocol.to_owned())));
+            if database.protocol == "redis" {
+                found.risks.extend(databases::redis_risk(servers[0])?);
+            }
+        }
+        Ok(())
+    }
+
+    /// The risk of cron jobs that run as its users or name its data.
+    fn cron_jobs(&self, found: &Application) -> Option<String> {
+        let places = [
+            "/etc/cron.d",
+            "/etc/cron.hourly",
+            "/etc/cron.daily",
+            "/etc/cron.weekly",
+            "/var/spool/cron",
+            "/var/spool/cron/crontabs",
+        ];
+        let is_user = |word: &str| self.own_users().any(|it| it.name == word);
+        let concerns = |path: &PathBuf| {
+            let text = fs::read_to_string(path).unwrap_or_default();
+            let mut jobs = text.lines().filter(|it| {
+                !it.starts_with('#') && !it.contains("is-active") && it.contains([' ', '\t'])
+            });
+            jobs.any(|job| {
+                is_user(tree::name(path))
+                    || job.split_whitespace().any(is_user)
+                    || paths_in(job).any(|it| tree::is_below(&it, found.replicated.keys()))
+            })
+        };
+        let files = places
+            .iter()
+            .flat_map(|it| tree::children(Path::new(it)))
+            .chain(["/etc/crontab".into()]);
+        let files = Vec::from_iter(files.filter(concerns).map(|it| it.display().to_string()));
+        let unit = found.units.first().filter(|_| !files.is_empty())?;
+        Some(format!(
+            "the cron jobs in {} do not follow a failover; put `systemctl -q is-active {unit} &&` before each command, and add the file with --file",
+            files.join(", ")
+        ))
+    }
+}
+
+/// The absolute paths in a command line or in a line of a configuration file.
+pub(crate) fn paths_in(text: &str) -> impl Iterator<Item = PathBuf> {
+    let words = text.split(|it: char| it.is_whitespace() || "=:,;\"'()<>[]?".contains(it));
+    // Exactly two slashes begin the host of a URL.
+    let paths = words
+        .map(|it| it.trim_start_matches(['-', '+', '!']))
+        .filter(|it| it.starts_with('/') && (!it.starts_with("//") || it.starts_with("///")));
+    paths.map(|it| crate::paths::resolve(Path::new("/"), Path::new(it)))
+}
+
+/// Whether many programs keep their own directories in `path`.
+pub(crate) fn is_shared(path: &Path) -> bool {
+    const SHARED: &str = "/ /bin /boot /etc /home /lib /media /mnt /opt /root /run /sbin /srv /tmp /usr /usr/local /usr/local/bin /usr/local/etc /usr/local/lib \
+        /usr/local/sbin /usr/local/share /usr/local/var /var /var/backups /var/cache /var/lib /var/lib/misc /var/local /var/log /var/opt /var/spool /var/tmp";
+    SHARED.split(' ').any(|it| path == Path::new(it)) || tree::parent(path) == Path::new("/home")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_are_found_in_options_values_and_urls() {
+        let found = paths_in(
+            "--config=/etc/a.yml key = '/etc/b/../c' hash:/etc/aliases https://etc/x sqlite:////srv/a.db?mode=rw -/var/x a/b",
+        );
+        assert_eq!(
+            Vec::from_iter(found),
+            [
+                "/etc/a.yml",
+                "/etc/c",
+                "/etc/aliases",
+                "/srv/a.db",
+                "/var/x"
+            ]
+            .map(PathBuf::from)
+        );
+    }
+}

@@ -1,0 +1,342 @@
+//! Finds the directories in which an application keeps its data.
+
+mod likely;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use module::shell_words;
+use mountinfo::Mount;
+
+use super::settings::Hints;
+use super::{Subject, is_shared};
+use crate::accounts::{Accounts, Kind};
+use crate::application::Application;
+use crate::error::{Context as _, Error, Result};
+use crate::{databases, paths, tree};
+
+/// Nothing in these outlasts a boot.
+const VOLATILE: [&str; 6] = ["/dev", "/proc", "/sys", "/run", "/tmp", "/var/tmp"];
+const EXPENDABLE: &str = "log, cache or temporary file, by its name";
+
+struct Search<'a> {
+    subject: &'a Subject<'a>,
+    found: &'a mut Application,
+    mounts: Vec<Mount>,
+    /// The paths of `--local`.
+    excluded: Vec<PathBuf>,
+    /// The directories of databases that sync their commits.
+    synced: BTreeSet<PathBuf>,
+}
+
+pub(super) fn find(subject: &Subject<'_>, hints: &Hints, found: &mut Application) -> Result<()> {
+    let request = subject.request;
+    let excluded = request
+        .local
+        .iter()
+        .map(|it| it.canonicalize().at("read", it))
+        .collect::<Result<_>>()?;
+    let mut search = Search {
+        subject,
+        found,
+        mounts: tree::mounts()?,
+        excluded,
+        synced: BTreeSet::new(),
+    };
+    for path in &request.directories {
+        search.add_named(path)?;
+    }
+    if !request.has_no_data {
+        search.add_declared();
+        search.add_written()?;
+        search.add_likely(hints);
+        search.measure_all()?;
+        search.report_undecided(hints);
+    }
+    let Search {
+        excluded, synced, ..
+    } = search;
+    if found.replicated.is_empty() && !request.has_no_data {
+        return Err(Error::new(
+            "no data directory was found",
+            "repeat the command with --dir DIRECTORY, or with --no-data if the application keeps none",
+        ));
+    }
+    found.is_write_behind =
+        !synced.is_empty() && found.replicated.keys().all(|it| synced.contains(it));
+    let local = Vec::from_iter(found.local.keys().cloned());
+    found.local.retain(|path, _| {
+        !tree::is_below(path, found.replicated.keys())
+            && !tree::is_below(tree::parent(path), &local)
+    });
+    found.local.extend(
+        excluded
+            .into_iter()
+            .map(|it| (it, "named with --local".to_owned())),
+    );
+    let directories = found
+        .local
+        .keys()
+        .map(|it| if it.is_dir() { it } else { tree::parent(it) });
+    let mounts = tree::mounts()?;
+    let is_needed = |it: &&Path| {
+        !tree::is_below(it, found.replicated.keys())
+            && tree::mount_of(it, &mounts).is_some_and(tree::is_local)
+    };
+    found.local_directories = directories.filter(is_needed).map(Path::to_owned).collect();
+    Ok(())
+}
+
+impl Search<'_> {
+    fn is_decided(&self, path: &Path) -> bool {
+        tree::is_below(path, self.found.replicated.keys().chain(&self.excluded))
+            || VOLATILE.iter().any(|it| path.starts_with(it))
+    }
+
+    fn insert(&mut self, directory: PathBuf, why: &str) {
+        if !self.is_decided(&directory) && !is_of_server(&directory) {
+            self.found
+                .replicated
+                .retain(|it, _| !it.starts_with(&directory));
+            self.found.replicated.insert(directory, why.to_owned());
+        }
+    }
+
+    /// Replicates a directory unless its name speaks against that.
+    fn consider(&mut self, path: &Path, why: &str) {
+        let Some(directory) = path
+            .canonicalize()
+            .ok()
+            .filter(|it| it.is_dir() && !is_shared(it) && !self.is_decided(it))
+        else {
+            return;
+        };
+        if paths::is_expendable(&directory) {
+            self.found.local.insert(directory, EXPENDABLE.to_owned());
+        } else if paths::is_data(&directory, &[]) || directory.starts_with("/usr/local") {
+            self.insert(directory, why);
+        }
+    }
+
+    fn add_named(&mut self, path: &Path) -> Result<()> {
+        let directory = path.canonicalize().at("read", path)?;
+        if is_of_server(&directory)
+            || !directory.is_dir()
+            || VOLATILE.iter().any(|it| directory.starts_with(it))
+        {
+            let why = format!(
+                "{} is not a directory, or the server itself needs it; a replicated directory is read-only on the standby",
+                path.display()
+            );
+            return Err(Error::new(
+                why,
+                "repeat the command with the directory of the application's data",
+            ));
+        }
+        if tree::is_below(&directory, &self.excluded) {
+            return Err(Error::new(
+                format!("{} cannot be both replicated and local", path.display()),
+                "repeat the command without that --local",
+            ));
+        }
+        self.insert(directory, "named with --dir");
+        Ok(())
+    }
+
+    fn add_declared(&mut self) {
+        let subject = self.subject;
+        for process in &subject.processes {
+            if let Some((database, directory)) =
+                databases::of(process).zip(process.link("cwd").filter(|it| !is_shared(it)))
+            {
+                self.synced
+                    .extend(database.syncs.then(|| directory.clone()));
+                self.insert(directory, &format!("data directory of {}", process.name));
+            }
+        }
+        for name in subject.words(&["StateDirectory"]) {
+            // A job that has never run does not have it yet.
+            let directory = Path::new("/var/lib").join(name.split(':').next().unwrap_or_default());
+            self.insert(
+                directory.canonicalize().unwrap_or(directory),
+                "StateDirectory=",
+            );
+        }
+        for property in ["ReadWritePaths", "BindPaths"] {
+            for word in subject.words(&[property]) {
+                let path = word
+                    .trim_start_matches(['-', '+'])
+                    .split(':')
+                    .next()
+                    .unwrap_or_default();
+                self.consider(Path::new(path), &format!("{property}="));
+            }
+        }
+    }
+
+    fn add_written(&mut self) -> Result<()> {
+        for process in &self.subject.processes {
+            for (file, is_output) in process.written() {
+                let directory = tree::parent(&file);
+                if self.is_decided(&file) || self.found.local.contains_key(&file) {
+                    continue;
+                }
+                let is_needed = databases::of(process).is_some() && is_transaction_log(&file);
+                if is_output || paths::is_expendable(&file) && !is_needed {
+                    let is_whole = paths::is_expendable(directory) && !is_shared(directory);
+                    self.found.local.insert(
+                        if is_whole { directory.to_owned() } else { file },
+                        EXPENDABLE.to_owned(),
+                    );
+                } else if is_shared(directory) || is_of_server(directory) {
+                    let why = format!(
+                        "{} writes {}, and only a directory of its own can be replicated",
+                        process.name,
+                        file.display()
+                    );
+                    return Err(Error::new(
+                        why,
+                        format!(
+                            "move that file into a new directory, or repeat the command with {}",
+                            local_option(&file)
+                        ),
+                    ));
+                } else {
+                    self.insert(
+                        top_of(directory),
+                        &format!("{} writes files there", process.name),
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads each directory, and adds those to which its links lead, such as tablespaces.
+    fn measure_all(&mut self) -> Result<()> {
+        let mut ids = BTreeSet::new();
+        while let Some(directory) = self
+            .found
+            .replicated
+            .keys()
+            .find(|it| !self.found.sizes.contains_key(*it))
+            .cloned()
+        {
+            self.require_local(&directory)?;
+            let (mut bytes, mut targets) = (0, BTreeSet::new());
+            let skip = |path: &Path| {
+                path != directory
+                    && self
+                        .mounts
+                        .iter()
+                        .map(|it| &it.point)
+                        .chain(&self.excluded)
+                        .any(|it| it.as_os_str() == path.as_os_str())
+            };
+            tree::walk(&directory, skip, |path, metadata| {
+                bytes += metadata.blocks() * 512;
+                ids.extend([(Kind::User, metadata.uid()), (Kind::Group, metadata.gid())]);
+                if metadata.is_symlink() {
+                    // An account must not make root replace a directory of somebody else on the standby.
+                    let is_its_own = |it: &PathBuf| {
+                        fs::metadata(it)
+                            .is_ok_and(|it| it.is_dir() && [0, it.uid()].contains(&metadata.uid()))
+                    };
+                    let target = path
+                        .canonicalize()
+                        .ok()
+                        .filter(|it| is_its_own(it) && !it.starts_with(&directory));
+                    targets.extend(
+                        target.map(|it| (it, paths::is_expendable(Path::new(tree::name(path))))),
+                    );
+                }
+                Ok(())
+            })?;
+            let why = format!("a link in {} leads there", directory.display());
+            for (target, is_log) in targets {
+                // The write-ahead log of a database is data, wherever it is.
+                if self.synced.contains(&directory) && !is_shared(&target) && !is_log {
+                    self.synced.insert(target.clone());
+                    self.insert(target, &why);
+                } else {
+                    self.consider(&target, &why);
+                }
+            }
+            self.found.sizes.insert(directory, bytes);
+        }
+        self.found
+            .sizes
+            .retain(|it, _| self.found.replicated.contains_key(it));
+        ids.retain(|it| it.1 != 0);
+        let accounts = Accounts::read(ids.iter().map(|it| it.1.to_string()))?;
+        self.found.owners = ids
+            .into_iter()
+            .filter_map(|(kind, id)| Some((kind, accounts.numbered(kind, id)?.name.clone())))
+            .collect();
+        Ok(())
+    }
+
+    fn require_local(&self, directory: &Path) -> Result<()> {
+        let Some(mount) = tree::mount_of(directory, &self.mounts).filter(|it| !tree::is_local(it))
+        else {
+            return Ok(());
+        };
+        let why = format!(
+            "{} is on {} ({}), and only a local disk can be replicated",
+            directory.display(),
+            mount.source,
+            mount.kind
+        );
+        Err(Error::new(
+            why,
+            format!(
+                "move the data to a local disk; or, if both servers mount it, repeat the command with {}",
+                local_option(directory)
+            ),
+        ))
+    }
+}
+
+/// Whether the standby must be able to write to `directory`, or runs from it.
+fn is_of_server(directory: &Path) -> bool {
+    const STATE: &str = "apt containerd containers dbus dhcp dnf docker dpkg NetworkManager nfs private rpm sss sudo systemd ucf";
+    is_shared(directory) && !directory.starts_with("/srv") && !directory.starts_with("/home")
+        || !module::Matching::may_copy(directory)
+        || tree::parent(directory) == Path::new("/usr")
+        || STATE
+            .split(' ')
+            .any(|it| directory.starts_with(Path::new("/var/lib").join(it)))
+}
+
+/// The redo, undo and binary logs of MariaDB and MySQL, the append-only file of Redis, and the WAL of PostgreSQL.
+fn is_transaction_log(file: &Path) -> bool {
+    let (name, extension) = (
+        tree::name(file),
+        file.extension()
+            .and_then(|it| it.to_str())
+            .unwrap_or_default(),
+    );
+    ["ib_logfile", "#ib_redo", "ibdata", "undo", "aria_log"]
+        .iter()
+        .any(|it| name.starts_with(it))
+        || ["index", "ibd", "aof"].contains(&extension)
+        || name.len() == 24 && name.bytes().all(|it| it.is_ascii_hexdigit())
+}
+
+fn local_option(path: &Path) -> String {
+    shell_words(&["--local", &path.display().to_string()])
+}
+
+/// The outermost directory around `directory` that belongs to the same application.
+fn top_of(mut directory: &Path) -> PathBuf {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.uid()));
+    while let Some(parent) = directory.parent().filter(|it| !is_shared(it))
+        && identity(parent) == identity(directory)
+        && (parent.starts_with("/var/lib") || identity(parent).is_some_and(|it| it.1 != 0))
+    {
+        directory = parent;
+    }
+    directory.to_owned()
+}

@@ -1,0 +1,154 @@
+//! What a server has of `<match>`. These tasks change nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use module::Matching;
+use serde::{Deserialize, Serialize};
+
+use crate::accounts::{Account, Accounts, Kind, Names};
+use crate::files::Snapshot;
+use crate::guard::Guard;
+use crate::packages::Manager;
+use crate::{Result, processes};
+
+/// Reads everything that is needed to make two servers match.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Inspect {
+    /// What must match. The replicated directories must be among the ignored paths.
+    pub matching: Matching,
+    /// The owners of the replicated files.
+    pub owners: Names,
+    /// The units that are stopped before an account changes.
+    pub units: Vec<String>,
+    /// Further directories that both servers need.
+    pub directories: Vec<PathBuf>,
+    /// Links of the primary. A directory in the place of one is renamed, so its files do not count.
+    pub links: BTreeSet<PathBuf>,
+}
+
+/// The result of [`Inspect`].
+#[derive(Serialize, Deserialize)]
+pub struct Inventory {
+    /// Its accounts.
+    pub accounts: Accounts,
+    /// Its files.
+    pub snapshot: Snapshot,
+    /// Its packages and programs.
+    pub software: Software,
+}
+
+/// What an operator has to install.
+#[derive(Serialize, Deserialize)]
+pub struct Software {
+    /// The release series of the installed packages.
+    pub versions: BTreeMap<String, String>,
+    /// The other packages.
+    pub missing_packages: Vec<String>,
+    /// The command that installs packages, without their names.
+    pub install_command: String,
+    /// The required paths that do not exist.
+    pub missing_paths: Vec<PathBuf>,
+}
+
+impl Software {
+    fn read(matching: &Matching) -> Result<Software> {
+        let manager = Manager::detect();
+        let versions = manager.versions(&matching.packages)?;
+        let missing = Vec::from_iter(
+            matching
+                .packages
+                .iter()
+                .filter(|it| !versions.contains_key(*it))
+                .cloned(),
+        );
+        Ok(Software {
+            versions,
+            install_command: manager.install_command().to_owned(),
+            missing_packages: missing,
+            missing_paths: matching
+                .required
+                .iter()
+                .filter(|it| !it.exists())
+                .cloned()
+                .collect(),
+        })
+    }
+}
+
+impl Inspect {
+    pub(crate) fn run(mut self, root: &Path) -> Result<Inventory> {
+        self.matching
+            .ignored
+            .extend(self.links.into_iter().filter(|it| !it.is_symlink()));
+        let names = self
+            .owners
+            .iter()
+            .map(|it| &it.1)
+            .chain(&self.matching.accounts);
+        let mut accounts = Accounts::read(names.cloned())?;
+        accounts.mark_used(root, &processes::all(), &self.units);
+        let mut snapshot = Snapshot::read_with_references(&self.matching, &accounts)?;
+        self.directories
+            .iter()
+            .try_for_each(|it| snapshot.add_directory(it, &accounts))?;
+        Ok(Inventory {
+            software: Software::read(&self.matching)?,
+            accounts,
+            snapshot,
+        })
+    }
+}
+
+/// The regular readiness check. Its result has no content of files, because it reaches witnesses too.
+#[derive(Serialize, Deserialize)]
+pub struct Survey {
+    /// The module.
+    pub module: String,
+    /// As in [`Inspect`].
+    pub matching: Matching,
+    /// The key of the digests.
+    pub key: [u8; 32],
+}
+
+/// The result of [`Survey`].
+#[derive(Serialize, Deserialize)]
+pub struct Summary {
+    /// The digest of each file.
+    pub digests: BTreeMap<String, u64>,
+    /// The accounts that exist.
+    pub accounts: Vec<Account>,
+    /// The users that do not.
+    pub missing_users: BTreeSet<String>,
+    /// The units that have lost their drop-in.
+    pub unguarded: Vec<String>,
+    /// The packages and programs.
+    pub software: Software,
+}
+
+impl Survey {
+    pub(crate) fn run(self, root: &Path) -> Result<Summary> {
+        let users = &self.matching.accounts;
+        let accounts = Accounts::read(users.iter().cloned())?;
+        let files = Snapshot::read_with_references(&self.matching, &accounts)?.files;
+        Ok(Summary {
+            digests: files
+                .iter()
+                .map(|(path, entry)| (path.display().to_string(), entry.digest(&self.key)))
+                .collect(),
+            accounts: accounts
+                .with_groups(users)
+                .iter()
+                .filter_map(|(kind, name)| accounts.named(*kind, name))
+                .cloned()
+                .collect(),
+            missing_users: users
+                .iter()
+                .filter(|it| accounts.named(Kind::User, it).is_none())
+                .cloned()
+                .collect(),
+            unguarded: Guard::new(root, &self.module).missing(),
+            software: Software::read(&self.matching)?,
+        })
+    }
+}

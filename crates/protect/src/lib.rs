@@ -1,0 +1,23 @@
+//! Applications that are installed on a server: their systemd units, data, configuration files, accounts and packages.
+//!
+//! This crate knows no cluster, and its calls block. Whatever follows the paths of an application is a [`task`], which the daemon runs in
+//! a child process, because such a path may lead into a share that hangs or into the daemon's own mount.
+
+pub mod accounts;
+pub mod application;
+pub mod databases;
+pub mod discovery;
+mod error;
+pub mod files;
+pub mod guard;
+pub mod inventory;
+mod packages;
+pub mod paths;
+mod processes;
+mod program;
+pub mod standby;
+pub mod systemd;
+pub mod task;
+mod tree;
+
+pub use error::{Error, Result};

@@ -1,0 +1,141 @@
+//! Queries for dpkg and rpm.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use crate::Result;
+use crate::program::{command, query};
+
+#[derive(Clone, Copy)]
+pub(crate) enum Manager {
+    Dpkg,
+    Rpm,
+    Unknown,
+}
+
+impl Manager {
+    pub(crate) fn detect() -> Manager {
+        match ["/etc/debian_version", "/usr/bin/rpm"].map(|it| Path::new(it).exists()) {
+            [true, _] => Manager::Dpkg,
+            [_, true] => Manager::Rpm,
+            _ => Manager::Unknown,
+        }
+    }
+
+    pub(crate) fn install_command(self) -> &'static str {
+        match self {
+            Manager::Dpkg | Manager::Unknown => "apt-get install",
+            Manager::Rpm => "dnf install",
+        }
+    }
+
+    /// The package of each path that has one.
+    pub(crate) fn owners(self, paths: &BTreeSet<PathBuf>) -> Result<BTreeMap<PathBuf, String>> {
+        match self {
+            _ if paths.is_empty() => Ok(BTreeMap::new()),
+            Manager::Dpkg => {
+                // Older packages list /lib and /bin, which are links into /usr.
+                let names = |path: &PathBuf| {
+                    [
+                        path.clone(),
+                        Path::new("/").join(path.strip_prefix("/usr").unwrap_or(path)),
+                    ]
+                };
+                let text = query(
+                    command("dpkg-query", &["--search", "--"]).args(paths.iter().flat_map(names)),
+                )?;
+                let lines = text
+                    .lines()
+                    .filter(|it| !it.contains("diversion "))
+                    .filter_map(|it| it.split_once(": "));
+                let listed =
+                    BTreeMap::from_iter(lines.map(|(packages, path)| (Path::new(path), packages)));
+                let owner = |path| {
+                    names(path)
+                        .iter()
+                        .find_map(|it| listed.get(it.as_path())?.split([':', ',']).next())
+                };
+                Ok(paths
+                    .iter()
+                    .filter_map(|path| Some((path.clone(), owner(path)?.to_owned())))
+                    .collect())
+            }
+            Manager::Rpm => {
+                let mut owners = BTreeMap::new();
+                for path in paths {
+                    let text =
+                        query(command("rpm", &["-qf", "--qf", "%{NAME}\t", "--"]).arg(path))?;
+                    owners.extend(
+                        text.split_once('\t')
+                            .map(|(name, _)| (path.clone(), name.to_owned())),
+                    );
+                }
+                Ok(owners)
+            }
+            Manager::Unknown => Ok(BTreeMap::new()),
+        }
+    }
+
+    pub(crate) fn files(self, package: &str) -> Result<Vec<PathBuf>> {
+        let text = match self {
+            Manager::Dpkg => query(&mut command("dpkg-query", &["--listfiles", "--", package]))?,
+            Manager::Rpm => query(&mut command("rpm", &["-ql", "--", package]))?,
+            Manager::Unknown => String::new(),
+        };
+        Ok(text
+            .lines()
+            .filter(|it| it.starts_with('/'))
+            .map(PathBuf::from)
+            .collect())
+    }
+
+    /// The release series of those `packages` that are installed.
+    pub(crate) fn versions(self, packages: &BTreeSet<String>) -> Result<BTreeMap<String, String>> {
+        let mut command = match self {
+            _ if packages.is_empty() => return Ok(BTreeMap::new()),
+            Manager::Unknown => return Ok(BTreeMap::new()),
+            Manager::Dpkg => command(
+                "dpkg-query",
+                &[
+                    "--show",
+                    "--showformat=${db:Status-Status} ${Package} ${source:Upstream-Version}\n",
+                    "--",
+                ],
+            ),
+            Manager::Rpm => command(
+                "rpm",
+                &["-q", "--qf", "installed %{NAME} %{VERSION}\n", "--"],
+            ),
+        };
+        let text = query(command.args(packages))?;
+        let installed = text
+            .lines()
+            .filter_map(|it| it.strip_prefix("installed ")?.split_once(' '));
+        Ok(installed
+            .map(|(name, version)| (name.to_owned(), series(name, version)))
+            .collect())
+    }
+}
+
+/// The part of a version on which the format of the data may depend.
+fn series(package: &str, version: &str) -> String {
+    let parts = if package.starts_with("postgresql") {
+        1
+    } else {
+        2
+    };
+    let upstream = version.split(['+', '~']).next().unwrap_or(version);
+    Vec::from_iter(upstream.split('.').take(parts)).join(".")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_minor_update_stays_in_its_series() {
+        assert_eq!(series("postgresql-17", "17.6"), "17");
+        assert_eq!(series("postgresql-common", "248+deb12u1"), "248");
+        assert_eq!(series("mariadb-server", "10.11.14"), "10.11");
+    }
+}

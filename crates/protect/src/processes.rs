@@ -1,0 +1,240 @@
+//! What the processes of this server run, write and listen on. A process that ends meanwhile has none of these.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use procfs_core::net::{TcpNetEntries, TcpNetEntry, TcpState, UdpNetEntries};
+use procfs_core::{ExplicitSystemInfo, FromReadSI};
+
+use crate::systemd::is_among;
+use crate::{Error, Result, tree};
+
+/// The kernel assigns ports from here on.
+const EPHEMERAL_FROM: u16 = 32768;
+
+pub(crate) struct Process {
+    pub(crate) id: u32,
+    pub(crate) name: String,
+    /// The system service that it belongs to; empty if there is none.
+    pub(crate) unit: String,
+    directory: PathBuf,
+}
+
+pub(crate) fn all() -> Vec<Process> {
+    let read = |directory: PathBuf| {
+        let id = tree::name(&directory).parse().ok()?;
+        let groups = fs::read_to_string(directory.join("cgroup")).ok()?;
+        let group = groups
+            .lines()
+            .find_map(|it| it.strip_prefix("0::/"))
+            .unwrap_or_default();
+        let unit = group
+            .split('/')
+            .find(|it| !it.ends_with(".slice"))
+            .filter(|it| it.ends_with(".service"));
+        let name = fs::read_to_string(directory.join("comm"))
+            .ok()?
+            .trim()
+            .to_owned();
+        Some(Process {
+            id,
+            name,
+            unit: unit.unwrap_or_default().trim_start_matches('_').to_owned(),
+            directory,
+        })
+    };
+    tree::children(Path::new("/proc"))
+        .into_iter()
+        .filter_map(read)
+        .collect()
+}
+
+impl Process {
+    fn read(&self, file: &str) -> String {
+        String::from_utf8_lossy(&fs::read(self.directory.join(file)).unwrap_or_default())
+            .into_owned()
+    }
+
+    /// The target of `exe` or `cwd`. A package upgrade may have replaced it since.
+    pub(crate) fn link(&self, name: &str) -> Option<PathBuf> {
+        Some(
+            fs::read_link(self.directory.join(name))
+                .ok()?
+                .to_str()?
+                .trim_end_matches(" (deleted)")
+                .into(),
+        )
+    }
+
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        self.read("cmdline")
+            .split('\0')
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// The numbers in these lines of its status, such as `Uid:`.
+    pub(crate) fn ids(&self, fields: &[&str]) -> BTreeSet<u32> {
+        let status = self.read("status");
+        let lines = status
+            .lines()
+            .filter(|line| fields.iter().any(|it| line.starts_with(it)));
+        lines
+            .flat_map(str::split_whitespace)
+            .filter_map(|it| it.parse().ok())
+            .collect()
+    }
+
+    /// Its mapped files, and whether each is a shared mapping that it can write to.
+    pub(crate) fn mapped(&self) -> BTreeSet<(PathBuf, bool)> {
+        let entry = |line: &str| {
+            Some((
+                line[line.find('/')?..].into(),
+                line.split(' ').nth(1) == Some("rw-s"),
+            ))
+        };
+        self.read("maps").lines().filter_map(entry).collect()
+    }
+
+    /// Each descriptor with its target.
+    fn descriptors(&self) -> impl Iterator<Item = (PathBuf, PathBuf)> {
+        tree::children(&self.directory.join("fd"))
+            .into_iter()
+            .filter_map(|link| fs::read_link(&link).ok().map(|target| (link, target)))
+    }
+
+    /// The inodes of its sockets.
+    fn sockets(&self) -> impl Iterator<Item = u64> {
+        self.descriptors().filter_map(|(_, target)| {
+            target
+                .to_str()?
+                .strip_prefix("socket:[")?
+                .strip_suffix(']')?
+                .parse()
+                .ok()
+        })
+    }
+
+    /// The regular files that it can write to, each with whether that is its standard output or error.
+    pub(crate) fn written(&self) -> Vec<(PathBuf, bool)> {
+        // The mode of the link is the mode in which the file is open.
+        let open = self
+            .descriptors()
+            .filter(|(link, _)| fs::symlink_metadata(link).is_ok_and(|it| it.mode() & 0o200 != 0));
+        let open = open.map(|(link, target)| (target, matches!(tree::name(&link), "1" | "2")));
+        let mapped = self
+            .mapped()
+            .into_iter()
+            .filter(|it| it.1)
+            .map(|it| (it.0, false));
+        open.chain(mapped)
+            .filter(|(path, _)| path.is_absolute() && path.is_file())
+            .collect()
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        match self.unit.as_str() {
+            "" => format!("{} (process {})", self.name, self.id),
+            unit => format!("{} (process {} of {unit})", self.name, self.id),
+        }
+    }
+}
+
+/// The IPv4 and IPv6 tables of `tcp` or `udp`.
+fn tables<T: FromReadSI>(protocol: &str) -> impl Iterator<Item = T> {
+    // They depend on the byte order alone.
+    let system = ExplicitSystemInfo {
+        boot_time_secs: 0,
+        ticks_per_second: 100,
+        page_size: 4096,
+        is_little_endian: cfg!(target_endian = "little"),
+    };
+    ["", "6"].into_iter().filter_map(move |version| {
+        T::from_read(
+            File::open(format!("/proc/net/{protocol}{version}")).ok()?,
+            &system,
+        )
+        .ok()
+    })
+}
+
+fn tcp_sockets(state: TcpState) -> impl Iterator<Item = TcpNetEntry> {
+    tables::<TcpNetEntries>("tcp")
+        .flat_map(|it| it.0)
+        .filter(move |it| it.state == state)
+}
+
+/// Those `processes` that have an established TCP connection.
+pub(crate) fn with_connections(processes: &[Process]) -> Vec<&Process> {
+    let inodes = BTreeSet::from_iter(tcp_sockets(TcpState::Established).map(|it| it.inode));
+    processes
+        .iter()
+        .filter(|it| it.sockets().any(|inode| inodes.contains(&inode)))
+        .collect()
+}
+
+/// Whether another machine is connected to a port of `processes`.
+pub(crate) fn has_remote_clients(processes: &[Process]) -> bool {
+    let ports = BTreeSet::from_iter(listeners(processes).iter().map(|it| it.0.port()));
+    tcp_sockets(TcpState::Established).any(|it| {
+        ports.contains(&it.local_address.port()) && it.local_address.ip() != it.remote_address.ip()
+    })
+}
+
+/// The TCP and UDP addresses on which `processes` wait for clients. `true` means TCP.
+pub(crate) fn listeners<'a>(
+    processes: impl IntoIterator<Item = &'a Process>,
+) -> BTreeSet<(SocketAddr, bool)> {
+    let inodes = BTreeSet::from_iter(processes.into_iter().flat_map(Process::sockets));
+    let tcp = tcp_sockets(TcpState::Listen).map(|it| (it.inode, it.local_address, true));
+    let udp = tables::<UdpNetEntries>("udp")
+        .flat_map(|it| it.0)
+        .filter(|it| it.remote_address.port() == 0)
+        .map(|it| (it.inode, it.local_address, false));
+    let own = tcp
+        .chain(udp)
+        .filter(|(inode, address, _)| inodes.contains(inode) && address.port() < EPHEMERAL_FROM);
+    own.map(|(_, address, is_tcp)| {
+        (
+            SocketAddr::new(address.ip().to_canonical(), address.port()),
+            is_tcp,
+        )
+    })
+    .collect()
+}
+
+/// The module would wait for a process outside `units` that uses one of its directories, with the application already stopped.
+pub(crate) fn require_unused(
+    processes: &[Process],
+    units: &[String],
+    directories: &[PathBuf],
+) -> Result<()> {
+    // The same path is another directory in a container.
+    let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+    for process in processes
+        .iter()
+        .filter(|it| !is_among(&it.unit, units) && it.name != "sknode")
+    {
+        let current = process
+            .link("cwd")
+            .map(|it| (process.directory.join("cwd"), it));
+        let mut used = process.descriptors().chain(current);
+        if let Some((_, path)) = used.find(|(link, path)| {
+            tree::is_below(path, directories) && identity(link) == identity(path)
+        }) {
+            let why = format!(
+                "{} uses {}, and its writes would not be replicated",
+                process.describe(),
+                path.display()
+            );
+            return Err(Error::new(
+                why,
+                "end that process, make it leave the directory, or name its unit too; then repeat the command",
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,90 @@
+//! The work that the daemon runs in a child process, `sknode --task`, for itself or for the other server.
+//!
+//! Requests and responses are JSON. Servers of different releases exchange them, so a new field needs a default.
+
+use std::path::Path;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::accounts::Renumber;
+use crate::application::Application;
+use crate::databases::{Existing, FindExisting};
+use crate::discovery::{AwaitStart, Discover, ListServices, Service};
+use crate::guard::Release;
+use crate::inventory::{Inspect, Inventory, Summary, Survey};
+use crate::standby::{Adjust, CheckStandby, OwnData, Vacate};
+use crate::{Error, Result};
+
+/// The largest request or response.
+pub const BYTES_MAX: usize = 16 << 20;
+
+/// A request with the type of its response.
+pub trait Task {
+    /// What it returns.
+    type Output: DeserializeOwned;
+
+    /// The input of [`serve`].
+    fn encode(self) -> Result<Vec<u8>>;
+
+    /// Reads the output of [`serve`].
+    fn decode(response: &[u8]) -> Result<Self::Output> {
+        serde_json::from_slice(response).map_err(unreadable)?
+    }
+}
+
+macro_rules! tasks {
+    ($($task:ident -> $output:ty,)*) => {
+        #[derive(Serialize, Deserialize)]
+        enum Request {
+            $($task($task),)*
+        }
+
+        $(impl Task for $task {
+            type Output = $output;
+
+            fn encode(self) -> Result<Vec<u8>> {
+                encode(&Request::$task(self))
+            }
+        })*
+
+        fn run(root: &Path, request: &[u8]) -> Result<Vec<u8>> {
+            match serde_json::from_slice(request).map_err(unreadable)? {
+                $(Request::$task(task) => encode::<Result<$output>>(&task.run(root)),)*
+            }
+        }
+    };
+}
+
+tasks! {
+    ListServices -> Vec<Service>,
+    Discover -> Application,
+    AwaitStart -> Vec<u16>,
+    FindExisting -> Existing,
+    Inspect -> Inventory,
+    Survey -> Summary,
+    CheckStandby -> Vec<OwnData>,
+    Vacate -> (),
+    Adjust -> (),
+    Renumber -> (),
+    Release -> Option<String>,
+}
+
+/// Runs one request for the daemon whose root directory is `root`.
+pub fn serve(root: &Path, request: &[u8]) -> Vec<u8> {
+    run(root, request)
+        .or_else(|error| encode::<Result<()>>(&Err(error)))
+        .unwrap_or_default()
+}
+
+fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>> {
+    serde_json::to_vec(value).map_err(|error| Error::new(error.to_string(), ""))
+}
+
+/// The message of serde may quote a secret.
+fn unreadable(_: serde_json::Error) -> Error {
+    Error::new(
+        "a task ended without a result, or the servers run different releases",
+        "skcli cluster state",
+    )
+}

@@ -1,0 +1,122 @@
+//! The `Protection` service: applications that were installed without Sidekick.
+//!
+//! The crate `protect` reads and changes the servers. The verbs here put its tasks in order with the ordinary verbs of a module.
+
+mod adjustment;
+mod matching;
+mod proposal;
+mod protecting;
+mod unprotecting;
+
+use std::sync::Arc;
+
+use api::v1::protection_server::{Protection, ProtectionServer};
+use api::v1::{
+    ChangeReply, ListServicesRequest, MatchRequest, ModuleRequest, ProtectReply, ProtectRequest,
+    ServiceView, ServicesView, UnprotectRequest,
+};
+use protect::discovery::ListServices;
+use tokio::sync::Mutex;
+use tonic::{Request, Response, Status};
+
+use crate::daemon::Daemon;
+use crate::services::rpc::lookup::require_member;
+use crate::services::rpc::refusal::Refusal;
+use crate::services::rpc::task;
+
+pub(crate) struct ProtectionService {
+    daemon: Arc<Daemon>,
+    /// One change at a time. A command that is repeated after Ctrl-C waits for the first one.
+    turn: Arc<Mutex<()>>,
+}
+
+impl ProtectionService {
+    pub(crate) fn server(daemon: Arc<Daemon>) -> ProtectionServer<Self> {
+        daemon.spawn_for_server(task::resume(daemon.paths.root().to_owned()));
+        ProtectionServer::new(Self {
+            daemon,
+            turn: Arc::default(),
+        })
+    }
+
+    /// Runs `work` to its end, even if the caller disconnects.
+    async fn detached<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, Refusal>> + Send + 'static,
+    ) -> Result<Response<T>, Status> {
+        let (turn, work) = (Arc::clone(&self.turn).lock_owned().await, Box::pin(work));
+        let done = tokio::spawn(async move { (work.await, turn).0 });
+        Ok(Response::new(done.await.map_err(|_| {
+            Status::unavailable("the daemon is stopping")
+        })??))
+    }
+}
+
+#[tonic::async_trait]
+impl Protection for ProtectionService {
+    async fn list_services(
+        &self,
+        _: Request<ListServicesRequest>,
+    ) -> Result<Response<ServicesView>, Status> {
+        const WHAT: &str = "the services were not listed";
+        let member = require_member(&self.daemon, WHAT)?;
+        let services = task::run(&member, member.id(), WHAT, ListServices)
+            .await?
+            .into_iter();
+        let services = services.map(|it| ServiceView {
+            unit: it.unit,
+            description: it.description,
+            ports: it.ports.into_iter().map(u32::from).collect(),
+        });
+        Ok(Response::new(ServicesView {
+            server: member.name().to_string(),
+            services: services.collect(),
+        }))
+    }
+
+    async fn protect(
+        &self,
+        request: Request<ProtectRequest>,
+    ) -> Result<Response<ProtectReply>, Status> {
+        self.detached(protecting::protect(
+            Arc::clone(&self.daemon),
+            request.into_inner(),
+        ))
+        .await
+    }
+
+    async fn unprotect(
+        &self,
+        request: Request<UnprotectRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        self.detached(unprotecting::unprotect(
+            Arc::clone(&self.daemon),
+            request.into_inner(),
+        ))
+        .await
+    }
+
+    async fn match_servers(
+        &self,
+        request: Request<MatchRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        self.detached(matching::run(
+            Arc::clone(&self.daemon),
+            request.into_inner(),
+        ))
+        .await
+    }
+}
+
+fn module_request(module: &str, author: &str, server: &str) -> ModuleRequest {
+    ModuleRequest {
+        module: module.to_owned(),
+        author: author.to_owned(),
+        server: server.to_owned(),
+        ..ModuleRequest::default()
+    }
+}
+
+fn joined(items: impl IntoIterator<Item = impl ToString>) -> String {
+    Vec::from_iter(items.into_iter().map(|it| it.to_string())).join(", ")
+}

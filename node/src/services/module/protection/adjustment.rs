@@ -1,0 +1,275 @@
+//! The changes that make the accounts and configuration files of one server match those of the other.
+
+use std::path::{Path, PathBuf};
+
+use api::plan::{Kind, Line};
+use consensus::state::ServerId;
+use protect::accounts::{Alignment, Move, Names, Renumber};
+use protect::files::{Entry, Update};
+use protect::inventory::{Inspect, Inventory};
+use protect::standby::Adjust;
+
+use super::joined;
+use crate::member::Member;
+use crate::services::module::setup::difference::of_texts;
+use crate::services::rpc::refusal::Refusal;
+use crate::services::rpc::task;
+
+/// A plan lists this many files, and counts the others.
+const FILES_SHOWN_MAX: usize = 30;
+const LINE_CHARACTERS_MAX: usize = 200;
+
+pub(super) struct Side {
+    pub(super) id: ServerId,
+    pub(super) name: String,
+    pub(super) has: Inventory,
+}
+
+pub(super) struct Adjustment {
+    pub(super) source: Side,
+    pub(super) target: Side,
+    pub(super) accounts: Alignment,
+    update: Update,
+    /// The paths of `<file>`.
+    listed: std::collections::BTreeSet<PathBuf>,
+    /// Relative to the root directory of the target's daemon.
+    backup: PathBuf,
+}
+
+/// Which accounts get equal numbers.
+pub(super) enum Numbers<'a> {
+    /// Those of the request. These further ones only have to exist.
+    Aligned(&'a Names),
+    /// None, because the application runs on the target.
+    Kept,
+}
+
+impl Adjustment {
+    pub(super) async fn plan(
+        member: &Member,
+        what: &str,
+        servers: [ServerId; 2],
+        wanted: Inspect,
+        numbers: Numbers<'_>,
+    ) -> Result<Adjustment, Refusal> {
+        let read = async |id| {
+            Ok::<_, Refusal>(Side {
+                id,
+                name: member.name_of(id),
+                has: task::run(member, id, what, wanted.clone()).await?,
+            })
+        };
+        let (source, target) = (read(servers[0]).await?, read(servers[1]).await?);
+        let (mut owners, mut others) = (Names::new(), source.has.snapshot.owners());
+        if let Numbers::Aligned(further) = numbers {
+            owners = &wanted.owners | &source.has.accounts.with_groups(&wanted.matching.accounts);
+            others.extend(further.iter().cloned());
+        }
+        let accounts =
+            Alignment::plan(&source.has.accounts, &target.has.accounts, &owners, &others);
+        Ok(Adjustment {
+            accounts: accounts.map_err(|it| Refusal::not_now(what, it.why).next(it.next))?,
+            update: source
+                .has
+                .snapshot
+                .update_for(&target.has.snapshot, &wanted.matching.files),
+            listed: wanted.matching.files.clone(),
+            backup: format!(
+                "var/lib/sidekick/replaced/{}",
+                chrono::Utc::now().format("%Y%m%dT%H%M%S%.3fZ")
+            )
+            .into(),
+            source,
+            target,
+        })
+    }
+
+    /// Files that are copied before their package is installed would make its installation ask questions.
+    pub(super) fn require_software(&self, what: &str) -> Result<(), Refusal> {
+        let (name, software) = (&self.target.name, &self.target.has.software);
+        let mut missing = software.missing_packages.clone();
+        missing.retain(|it| self.source.has.software.versions.contains_key(it));
+        if !missing.is_empty() {
+            let why = format!("{name} lacks the packages {}", joined(&missing));
+            return Err(Refusal::not_now(what, why).next(format!(
+                "{} {}    # on {name}; then repeat the command",
+                software.install_command,
+                missing.join(" ")
+            )));
+        }
+        if !software.missing_paths.is_empty() {
+            let why = format!(
+                "{name} lacks {}, which has no package and is too large to be copied",
+                joined(software.missing_paths.iter().map(|it| it.display()))
+            );
+            return Err(Refusal::not_now(what, why).next(format!(
+                "install it on {name} as it is on {}, then repeat the command",
+                self.source.name
+            )));
+        }
+        Ok(())
+    }
+
+    /// The files that would be replaced although they were changed after those of the source.
+    pub(super) fn newer_on_target(&self) -> Vec<&Path> {
+        let [source, target] = [&self.source, &self.target].map(|it| &it.has.snapshot);
+        let newer = self.update.paths().filter(|it| {
+            // The directory of a file that is listed by itself changes for other reasons too.
+            (target.files.contains_key(*it) || !self.listed.contains(*it))
+                && target.changed_unix_ms(it) > source.changed_unix_ms(it)
+        });
+        newer.map(PathBuf::as_path).collect()
+    }
+
+    pub(super) fn has_files(&self) -> bool {
+        self.update.paths().next().is_some()
+    }
+
+    /// What happens on the target.
+    pub(super) fn steps(&self) -> Vec<String> {
+        let (source, target) = (&self.source.name, &self.target.name);
+        let mut steps = Vec::from_iter(
+            self.accounts
+                .on_standby
+                .iter()
+                .flatten()
+                .map(|it| renumbering(it, target)),
+        );
+        steps.extend(restarts(self.accounts.on_standby.iter().flatten(), target));
+        for account in &self.accounts.ensured {
+            let (kind, name) = (account.kind, &account.name);
+            steps.push(match self.target.has.accounts.named(kind, name) {
+                Some(_) => {
+                    format!("on {target}, {kind} {name} joins the groups that it has on {source}")
+                }
+                None => format!(
+                    "on {target}, {kind} {name} is created with number {}",
+                    account.id
+                ),
+            });
+        }
+        for path in self.update.paths().take(FILES_SHOWN_MAX) {
+            steps.push(match self.versions(path) {
+                [None, _] => format!(
+                    "on {target}, {} is removed, because {source} does not have it",
+                    path.display()
+                ),
+                [_, None] => format!("on {target}, {} is copied from {source}", path.display()),
+                _ => format!(
+                    "on {target}, {} is replaced by that of {source}",
+                    path.display()
+                ),
+            });
+        }
+        let more = self.update.paths().skip(FILES_SHOWN_MAX).count();
+        steps.extend((more > 0).then(|| format!("on {target}, {more} more files are changed")));
+        if self.update.paths().any(|it| self.versions(it)[1].is_some()) {
+            steps.push(format!(
+                "on {target}, the former files are saved below /{}",
+                self.backup.with_file_name("").display()
+            ));
+        }
+        steps
+    }
+
+    fn versions(&self, path: &Path) -> [Option<&Entry>; 2] {
+        [&self.source, &self.target].map(|it| it.has.snapshot.files.get(path))
+    }
+
+    /// The changed lines. They may be secret, so they belong only in the response to an administrator.
+    pub(super) fn differences(&self) -> Vec<Line> {
+        let mut lines = Vec::new();
+        for path in self.update.paths().take(FILES_SHOWN_MAX) {
+            lines.push(format!(
+                "{} (- {}, + {}):",
+                path.display(),
+                self.target.name,
+                self.source.name
+            ));
+            if let [Some(new), Some(old)] = self.versions(path).map(|it| it.map(Entry::attributes))
+                && new != old
+            {
+                lines.extend([
+                    format!("  - owner and mode {old}"),
+                    format!("  + owner and mode {new}"),
+                ]);
+            }
+            match self
+                .versions(path)
+                .map(|it| it.map(Entry::bytes).unwrap_or_default())
+            {
+                [new, old] if new == old => {}
+                both if both
+                    .iter()
+                    .any(|it| String::from_utf8_lossy(it).contains("PRIVATE KEY-----")) =>
+                {
+                    lines.push("  (a private key)".to_owned())
+                }
+                [new, old] => lines.extend(of_texts(&old, &new)),
+            }
+        }
+        lines
+            .iter()
+            .map(|it| {
+                Line::new(
+                    Kind::Difference,
+                    String::from_iter(it.chars().take(LINE_CHARACTERS_MAX)),
+                )
+            })
+            .collect()
+    }
+
+    /// Changes the target, and enables these units there.
+    pub(super) async fn apply(
+        self,
+        member: &Member,
+        what: &str,
+        module: &str,
+        enabled: Vec<String>,
+    ) -> Result<(), Refusal> {
+        let renumber = Renumber {
+            rounds: self.accounts.on_standby.into(),
+            units: Vec::new(),
+            skipped: replicated_on(member, self.target.id),
+        };
+        let adjust = Adjust {
+            module: module.to_owned(),
+            renumber,
+            accounts: self.accounts.ensured,
+            update: self.update,
+            backup: self.backup,
+            enabled,
+        };
+        task::run(member, self.target.id, what, adjust).await
+    }
+}
+
+pub(super) fn renumbering(Move { account, to }: &Move, server: &str) -> String {
+    format!(
+        "on {server}, {} {} and its files change from number {} to {to}",
+        account.kind, account.name, account.id
+    )
+}
+
+pub(super) fn restarts<'a>(moves: impl Iterator<Item = &'a Move>, server: &str) -> Option<String> {
+    let services = std::collections::BTreeSet::from_iter(moves.flat_map(|it| &it.account.services));
+    (!services.is_empty()).then(|| {
+        format!(
+            "on {server}, these services are stopped while their accounts change: {}",
+            joined(services)
+        )
+    })
+}
+
+/// The directories on `server` whose owners must not be renumbered.
+pub(super) fn replicated_on(member: &Member, server: ServerId) -> Vec<PathBuf> {
+    let state = member.state();
+    let modules = state
+        .modules
+        .values()
+        .filter(|it| it.servers.contains(&server) && !it.in_sync.is_empty());
+    modules
+        .flat_map(|it| &it.directories)
+        .map(PathBuf::from)
+        .collect()
+}

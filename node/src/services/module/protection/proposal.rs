@@ -1,0 +1,353 @@
+//! The plan of `skcli protect`. Everything that can be refused is refused here, before the first change.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use api::plan::{Line, Plan};
+use api::v1::{InstallRequest, ProtectRequest};
+use consensus::state::{MemberKind, ServerId};
+use module::Package;
+use protect::application::{Application, Reach};
+use protect::discovery::Discover;
+use protect::inventory::Inspect;
+use protect::standby::{CheckStandby, OwnData};
+
+use super::adjustment::{Adjustment, Numbers, renumbering, restarts};
+use super::joined;
+use crate::core::replication::amounts::size;
+use crate::member::Member;
+use crate::services::module::setup::preflight;
+use crate::services::observer::readiness::matching;
+use crate::services::rpc::refusal::{Refusal, chain};
+use crate::services::rpc::task;
+
+pub(super) const WHAT: &str = "nothing was changed";
+
+pub(super) struct Proposal {
+    pub(super) application: Application,
+    pub(super) adjustment: Adjustment,
+    pub(super) standby_data: Vec<OwnData>,
+    pub(super) installation: InstallRequest,
+    address: Option<IpAddr>,
+}
+
+impl Proposal {
+    pub(super) async fn create(
+        member: &Arc<Member>,
+        request: &ProtectRequest,
+        address: Option<IpAddr>,
+    ) -> Result<Proposal, Refusal> {
+        let servers @ [me, standby] = [member.id(), choose_standby(member, &request.standby)?];
+        let mut application = task::run(member, me, WHAT, discovery_of(request)?).await?;
+        if let [voter] = Vec::from_iter(member.state().voters())[..] {
+            application.risks.push(format!("the cluster has no tie-breaker, so it cannot fail over if {} is lost; see: skcli cluster tiebreaker state", member.name_of(voter)));
+        }
+        let text = application.configuration(address);
+        let invalid = |error| {
+            Refusal::invalid(
+                WHAT,
+                format!("this application does not fit a module: {}", chain(error)),
+            )
+            .next("skcli protect --help")
+        };
+        let bytes = Package::pack_files(&[(module::CONFIGURATION, text.as_bytes())].into())
+            .map_err(invalid)?;
+        let package = Package::read(&bytes).map_err(invalid)?;
+        require_free(member, &package).await?;
+        let wanted = Inspect {
+            matching: matching::of(package.configuration()).unwrap_or_default(),
+            owners: application.owners.clone(),
+            links: application.links.clone(),
+            units: application.guarded.clone(),
+            directories: application
+                .replicated
+                .keys()
+                .chain(&application.local_directories)
+                .cloned()
+                .collect(),
+        };
+        let adjustment = Adjustment::plan(
+            member,
+            WHAT,
+            servers,
+            wanted,
+            Numbers::Aligned(&application.other_accounts),
+        )
+        .await?;
+        adjustment.require_software(WHAT)?;
+        let standby_data =
+            task::run(member, standby, WHAT, CheckStandby(application.clone())).await?;
+        if let Some(used) = standby_data
+            .iter()
+            .find(|it| it.is_in_use && !request.replace_standby)
+        {
+            let name = &adjustment.target.name;
+            let why = format!(
+                "the application seems to be in use on {name} too; it would be stopped there, and its data in {} replaced",
+                used.path.display()
+            );
+            return Err(Refusal::not_now(WHAT, why).next(format!("run the command on {name} to protect that data, or repeat it with --replace-standby")));
+        }
+        let installation = InstallRequest {
+            module: request.module.clone(),
+            package: bytes.into(),
+            servers: servers.map(|it| member.name_of(it)).into(),
+            makes_directories: true,
+            dry_run: false,
+            author: request.author.clone(),
+        };
+        Ok(Proposal {
+            application,
+            adjustment,
+            standby_data,
+            installation,
+            address,
+        })
+    }
+
+    pub(super) fn plan(&self) -> Plan {
+        let (module, here, there) = (
+            &self.installation.module,
+            &self.adjustment.source.name,
+            &self.adjustment.target.name,
+        );
+        let mut lines = Plan::from_iter(self.findings());
+        lines.extend(self.standby_steps().into_iter().map(Line::step));
+        lines.extend(
+            self.adjustment
+                .accounts
+                .on_primary
+                .iter()
+                .map(|(step, why)| {
+                    Line::step(format!("{}, because {why}", renumbering(step, here)))
+                }),
+        );
+        lines.extend(
+            restarts(
+                self.adjustment.accounts.on_primary.iter().map(|it| &it.0),
+                here,
+            )
+            .map(Line::step),
+        );
+        lines.push(Line::step(format!(
+            "on {here}, the application restarts as module {module}, with its data in place"
+        )));
+        if !self.application.sizes.is_empty() {
+            lines.push(Line::step(format!(
+                "{} are copied to {there} while it runs",
+                size(self.application.sizes.values().sum())
+            )));
+        }
+        lines.push(Line::risk("clients are disconnected during the restart"));
+        if !self.adjustment.accounts.on_primary.is_empty() {
+            lines.push(Line::risk(format!("the application is also stopped while all disks of {here} are searched for the files of those accounts")));
+        }
+        lines.extend(self.risks());
+        lines
+    }
+
+    /// Identifies what an operator approves: the units, the paths, and the services that are stopped.
+    pub(super) fn digest(&self) -> String {
+        let (found, accounts) = (&self.application, &self.adjustment.accounts);
+        let stopped = (
+            accounts.on_primary.len(),
+            restarts(accounts.on_standby.iter().flatten(), ""),
+        );
+        blake3::hash(
+            format!(
+                "{:?}",
+                (
+                    &found.units,
+                    found.replicated.keys(),
+                    &found.matching.files,
+                    stopped
+                )
+            )
+            .as_bytes(),
+        )
+        .to_string()
+    }
+
+    fn findings(&self) -> Vec<String> {
+        let found = &self.application;
+        let mut lines = vec![format!("units, in start order: {}", joined(&found.units))];
+        for (label, places) in [
+            ("replicated", &found.replicated),
+            ("compared", &found.compared),
+            ("local", &found.local),
+        ] {
+            lines.extend(
+                places
+                    .iter()
+                    .map(|(path, why)| format!("{label}: {} ({why})", path.display())),
+            );
+        }
+        lines.extend(found.matching.required.iter().map(|it| {
+            format!(
+                "local: {} (a program that is too large to compare; update it on both servers)",
+                it.display()
+            )
+        }));
+        let open = found
+            .ports(self.address)
+            .into_iter()
+            .filter(|it| it.1 == Reach::Everywhere)
+            .map(|it| it.0);
+        let probes = found
+            .probes(self.address)
+            .into_iter()
+            .map(|(protocol, at)| format!("{protocol} at {at}"));
+        let lists = [
+            ("accounts", joined(&found.matching.accounts)),
+            ("packages", joined(&found.matching.packages)),
+            ("virtual IP", joined(self.address)),
+            ("ports", joined(open)),
+            ("probes", joined(probes)),
+        ];
+        lines.extend(
+            lists
+                .iter()
+                .filter(|it| !it.1.is_empty())
+                .map(|(label, list)| format!("{label}: {list}")),
+        );
+        lines.extend(
+            found
+                .is_write_behind
+                .then(|| "cache: writebehind (the database syncs each commit)".to_owned()),
+        );
+        lines
+    }
+
+    pub(super) fn standby_steps(&self) -> Vec<String> {
+        let name = &self.adjustment.target.name;
+        let saved = self.standby_data.iter().map(|own| match &own.saved_as {
+            Some(saved) => format!(
+                "on {name}, {} is renamed to {}",
+                own.path.display(),
+                saved.display()
+            ),
+            None => format!(
+                "on {name}, the files in {} are saved (skcli module diverged {})",
+                own.path.display(),
+                self.installation.module
+            ),
+        });
+        [format!(
+            "on {name}, the units are stopped, and run only while it is the primary"
+        )]
+        .into_iter()
+        .chain(saved)
+        .chain(self.adjustment.steps())
+        .collect()
+    }
+
+    /// What stays true once the application is protected.
+    pub(super) fn risks(&self) -> Vec<Line> {
+        let Adjustment { source, target, .. } = &self.adjustment;
+        let mut lines = Vec::from_iter(self.application.risks.iter().map(Line::risk));
+        for (port, reach) in self.application.ports(self.address) {
+            match reach {
+                Reach::Everywhere => {}
+                Reach::Loopback(_) => lines.push(Line::notice(format!("port {port} is open only on localhost, so other machines cannot connect to it"))),
+                Reach::Only(ip) => lines.push(Line::risk(format!(
+                    "port {port} is open only at {ip}; if the configuration names that address, the virtual IP does not serve it, and the application may not start on {}: make it listen on all addresses", target.name
+                ))),
+            }
+        }
+        for (package, ours) in &source.has.software.versions {
+            if let Some(theirs) = target
+                .has
+                .software
+                .versions
+                .get(package)
+                .filter(|it| *it != ours)
+            {
+                lines.push(Line::risk(format!("{} has {package} {theirs}, which may not read the data of {ours}; install the same version", target.name)));
+            }
+        }
+        lines
+    }
+}
+
+fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal> {
+    let lists = [&request.directories, &request.files, &request.local];
+    if let Some(path) = lists.into_iter().flatten().find(|it| !it.starts_with('/')) {
+        return Err(
+            Refusal::invalid(WHAT, format!("{path:?} is not an absolute path"))
+                .next("repeat the command with the full path"),
+        );
+    }
+    if request.no_data && !request.directories.is_empty() {
+        return Err(Refusal::invalid(WHAT, "--no-data contradicts --dir")
+            .next("repeat the command with one of them"));
+    }
+    let [directories, files, local] = lists.map(|it| it.iter().map(PathBuf::from).collect());
+    Ok(Discover {
+        units: request.units.clone(),
+        without: request.without.clone(),
+        directories,
+        files,
+        local,
+        has_no_data: request.no_data,
+    })
+}
+
+fn choose_standby(member: &Member, name: &str) -> Result<ServerId, Refusal> {
+    let state = member.state();
+    let others = Vec::from_iter(
+        state
+            .members
+            .values()
+            .filter(|it| it.kind == MemberKind::Server && it.id != member.id()),
+    );
+    match Vec::from_iter(
+        others
+            .iter()
+            .filter(|it| name.is_empty() || it.name.as_str() == name),
+    )[..]
+    {
+        _ if member.identity.kind != MemberKind::Server => {
+            Err(Refusal::not_now(WHAT, "a witness runs no application")
+                .next("run the command on the server of the application"))
+        }
+        _ if others.is_empty() => {
+            Err(Refusal::not_now(WHAT, "the cluster has no second server")
+                .next("skcli cluster token"))
+        }
+        [standby] if standby.is_down => {
+            Err(Refusal::not_now(WHAT, format!("{} is down", standby.name))
+                .next("skcli cluster state"))
+        }
+        [standby] => Ok(standby.id),
+        _ => Err(Refusal::invalid(
+            WHAT,
+            format!(
+                "the standby must be one of: {}",
+                joined(others.iter().map(|it| &it.name))
+            ),
+        )
+        .next("repeat the command with --standby SERVER")),
+    }
+}
+
+/// An installation only warns of an address that is in use.
+async fn require_free(member: &Arc<Member>, package: &Package) -> Result<(), Refusal> {
+    let mut needs = preflight::request_of(package.configuration());
+    needs.directories.clear();
+    for address in package.configuration().addresses() {
+        if host_net::own_addresses()
+            .unwrap_or_default()
+            .contains(&address)
+            || !preflight::check_here(member, WHAT, &needs)
+                .await?
+                .is_empty()
+        {
+            return Err(
+                Refusal::not_now(WHAT, format!("the address {address} is in use"))
+                    .next("repeat the command with a free address of this network"),
+            );
+        }
+    }
+    Ok(())
+}

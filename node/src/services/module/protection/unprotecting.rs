@@ -1,0 +1,246 @@
+//! `skcli unprotect`. The module is uninstalled last, so that an interrupted run still knows which server has the newest data.
+
+use std::sync::Arc;
+
+use api::plan::{Line, Plan};
+use api::v1::{ChangeReply, ModuleRequest, UnprotectRequest};
+use consensus::state::{ClusterState, MirrorRecord, ModuleName, ServerId};
+use protect::guard::{Release, blocked};
+use protect::standby::Vacate;
+
+use super::{joined, module_request};
+use crate::core::mirror::start_choice::last_primary;
+use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::services::module::control::{copy_check, stop};
+use crate::services::module::setup::{config, uninstall};
+use crate::services::rpc::arguments::parse;
+use crate::services::rpc::disk_threads::STATE;
+use crate::services::rpc::lookup::{newest_mirror, newest_state, require_member};
+use crate::services::rpc::refusal::Refusal;
+use crate::services::rpc::task;
+
+const WHAT: &str = "nothing was changed";
+const UNFINISHED: &str = "the protection was not removed completely";
+/// In addition to `stoptimeout`.
+const STOP_WAIT_S: u64 = 600;
+
+pub(super) async fn unprotect(
+    daemon: Arc<Daemon>,
+    request: UnprotectRequest,
+) -> Result<ChangeReply, Refusal> {
+    let module: ModuleName = parse(WHAT, "module name", &request.module)?;
+    let member = require_member(&daemon, WHAT)?;
+    let state = newest_state(&member, WHAT).await?;
+    let Some(record) = state.modules.get(&module) else {
+        return unblock(&member, request).await;
+    };
+    let package = config::read_package(&member, WHAT, &record.package).await?;
+    let units = &package.configuration().units;
+    if units.is_empty() {
+        return Err(Refusal::not_now(
+            WHAT,
+            format!("{module} has no <systemd>, so its application cannot run without Sidekick"),
+        )
+        .next(format!("skcli module uninstall {module} --dry-run")));
+    }
+    let keeper = keeper(&state, record)?;
+    if let Some(keeper) = keeper {
+        copy_check::require(&daemon, &member, record, keeper, WHAT).await?;
+    }
+    let steps = keeper.map(|it| {
+        format!(
+            "on {}, which has the newest data, these units run without Sidekick: {}",
+            state.name_of(it),
+            joined(&units.names)
+        )
+    });
+    let steps = steps
+        .into_iter()
+        .chain([format!("module {module} is uninstalled")]);
+    let mut lines = Plan::from_iter(steps.map(if request.dry_run {
+        Line::step
+    } else {
+        Line::info
+    }));
+    lines.extend(remainder(&state, record, keeper));
+    if request.dry_run {
+        lines.push(Line::risk(
+            "the application restarts, and no longer survives the loss of its server",
+        ));
+        return Ok(ChangeReply::new(lines, record.epoch.0));
+    }
+    let done = carry_out(&daemon, &member, record, keeper, units, &request.author).await;
+    match done.map_err(|it| {
+        Refusal::failed(UNFINISHED, it.why()).next(format!("skcli unprotect {module}"))
+    })? {
+        Some(why) => Err(Refusal::failed(
+            "the protection was removed, but the application does not start",
+            why,
+        )
+        .next("systemctl --failed")),
+        None => Ok(ChangeReply::new(lines, 0)),
+    }
+}
+
+/// The server with the newest data; `None` if the module has never run.
+fn keeper(state: &ClusterState, record: &MirrorRecord) -> Result<Option<ServerId>, Refusal> {
+    let last = last_primary(state, record).filter(|it| record.in_sync.contains(it));
+    match record.primary.or(last).or(record.in_sync.first().copied()) {
+        Some(server) if !is_up(state, server) => Err(Refusal::not_now(
+            WHAT,
+            format!("{} has the newest data, and is down", state.name_of(server)),
+        )
+        .next("skcli status")),
+        keeper => Ok(keeper),
+    }
+}
+
+fn is_up(state: &ClusterState, server: ServerId) -> bool {
+    state.members.get(&server).is_some_and(|it| !it.is_down)
+}
+
+/// Returns why a unit did not start again.
+async fn carry_out(
+    daemon: &Arc<Daemon>,
+    member: &Arc<Member>,
+    record: &MirrorRecord,
+    keeper: Option<ServerId>,
+    units: &module::Units,
+    author: &str,
+) -> Result<Option<String>, Refusal> {
+    let module = record.name.as_str();
+    // A server on which the module has never started has no drop-ins yet.
+    for &server in record
+        .unfilled
+        .iter()
+        .filter(|it| keeper.is_some_and(|keeper| keeper != **it) && is_up(&member.state(), **it))
+    {
+        let vacate = Vacate {
+            module: module.to_owned(),
+            units: units.names.clone(),
+            data: Vec::new(),
+        };
+        if let Err(refusal) = task::run(member, server, UNFINISHED, vacate).await {
+            tracing::warn!(
+                module,
+                why = refusal.why(),
+                "could not block the units on the other server"
+            );
+        }
+    }
+    // The standby stops first, or it would take over. It may be dead, so nothing waits for it.
+    let mut servers = Vec::from_iter(record.outline().hosts());
+    servers.sort_by_key(|it| Some(*it) == keeper);
+    for server in servers {
+        let wait_s = if Some(server) == keeper {
+            STOP_WAIT_S + units.stop_timeout.as_secs()
+        } else {
+            0
+        };
+        stop::stop(
+            daemon,
+            ModuleRequest {
+                wait_s,
+                ..module_request(module, author, &member.name_of(server))
+            },
+        )
+        .await?;
+    }
+    let mut failure = None;
+    if let Some(keeper) = keeper {
+        if !newest_mirror(member, UNFINISHED, module)
+            .await?
+            .1
+            .in_sync
+            .contains(&keeper)
+        {
+            return Err(Refusal::not_now(
+                UNFINISHED,
+                "the other server has got newer data meanwhile",
+            ));
+        }
+        let release = Release {
+            module: module.to_owned(),
+            start: units.names.clone(),
+            directories: record.directories.iter().map(Into::into).collect(),
+        };
+        failure = task::run(member, keeper, UNFINISHED, release).await?;
+    }
+    uninstall::uninstall(daemon, module_request(module, author, "")).await?;
+    Ok(failure)
+}
+
+fn remainder(state: &ClusterState, record: &MirrorRecord, keeper: Option<ServerId>) -> Vec<Line> {
+    let (module, mut lines) = (&record.name, Vec::new());
+    if let Some(keeper) = keeper.filter(|_| !record.addresses.is_empty()) {
+        lines.push(Line::risk(format!(
+            "no server has the address {} any more: point the clients to {}",
+            joined(&record.addresses),
+            state.name_of(keeper)
+        )));
+    }
+    for server in record.outline().hosts().filter(|it| Some(*it) != keeper) {
+        let name = state.name_of(server);
+        lines.push(Line::advice(format!("remains on {name}: the drop-ins that block its units; to remove them, run there: skcli unprotect {module} --force")));
+        if keeper.is_some() && record.has_files() {
+            lines.push(Line::info(format!(
+                "remains on {name}: a copy of {}, which is no longer updated",
+                joined(&record.directories)
+            )));
+        }
+    }
+    lines.push(Line::info("remains: the accounts and configuration files that were made to match, and what was saved as DIRECTORY.sidekick-saved-N or in /var/lib/sidekick/replaced"));
+    lines
+}
+
+/// Removes the drop-ins of an uninstalled module from this server.
+async fn unblock(member: &Member, request: UnprotectRequest) -> Result<ChangeReply, Refusal> {
+    let (root, module, name) = (
+        member.paths.root().to_owned(),
+        request.module,
+        member.name(),
+    );
+    let Some(units) = STATE
+        .run(WHAT, move || Ok(blocked(&root)))
+        .await?
+        .remove(&module)
+    else {
+        return Err(Refusal::unknown(
+            WHAT,
+            format!("there is no mirror module {module}, and it blocks no unit on {name}"),
+        )
+        .next("skcli module list"));
+    };
+    if !request.force {
+        let why = format!(
+            "{module} is uninstalled; its units stay blocked on {name}, because the other server may have newer data"
+        );
+        return Err(Refusal::not_now(WHAT, why).next(format!(
+            "skcli unprotect {module} --force    # unblocks them"
+        )));
+    }
+    let step = format!(
+        "on {name}, these units can be started again, and start at boot if they are enabled: {}",
+        joined(&units)
+    );
+    if request.dry_run {
+        return Ok(ChangeReply::new(
+            api::plan::simple(step, format!("the data of {name} may be stale")),
+            0,
+        ));
+    }
+    tracing::info!(module, author = request.author, ?units, "unblocking units");
+    task::run(
+        member,
+        member.id(),
+        WHAT,
+        Release {
+            module,
+            start: Vec::new(),
+            directories: Vec::new(),
+        },
+    )
+    .await?;
+    Ok(ChangeReply::new([step], 0))
+}

@@ -1,0 +1,89 @@
+//! Refuses a package that would take over the data or the units of something else.
+
+use std::sync::Arc;
+
+use api::features::Feature;
+use consensus::state::ServerId;
+use module::Package;
+use protect::databases::FindExisting;
+
+use super::{config, preflight};
+use crate::member::Member;
+use crate::services::rpc::refusal::Refusal;
+use crate::services::rpc::task;
+
+/// A template declares in `bin/start_prim` what it creates, and which database of the distribution it replaces.
+pub(super) async fn refuse_empty_start(
+    member: &Arc<Member>,
+    what: &str,
+    package: &Package,
+    servers: &[ServerId],
+) -> Result<(), Refusal> {
+    let directories = package
+        .configuration()
+        .rfs
+        .directories
+        .iter()
+        .take(1)
+        .cloned()
+        .collect();
+    let search = FindExisting {
+        directories,
+        creates: package.declared("creates"),
+        units: package.declared("replaces"),
+    };
+    let mut refusal = None;
+    for &server in servers.iter().filter(|_| !search.creates.is_empty()) {
+        if server != member.id()
+            && !preflight::ask_release(member, what, server)
+                .await?
+                .supports(Feature::Units)
+        {
+            continue;
+        }
+        let found = task::run(member, server, what, search.clone()).await?;
+        if found.has_own_data {
+            return Ok(());
+        }
+        refusal = refusal.or(found
+            .conflict
+            .map(|it| task::refusal(what, &member.name_of(server), it)));
+    }
+    refusal.map_or(Ok(()), |it| Err(it.also("for an empty instance beside it, create the module with `skcli module new`, and remove the line `# creates:` from bin/start_prim")))
+}
+
+/// Two modules would stop and block each other's unit.
+pub(super) async fn refuse_shared_units(
+    member: &Arc<Member>,
+    what: &str,
+    module: &str,
+    package: &Package,
+    servers: &[ServerId],
+) -> Result<(), Refusal> {
+    let (state, units) = (member.state(), &package.configuration().units.names);
+    for other in state.modules.values() {
+        if units.is_empty()
+            || other.name.as_str() == module
+            || !other.servers.iter().any(|it| servers.contains(it))
+        {
+            continue;
+        }
+        let theirs = config::read_package(member, what, &other.package).await?;
+        let is_theirs = |unit: &&String| {
+            let watches = |it: &module::Checker| {
+                it.when == module::When::Prim
+                    && matches!(&it.probe, module::Probe::Unit { name } if module::unit_name(name).as_ref() == Some(unit))
+            };
+            theirs.configuration().units.names.contains(unit)
+                || theirs.configuration().watching.checkers.iter().any(watches)
+        };
+        if let Some(unit) = units.iter().find(is_theirs) {
+            return Err(Refusal::not_now(
+                what,
+                format!("{unit} already belongs to module {}", other.name),
+            )
+            .next(format!("skcli module config {}", other.name)));
+        }
+    }
+    Ok(())
+}

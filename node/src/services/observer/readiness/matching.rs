@@ -1,0 +1,82 @@
+//! The part of a survey that `<systemd>` and `<match>` ask for.
+
+use std::time::Duration;
+
+use api::peer::v1::{ModuleSurvey, Owner};
+use consensus::state::ModuleName;
+use module::{Configuration, Matching};
+use protect::accounts::Kind;
+use protect::inventory::Survey;
+
+use crate::member::Member;
+use crate::security::ServerSecret;
+use crate::services::rpc::task;
+
+const DEADLINE: Duration = Duration::from_secs(10);
+
+/// `<match>` with the local unit files, and without the replicated directories; `None` if the module has neither that nor units.
+pub(in crate::services) fn of(configuration: &Configuration) -> Option<Matching> {
+    let mut matching = Some(configuration.matching.clone())
+        .filter(|it| !it.is_empty() || !configuration.units.is_empty())?;
+    matching
+        .ignored
+        .extend(configuration.rfs.directories.iter().cloned());
+    for unit in &configuration.units.names {
+        // With the service of the same name, which a timer or socket starts.
+        let file = std::path::Path::new("/etc/systemd/system").join(unit);
+        matching.files.extend([
+            file.with_extension("service"),
+            file.with_extension("service.d"),
+            file,
+        ]);
+    }
+    Some(matching)
+}
+
+pub(super) async fn add_to(
+    survey: &mut ModuleSurvey,
+    member: &Member,
+    module: &ModuleName,
+    matching: Matching,
+) {
+    let Some(secret) = ServerSecret::of(&member.security) else {
+        return;
+    };
+    let request = Survey {
+        module: module.to_string(),
+        matching,
+        key: secret.digest_key(),
+    };
+    let summary = match tokio::time::timeout(DEADLINE, task::run(member, member.id(), "", request))
+        .await
+    {
+        Ok(Ok(summary)) => summary,
+        Ok(Err(refusal)) => return survey.failure = Some(refusal.why().to_owned()),
+        Err(_) => {
+            return survey.failure =
+                Some("its configuration files or packages could not be read in time".to_owned());
+        }
+    };
+    let software = summary.software;
+    survey.settings = summary.digests.into_iter().collect();
+    survey.unguarded = summary.unguarded;
+    survey.install_command = software.install_command;
+    survey.versions.extend(software.versions);
+    survey.missing_packages = software.missing_packages;
+    survey.missing.extend(
+        software
+            .missing_paths
+            .iter()
+            .map(|it| it.display().to_string()),
+    );
+    survey
+        .missing
+        .extend(summary.missing_users.iter().map(|it| format!("user {it}")));
+    survey
+        .owners
+        .extend(summary.accounts.into_iter().map(|it| Owner {
+            is_group: it.kind == Kind::Group,
+            number: it.id,
+            name: it.name,
+        }));
+}
