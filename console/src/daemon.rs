@@ -10,6 +10,7 @@ use api::rights::CALLER_KEY;
 use api::v1::cluster_client::ClusterClient;
 use api::v1::farm_client::FarmClient;
 use api::v1::module_client::ModuleClient;
+use api::v1::protection_client::ProtectionClient;
 use axum::body::Body;
 use http::HeaderValue;
 use hyper_util::rt::TokioIo;
@@ -72,6 +73,10 @@ impl Daemon {
 
     pub(crate) fn cluster(&self) -> ClusterClient<Channel> {
         ClusterClient::new(self.channel.clone())
+    }
+
+    pub(crate) fn protection(&self) -> ProtectionClient<Channel> {
+        ProtectionClient::new(self.channel.clone())
     }
 
     pub(crate) fn farm(&self) -> FarmClient<Channel> {

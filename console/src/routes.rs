@@ -17,6 +17,7 @@ mod module_reading;
 mod module_verbs;
 mod overview;
 mod people;
+mod protection;
 mod second_factor;
 mod session;
 mod settings;
@@ -36,6 +37,7 @@ pub(crate) fn all() -> Routes {
         .merge(module_reading::routes())
         .merge(module_verbs::routes())
         .merge(installing::routes())
+        .merge(protection::routes())
         .merge(settings::routes())
         .merge(cluster::routes())
         .merge(tiebreaker::routes())

@@ -319,6 +319,10 @@ export interface LoginOptions {
   server: string;
 }
 
+export interface MatchOptions {
+  from?: string;
+}
+
 export interface MemberChange {
   addresses?: Array<string>;
   name?: string;
@@ -362,6 +366,7 @@ export interface ModuleConnection {
   addresses: Array<string>;
   password_file?: string | null;
   port?: number | null;
+  units: Array<string>;
   user?: string | null;
 }
 
@@ -515,6 +520,19 @@ export interface Problem {
   type: string;
 }
 
+export interface ProtectOptions {
+  address?: string;
+  directories?: Array<string>;
+  files?: Array<string>;
+  local?: Array<string>;
+  name?: string;
+  no_data?: boolean;
+  replace_standby?: boolean;
+  standby?: string;
+  units?: Array<string>;
+  without?: Array<string>;
+}
+
 export interface QuietOrder {
   modules?: Array<string>;
   until_unix_ms?: number | null;
@@ -595,6 +613,17 @@ export interface ServicePeriod {
 }
 
 export type ServiceState = string;
+
+export interface ServiceView {
+  description: string;
+  ports: Array<number>;
+  unit: string;
+}
+
+export interface ServicesView {
+  server: string;
+  services: Array<ServiceView>;
+}
 
 export interface Session {
   changes_off: boolean;

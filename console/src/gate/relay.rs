@@ -15,9 +15,9 @@ use crate::stream::{end_of_right, too_many};
 use api::rights::{Need, Remote, Right, right_of};
 use api::v1::{
     ConfigureRequest, CreateTokenRequest, DiscardDivergedRequest, DrainRequest, ForceRequest,
-    InstallRequest, LogRequest, ModuleRequest, RemoveRequest, SeizeRequest, SetMemberRequest,
-    SetTiebreakerRequest, SwitchCheckersRequest, UnsetTiebreakerRequest, UpgradeRequest,
-    VerifyRequest,
+    InstallRequest, LogRequest, MatchRequest, ModuleRequest, ProtectRequest, RemoveRequest,
+    SeizeRequest, SetMemberRequest, SetTiebreakerRequest, SwitchCheckersRequest, UnprotectRequest,
+    UnsetTiebreakerRequest, UpgradeRequest, VerifyRequest,
 };
 use axum::Router;
 use axum::body::{Body, HttpBody};
@@ -36,10 +36,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::timeout;
 
-const SERVICES: [&str; 5] = [
+const SERVICES: [&str; 6] = [
     "admin.v1.Cluster",
     "admin.v1.Module",
     "admin.v1.Farm",
+    "admin.v1.Protection",
     "console.v1.Observer",
     "console.v1.Access",
 ];
@@ -177,6 +178,9 @@ fn signed(right: &Right, message: Bytes, author: String) -> Result<Bytes, Proble
         "Module/Verify" => sign!(VerifyRequest).encode_to_vec(),
         "Module/DiscardDiverged" => sign!(DiscardDivergedRequest).encode_to_vec(),
         "Module/SwitchCheckers" => sign!(SwitchCheckersRequest).encode_to_vec(),
+        "Protection/Protect" => sign!(ProtectRequest).encode_to_vec(),
+        "Protection/Unprotect" => sign!(UnprotectRequest).encode_to_vec(),
+        "Protection/MatchServers" => sign!(MatchRequest).encode_to_vec(),
         "Farm/Drain" => sign!(DrainRequest).encode_to_vec(),
         "Cluster/Set" => sign!(SetMemberRequest).encode_to_vec(),
         "Cluster/Remove" => sign!(RemoveRequest).encode_to_vec(),

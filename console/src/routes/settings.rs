@@ -102,6 +102,8 @@ struct ModuleConnection {
     user: Option<String>,
     /// On the primary.
     password_file: Option<String>,
+    /// Those of `<systemd>`.
+    units: Vec<String>,
 }
 
 /// How clients connect: address, port, and where the password is
@@ -114,8 +116,10 @@ async fn module_connection(
 ) -> Result<Json<ModuleConnection>, Problem> {
     let _turn = package::turn().await;
     let reply = fetch(&app, &person, &module, 0).await?;
-    let told = Connection::of(&block_in_place(|| Package::read(&reply.package))?);
+    let package = block_in_place(|| Package::read(&reply.package))?;
+    let told = Connection::of(&package);
     Ok(Json(ModuleConnection {
+        units: package.configuration().units.names.clone(),
         addresses: told.addresses,
         port: told.port,
         user: told.user,

@@ -1,6 +1,7 @@
-// From a template or a .safe file to a module that runs.
+// From a running service, a template or a .safe file to a module that runs.
 
 import { FilesCount, followUp, startSecondary } from "../dialogs/module.js";
+import { RunningServices } from "../dialogs/protect.js";
 import { keptDraft } from "../lib/drafts.js";
 import { html } from "../lib/html.js";
 import { isLive, members } from "../lib/picture.js";
@@ -12,6 +13,7 @@ import { Form } from "../parts/form.js";
 import { loaded, useAnswer } from "../parts/loading.js";
 import { Copyable } from "../parts/plan.js";
 import { useLayoutEffect } from "../vendor.js";
+import { own } from "./module/texts.js";
 
 /** @import { Bound } from "../parts/fields.js" */
 /** @import { TemplateView, WordView } from "../api.js" */
@@ -128,5 +130,6 @@ export default function NewModuleScreen() {
       ${!source && html`<${PackageButton} label=${t("choosePackage")} take=${(/** @type {File} */ file) => choose({ file })} />`}
     </div>
     ${source && html`<${Details} source=${source} values=${wish} />`}
+    ${!source && html`<${RunningServices} /><h2>${own("fromTemplate")}</h2>`}
     ${!source && loaded(templates, (all) => html`<div class="columns">${all.toSorted(byTitle).map(tile)}</div>`)}`;
 }

@@ -1,11 +1,12 @@
 // Where clients find the application.
 
+import { unprotect } from "../../dialogs/protect.js";
 import { html } from "../../lib/html.js";
 import { isLive } from "../../lib/picture.js";
 import { call } from "../../lib/rest.js";
 import { may } from "../../lib/session.js";
 import { t } from "../../lib/text.js";
-import { useLoad } from "../../parts/loading.js";
+import { Action, useLoad } from "../../parts/loading.js";
 import { own } from "./texts.js";
 
 /** @import { ModuleConnection, ModuleView } from "../../api.js" */
@@ -22,7 +23,7 @@ export function Connect({ module }) {
     async () => (mayRead ? call({ path: `/modules/${module.name}/connection` }) : undefined),
     [module.package_hash, mayRead, isLive.value],
   );
-  const { addresses = module.addresses, port, user, password_file: file } = told.value ?? {};
+  const { addresses = module.addresses, port, user, password_file: file, units = [] } = told.value ?? {};
   return html`
     <section class="card stack" aria-label=${own("connect")}>
       <h2>${own("connect")}</h2>
@@ -31,6 +32,8 @@ export function Connect({ module }) {
         ${port != null && html`<dt>${own("port")}</dt><dd><code>${port}</code></dd>`}
         ${user && html`<dt>${own("user")}</dt><dd><code>${user}</code></dd>`}
         ${file && html`<dt>${t("password")}</dt><dd><code>${file}</code><br /><small>${own("passwordFile")}</small></dd>`}
+        ${units.length > 0 && html`<dt>${own("units")}</dt><dd><code>${units.join(", ")}</code></dd>`}
       </dl>
+      ${units.length > 0 && may("Protection/Unprotect") && html`<div class="buttons"><${Action} run=${() => unprotect(module)}>${own("unprotect")}…<//></div>`}
     </section>`;
 }

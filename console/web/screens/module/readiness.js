@@ -1,5 +1,6 @@
 // Would the module survive the loss of a server? The troubles of the picture tell.
 
+import { match } from "../../dialogs/protect.js";
 import { moment } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { isLive, liveSign, picture, troubles } from "../../lib/picture.js";
@@ -81,6 +82,7 @@ const drill = ({ name, epoch }) =>
 export function Readiness({ module }) {
   const all = troublesOf(module);
   const open = all.filter(({ accepted }) => !accepted);
+  const differs = all.some(({ kind }) => ["settings_differ", "owners_differ", "unit_unguarded"].includes(kind));
   const [sign, text] = verdict(module, open) ?? [];
   return html`
     <section class="card stack" aria-label=${own("readiness")}>
@@ -90,6 +92,7 @@ export function Readiness({ module }) {
       </div>
       ${sign && html`<${Fact} sign=${sign}>${text}<//>`}
       ${all.map(finding)}
+      ${differs && may("Protection/MatchServers") && html`<div class="buttons"><${Action} run=${() => match(module)}>${own("match")}…<//></div>`}
       ${module.evidence?.map(condition)}
       ${module.mode === "mirror" && module.servers.map(lastServed)}
     </section>`;

@@ -1,0 +1,158 @@
+//! Applications that already run on the server of this console.
+
+use crate::app::Routes;
+use crate::change::Change;
+use crate::daemon::{CHANGE_DEADLINE, answer, answer_within};
+use crate::extract::JsonBody;
+use crate::outcome::{Outcome, option};
+use crate::problem::Problem;
+use api::v1::{ListServicesRequest, MatchRequest, ProtectRequest, ServicesView, UnprotectRequest};
+use axum::Json;
+use axum::extract::Path;
+use serde::Deserialize;
+use utoipa::ToSchema;
+use utoipa_axum::routes;
+
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .routes(routes!(services))
+        .routes(routes!(protect))
+        .routes(routes!(unprotect))
+        .routes(routes!(match_servers))
+}
+
+/// The unprotected services on this server
+#[utoipa::path(get, path = "/api/v1/services", security(("bearer" = ["Protection/ListServices"])),
+    responses((status = 200, body = ServicesView)))]
+async fn services(Change { app, person, .. }: Change) -> Result<Json<ServicesView>, Problem> {
+    answer(
+        app.daemon
+            .protection()
+            .list_services(person.request(ListServicesRequest {})),
+    )
+    .await
+    .map(Json)
+}
+
+/// The options of `skcli protect`.
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+struct ProtectOptions {
+    units: Vec<String>,
+    /// The virtual IP, or `none`.
+    address: String,
+    name: String,
+    standby: String,
+    directories: Vec<String>,
+    files: Vec<String>,
+    local: Vec<String>,
+    without: Vec<String>,
+    no_data: bool,
+    replace_standby: bool,
+}
+
+/// Protects services that run on this server, with their data in place
+#[utoipa::path(post, path = "/api/v1/services/protect", security(("bearer" = ["Protection/Protect"])), request_body = ProtectOptions)]
+async fn protect(
+    change: Change,
+    JsonBody(options): JsonBody<ProtectOptions>,
+) -> Result<Outcome, Problem> {
+    change.require_fresh()?;
+    let request = ProtectRequest {
+        module: options.name,
+        units: options.units,
+        address: options.address,
+        standby: options.standby,
+        directories: options.directories,
+        files: options.files,
+        local: options.local,
+        without: options.without,
+        no_data: options.no_data,
+        replace_standby: options.replace_standby,
+        plan_digest: String::new(),
+        dry_run: change.is_dry_run,
+        author: change.person.author(),
+    };
+    let reply = answer_within(
+        CHANGE_DEADLINE,
+        change
+            .app
+            .daemon
+            .protection()
+            .protect(change.person.request(request.clone())),
+    )
+    .await?;
+    Ok(Outcome::new(
+        reply.change.unwrap_or_default(),
+        change.is_dry_run,
+        &request.command(),
+    ))
+}
+
+/// Runs the application without Sidekick again, and uninstalls its module
+#[utoipa::path(post, path = "/api/v1/modules/{module}/unprotect", security(("bearer" = ["Protection/Unprotect"])))]
+async fn unprotect(change: Change, Path(module): Path<String>) -> Result<Outcome, Problem> {
+    change.check_epoch(&module)?;
+    let request = UnprotectRequest {
+        module: module.clone(),
+        force: false,
+        dry_run: change.is_dry_run,
+        author: change.person.author(),
+    };
+    let reply = answer_within(
+        CHANGE_DEADLINE,
+        change
+            .app
+            .daemon
+            .protection()
+            .unprotect(change.person.request(request)),
+    )
+    .await?;
+    Ok(Outcome::new(
+        reply,
+        change.is_dry_run,
+        &["unprotect", &module],
+    ))
+}
+
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+struct MatchOptions {
+    /// The server whose files are copied. The default is the primary.
+    from: String,
+}
+
+/// Copies configuration files and aligns accounts; a dry run shows the differences
+#[utoipa::path(post, path = "/api/v1/modules/{module}/match", security(("bearer" = ["Protection/MatchServers"])), request_body = MatchOptions)]
+async fn match_servers(
+    change: Change,
+    Path(module): Path<String>,
+    JsonBody(options): JsonBody<MatchOptions>,
+) -> Result<Outcome, Problem> {
+    change.require_fresh()?;
+    change.check_epoch(&module)?;
+    let request = MatchRequest {
+        module: module.clone(),
+        from: options.from.clone(),
+        dry_run: change.is_dry_run,
+        author: change.person.author(),
+    };
+    let reply = answer_within(
+        CHANGE_DEADLINE,
+        change
+            .app
+            .daemon
+            .protection()
+            .match_servers(change.person.request(request)),
+    )
+    .await?;
+    Ok(Outcome::new(
+        reply,
+        change.is_dry_run,
+        &[
+            vec!["module", "match", &module],
+            option("--from", &options.from),
+        ]
+        .concat(),
+    ))
+}

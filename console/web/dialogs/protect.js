@@ -1,0 +1,97 @@
+// Applications that were installed without Sidekick.
+
+import { html } from "../lib/html.js";
+import { members } from "../lib/picture.js";
+import { navigate } from "../lib/place.js";
+import { t } from "../lib/text.js";
+import { ask } from "../parts/change.js";
+import { Field, NameField, named, OneOf, SomeOf } from "../parts/fields.js";
+import { loaded, useAnswer } from "../parts/loading.js";
+import { own } from "../screens/module/texts.js";
+
+/** @import { ModuleView, ServicesView, ServiceView } from "../api.js" */
+/** @import { Loaded } from "../parts/loading.js" */
+
+/** @param {string} text */
+const paths = (text) =>
+  text
+    .split("\n")
+    .map((line) => line.trim())
+    .filter(Boolean);
+
+/** @param {ServicesView} view @param {string} unit */
+function protect({ server, services }, unit) {
+  const others = members.value.filter((each) => !each.is_witness && each.name !== server);
+  const name = unit.replace(/@.*|\.service$/, "").replace(/\W/g, "-");
+  ask({
+    title: own("protectTitle", { server }),
+    confirm: own("protect"),
+    // A dry run reads all the data directories, and probes the address.
+    isTriedByHand: true,
+    initial: {
+      units: [unit],
+      name,
+      address: "",
+      standby: others[0]?.name ?? "",
+      directories: "",
+      files: "",
+      local: "",
+    },
+    fields: ({ bind }) => html`
+      <${SomeOf} label=${own("units")} options=${services.map((each) => [each.unit, each.unit])} ...${bind("units")} />
+      <div class="columns">
+        <${NameField} ...${bind("name")} />
+        <${Field} label=${t("address")} hint=${own("freeAddress")} required ...${bind("address")} />
+      </div>
+      ${others.length > 1 && html`<${OneOf} label=${own("standby")} options=${named(others)} ...${bind("standby")} />`}
+      <details>
+        <summary>${own("corrections")}</summary>
+        <${Field} tag="textarea" rows="2" label=${own("alsoReplicate")} ...${bind("directories")} />
+        <${Field} tag="textarea" rows="2" label=${own("alsoCompare")} ...${bind("files")} />
+        <${Field} tag="textarea" rows="2" label=${own("leaveLocal")} ...${bind("local")} />
+      </details>`,
+    order: ({ directories, files, local, ...rest }) => ({
+      method: "POST",
+      path: "/services/protect",
+      json: { ...rest, directories: paths(directories), files: paths(files), local: paths(local) },
+    }),
+    after: (_, values) => navigate(`#/modules/${values.name}`),
+  });
+}
+
+export function RunningServices() {
+  /** @type {Loaded<ServicesView>} */
+  const answer = useAnswer({ path: "/services" });
+  /** @param {ServicesView} view @param {ServiceView} service */
+  const tile = (view, { unit, description, ports }) => html`
+    <button class="card tile" onClick=${() => protect(view, unit)}>
+      <b translate=${false}>${unit}</b> <small translate=${false}>${[description, ...ports].join(" · ")}</small>
+    </button>`;
+  return loaded(
+    answer,
+    (view) => html`
+      <h2>${own("runningOn", { server: view.server })}</h2>
+      <p class="muted">${own(view.services.length > 0 ? "aboutProtect" : "nothingRuns")}</p>
+      ${view.services.length > 0 && html`<div class="columns">${view.services.map((each) => tile(view, each))}</div>`}`,
+  );
+}
+
+/** @param {ModuleView} module */
+export const unprotect = ({ name, epoch }) =>
+  ask({
+    title: own("unprotectTitle", { name }),
+    confirm: own("unprotect"),
+    isDangerous: true,
+    order: () => ({ method: "POST", path: `/modules/${name}/unprotect`, headers: { "If-Match": `"${epoch}"` } }),
+    after: () => navigate("#/overview"),
+  });
+
+/** @param {ModuleView} module */
+export const match = ({ name, servers }) =>
+  ask({
+    title: own("matchTitle", { name }),
+    confirm: own("match"),
+    initial: { from: "" },
+    fields: ({ bind }) => html`<${OneOf} label=${own("matchFrom")} options=${named(servers)} ...${bind("from")} />`,
+    order: (json) => ({ method: "POST", path: `/modules/${name}/match`, json }),
+  });
