@@ -27,6 +27,7 @@ use crate::lab::{self, Lab};
 use crate::topology::Topology;
 use crate::wait;
 use anyhow::{Context as _, ensure};
+pub use image::Image;
 use image::Kernel;
 use machine::Hardware;
 use nspawn::Nspawn;
@@ -74,8 +75,8 @@ impl Guests {
     ///
     /// # Errors
     /// The image cannot be created, or a guest does not boot.
-    pub fn boot_containers(topology: Topology) -> anyhow::Result<(Lab, Guests)> {
-        Guests::boot(topology, Platform::Nspawn(Nspawn::new()?))
+    pub fn boot_containers(topology: Topology, image: Image) -> anyhow::Result<(Lab, Guests)> {
+        Guests::boot(topology, Platform::Nspawn(Nspawn::new(image)?))
     }
 
     fn boot_machines(topology: Topology, kernel: Kernel) -> anyhow::Result<(Lab, Guests)> {

@@ -26,6 +26,9 @@ pub struct GuestOptions {
     /// The release of Debian whose kernel the guests boot [default: 12]
     #[arg(long, value_enum)]
     kernel: Option<Kernel>,
+    /// The system that containers boot [default: 13]
+    #[arg(long, value_enum)]
+    image: Option<super::Image>,
     /// The lease profile of the guests [default: wide under emulation]
     #[arg(long, value_enum)]
     profile: Option<Profile>,
@@ -34,6 +37,10 @@ pub struct GuestOptions {
 impl GuestOptions {
     /// Refuses an option that this platform would ignore.
     pub(crate) fn check(self, on: Platform) -> anyhow::Result<()> {
+        ensure!(
+            self.image.is_none() || on == Platform::Nspawn,
+            "--image is for containers: use --on nspawn"
+        );
         ensure!(
             self.kernel.is_none() || on == Platform::Qemu,
             "--kernel is for guests with a kernel of their own: use --on qemu"
@@ -193,7 +200,7 @@ pub(crate) fn up(
     let (lab, guests) = if is_qemu {
         Guests::boot_machines(topology, options.kernel.unwrap_or_default())?
     } else {
-        Guests::boot_containers(topology)?
+        Guests::boot_containers(topology, options.image.unwrap_or_default())?
     };
     if !is_bare {
         let usual = if guests.qemu().is_some_and(|qemu| !qemu.has_kvm) {

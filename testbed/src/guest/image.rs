@@ -47,6 +47,30 @@ impl Kernel {
     }
 }
 
+/// The system that a container boots.
+#[derive(Debug, Clone, Copy, Default, clap::ValueEnum)]
+pub enum Image {
+    /// Debian 12
+    #[value(name = "12")]
+    Debian12,
+    /// Debian 13
+    #[default]
+    #[value(name = "13")]
+    Debian13,
+    /// Debian 13, with the packages of testbed/guest/services in its repository
+    Services,
+}
+
+impl Image {
+    pub(super) fn part(self) -> &'static str {
+        match self {
+            Image::Debian12 => "container-12",
+            Image::Debian13 => "container",
+            Image::Services => "container-services",
+        }
+    }
+}
+
 /// Why this machine cannot run QEMU, if it cannot.
 pub(super) fn missing_for_qemu() -> Option<String> {
     if !cfg!(target_arch = "x86_64") {

@@ -14,8 +14,9 @@ use std::process::Command;
 
 /// Where systemd puts the first process, below the control group of the guest.
 const INIT_PROCESSES: &str = "boot/payload/init.scope/cgroup.procs";
-/// A command is a unit of the guest, so it has that system's limits and needs no network.
-const AS_UNIT: &str = "/usr/bin/systemd-run --quiet --collect --expand-environment=no --working-directory=/root \
+/// A command is a unit of the guest, so it has that system's limits and needs no network. Debian 12 cannot reload a unit whose
+/// description is a script of several lines.
+const AS_UNIT: &str = "/usr/bin/systemd-run --quiet --collect --description=testbed --working-directory=/root \
     --property=After=multi-user.target --setenv=HOME=/root --setenv=LANG=C.UTF-8 --setenv=DEBIAN_FRONTEND=noninteractive";
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -24,8 +25,8 @@ pub(super) struct Nspawn {
 }
 
 impl Nspawn {
-    pub(super) fn new() -> anyhow::Result<Nspawn> {
-        let image = image::cached("container")?;
+    pub(super) fn new(image: image::Image) -> anyhow::Result<Nspawn> {
+        let image = image::cached(image.part())?;
         Ok(Nspawn { image })
     }
 
@@ -119,6 +120,7 @@ fn as_unit(guest: Guest<'_>, options: &[&str], script: &str) -> anyhow::Result<C
     let mut command = Command::new(lab::files::tool("nsenter").context("nsenter is missing")?);
     command.env_clear().args(["--all", "--target", init]);
     command.args(AS_UNIT.split_whitespace()).args(options);
-    command.args(["/bin/bash", "-c", script]);
+    // systemd would expand variables, and Debian 12 has no option against that.
+    command.args(["/bin/bash", "-c", &script.replace('$', "$$")]);
     Ok(command)
 }

@@ -1,6 +1,7 @@
 //! The tests of `make test-long`. A test's place states its tier: `make test` runs all but those in this module (`.config/nextest.toml`).
 
 mod health;
+mod protect;
 mod sabotage;
 
 use std::collections::BTreeSet;
@@ -131,6 +132,7 @@ mod scenarios {
         upgrade_power_cuts
         verified_and_scheduled
         virtual_machine_by_virsh
+        virtual_machine_hangs
         virtual_machine_with_uefi
         watch_words
         watchdog_silent "--light"

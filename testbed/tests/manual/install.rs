@@ -1,4 +1,4 @@
-//! Goal: the README's section "Install" gives a database that survives either server. Method: its file and its commands, on two fresh
+//! Goal: the README's section "Install" makes a database in use survive either server. Method: its file and its commands, on two
 //! Debian systems under their own systemd. Only the addresses are the lab's own.
 
 use crate::transcript::{Step, steps};
@@ -11,6 +11,9 @@ use testbed::topology::Topology;
 use testbed::wait;
 
 const ADDRESS: &str = "10.77.1.100";
+/// One row, and settings that only s1 has.
+const IN_PRODUCTION: &str = "cd /; sudo -u postgres psql -c 'create table kept as select 1'; pg_conftool set listen_addresses '*'
+    echo 'host all all samenet trust' | tee -a /etc/postgresql/*/main/pg_hba.conf; systemctl restart postgresql@17-main";
 /// The database is back, or the copies are in sync, within this time.
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -18,7 +21,8 @@ const DEADLINE: Duration = Duration::from_secs(60);
 fn the_installation_works_as_written_on_booted_systems() {
     needs::skip_if(guest::missing_for_containers());
     needs::programs(&["psql"]);
-    let (lab, guests) = Guests::boot_containers(Topology::load("pair").unwrap()).unwrap();
+    let (lab, guests) =
+        Guests::boot_containers(Topology::load("pair").unwrap(), guest::Image::Debian13).unwrap();
     play(&lab, &guests)
         .inspect_err(|_| guests.keep_logs("the test has failed"))
         .unwrap();
@@ -27,13 +31,7 @@ fn the_installation_works_as_written_on_booted_systems() {
 fn play(lab: &Lab, guests: &Guests) -> anyhow::Result<()> {
     let (s1, s2) = (guests.named("s1")?, guests.named("s2")?);
     install(guests, s1, s2)?;
-    let password = s1.run("cat /srv/db/password")?;
-    let mut database = Database {
-        lab,
-        password,
-        rows: 0,
-    };
-    database.query("create table kept (number int)")?;
+    let mut database = Database { lab, rows: 1 };
     database.verify_and_insert("the installation")?;
 
     wait_healthy(s1, s2)?;
@@ -48,6 +46,15 @@ fn play(lab: &Lab, guests: &Guests) -> anyhow::Result<()> {
     wait_healthy(s1, s2)?;
     guests.on_all(|guest| guest.reboot())?;
     database.verify_and_insert("a reboot of both servers")?;
+    s1.run("skcli unprotect postgresql --yes")?;
+    let counts = [s1, s2].map(|it| {
+        it.run("cd /; sudo -u postgres psql -Atc 'select count(*) from kept'")
+            .ok()
+    });
+    ensure!(
+        counts.iter().flatten().eq([&database.rows.to_string()]),
+        "after unprotect: {counts:?}"
+    );
     guests.on_all(|guest| {
         guest
             .run("systemctl --failed; systemctl is-system-running --wait")
@@ -67,6 +74,7 @@ fn install(guests: &Guests, s1: Guest<'_>, s2: Guest<'_>) -> anyhow::Result<()> 
         Step::OutsideTheLab(create_secret),
         Step::OutsideTheLab(install),
         Step::OutsideTheLab(apply),
+        Step::OutsideTheLab(protect),
     ] = steps(section)[..]
     else {
         anyhow::bail!("the section Install has other commands than this test knows");
@@ -77,13 +85,24 @@ fn install(guests: &Guests, s1: Guest<'_>, s2: Guest<'_>) -> anyhow::Result<()> 
     ))?;
     s1.run("cp -p cluster.yaml secret /mnt/nas")?;
     s2.run("mv /mnt/nas/{cluster.yaml,secret} .")?;
+    // postgres gets another number there.
+    s2.run("adduser --system --group other")?;
     guests.on_all(|guest| {
         let script = format!("cp /vagrant/sidekick.deb sidekick_0.deb\n{install}");
         guest.run(&script).map(drop)
     })?;
+    s1.run(IN_PRODUCTION)?;
     // "In any order": the server that founds the cluster comes last.
     s2.run(apply)?;
-    s1.run(apply).map(drop)
+    s1.run(apply)?;
+    let refused = s2.run("skcli module new db --template postgresql --set ADDRESS=10.77.1.99; ! skcli module install db 2>&1")?;
+    ensure!(refused.contains("skcli protect postgresql"), "{refused}");
+    // `script` provides the terminal on which it asks.
+    s1.run(&format!(
+        "script -qec '{}' /dev/null <<<yes",
+        protect.replace("10.0.1.", "10.77.1.")
+    ))
+    .map(drop)
 }
 
 /// Waits until a failover would work, and checks that PostgreSQL runs on the primary alone.
@@ -93,22 +112,20 @@ fn wait_healthy(primary: Guest<'_>, secondary: Guest<'_>) -> anyhow::Result<()> 
         checked.map_err(|error| format!("{error:#}"))
     })?;
     primary.run("pgrep -x postgres")?;
-    secondary.run("! pgrep -x postgres").map(drop)
+    secondary
+        .run("systemctl start postgresql@17-main; ! pgrep -x postgres")
+        .map(drop)
 }
 
 /// PostgreSQL as the client of the lab sees it.
 struct Database<'a> {
     lab: &'a Lab,
-    password: String,
     rows: u32,
 }
 
 impl Database<'_> {
     fn query(&self, statement: &str) -> anyhow::Result<String> {
-        let target = format!(
-            "host={ADDRESS} user=postgres password={} connect_timeout=2",
-            self.password
-        );
+        let target = format!("host={ADDRESS} user=postgres connect_timeout=2");
         let finished = self
             .lab
             .exec(CLIENT, &["psql", &target, "-Atc", statement], DEADLINE)?;

@@ -33,7 +33,7 @@ enum Expected {
 const CASES: &[(&str, &str, &str, &str, Expected)] = &[
     ("frozen database", "s1", "kill -STOP $(postmaster)", "kill -CONT $(postmaster)", Alert("unresponsive")),
     ("replies to the port are dropped", "s1", "ip rule add pref 9 ipproto tcp sport 5432 blackhole", "ip rule del pref 9", Alert("clients_blocked")),
-    ("tablespace outside", "s1", "install -d -o postgres /mnt/fast; sql \"create tablespace f location '/mnt/fast'\"", "sql 'drop tablespace f'", Alert("link_outside")),
+    ("tablespace outside", "s1", "install -d -o postgres /mnt/fast; sql \"create tablespace f location '/mnt/fast'\"", "sql 'drop tablespace f'; { skcli cluster check || true; } | grep dropped; skcli module restart db", Alert("link_outside")),
     ("checkers left off", "s1", "skcli module checkers off -m db", "skcli module checkers on -m db", Alert("checkers_off")),
     ("directory exported by the kernel", "s1", "echo '/srv/db *(rw)' >/etc/exports", "rm /etc/exports", Alert("nfs_export")),
     ("major version on one server", "s1", "install -D /bin/true /usr/lib/postgresql/99/bin/postgres", "rm -r /usr/lib/postgresql/99", Alert("versions_differ")),
@@ -72,7 +72,7 @@ struct Pair<'a> {
 fn alone_no_sabotage_goes_unnoticed() -> anyhow::Result<()> {
     needs::skip_if(guest::missing_for_containers());
     needs::programs(&["psql"]);
-    let (lab, guests) = Guests::boot_containers(Topology::load("pair")?)?;
+    let (lab, guests) = Guests::boot_containers(Topology::load("pair")?, guest::Image::Debian13)?;
     let pair = Pair::install(&lab, &guests)?;
     let (filter, mut failures) = (
         std::env::var("SIDEKICK_SABOTAGE").unwrap_or_default(),

@@ -1,0 +1,241 @@
+//! Bad input, interruptions, differing settings and fencing.
+
+use testbed::guest::Image;
+
+use super::{PROTECT_SHOP, Pair};
+
+/// Everything that a refused command must leave alone.
+const FINGERPRINT: &str = "systemctl show -p InvocationID shop postgresql@17-main; skcli module list; cat /etc/passwd /etc/group | md5sum
+    find /etc/systemd /etc/postgresql /var/lib/postgresql/17 -maxdepth 3 -not -path '/var/*/main/*' | sort | md5sum";
+const SERVES: &str = "[ \"$(curl -fsm 3 10.77.1.100:8080)\" = 1 ]";
+const SERVES_PLAIN: &str = "[ \"$(curl -fsm 3 10.77.1.1:8080)\" = 1 ]";
+
+fn shop() -> Pair {
+    let pair = Pair::boot(Image::Debian13, "postgresql", include_str!("shop.sh"));
+    pair.run("s1", "curl -fs -X POST localhost:8080");
+    pair
+}
+
+#[test]
+fn alone_bad_input_changes_nothing() {
+    let pair = shop();
+    pair.run("s1", r"unit() { printf '[Service]\nExecStart=sleep 1d\n%b\n' $2 >/etc/systemd/system/$1.service; }
+        mkdir /mnt/nas/files; unit stopped; unit empty; unit dynamic 'DynamicUser=yes\nStateDirectory=dynamic'; unit remote ReadWritePaths=/mnt/nas/files
+        systemctl start empty dynamic remote; apt-get -qq install redis-server >/dev/null");
+    let fingerprints = || ["s1", "s2"].map(|it| pair.run(it, FINGERPRINT));
+    let before = fingerprints();
+    for (arguments, text) in [
+        ("unknown", "does not exist"),
+        ("stopped", "is not running"),
+        ("ssh.service", "belongs to the server"),
+        ("'shop*'", "is not the name of"),
+        ("dynamic", "DynamicUser=no"),
+        ("remote", "only a local disk"),
+        ("empty", "--no-data"),
+        ("redis-server", "apt-get install redis-server"),
+        ("shop --dir /", "the server itself needs it"),
+        ("shop --dir /var", "the server itself needs it"),
+        ("shop --dir data", "not an absolute path"),
+        ("shop --file /etc/shadow", "never copied"),
+        ("shop --standby s1", "must be one of: s2"),
+    ] {
+        pair.fails(
+            "s1",
+            &format!("skcli protect {arguments} --address 10.77.1.100 --yes"),
+            text,
+        );
+    }
+    for (address, text) in [
+        ("10.77.1.1", "in use"),
+        ("10.77.1.200", "in use"),
+        ("10.77.1.100/24", "not an IP address"),
+    ] {
+        pair.fails(
+            "s1",
+            &format!("skcli protect shop --address {address} --yes"),
+            text,
+        );
+    }
+    pair.fails(
+        "s1",
+        "skcli protect shop --address 10.77.1.100",
+        "shop.service depends on postgresql@17-main.service",
+    );
+    pair.fails(
+        "s1",
+        &format!("cd /var/lib/shop; {PROTECT_SHOP}"),
+        "uses /var/lib/shop",
+    );
+    pair.fails(
+        "s2",
+        "skcli protect postgresql --address 10.77.1.100 --yes",
+        "--replace-standby",
+    );
+    pair.run("s2", "mount -m -t tmpfs -o size=1M none /var/lib/shop");
+    pair.fails("s1", PROTECT_SHOP, "MiB are free");
+    pair.run("s2", "umount /var/lib/shop");
+    pair.run(
+        "s1",
+        &format!("{PROTECT_SHOP} --dry-run --json | python3 -m json.tool"),
+    );
+    pair.run("s2", "echo 'modules: [{name: db, template: postgresql, set: {ADDRESS: 10.77.1.100}}]' >>/root/cluster.yaml");
+    pair.fails(
+        "s2",
+        "skcli apply /root/cluster.yaml",
+        "skcli protect postgresql",
+    );
+    assert_eq!(fingerprints(), before);
+}
+
+#[test]
+fn alone_a_failed_or_interrupted_run_leaves_the_application_running() {
+    let pair = shop();
+    // The standby cannot free the number of postgres, so both servers change it.
+    let number = pair.run("s1", "id -u postgres");
+    pair.run("s2", &format!("systemd-run --uid {number} sleep 1d"));
+    pair.run("s1", "mkdir /etc/systemd/system/shop.service.d; cd $_; printf '[Service]\nExecStartPre=sh -c \"! findmnt -S sidekick\"\n' >fuse.conf; systemctl daemon-reload");
+    let interrupt = |server: &str, moment: &str| {
+        pair.until("s1", &format!("{PROTECT_SHOP} --dry-run"));
+        pair.run("s1", &format!("systemd-run --collect {PROTECT_SHOP}"));
+        pair.run(
+            server,
+            &format!("until {moment}; do sleep 0.01; done; systemctl kill --signal KILL sidekick"),
+        );
+        pair.until("s1", SERVES_PLAIN);
+    };
+    interrupt(
+        "s2",
+        "[ -e /etc/systemd/system/shop.service.d/zz-sidekick.conf ]",
+    );
+    interrupt(
+        "s2",
+        "[ -e /var/lib/sidekick/renumbering.json ] && sleep 0.3",
+    );
+    interrupt("s1", &format!("[ $(id -u postgres) != {number} ]"));
+    pair.wait_healthy();
+    pair.fails("s1", PROTECT_SHOP, "restarted as before");
+    pair.until("s1", SERVES_PLAIN);
+    pair.run("s1", "rm /etc/systemd/system/shop.service.d/fuse.conf; systemctl daemon-reload; ! grep -rl Sidekick-Module /etc/systemd");
+    interrupt("s1", "[ -e /var/lib/sidekick/modules/shop ]");
+    pair.until("s1", PROTECT_SHOP);
+    pair.run("s1", "skcli unprotect shop --yes");
+
+    pair.until("s1", SERVES_PLAIN);
+    pair.run("s1", &format!("systemd-run --collect {PROTECT_SHOP}; while systemctl -q is-active shop; do sleep 0.01; done"));
+    pair.cut("s1");
+    pair.power_on("s1");
+    pair.until("s1", SERVES);
+    pair.until("s1", PROTECT_SHOP);
+    assert!(pair.run("s1", PROTECT_SHOP).contains("already protected"));
+    pair.wait_healthy();
+    pair.run("s1", "skcli module drill shop");
+    pair.run("s1", SERVES);
+    for server in ["s1", "s2"] {
+        pair.run(server, "systemctl is-active sidekick-console; [ ~postgres = /var/lib/postgresql ]; ! find / /run -xdev -nouser -print -o -nogroup -print | grep .");
+    }
+}
+
+#[test]
+fn alone_settings_are_compared_and_units_are_fenced() {
+    let pair = shop();
+    pair.run("s1", PROTECT_SHOP);
+    compare_settings(&pair);
+    pair.run("s1", "cd; skcli export >exported.yaml; skcli module config shop --export shop; skcli apply exported.yaml | grep 'nothing was changed'");
+
+    // A primary without its lease is frozen, and then killed.
+    pair.run("s1", "umount -l /mnt/nas; ip link set lan1 down; cd /sys/fs/cgroup/system.slice
+        for unit in shop.service */postgresql@17-main.service; do until grep 'frozen 1' $unit/cgroup.events; do [ -d $unit ]; sleep 0.02; done; done");
+    pair.until("s2", SERVES);
+    pair.run("s1", "ip link set lan1 up");
+    pair.until(
+        "s1",
+        "! pgrep -a -u shop,postgres && systemctl is-system-running",
+    );
+    pair.guest("s1").reboot().unwrap();
+    pair.wait_healthy();
+
+    // Restart=always does not outlive a daemon that stays dead.
+    pair.run("s2", "mkdir /run/systemd/system/sidekick.service.d; printf '[Service]\nRestart=no\n' >$_/no.conf; systemctl daemon-reload; pkill -KILL -x sknode");
+    pair.until("s1", SERVES);
+    pair.run("s2", "! pgrep -a -u shop,postgres");
+    pair.run("s2", "systemctl start sidekick");
+    pair.wait_healthy();
+
+    pair.run("s1", "pkill -STOP -u postgres");
+    pair.until("s1", SERVES);
+    pair.wait_healthy();
+    pair.cut("s2");
+    pair.until("s1", "skcli module state -q shop || [ $? = 2 ]");
+    pair.run("s1", "skcli unprotect shop --yes");
+    pair.power_on("s2");
+    pair.until("s1", SERVES_PLAIN);
+    pair.run(
+        "s2",
+        "systemctl is-system-running --wait; ! pgrep -a -u shop,postgres",
+    );
+}
+
+fn compare_settings(pair: &Pair) {
+    pair.run("s1", "sed -i s/swordfish-1/swordfish-3/ /etc/shop/shop.env");
+    pair.fails("s1", "skcli cluster check", "skcli module match shop");
+    assert!(
+        pair.run("s2", "skcli module match shop --dry-run")
+            .contains("+ TOKEN=swordfish-3")
+    );
+    pair.run("s1", "cd; skcli support support.zip; python3 -m zipfile -e support.zip support; ! grep -r swordfish support");
+    pair.run("s1", "skcli module swap shop --wait 60");
+    pair.fails("s2", "skcli module match shop --yes", "--from s1");
+    pair.run("s2", "skcli module match shop --from s1 --yes; grep swordfish-3 /etc/shop/shop.env; grep -r swordfish-1 /var/lib/sidekick/replaced");
+    pair.run("s1", "skcli module swap shop --wait 60");
+    pair.run(
+        "s2",
+        "systemctl revert postgresql@17-main; usermod --uid 555 shop",
+    );
+    pair.fails("s1", "skcli cluster check", "drop-in was removed");
+    pair.run("s1", "skcli module match shop --yes");
+    pair.wait_healthy();
+    for server in ["s1", "s2"] {
+        pair.run(
+            server,
+            "! journalctl -u sidekick -u sidekick-console | grep swordfish",
+        );
+    }
+}
+
+#[test]
+fn alone_a_web_site_and_a_socket_follow_a_reboot() {
+    let pair = Pair::boot(
+        Image::Debian13,
+        "nginx-light",
+        r#"cd /etc/systemd/system
+        printf '[Socket]\nListenStream=8003\nAccept=yes\n' >tick.socket
+        printf '[Service]\nExecStart=/usr/local/bin/tick\nStandardOutput=socket\nStateDirectory=counter\n' >tick@.service
+        printf '#!/bin/sh\ncd $STATE_DIRECTORY; echo >>ticks; wc -l <ticks\n' | install /dev/stdin /usr/local/bin/tick
+        systemctl start tick.socket; cat </dev/tcp/127.0.0.1/8003"#,
+    );
+    pair.run(
+        "s1",
+        "skcli protect nginx tick.socket --address 10.77.1.100 --yes",
+    );
+    pair.run("s1", "echo new >/var/www/html/index.html
+        openssl req -x509 -newkey ed25519 -nodes -subj /CN=shop -keyout /etc/ssl/private/shop.key -out /etc/ssl/shop.crt
+        echo 'server { listen 443 ssl; root /var/www/html; ssl_certificate /etc/ssl/shop.crt; ssl_certificate_key /etc/ssl/private/shop.key; }' >/etc/nginx/sites-enabled/tls
+        systemctl reload nginx");
+    assert!(
+        pair.run("s1", "skcli module match nginx --dry-run")
+            .contains("(a private key)")
+    );
+    pair.run("s1", "skcli module match nginx --yes");
+    pair.wait_healthy();
+    pair.guest("s1").reboot().unwrap();
+    assert_eq!(
+        pair.until(
+            "s1",
+            "curl -fskm 3 https://10.77.1.100; cat </dev/tcp/10.77.1.100/8003"
+        ),
+        "new\n2"
+    );
+    // The daemon, and not the shutdown, has stopped the application.
+    assert_eq!(pair.run("s1", "journalctl -b -1 -u sidekick -u nginx | grep -o -e step=StopApplication -e 'Stopping nginx' | tail -n 1"), "Stopping nginx");
+    pair.wait_healthy();
+}
