@@ -97,6 +97,7 @@ function sampleBody(path, module) {
 const REFUSED_SAMPLES = {
   // The sample lacks a field, or a token has no such thing.
   400: [
+    "POST /services/protect",
     "POST /cluster",
     "POST /cluster/join",
     "POST /enter",
@@ -123,6 +124,7 @@ const REFUSED_SAMPLES = {
   ],
   // All members are up, shop runs on both servers, and a witness breaks the ties, and there is no farm and no provider.
   409: [
+    "POST /modules/{module}/unprotect",
     "POST /cluster/members/{member}/drain",
     "POST /cluster/tiebreaker/seize",
     "POST /cluster/tiebreaker/test",

@@ -1,4 +1,4 @@
-# PostgreSQL that survives either of two servers. Both have mounted the share /mnt/nas.
+# Both servers have mounted the share /mnt/nas, which breaks ties.
 cluster: shop
 servers:
   - {name: s1, address: 10.0.1.1}

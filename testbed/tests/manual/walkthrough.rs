@@ -12,10 +12,11 @@ const TUTORIAL: &str = "docs/guide/tutorial.md";
 
 /// A lab of namespaces cannot run these. `install.rs` runs those of the README on booted systems, and the tutorial compares what it installs
 /// for PostgreSQL with the advice of `skcli module new`.
-const NOT_RUN: [&str; 6] = [
+const NOT_RUN: [&str; 7] = [
     "(umask 077; openssl rand -hex 32 >secret)",
     "apt install ./sidekick_*.deb postgresql",
     "skcli apply cluster.yaml --secret-file secret",
+    "skcli protect postgresql --address 10.0.1.100",
     "apt install ./dist/sidekick_*.deb",
     "apt install postgresql",
     "systemctl disable --now postgresql",

@@ -173,7 +173,7 @@ fn regression_apply_checks_first_and_names_what_is_pending() {
             .matches("stop -- redis-server")
             .count()
     };
-    let file = |server| site.lab.data_below(server).join("app/file");
+    let file = |server| site.lab.data_below(server).join("app/data/file");
     site.edit("modules:\n ", "modules: []\n#");
     for server in ["s1", "s2"] {
         script(
@@ -189,7 +189,7 @@ fn regression_apply_checks_first_and_names_what_is_pending() {
         site.refuses(command, "both servers have files");
     }
     assert_eq!(stops(), 0);
-    fs::remove_file(file("s1")).unwrap();
+    fs::remove_dir_all(file("s1").parent().unwrap()).unwrap();
     site.run("s1", &apply);
     assert_eq!(stops(), 2);
 
