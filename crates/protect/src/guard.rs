@@ -277,3 +277,26 @@ impl Release {
         Ok(guard.systemd().start(&self.start).err().map(|it| it.why))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The drop-in of a timer, as 0.3 writes it.
+    const SAMPLE: &str = "# Sidekick lets this unit start only on the primary of module shop. To undo that: skcli unprotect shop
+[Unit]
+X-Sidekick-Module=shop
+ConditionPathExists=/run/sidekick/units/shop.primary
+";
+
+    #[test]
+    fn a_stored_drop_in_names_its_module_and_still_guards() {
+        let root = tempfile::tempdir().unwrap();
+        tree::replace(&drop_in(root.path(), "a.timer"), SAMPLE.as_bytes()).unwrap();
+        assert_eq!(blocked(root.path())["shop"], ["a.timer"]);
+        Guard::new(root.path(), "shop")
+            .set_units(&["a.timer", "a.service"].map(str::to_owned))
+            .unwrap();
+        assert_eq!(Guard::all(root.path())[0].missing(), ["a.service"]);
+    }
+}

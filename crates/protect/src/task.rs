@@ -88,3 +88,21 @@ fn unreadable(_: serde_json::Error) -> Error {
         "skcli cluster state",
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_request_is_served_and_an_unknown_one_is_not_quoted() {
+        let root = tempfile::tempdir().unwrap();
+        let sample =
+            br#"{"FindExisting":{"directories":[],"creates":["data"],"units":["postgresql"]}}"#;
+        assert_eq!(
+            serve(root.path(), sample),
+            br#"{"Ok":{"has_own_data":false,"conflict":null}}"#
+        );
+        let refused = Vacate::decode(&serve(root.path(), br#"{"swordfish":1}"#)).unwrap_err();
+        assert!(!refused.why.contains("swordfish"));
+    }
+}
