@@ -273,7 +273,7 @@ impl AddressHolding {
             let add_at = self
                 .add_at(&state)
                 .filter(|at| state.is_wanted || *at > now);
-            let look_at = now + fs_mirror::tick::until_tick(LISTEN_MAX);
+            let look_at = now + LISTEN_MAX;
             state
                 .inquiry
                 .ask_at()

@@ -222,7 +222,7 @@ impl Keeping {
                 } else {
                     self.on_renewed(held.ip, outcome, had_expired);
                 }
-                fs_mirror::tick::until_tick(RENEW_EVERY)
+                RENEW_EVERY
             }
             Renewal::Skip => ASK_AGAIN,
             Renewal::Drop => {
