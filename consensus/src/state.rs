@@ -36,6 +36,7 @@ pub use farm::{
     BucketBits, Deal, FARM_GROUPS_MAX, FARM_SERVERS_MAX, FarmRecord, FarmServer, FarmSettings,
     Farms, Presence, Share,
 };
+pub use hearts::LEASE_DOCUMENT;
 pub use ids::{
     Epoch, EventId, Incarnation, MemberName, ModuleName, NAME_LENGTH_MAX, NameError, PackageHash,
     PackageHashError, ServerId, Who,

@@ -1,4 +1,4 @@
-//! Documents: bytes that all members keep and that the state does not read. The daemon keeps the settings of the console in them.
+//! Documents: bytes that all members keep and that the state does not read, except for [`super::LEASE_DOCUMENT`]. The daemon keeps the settings of the console in them.
 
 use std::collections::BTreeMap;
 
