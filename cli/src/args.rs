@@ -7,6 +7,7 @@ pub(crate) mod console;
 pub(crate) mod errd;
 pub(crate) mod farm;
 pub(crate) mod import;
+pub(crate) mod maintenance;
 pub(crate) mod misplaced;
 pub(crate) mod module;
 pub(crate) mod protect;
@@ -135,6 +136,9 @@ pub(crate) enum Verb {
         #[arg(last = true, hide = true)]
         typed: Vec<String>,
     },
+    /// Let package scripts write to the directories of a standby; dpkg runs this
+    #[command(hide = true)]
+    PackageHook,
     /// Write the man pages, for a package
     #[command(hide = true)]
     Manual {

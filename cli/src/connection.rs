@@ -6,6 +6,7 @@ use api::console::v1::access_client::AccessClient;
 use api::console::v1::observer_client::ObserverClient;
 use api::v1::cluster_client::ClusterClient;
 use api::v1::farm_client::FarmClient;
+use api::v1::maintenance_client::MaintenanceClient;
 use api::v1::module_client::ModuleClient;
 use api::v1::protection_client::ProtectionClient;
 use hyper_util::rt::TokioIo;
@@ -24,6 +25,8 @@ use tower::service_fn;
 const ANSWER_DEADLINE: Duration = Duration::from_secs(30);
 /// The seconds that a call adds when the daemon must send a package to every server.
 pub(crate) const PACKAGE_WAIT_S: u64 = 60;
+/// A new configuration with other directories also stops and starts the application.
+pub(crate) const CONFIGURE_WAIT_S: u64 = 1000;
 /// A reply may hold a package or a long list of modules, but is never larger than this.
 const REPLY_BYTES_MAX: usize = 17 * 1024 * 1024;
 
@@ -86,6 +89,10 @@ impl DaemonClient {
 
     pub(crate) async fn access(&self) -> Result<AccessClient<Line>, Failure> {
         Ok(AccessClient::new(self.line().await?))
+    }
+
+    pub(crate) async fn maintenance(&self) -> Result<MaintenanceClient<Line>, Failure> {
+        Ok(MaintenanceClient::new(self.line().await?))
     }
 
     pub(crate) async fn protection(&self) -> Result<ProtectionClient<Line>, Failure> {

@@ -1,5 +1,6 @@
 //! Pure functions that turn replies and failures into text and into JSON. Their tests compare whole texts.
 
+pub(crate) mod backup;
 pub(crate) mod check;
 pub(crate) mod cluster;
 pub(crate) mod configuration;

@@ -11,6 +11,7 @@ mod errd;
 pub(crate) mod farm;
 mod import;
 mod local;
+pub(crate) mod maintenance;
 pub(crate) mod module;
 mod new;
 pub(crate) mod protect;

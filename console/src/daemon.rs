@@ -9,6 +9,7 @@ use api::console::v1::{Caller, caller::Who};
 use api::rights::CALLER_KEY;
 use api::v1::cluster_client::ClusterClient;
 use api::v1::farm_client::FarmClient;
+use api::v1::maintenance_client::MaintenanceClient;
 use api::v1::module_client::ModuleClient;
 use api::v1::protection_client::ProtectionClient;
 use axum::body::Body;
@@ -73,6 +74,10 @@ impl Daemon {
 
     pub(crate) fn cluster(&self) -> ClusterClient<Channel> {
         ClusterClient::new(self.channel.clone())
+    }
+
+    pub(crate) fn maintenance(&self) -> MaintenanceClient<Channel> {
+        MaintenanceClient::new(self.channel.clone())
     }
 
     pub(crate) fn protection(&self) -> ProtectionClient<Channel> {

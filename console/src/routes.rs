@@ -12,6 +12,7 @@ mod fleet;
 mod graphs;
 mod history;
 mod installing;
+mod maintenance;
 mod module_copies;
 mod module_reading;
 mod module_verbs;
@@ -38,6 +39,7 @@ pub(crate) fn all() -> Routes {
         .merge(module_verbs::routes())
         .merge(installing::routes())
         .merge(protection::routes())
+        .merge(maintenance::routes())
         .merge(settings::routes())
         .merge(cluster::routes())
         .merge(tiebreaker::routes())

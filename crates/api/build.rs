@@ -17,6 +17,7 @@ const ANSWER: &str = "#[derive(serde::Serialize, utoipa::ToSchema)]";
 fn main() -> std::io::Result<()> {
     let protos = [
         "proto/sidekick/admin/v1/admin.proto",
+        "proto/sidekick/admin/v1/maintenance.proto",
         "proto/sidekick/admin/v1/protection.proto",
         "proto/sidekick/console/v1/access.proto",
         "proto/sidekick/console/v1/graphs.proto",

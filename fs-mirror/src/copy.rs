@@ -9,6 +9,7 @@ pub(crate) mod inner_mounts;
 pub(crate) mod mount_table;
 pub(crate) mod proc_path;
 
+mod adoption;
 mod calls;
 mod custody;
 mod disk;
@@ -40,6 +41,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::copy::aside::{Aside, Keeper};
 use crate::journal::Journal;
 use crate::{Epoch, Tuning};
+pub use adoption::Manifest;
 pub use calls::DiskCall;
 pub(crate) use calls::DiskCalls;
 pub(crate) use custody::{Custody, Foreign, MovedIn, now_past};
@@ -53,7 +55,7 @@ pub use inner_mounts::MountInside;
 pub(crate) use inode_key::InodeKey;
 pub(crate) use local_files::Border;
 pub use local_files::LocalFiles;
-pub use mount_table::points_below;
+pub use mount_table::{detach_overlay, points_below};
 pub use presence::{Presence, has_files};
 pub use sealed::SealedError;
 pub(crate) use unmarked::{OnFound, Unmarked};
@@ -152,7 +154,7 @@ pub enum OpenError {
     },
     /// The directory of the copy was renamed, or something else was put in its place.
     #[error(
-        "{directory} is not the directory that has the copy of this server: mount its disk or move the directory back, and {module} goes on by itself; to fill this one from the other server, which sets its files aside, type `skcli module place {module}` here"
+        "{directory} is not the directory that has the copy of this server: mount its disk or move the directory back, and {module} goes on by itself; if it was moved or restored, run `skcli module adopt {module}` on this server"
     )]
     AnotherDirectory {
         /// The directory that the path leads to.
@@ -271,34 +273,6 @@ impl Copy {
             is_beside_state,
             epoch: Mutex::new(epoch),
         }))
-    }
-
-    /// Makes the directory the copy from now on, because a person says that it is new and is to be filled from the
-    /// other server. False when it was the copy before.
-    ///
-    /// # Errors
-    /// See [`OpenError`].
-    pub fn place(config: &CopyConfig) -> Result<bool, OpenError> {
-        let is_elsewhere = Copy::is_elsewhere(config)?;
-        if is_elsewhere {
-            let root = open_root(&canonical(&config.directory)?)?;
-            Custody::renew(&config.state_dir)?;
-            CopyIdentity::replace(root.as_fd(), &config.state_dir)?;
-        }
-        Ok(is_elsewhere)
-    }
-
-    /// True when [`Copy::place`] would change something. The copy does not count as opened by this, see
-    /// [`Copy::epoch_before_boot`].
-    ///
-    /// # Errors
-    /// See [`OpenError`].
-    pub fn is_elsewhere(config: &CopyConfig) -> Result<bool, OpenError> {
-        match identify(config) {
-            Ok(_) | Err(OpenError::AlreadyMounted(_)) => Ok(false),
-            Err(error) if error.is_another_directory() => Ok(true),
-            Err(error) => Err(error),
-        }
     }
 
     /// True when the path of the directory still leads to this copy. Its disk may have been taken off, or mounted,

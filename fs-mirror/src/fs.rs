@@ -23,7 +23,7 @@ mod dir_stream;
 mod dir_write;
 mod entries;
 mod expecting;
-mod file_handle;
+pub(crate) mod file_handle;
 mod fresh_names;
 mod gathered;
 mod handles;

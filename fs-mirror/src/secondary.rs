@@ -1,7 +1,9 @@
 //! This server as secondary of a module: follows the primary's sessions, and shows the directory read-only.
 
+mod backup;
 pub(crate) mod compare;
 pub mod session;
+mod snapshot;
 
 #[cfg(test)]
 mod tests;
@@ -25,6 +27,8 @@ use crate::secondary::session::{
 };
 use crate::stream::link::Link;
 use crate::stream::wire::{Hello, RefusalReason, Start};
+
+pub use backup::{BackupSource, Frozen};
 
 /// How long readers of the directory may take to leave before they are cut off.
 const READERS_LEAVE_WITHIN: Duration = Duration::from_millis(200);
@@ -88,6 +92,8 @@ struct FollowingState {
     session: Option<Followed>,
     /// Figures of the last session that ended.
     last: SessionFigures,
+    /// No session begins while a backup holds this.
+    pause: std::sync::Weak<()>,
 }
 
 /// A session, and the primary that opened it.
@@ -188,6 +194,10 @@ impl Secondary {
         }
         if let Start::Resume { received } = hello.start {
             return running.resume(link, hello, received);
+        }
+        if running.pause.strong_count() > 0 {
+            link.refuse(RefusalReason::NotSecondary)?;
+            return Err(AcceptError::Paused);
         }
         if let Some(session) = running.newer_than(hello) {
             link.refuse(RefusalReason::Busy { session })?;
@@ -295,6 +305,20 @@ impl Secondary {
         }
     }
 
+    /// True while a backup keeps sessions from beginning.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.running.lock().pause.strong_count() > 0
+    }
+
+    /// Makes the directory appear writable, and discards what is written; or undoes that. `staging` is an empty directory.
+    pub fn set_overlay(&self, staging: Option<&std::path::Path>) -> std::io::Result<()> {
+        match staging {
+            Some(staging) => crate::mount::overlay::mount(&self.copy, staging),
+            None => crate::copy::mount_table::detach_overlay(self.copy.directory()),
+        }
+    }
+
     /// The session and its figures so far.
     pub fn progress(&self) -> SecondaryProgress {
         let running = self.running.lock();
@@ -326,6 +350,8 @@ impl Secondary {
         };
         // Nothing is applied any more, and the mount is about to go.
         self.copy.end_use(self.use_id);
+        // After a failure the mount is aborted.
+        let _ = self.set_overlay(None);
         unmount(mount)
     }
 }

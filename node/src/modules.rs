@@ -2,8 +2,10 @@
 
 pub(crate) mod covered;
 pub mod exclusive_locks;
+pub(crate) mod interventions;
 pub mod packages;
 pub(crate) mod probe_table;
+pub(crate) mod slots;
 pub mod start_times;
 pub(crate) mod unfinished;
 pub(crate) mod units;

@@ -36,6 +36,9 @@ pub const ALL: Services = Services {
             .add_service(module::protection::ProtectionService::server(Arc::clone(
                 daemon,
             )))
+            .add_service(module::maintenance::MaintenanceService::server(Arc::clone(
+                daemon,
+            )))
             .add_service(observer::ObserverService::server(Arc::clone(daemon)))
     },
     for_members: |daemon, member, security| {

@@ -30,6 +30,8 @@ pub(crate) enum ClusterVerb {
     Takeover(Takeover),
     /// Restart the members one after the other into the program on their disks; the modules move out of the way
     Upgrade(super::upgrade::Upgrade),
+    /// Change the lease profile, by restarting the daemons one after the other
+    Lease(super::maintenance::SetLease),
     /// Members, who leads, who hears whom
     State,
     /// What each server carries, what it would carry after the loss of another one, and what would not suffice

@@ -19,6 +19,8 @@ pub(crate) enum FarmVerb {
 pub(crate) enum NodeVerb {
     /// Give the new clients of all farms to the other servers; open connections go on
     Drain(Drain),
+    /// Take a server out of service and release its directories, or return it
+    Maintenance(super::maintenance::ServerMaintenance),
 }
 
 #[derive(Debug, Args)]

@@ -26,6 +26,12 @@ pub(crate) enum ModuleVerb {
     Swap(Waited),
     /// Test the standby: switch over, probe the service there, and switch back. Clients are disconnected twice
     Drill(Drill),
+    /// Leave the application alone while you work on it. Mount, replication and address stay
+    Maintenance(super::maintenance::ModuleMaintenance),
+    /// Run a backup command on the standby, against the directories as of one moment
+    Backup(super::maintenance::Backup),
+    /// Use a moved or restored directory as the copy of its server, after a comparison
+    Adopt(super::maintenance::Adopt),
     /// Give the standby the configuration files and account numbers of the primary. Shows the differences and asks
     Match(super::protect::Match),
     /// First start: the files of this server become the reference. With --force: lead with a copy that lacks

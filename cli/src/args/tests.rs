@@ -37,6 +37,7 @@ const READ_ONLY: &[&str] = &[
     "module check",
     "completions",
     "manual",
+    "package-hook",
 ];
 
 fn leaves(command: &clap::Command, path: &str) -> Vec<(String, bool)> {

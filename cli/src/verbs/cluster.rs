@@ -41,6 +41,7 @@ pub(crate) async fn run(
         ClusterVerb::Tiebreaker(verb) => super::tiebreaker::run(verb, daemon, output).await,
         ClusterVerb::Takeover(args) => super::tiebreaker::takeover(args, daemon, output).await,
         ClusterVerb::Upgrade(args) => super::upgrade::upgrade(args, daemon, output).await,
+        ClusterVerb::Lease(args) => super::upgrade::lease(args, daemon, output).await,
         ClusterVerb::State => state(daemon, output).await,
         ClusterVerb::Plan => plan(daemon, output).await,
         ClusterVerb::Check => super::status::check(daemon, output).await,
@@ -212,7 +213,7 @@ async fn events(args: &Events, daemon: &DaemonClient, output: &Output) -> Result
     Ok(0)
 }
 
-fn profile(lease: Lease) -> LeaseProfile {
+pub(super) fn profile(lease: Lease) -> LeaseProfile {
     match lease {
         Lease::Default => LeaseProfile::Default,
         Lease::Fast => LeaseProfile::Fast,

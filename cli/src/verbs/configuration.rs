@@ -2,7 +2,7 @@
 
 use crate::args::module::{Config, EarlierVersion};
 use crate::author::author;
-use crate::connection::{DaemonClient, PACKAGE_WAIT_S, answer};
+use crate::connection::{CONFIGURE_WAIT_S, DaemonClient, answer};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::package;
@@ -117,6 +117,6 @@ async fn configure(
     output: &Output,
 ) -> Result<u8, Failure> {
     let (name, is_dry_run) = (request.module.clone(), request.dry_run);
-    let reply = answer(PACKAGE_WAIT_S, daemon.module().await?.configure(request)).await?;
+    let reply = answer(CONFIGURE_WAIT_S, daemon.module().await?.configure(request)).await?;
     output.module_change(&name, is_dry_run, &reply)
 }

@@ -1,5 +1,6 @@
-//! `skcli cluster upgrade`. The members carry the plan out, so it goes on without this command.
+//! `skcli cluster upgrade` and `cluster lease`. The members carry the plan out, so it goes on without this command.
 
+use crate::args::maintenance::SetLease;
 use crate::args::upgrade::Upgrade;
 use crate::author::author;
 use crate::connection::{DaemonClient, answer};
@@ -33,7 +34,38 @@ pub(super) async fn upgrade(
         author: author(),
     };
     let reply = answer(PLAN_WAIT_S, daemon.cluster().await?.upgrade(request)).await?;
-    if args.dry_run {
+    show(reply, args.dry_run, daemon, output).await
+}
+
+pub(super) async fn lease(
+    args: &SetLease,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let restart = UpgradeRequest {
+        back: args.back,
+        accept_pause: args.accept_pause,
+        settle_s: args.settle,
+        timeout_s: args.timeout,
+        dry_run: args.dry_run,
+        ..UpgradeRequest::default()
+    };
+    let request = api::v1::LeaseRequest {
+        profile: super::cluster::profile(args.profile).into(),
+        restart: Some(restart),
+        author: author(),
+    };
+    let reply = answer(PLAN_WAIT_S, daemon.maintenance().await?.set_lease(request)).await?;
+    show(reply, args.dry_run, daemon, output).await
+}
+
+async fn show(
+    reply: UpgradeReply,
+    is_dry_run: bool,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    if is_dry_run {
         return output.planned(&reply.lines);
     }
     if reply.plan == 0 {

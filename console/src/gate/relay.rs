@@ -14,10 +14,11 @@ use crate::problem::{Problem, REFUSED};
 use crate::stream::{end_of_right, too_many};
 use api::rights::{Need, Remote, Right, right_of};
 use api::v1::{
-    ConfigureRequest, CreateTokenRequest, DiscardDivergedRequest, DrainRequest, ForceRequest,
-    InstallRequest, LogRequest, MatchRequest, ModuleRequest, ProtectRequest, RemoveRequest,
-    SeizeRequest, SetMemberRequest, SetTiebreakerRequest, SwitchCheckersRequest, UnprotectRequest,
-    UnsetTiebreakerRequest, UpgradeRequest, VerifyRequest,
+    AdoptRequest, BackupRequest, ConfigureRequest, CreateTokenRequest, DiscardDivergedRequest,
+    DrainRequest, ForceRequest, InstallRequest, LeaseRequest, LogRequest, MaintenanceRequest,
+    MatchRequest, ModuleRequest, ProtectRequest, RemoveRequest, SeizeRequest, SetMemberRequest,
+    SetTiebreakerRequest, SwitchCheckersRequest, UnprotectRequest, UnsetTiebreakerRequest,
+    UpgradeRequest, VerifyRequest,
 };
 use axum::Router;
 use axum::body::{Body, HttpBody};
@@ -36,10 +37,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::timeout;
 
-const SERVICES: [&str; 6] = [
+const SERVICES: [&str; 7] = [
     "admin.v1.Cluster",
     "admin.v1.Module",
     "admin.v1.Farm",
+    "admin.v1.Maintenance",
     "admin.v1.Protection",
     "console.v1.Observer",
     "console.v1.Access",
@@ -164,9 +166,18 @@ fn signed(right: &Right, message: Bytes, author: String) -> Result<Bytes, Proble
     }
     let signed = match right.call {
         _ if right.remote == Remote::No => return Err(only_on_a_server()),
-        "Module/Start" | "Module/Stop" | "Module/Restart" | "Module/Swap" | "Module/Prim"
-        | "Module/Second" | "Module/Place" | "Module/Resync" | "Module/Drill"
-        | "Module/Uninstall" => {
+        "Module/Start"
+        | "Module/Stop"
+        | "Module/Restart"
+        | "Module/Swap"
+        | "Module/Prim"
+        | "Module/Second"
+        | "Module/Place"
+        | "Module/Resync"
+        | "Module/Drill"
+        | "Module/Uninstall"
+        | "Maintenance/RunBackup"
+        | "Maintenance/CancelBackup" => {
             let mut request = sign!(ModuleRequest);
             request.from_script = false;
             request.errand.clear();
@@ -181,6 +192,12 @@ fn signed(right: &Right, message: Bytes, author: String) -> Result<Bytes, Proble
         "Protection/Protect" => sign!(ProtectRequest).encode_to_vec(),
         "Protection/Unprotect" => sign!(UnprotectRequest).encode_to_vec(),
         "Protection/MatchServers" => sign!(MatchRequest).encode_to_vec(),
+        "Maintenance/SetModule" | "Maintenance/SetServer" => {
+            sign!(MaintenanceRequest).encode_to_vec()
+        }
+        "Maintenance/Adopt" => sign!(AdoptRequest).encode_to_vec(),
+        "Maintenance/Backup" => sign!(BackupRequest).encode_to_vec(),
+        "Maintenance/SetLease" => sign!(LeaseRequest).encode_to_vec(),
         "Farm/Drain" => sign!(DrainRequest).encode_to_vec(),
         "Cluster/Set" => sign!(SetMemberRequest).encode_to_vec(),
         "Cluster/Remove" => sign!(RemoveRequest).encode_to_vec(),

@@ -98,6 +98,12 @@ kinds! {
     CopiesDiffer "copies_differ" Critical
         en "the copies of {module} differ; differences found while {holder} was primary: {count}"
         fr "les copies de {module} diffèrent ; différences trouvées quand {holder} était primaire : {count}"
+    ModuleMaintenance "module_maintenance" Warning
+        en "{module} is in maintenance, so its application is neither restarted nor started after a failover ({detail})"
+        fr "{module} est en maintenance : son application n’est ni redémarrée, ni démarrée après une bascule ({detail})"
+    ServerMaintenance "server_maintenance" Warning
+        en "{member} is in maintenance and cannot take over ({detail})"
+        fr "{member} est en maintenance et ne peut pas prendre le relais ({detail})"
     OneCopy "one_copy" Warning
         en "{module} has only one copy, on {holder}"
         fr "{module} n'a plus qu'une copie, sur {holder}"
@@ -137,6 +143,12 @@ kinds! {
     EvidenceMissing "evidence_missing" Warning
         en "the health of {module} is unknown: {detail}"
         fr "l'état de santé de {module} est inconnu : {detail:en}"
+    BackupFailed "backup_failed" Warning
+        en "the backup of {module} has failed: {detail}"
+        fr "la sauvegarde de {module} a échoué : {detail}"
+    BackupOverdue "backup_overdue" Warning
+        en "the scheduled backup of {module} is more than an hour overdue"
+        fr "la sauvegarde planifiée de {module} a plus d’une heure de retard"
     SingleVoter "single_voter" Warning
         en "{member} is the only voter, so its loss stops {names} on the other server too"
         fr "{member} est le seul votant : sa perte arrête {names} sur l'autre serveur aussi"
@@ -251,6 +263,9 @@ kinds! {
     Reintegrating "reintegrating" Info
         en "the copy of {module} on {member} is being brought up to date"
         fr "la copie de {module} sur {member} se met à jour"
+    BackingUp "backing_up" Info
+        en "{member} is backing up {module}, and cannot take over until it has caught up"
+        fr "{member} sauvegarde {module} et ne pourra prendre le relais qu’après sa resynchronisation"
     CopyStopped "copy_stopped" Info
         en "{module} has only one copy, because it is stopped on {member}"
         fr "{module} n'a qu'une copie, car il est arrêté sur {member}"

@@ -96,6 +96,15 @@ impl Runner {
             }
         }
     }
+
+    /// Discards the results of the polled checkers of the application, so that the next [`Runner::arm`] checks it immediately.
+    pub fn recheck(&mut self) {
+        for one in &mut self.checkers {
+            if one.checker.when != module::When::Pre && matches!(one.source, Source::Looks(_)) {
+                one.task = None;
+            }
+        }
+    }
 }
 
 impl Armable {

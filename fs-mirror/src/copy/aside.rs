@@ -21,12 +21,12 @@
 //! A file is kept whole, and durably, before it is touched. Without room for that the session ends instead: the copy
 //! stays out of date until somebody makes room or gives up the files.
 
-mod content;
+pub(crate) mod content;
 mod keeper;
 mod saver;
 #[cfg(test)]
 mod tests;
-mod tree;
+pub(crate) mod tree;
 
 use std::fs;
 use std::io;

@@ -361,6 +361,26 @@ impl Custody {
         sealed::replace(directory, FILE_NAME, MAGIC, &record.encode())
     }
 
+    /// As [`Custody::note_by_hand`], for a copy that is not open.
+    pub(super) fn record_change_by_hand(directory: &Path) -> Result<(), SealedError> {
+        sealed::replace(directory, BY_HAND, MAGIC, &[])
+    }
+
+    /// Only later changes are foreign. For a copy that is not open.
+    pub(super) fn trust_present_files(directory: &Path) -> Result<(), SealedError> {
+        now_past();
+        sealed::replace(
+            directory,
+            FILE_NAME,
+            MAGIC,
+            &CustodyRecord {
+                boot: boot(),
+                ..CustodyRecord::default()
+            }
+            .encode(),
+        )
+    }
+
     /// True when replication has used the copy all the time since it was whole, but for the moment before this use.
     pub(crate) fn has_one_gap(&self) -> bool {
         self.0.state.lock().record.gaps.len() == 1

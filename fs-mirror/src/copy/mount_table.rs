@@ -88,6 +88,23 @@ pub(crate) fn detach(directory: &Path) -> io::Result<()> {
     unmount(directory, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).map_err(io::Error::from)
 }
 
+/// The FUSE connection below our overlay, if that is the topmost mount on `directory` (canonical).
+pub(crate) fn overlaid_connection(directory: &Path) -> Option<u32> {
+    let stack = Vec::from_iter(mounts().filter(|it| it.point == directory));
+    let top = stack
+        .last()
+        .filter(|it| is_ours(it) && it.kind == "overlay")?;
+    stack
+        .iter()
+        .find(|it| it.id == top.parent)
+        .map(|it| it.device.1)
+}
+
+/// Detaches our overlay, if there is one.
+pub fn detach_overlay(directory: &Path) -> io::Result<()> {
+    overlaid_connection(directory).map_or(Ok(()), |_| detach(directory))
+}
+
 fn mounts() -> impl DoubleEndedIterator<Item = Mount> {
     mountinfo::read("self").unwrap_or_default().into_iter()
 }
@@ -97,5 +114,5 @@ fn topmost(directory: &Path) -> Option<Mount> {
 }
 
 fn is_ours(mount: &Mount) -> bool {
-    mount.kind.starts_with("fuse") && mount.source == SOURCE
+    (mount.kind.starts_with("fuse") || mount.kind == "overlay") && mount.source == SOURCE
 }

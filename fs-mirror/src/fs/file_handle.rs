@@ -18,7 +18,7 @@ const CREATION_WAIT: Duration = Duration::from_millis(1);
 const CREATION_WAITS_MAX: u32 = 1000;
 
 /// The name of one object in its file system; no other object ever gets the same.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FileHandle {
     kind: libc::c_int,
     bytes: Box<[u8]>,

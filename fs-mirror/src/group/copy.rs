@@ -7,13 +7,12 @@ use std::sync::Arc;
 use rustix::io::Errno;
 
 use super::aside::AsideGroup;
-use super::names::state_of_directory;
 use super::side_by_side;
 use crate::mount::open_below_cover;
 use crate::{Copy, CopyConfig, Epoch, EpochError, OpenError};
 
 /// The open copies, in the order of the configuration.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct CopyGroup {
     pub(super) copies: Vec<Arc<Copy>>,
 }
@@ -45,20 +44,19 @@ impl CopyGroup {
         Ok(Arc::new(CopyGroup { copies }))
     }
 
-    /// As [`Copy::epoch_before_boot`], for a module with so many `directories`: the newest epoch of any of them.
+    /// As [`Copy::epoch_before_boot`], for the directories of a module: the newest epoch of any of them.
     ///
     /// # Errors
     /// The file of an epoch cannot be read.
-    pub fn epoch_before_boot(
-        module_dir: &Path,
-        run_dir: &Path,
-        directories: usize,
-    ) -> Result<Option<Epoch>, EpochError> {
-        let Some(mut newest) = Copy::epoch_before_boot(module_dir, run_dir)? else {
+    pub fn epoch_before_boot(configs: &[CopyConfig]) -> Result<Option<Epoch>, EpochError> {
+        let Some((first, others)) = configs.split_first() else {
+            return Ok(Some(Epoch(0)));
+        };
+        let Some(mut newest) = Copy::epoch_before_boot(&first.state_dir, &first.run_dir)? else {
             return Ok(None);
         };
-        for number in 1..directories {
-            newest = newest.max(Copy::stored_epoch(&state_of_directory(module_dir, number))?);
+        for config in others {
+            newest = newest.max(Copy::stored_epoch(&config.state_dir)?);
         }
         Ok(Some(newest))
     }

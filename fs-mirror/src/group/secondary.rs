@@ -6,6 +6,7 @@ use super::copy::CopyGroup;
 use super::names::StreamName;
 use super::side_by_side;
 use crate::mount::UnmountError;
+use crate::secondary::BackupSource;
 use crate::secondary::session::AcceptError;
 use crate::secondary::{SecondaryEventSink, SecondaryStartError};
 use crate::{Epoch, Hello, Link, RefusalReason, Secondary, Start};
@@ -78,6 +79,25 @@ impl SecondaryGroup {
         self.secondaries
             .iter()
             .any(|secondary| secondary.progress().session.is_some())
+    }
+
+    /// `None` unless each directory has a session.
+    #[must_use]
+    pub fn backup_source(&self) -> Option<BackupSource> {
+        BackupSource::of(&self.secondaries)
+    }
+
+    /// True while a backup keeps sessions from beginning.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.secondaries.iter().any(Secondary::is_paused)
+    }
+
+    /// Calls [`Secondary::set_overlay`] for every directory.
+    pub fn set_overlay(&self, staging: Option<&std::path::Path>) -> std::io::Result<()> {
+        self.secondaries
+            .iter()
+            .try_for_each(|it| it.set_overlay(staging))
     }
 
     /// True when somebody else has ended any of the mounts.

@@ -17,6 +17,10 @@ fn server() -> tempfile::TempDir {
 }
 
 fn open(root: &Path) -> Result<Arc<CopyGroup>, OpenError> {
+    CopyGroup::open(configs(root))
+}
+
+fn configs(root: &Path) -> Vec<CopyConfig> {
     let config = |number: usize| CopyConfig {
         module: "test".into(),
         directory: root.join(number.to_string()),
@@ -25,7 +29,7 @@ fn open(root: &Path) -> Result<Arc<CopyGroup>, OpenError> {
         local_files: None,
         tuning: Default::default(),
     };
-    CopyGroup::open(vec![config(0), config(1)])
+    vec![config(0), config(1)]
 }
 
 #[test]
@@ -61,7 +65,7 @@ fn one_missing_disk_keeps_the_group_closed() {
         for (copy, epoch) in open(root.path()).unwrap().copies.iter().zip(4..) {
             copy.persist_epoch(Epoch(epoch)).unwrap();
         }
-        let epoch = || CopyGroup::epoch_before_boot(&path("state"), &path("run"), 2).unwrap();
+        let epoch = || CopyGroup::epoch_before_boot(&configs(root.path())).unwrap();
         assert_eq!(epoch(), None);
         fs::remove_dir_all(path("run")).unwrap();
         fs::rename(path(missing), path("disk")).unwrap();

@@ -79,7 +79,7 @@ impl Drop for MountWatch {
 impl MountState {
     fn run(&self, mounts: &OwnedFd, directory: PathBuf, connection: u32, on_lost: OnLost) {
         while !self.is_over.load(Ordering::Acquire) {
-            if is_lost(device_of(&directory), connection)
+            if is_lost_below_overlay(&directory, connection)
                 && !self.is_leaving.load(Ordering::Acquire)
             {
                 tracing::error!(directory = %directory.display(), "somebody took the mirror off the directory, or mounted something over it");
@@ -94,6 +94,14 @@ impl MountState {
             let _ = poll(&mut events, pause.as_ref());
         }
     }
+}
+
+/// The path is read twice, because the overlay may have been detached in between.
+fn is_lost_below_overlay(directory: &Path, connection: u32) -> bool {
+    let is_elsewhere = || is_lost(device_of(directory), connection);
+    is_elsewhere()
+        && crate::copy::mount_table::overlaid_connection(directory) != Some(connection)
+        && is_elsewhere()
 }
 
 /// True when the path surely leads elsewhere. Any other error is temporary, or also meets a process that opens the

@@ -14,6 +14,7 @@ mod probing;
 mod receiver;
 mod renaming;
 mod subject;
+pub(crate) mod tracker;
 pub(crate) mod tree;
 
 #[cfg(test)]
@@ -129,6 +130,9 @@ pub enum AcceptError {
     /// A hung write may change this copy at any time, and the other copy would not follow.
     #[error("a write from this server's last time as primary still waits for the disk")]
     FormerWrite,
+    /// A backup reads this copy.
+    #[error("replication is paused for a backup")]
+    Paused,
     /// This copy has followed a later primary.
     #[error("greeting of epoch {given}, this copy has seen {persisted}")]
     StaleEpoch {
@@ -313,6 +317,16 @@ impl ApplySession {
             .map_err(AcceptError::Thread)?;
         self.threads.push(thread);
         Ok(())
+    }
+
+    pub(crate) fn tracker(&self) -> Arc<tracker::Tracker> {
+        Arc::clone(&self.shared.tracker)
+    }
+
+    /// False once a change could not be applied. It remains callable after the session has ended.
+    pub(crate) fn integrity(&self) -> impl Fn() -> bool + use<> {
+        let shared = Arc::clone(&self.shared);
+        move || !shared.has_failed()
     }
 
     /// Number of the session.

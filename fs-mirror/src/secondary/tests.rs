@@ -15,8 +15,11 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Fixture {
+        Fixture::on(TestCopy::new())
+    }
+
+    fn on(copy: TestCopy) -> Fixture {
         needs::fuse();
-        let copy = TestCopy::new();
         let (told, ended) = mpsc::channel();
         let events: SecondaryEventSink = Box::new(move |event| match event {
             SecondaryEvent::SessionEnded { session, cause } => drop(told.send((session, cause))),
@@ -250,4 +253,59 @@ fn regression_no_session_begins_while_a_former_write_hangs() {
     fixture.greet(&primary(1), &hello(1, 1)).unwrap_err();
     drop(hung);
     fixture.greet(&primary(1), &hello(1, 2)).unwrap();
+}
+
+/// The primary applies a random operation whenever the snapshot asks whether it is cancelled, which it does for each object.
+#[test]
+fn a_snapshot_under_random_changes_is_the_tree_of_one_moment() {
+    use crate::testing::{compare::describe, ops::ops, primary::Primary, small::SmallDisk};
+    use proptest::test_runner::{Config, TestRunner};
+    let disk = SmallDisk::with_reflinks();
+    let mut runner = TestRunner::new(Config {
+        cases: 24,
+        max_shrink_iters: 20,
+        failure_persistence: None,
+        ..Config::default()
+    });
+    runner
+        .run(&(ops(60..100), ops(20..60)), |(before, during)| {
+            let (fixture, source) = (
+                Fixture::on(disk.copy()),
+                tempfile::tempdir_in(disk.path()).unwrap(),
+            );
+            let (replicator, mut model) = (
+                Arc::new(primary(1)),
+                Primary::alone(source.path().to_owned()),
+            );
+            fixture.greet(&replicator, &hello(1, 1)).unwrap();
+            model.attach(Arc::clone(&replicator));
+            let copy = format!(
+                "/proc/self/fd/{}/",
+                std::os::fd::AsRawFd::as_raw_fd(&fixture.copy.copy.root())
+            );
+            let mut apply = |ops| {
+                model.apply(ops);
+                replicator.wait_idle(PATIENCE).unwrap();
+                describe(copy.as_ref())
+            };
+            let (mut moments, mut pending) = (vec![apply(&before)], during.chunks(2));
+            let step = std::cell::RefCell::new(|| moments.extend(pending.next().map(&mut apply)));
+            let backup = BackupSource::of(std::slice::from_ref(&fixture.secondary)).unwrap();
+            let frozen = backup
+                .snapshot(&|| {
+                    step.borrow_mut()();
+                    false
+                })
+                .unwrap();
+            let snapshot = describe(
+                format!(
+                    "/proc/self/fd/{}/",
+                    std::os::fd::AsRawFd::as_raw_fd(&frozen.directories[0].1)
+                )
+                .as_ref(),
+            );
+            assert!(moments.contains(&snapshot), "{:?}", snapshot.keys());
+            Ok(())
+        })
+        .unwrap();
 }

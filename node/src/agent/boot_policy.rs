@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use super::PROPOSAL_DEADLINE;
 use super::checks::remote::{AskServer, RemoteStatus};
+use crate::core::cluster::maintenance;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
 use crate::shell::durable_file::replace_durably;
@@ -88,7 +89,9 @@ async fn decide(
         return Err(AtBootError::Outdated);
     }
     let me = member.id();
-    if record.wanted_on(me) == wanted {
+    if record.wanted_on(me) == wanted
+        || wanted == Wanted::Started && maintenance::blocks(&state, me)
+    {
         return Ok(());
     }
     let ask = |server| ask(Arc::clone(member), module.clone(), server);

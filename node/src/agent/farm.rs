@@ -167,7 +167,16 @@ impl FarmAgent {
             let view = self.look(record.as_ref());
             self.traffic.offer(view.presence());
             self.publish(record.as_ref(), &view);
-            if let Some(step) = self.plan.next(&view) {
+            let step = self.plan.next(&view);
+            let start_waits = step
+                .filter(|it| *it == FarmStep::StartApplication)
+                .and_then(|_| self.supervisor.why_start_waits());
+            let step = step.filter(|_| start_waits.is_none());
+            self.report.send_modify(|it| {
+                (it.in_maintenance, it.start_waits) =
+                    (self.supervisor.shows_maintenance(), start_waits)
+            });
+            if let Some(step) = step {
                 self.perform(step, record.as_ref()).await;
                 continue;
             }
@@ -197,6 +206,7 @@ impl FarmAgent {
         self.supervision().watch_wanted(wanted);
         self.take_configuration(record);
         self.checks.follow_application(&self.application);
+        self.supervision().follow_maintenance(now);
         self.follow_probing();
         self.checks.show_own(&self.configuration, self.moment());
         self.checks

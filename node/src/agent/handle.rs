@@ -1,6 +1,6 @@
 //! The agent of a module, as the rest of the daemon knows it.
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{Report, Request};
 
@@ -20,6 +20,17 @@ impl AgentHandle {
     /// Hands a request to the agent, once it has room for it; false when the agent has ended.
     pub async fn ask_when_free(&self, request: Request) -> bool {
         self.requests.send(request).await.is_ok()
+    }
+
+    /// A stopped module keeps no directory open. This makes [`Report::copies`] valid until the result is dropped, if the copy can be opened.
+    pub async fn open_copy(&self) -> Option<oneshot::Receiver<()>> {
+        const OPEN_MAX: std::time::Duration = std::time::Duration::from_secs(5);
+        if self.report.borrow().running != crate::core::mirror::plan::Running::Nothing {
+            return None;
+        }
+        let (done, opened) = oneshot::channel();
+        self.ask(Request::OpenCopy { done });
+        tokio::time::timeout(OPEN_MAX, opened).await.ok()?.ok()
     }
 
     /// True when the agent has ended.

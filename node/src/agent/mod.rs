@@ -16,13 +16,14 @@ mod requests;
 mod retry;
 mod uninstall;
 
+pub(crate) use app::open_files::{Occupancy, holder_of};
 pub(crate) use app::scripts::ask_script;
 pub use checks::remote::{AskServer, RemoteStatus};
 pub use checks::runner::RuleReport;
 pub(crate) use checks::switch::CheckerSwitch;
 pub use farm::FarmReport;
 pub use handle::AgentHandle;
-pub(crate) use mirror::installed::copy_configs;
+pub(crate) use mirror::installed::{copy_configs, with_local_files};
 pub use mirror::primary::peer_commands::{PeerCommandError, PeerCommands};
 pub use mirror::primary::verify::Verifications;
 pub(crate) use mirror::stop_order::StopLastNote;

@@ -97,6 +97,16 @@ pub struct Report {
     pub rules: Vec<RuleReport>,
     /// An operator has switched the rules off.
     pub are_checkers_off: bool,
+    /// The application is not supervised because of maintenance, or not yet again.
+    pub in_maintenance: bool,
+    /// Why the application is not started, although that is the next step.
+    pub start_waits: Option<String>,
+    /// The module is stopped, so `copies` needs [`super::AgentHandle::open_copy`].
+    pub is_closed: bool,
+    /// On a secondary whose sessions are in sync.
+    pub backup_source: Option<fs_mirror::secondary::BackupSource>,
+    /// A backup keeps this secondary from its resync.
+    pub is_paused_for_backup: bool,
     /// The package that this server has loaded.
     pub package: Option<consensus::state::PackageHash>,
     /// The application was started with other variables or scripts than that package has.
@@ -153,6 +163,11 @@ impl Default for Report {
             disk_probe: None,
             rules: Vec::new(),
             are_checkers_off: false,
+            in_maintenance: false,
+            start_waits: None,
+            is_closed: false,
+            backup_source: None,
+            is_paused_for_backup: false,
             package: None,
             needs_restart: false,
             resync: None,

@@ -60,6 +60,16 @@ pub enum Request {
         /// The line.
         text: String,
     },
+    /// Open the copy of a stopped module.
+    OpenCopy {
+        /// Notified when the report has the copy. It stays open until the value that is sent is dropped.
+        done: oneshot::Sender<oneshot::Receiver<()>>,
+    },
+    /// Package scripts are about to run.
+    PackageUpdate {
+        /// Dropped when they can write to the directories.
+        done: oneshot::Sender<()>,
+    },
     /// The primary opened its stream to this copy.
     Session {
         /// The connection; the hello was read from it.

@@ -83,6 +83,8 @@ pub(super) fn refuse(request: Request) -> Option<Leaving> {
         }
         // This server is no secondary. The caller learns that, and the primary drops this copy.
         Request::StopLast { .. } | Request::Note { .. } | Request::Traffic { .. } => None,
+        // Nothing is mounted, and each attempt opens the copy.
+        Request::OpenCopy { .. } | Request::PackageUpdate { .. } => None,
         // The caller says that the module is not ready.
         Request::CountFailures { .. } => None,
         // The agent reads the file that says so.

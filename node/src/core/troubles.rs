@@ -7,6 +7,7 @@ mod diverged;
 mod headline;
 mod health;
 mod input;
+mod maintenance;
 mod members;
 mod modules;
 mod names;
@@ -201,10 +202,12 @@ impl Troubles {
         tiebreaker::judge(input, &mut found);
         if input.has_majority {
             readiness::judge(input, self.is_check, &mut found);
+            maintenance::judge(input, &mut found);
             for record in input.state.outlines() {
                 health::judge(input, &record, &mut found);
             }
             health::hold_back_new_alerts(input, &mut found);
+            maintenance::mute_expected(&mut found);
         }
         self.date(input, passed_ms, &mut found.troubles);
         found.troubles.retain(|each| {

@@ -26,10 +26,13 @@ pub fn cover(paths: &Paths) -> anyhow::Result<()> {
 pub fn fence(paths: &Paths) -> anyhow::Result<()> {
     match take_lock(paths) {
         Err(error) if error.is::<StartError>() => Ok(()),
-        _lock => Ok(crate::modules::units::kill_all(
-            paths.root(),
-            super::LEFTOVERS_DEADLINE,
-        )?),
+        _lock => {
+            modules(paths).for_each(|module| CoveredList::of(paths, &module).detach_overlays());
+            Ok(crate::modules::units::kill_all(
+                paths.root(),
+                super::LEFTOVERS_DEADLINE,
+            )?)
+        }
     }
 }
 
@@ -61,10 +64,8 @@ pub fn uncover(paths: &Paths) -> anyhow::Result<()> {
 /// Skips copies that were open since the boot: a new cover would hide that somebody has removed the old one.
 pub(super) fn cover_after_boot(paths: &Paths) -> anyhow::Result<()> {
     let was_open = |module: &ModuleName| {
-        matches!(
-            Copy::epoch_before_boot(&paths.module(module), &paths.run()),
-            Ok(None)
-        )
+        crate::modules::slots::candidates_for_first(&paths.module(module))
+            .any(|it| matches!(Copy::epoch_before_boot(&it, &paths.run()), Ok(None)))
     };
     modules(paths)
         .filter(|module| !was_open(module))

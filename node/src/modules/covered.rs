@@ -87,6 +87,14 @@ impl CoveredList {
         Ok(())
     }
 
+    /// Without a daemon, the overlay of a package update would accept and discard writes indefinitely.
+    pub(crate) fn detach_overlays(&self) {
+        for Entry { path, .. } in self.read().unwrap_or_default() {
+            // The next daemon tries again.
+            let _ = fs_mirror::copy::detach_overlay(&path);
+        }
+    }
+
     pub(crate) fn uncover(&self) -> anyhow::Result<()> {
         for Entry { path, .. } in self.read()? {
             mount::uncover(&path).with_context(|| format!("unmount {}", path.display()))?;

@@ -17,6 +17,7 @@ use super::{SecurityError, files, random, sha256};
 
 /// The format this version writes, and the newest it reads.
 const FORMAT: u32 = 1;
+const LEASE: &str = "lease";
 /// The number of the server that makes a cluster.
 const FOUNDER: ServerId = ServerId(1);
 
@@ -181,7 +182,19 @@ impl Identity {
                 supported: FORMAT,
             });
         }
-        serde_json::from_str(&text).map(Some).map_err(damaged)
+        let mut identity: Identity = serde_json::from_str(&text).map_err(damaged)?;
+        if let Some(lease) = files::read(folder, LEASE)? {
+            identity.lease_ms = serde_json::from_str(&lease).map_err(damaged)?;
+        }
+        Ok(Some(identity))
+    }
+
+    /// Sets the lease of the profile for the next start. The running daemon still rewrites the identity with its own.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn save_lease(folder: &Path, lease_ms: u64) -> Result<(), SecurityError> {
+        files::write(folder, LEASE, lease_ms.to_string().as_bytes())
     }
 
     /// The founder's first entry; `None` for every other member.

@@ -2,6 +2,7 @@
 //!
 //! * [`setup`]: `install`, `config`, `place`, `uninstall`;
 //! * [`protection`]: `skcli protect`, `skcli unprotect`, `match`, in a service of their own;
+//! * [`maintenance`]: `maintenance`, `adopt`, `backup`, also in a service of their own;
 //! * [`control`]: `start`, `stop`, `restart`, `swap`, `prim`, `second`;
 //! * [`copies`]: `verify`, `resync`, `diverged`;
 //! * [`checks`]: `checkers`, `resources`, `rules`, `set`, `errd`, `failures`;
@@ -10,6 +11,7 @@
 mod checks;
 pub(super) mod control;
 pub(super) mod copies;
+pub(super) mod maintenance;
 pub(super) mod protection;
 pub(super) mod setup;
 pub(super) mod status;

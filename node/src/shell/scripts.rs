@@ -23,6 +23,7 @@ pub use times::LineTimes;
 pub use words::write_safekit;
 pub use wrappers::{note_directories, write_wrappers};
 
+pub(crate) mod backup;
 mod environment;
 mod log;
 mod once;

@@ -64,3 +64,47 @@ pub(super) fn spawn_in(
     unsafe { command.pre_exec(prepare) };
     command.spawn()
 }
+
+/// Gives `command` a mount namespace of its own, in which each path leads to its directory, read-only.
+pub(super) fn bind_read_only(
+    command: &mut Command,
+    directories: &[(std::path::PathBuf, std::os::fd::OwnedFd)],
+) -> io::Result<()> {
+    use rustix::mount::{self, MountFlags, MountPropagationFlags, MoveMountFlags, OpenTreeFlags};
+    let mut mounts = Vec::new();
+    for (path, directory) in directories {
+        let flags = OpenTreeFlags::OPEN_TREE_CLONE
+            | OpenTreeFlags::OPEN_TREE_CLOEXEC
+            | OpenTreeFlags::AT_EMPTY_PATH;
+        mounts.push((
+            std::ffi::CString::new(path.as_os_str().as_encoded_bytes())?,
+            mount::open_tree(directory, c"", flags)?,
+        ));
+    }
+    let prepare = move || {
+        // SAFETY: the call takes no memory, and this flag leaves the descriptors alone.
+        if unsafe { libc::unshare(libc::CLONE_NEWNS) } != 0 {
+            return Err(io::Error::last_os_error());
+        }
+        mount::mount_change(
+            c"/",
+            MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC,
+        )?;
+        for (path, tree) in &mounts {
+            let path = path.as_c_str();
+            mount::move_mount(
+                tree,
+                c"",
+                rustix::fs::CWD,
+                path,
+                MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH,
+            )?;
+            mount::mount_change(path, MountPropagationFlags::PRIVATE)?;
+            mount::mount_remount(path, MountFlags::BIND | MountFlags::RDONLY, c"")?;
+        }
+        Ok(())
+    };
+    // SAFETY: runs in the forked child; it allocates nothing, takes no lock, and only makes system calls.
+    unsafe { command.pre_exec(prepare) };
+    Ok(())
+}

@@ -30,6 +30,23 @@ pub fn memory() -> Option<(u64, u64)> {
     ))
 }
 
+/// The load and the memory of this machine.
+pub fn machine() -> Option<api::console::v1::MachineView> {
+    let load: f64 = fs::read_to_string("/proc/loadavg")
+        .ok()?
+        .split(' ')
+        .next()?
+        .parse()
+        .ok()?;
+    let (memory_used_bytes, memory_bytes) = memory()?;
+    Some(api::console::v1::MachineView {
+        processors: (Ticks::read()?.millicores / 1000) as u32,
+        load_hundredths: (load * 100.0).round() as u32,
+        memory_bytes,
+        memory_used_bytes,
+    })
+}
+
 /// The clock ticks of all processors since the boot.
 #[derive(Clone, Copy, Debug)]
 pub struct Ticks {

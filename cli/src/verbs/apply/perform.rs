@@ -5,7 +5,7 @@ use super::plan::{Step, choose_copy};
 use super::wish::Wish;
 use super::{LOOK_EVERY, Run, machine, stopped};
 use crate::author::author;
-use crate::connection::{PACKAGE_WAIT_S, answer};
+use crate::connection::{CONFIGURE_WAIT_S, PACKAGE_WAIT_S, answer};
 use crate::failure::Failure;
 use api::v1::{
     ConfigureRequest, CreateTokenRequest, DisableUnitsRequest, InitRequest, InstallRequest,
@@ -100,7 +100,7 @@ impl Run<'_> {
                     ..ConfigureRequest::default()
                 };
                 let mut client = daemon.module().await?;
-                return Ok(answer(PACKAGE_WAIT_S, client.configure(request))
+                return Ok(answer(CONFIGURE_WAIT_S, client.configure(request))
                     .await?
                     .lines);
             }

@@ -431,7 +431,7 @@ impl Plan {
         let lease_ms = seen.cluster.as_ref().map_or(0, |it| it.lease_ms);
         let lease = Lease::of(lease_ms).unwrap_or(Lease::Default);
         if lease_ms > 0 && goal.description.lease.is_some_and(|it| it != lease) {
-            self.pending.push(format!("the lease stays {lease_ms} ms, because it is set when a cluster is created; correct the file"));
+            self.pending.push(format!("the lease stays {lease_ms} ms, because a change restarts the daemons; run `skcli cluster lease PROFILE`, or correct the file"));
         }
         for member in seen.cluster.iter().flat_map(|cluster| &cluster.members) {
             let name = &member.name;
@@ -488,6 +488,11 @@ impl Plan {
         let is_current = self.compare_running(module, installed);
         if !wish.starts {
             return;
+        }
+        if state.has_maintenance {
+            return self.pending.push(format!(
+                "{module} is not started or awaited during maintenance; see: skcli status"
+            ));
         }
         if state.servers.iter().any(is_stopped) {
             let replaces_units = goal.is_whole && state.servers.iter().all(is_stopped);

@@ -69,7 +69,7 @@ pub(crate) fn copy(
     Ok(())
 }
 
-pub(super) fn check_room(target: &OwnedFd, needed: u64) -> Result<(), CopyError> {
+pub(crate) fn check_room(target: &OwnedFd, needed: u64) -> Result<(), CopyError> {
     let file_system = fstatvfs(target)?;
     let reserve =
         (file_system.f_blocks * file_system.f_frsize / RESERVE_PART).min(RESERVE_BYTES_MAX);
@@ -164,7 +164,7 @@ fn copy_attributes(target: &OwnedFd, original: &Stat) -> Result<(), Errno> {
     futimens(target, &times_of(original))
 }
 
-pub(super) fn times_of(stat: &Stat) -> Timestamps {
+pub(crate) fn times_of(stat: &Stat) -> Timestamps {
     let time = |tv_sec, nanoseconds| Timespec {
         tv_sec,
         tv_nsec: nanoseconds as i64,
@@ -176,7 +176,7 @@ pub(super) fn times_of(stat: &Stat) -> Timestamps {
 }
 
 /// Opens the object behind an `O_PATH` descriptor.
-pub(super) fn open_to_read(handle: impl AsFd) -> Result<OwnedFd, Errno> {
+pub(crate) fn open_to_read(handle: impl AsFd) -> Result<OwnedFd, Errno> {
     let flags = OFlags::RDONLY | OFlags::NOATIME | OFlags::CLOEXEC;
     rustix::fs::open(ProcPath::of(&handle).as_c_str(), flags, Mode::empty())
 }
@@ -200,7 +200,7 @@ pub(super) fn is_equal(
     Err(Errno::INTR)
 }
 
-pub(super) fn size_of(stat: &Stat) -> u64 {
+pub(crate) fn size_of(stat: &Stat) -> u64 {
     u64::try_from(stat.st_size).unwrap_or(0)
 }
 

@@ -31,15 +31,11 @@ pub(super) fn copy(
     scratch: &OwnedFd,
     is_stopped: &AtomicBool,
 ) -> Result<(), CopyError> {
-    // Every copied file would inherit it.
-    match fs::fremovexattr(scratch, "system.posix_acl_default") {
-        Ok(()) | Err(Errno::NODATA | Errno::NOTSUP) => {}
-        Err(errno) => return Err(errno.into()),
-    }
+    remove_default_acl(scratch)?;
     let mut copier = Copier {
         unmeasured: Some(root),
         links: create_directory(scratch, LINKS)?,
-        buffer: vec![0; 2 * XATTR_BYTES_MAX],
+        buffer: Vec::new(),
         is_stopped,
     };
     let top = Dir::new(content::open_to_read(root)?)?;
@@ -53,15 +49,23 @@ pub(super) fn copy(
             stack.extend(below);
         } else {
             // Last, because new entries change the times and inherit the default ACL.
-            copier.copy_attributes(source.fd()?, target)?;
+            copy_attributes(&mut copier.buffer, source.fd()?, target)?;
             stack.pop();
         }
     }
     Ok(fs::syncfs(scratch)?)
 }
 
+/// Every file that is copied into `directory` would inherit it.
+pub(crate) fn remove_default_acl(directory: &OwnedFd) -> Result<(), Errno> {
+    match fs::fremovexattr(directory, "system.posix_acl_default") {
+        Err(Errno::NODATA | Errno::NOTSUP) => Ok(()),
+        removed => removed,
+    }
+}
+
 /// Creates and opens a directory that only its owner can enter.
-pub(super) fn create_directory(
+pub(crate) fn create_directory(
     parent: impl AsFd,
     name: impl rustix::path::Arg + Copy,
 ) -> Result<OwnedFd, Errno> {
@@ -120,7 +124,7 @@ impl Copier<'_> {
             _ => fs::mknodat(to, name, kind, Mode::RUSR, stat.st_rdev)?,
         }
         let target = fs::openat(to, name, HANDLE, Mode::empty())?;
-        self.copy_attributes(source.as_fd(), &target)?;
+        copy_attributes(&mut self.buffer, source.as_fd(), &target)?;
         if let Some(link) = &link {
             fs::linkat(to, name, &self.links, link, AtFlags::empty())?;
         }
@@ -166,28 +170,34 @@ impl Copier<'_> {
         tracing::debug!(bytes, ?walked, "measured the diverged tree");
         bytes
     }
+}
 
-    fn copy_attributes(&mut self, source: BorrowedFd<'_>, target: &OwnedFd) -> Result<(), Errno> {
-        let stat = fs::fstat(source)?;
-        let (from, to) = (ProcPath::of(source), ProcPath::of(target));
-        let (from, to) = (from.as_c_str(), to.as_c_str());
-        // First, because it clears set-user-ID bits and capabilities.
-        let (owner, group) = (Uid::from_raw(stat.st_uid), Gid::from_raw(stat.st_gid));
-        fs::chownat(target, c"", Some(owner), Some(group), AtFlags::EMPTY_PATH)?;
-        let (names, value) = self.buffer.split_at_mut(XATTR_BYTES_MAX);
-        let length = match fs::listxattr(from, &mut *names) {
-            Err(Errno::NOTSUP) => 0,
-            listed => listed?,
-        };
-        for name in names[..length].split(|byte| *byte == 0) {
-            if !name.is_empty() && !name.starts_with(OWN_XATTRS) {
-                let length = fs::getxattr(from, name, &mut *value)?;
-                fs::setxattr(to, name, &value[..length], XattrFlags::empty())?;
-            }
+/// Copies owner, extended attributes, mode and times. `buffer` is scratch space.
+pub(crate) fn copy_attributes(
+    buffer: &mut Vec<u8>,
+    source: BorrowedFd<'_>,
+    target: &OwnedFd,
+) -> Result<(), Errno> {
+    let stat = fs::fstat(source)?;
+    let (from, to) = (ProcPath::of(source), ProcPath::of(target));
+    let (from, to) = (from.as_c_str(), to.as_c_str());
+    // First, because it clears set-user-ID bits and capabilities.
+    let (owner, group) = (Uid::from_raw(stat.st_uid), Gid::from_raw(stat.st_gid));
+    fs::chownat(target, c"", Some(owner), Some(group), AtFlags::EMPTY_PATH)?;
+    buffer.resize(2 * XATTR_BYTES_MAX, 0);
+    let (names, value) = buffer.split_at_mut(XATTR_BYTES_MAX);
+    let length = match fs::listxattr(from, &mut *names) {
+        Err(Errno::NOTSUP) => 0,
+        listed => listed?,
+    };
+    for name in names[..length].split(|byte| *byte == 0) {
+        if !name.is_empty() && !name.starts_with(OWN_XATTRS) {
+            let length = fs::getxattr(from, name, &mut *value)?;
+            fs::setxattr(to, name, &value[..length], XattrFlags::empty())?;
         }
-        if !FileType::from_raw_mode(stat.st_mode).is_symlink() {
-            fs::chmod(to, Mode::from_raw_mode(stat.st_mode))?;
-        }
-        fs::utimensat(CWD, to, &content::times_of(&stat), AtFlags::empty())
     }
+    if !FileType::from_raw_mode(stat.st_mode).is_symlink() {
+        fs::chmod(to, Mode::from_raw_mode(stat.st_mode))?;
+    }
+    fs::utimensat(CWD, to, &content::times_of(&stat), AtFlags::empty())
 }

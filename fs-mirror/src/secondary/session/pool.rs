@@ -26,6 +26,7 @@ pub(crate) struct Job {
     pub(crate) syncs: Syncs,
     /// Keeps the next notice waiting as long as this job lives.
     pub(super) _unapplied: std::sync::mpsc::Sender<()>,
+    pub(super) _applying: Option<super::tracker::Applying>,
 }
 
 impl Job {
@@ -321,6 +322,7 @@ mod tests {
             frame: Bytes::new(),
             syncs,
             _unapplied: mpsc::channel().0,
+            _applying: None,
         }
     }
 

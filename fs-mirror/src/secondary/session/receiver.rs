@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::tracker::Tracker;
 use crate::Copy;
 use crate::Epoch;
 use crate::copy::apply_error::ApplyError;
@@ -41,6 +42,7 @@ pub(super) struct SessionState {
     pub(super) outbox: Outbox,
     pub(super) link: LinkHandle,
     pub(super) answering: Answering,
+    pub(super) tracker: Arc<Tracker>,
     /// A thread answers probes. The primary sends the next ones after that.
     pub(super) is_probing: AtomicBool,
     files: Files,
@@ -71,6 +73,7 @@ impl SessionState {
         SessionState {
             link: sender.handle(),
             answering: Answering::default(),
+            tracker: Arc::default(),
             is_probing: AtomicBool::new(false),
             outbox: Outbox::new(sender, epoch),
             files,
@@ -342,6 +345,7 @@ impl Receiver {
         match frame.message {
             Message::Change(change) => {
                 check_seq(&mut self.last_seq, seq)?;
+                let applying = self.shared.tracker.admit(&self.namespace.tree, &change);
                 let placed = PlacedChange {
                     owed: self.shared.owed(seq, self.epoch, &change),
                     length,
@@ -367,6 +371,7 @@ impl Receiver {
                                 frame,
                                 syncs,
                                 _unapplied: self.since_notice.0.clone(),
+                                _applying: applying,
                             },
                         );
                         return Ok(());

@@ -315,6 +315,15 @@ impl Application {
         }
     }
 
+    /// True from the end of the start scripts until the application is told to stop.
+    pub(crate) fn is_running(&self) -> bool {
+        !self.is_busy()
+            && matches!(
+                self.state,
+                ScriptState::Alone | ScriptState::Prim | ScriptState::Up
+            )
+    }
+
     /// True while a script runs that the next step waits for.
     pub(crate) fn is_busy(&self) -> bool {
         self.under_way.is_some()

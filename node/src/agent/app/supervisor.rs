@@ -1,6 +1,7 @@
 //! Counts the failures of an application, starts it again, and gives it up after too many. Modules of every kind share this.
 
 mod remedies;
+mod suspension;
 
 pub(crate) use remedies::Remedy;
 
@@ -28,6 +29,7 @@ use crate::member::Member;
 
 /// Starts that may fail before the module stops on this server.
 const START_FAILURES_MAX: u32 = 3;
+const ENDED: &str = "the application has ended by itself";
 
 /// What an agent remembers of the failures of its application.
 pub(crate) struct Supervisor {
@@ -39,6 +41,7 @@ pub(crate) struct Supervisor {
     pub(crate) given_up: GivenUp,
     pub(crate) reboot: Reboot,
     start_failures: u32,
+    suspension: suspension::Suspension,
     /// How often the application died here, and why it was given up.
     deaths: CrashCount,
     /// The module was there at the last look.
@@ -78,6 +81,7 @@ impl Supervisor {
             given_up: deaths.state(),
             reboot: Reboot::default(),
             start_failures: 0,
+            suspension: suspension::Suspension::default(),
             deaths,
             has_seen_record: false,
             is_started: false,
@@ -116,8 +120,7 @@ impl Supervision<'_> {
 
     /// Starts an application that has died again; false when it was given up instead.
     fn on_death(&mut self) -> bool {
-        let because = "the application has ended by itself";
-        let restarts = self.count_failure(because, "it is started again");
+        let restarts = self.count_failure(ENDED, "it is started again");
         if restarts {
             self.application.expect_life(true);
             self.application.stop();
@@ -151,6 +154,10 @@ impl Supervision<'_> {
     /// Counts a failure of the application, and says that `consequence` follows. After too many failures the module stops on this server
     /// instead, so that the other one can lead; then the answer is false.
     pub(crate) fn count_failure(&mut self, because: &str, consequence: &str) -> bool {
+        if std::mem::take(&mut self.kept.suspension.is_excused) {
+            self.application.note("the application was stopped during maintenance or a package update, and is started again");
+            return true;
+        }
         let limit = self.limit();
         let within = in_words(limit.within);
         let said = match self.kept.deaths.on_death(limit) {

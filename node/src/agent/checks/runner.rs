@@ -51,6 +51,8 @@ pub(crate) struct CheckRunner {
     restarts: Restarts,
     /// An operator has switched the rules off.
     is_off: bool,
+    /// The same by maintenance.
+    is_suspended: bool,
     /// What the application was started with, or will be.
     launch: Launch,
     loaded: loaded::Loaded,
@@ -118,6 +120,7 @@ impl CheckRunner {
             handling: Handling::default(),
             restarts: Restarts::default(),
             is_off: false,
+            is_suspended: false,
             launch: Launch::of(package),
             loaded: loaded::Loaded::of(package),
             addresses: configuration.addresses(),
@@ -141,6 +144,42 @@ impl CheckRunner {
         self.is_off = is_off;
     }
 
+    /// Keeps the rules from acting during maintenance.
+    pub(crate) fn suspend(&mut self, is_suspended: bool, now: Duration) {
+        if std::mem::replace(&mut self.is_suspended, is_suspended) && !is_suspended {
+            self.recheck(now);
+        }
+    }
+
+    /// Discards what was found while somebody worked on the application.
+    pub(crate) fn recheck(&mut self, now: Duration) {
+        self.runner.recheck();
+        self.judge.resume(now);
+        self.handling.take_ended();
+        self.settled_at = Instant::now();
+    }
+
+    pub(crate) fn is_serving(&self) -> bool {
+        matches!(self.moment, Moment::Alone | Moment::Prim)
+    }
+
+    /// The systemd units that must be active while the application runs.
+    pub(crate) fn units(&self) -> Vec<String> {
+        let of_application = self
+            .checkers
+            .iter()
+            .filter(|it| matches!(it.when, When::Prim | When::Both));
+        of_application
+            .filter_map(|it| {
+                if let Probe::Unit { name } = &it.probe {
+                    Some(name.clone())
+                } else {
+                    None
+                }
+            })
+            .collect()
+    }
+
     /// Disables the classes of a role whose processes have ended. The end of `prestart` ends no role.
     pub(crate) fn end_role(&self) {
         if self.moment != Moment::Stopped {
@@ -150,7 +189,7 @@ impl CheckRunner {
 
     /// True when an operator has switched the rules off.
     pub(crate) fn is_off(&self) -> bool {
-        self.is_off
+        self.is_off || self.is_suspended
     }
 
     /// Writes the checkers, the rules and their state into `report`.
@@ -287,7 +326,7 @@ impl CheckRunner {
         let verdict = self
             .judge
             .look(now, &self.rules, &self.resources.states(), remote);
-        self.verdict = match self.is_off {
+        self.verdict = match self.is_off() {
             true => without_consequences(verdict, &self.rules, &self.resources.states()),
             false => verdict,
         }
@@ -300,7 +339,7 @@ impl CheckRunner {
         if serves(moment) != serves(self.moment) {
             self.programs.note_serving(serves(moment));
         }
-        if serves(moment) && !self.is_off {
+        if serves(moment) && !self.is_off() {
             self.restarts.watch(&self.checkers, &self.programs);
         } else {
             self.restarts.end();

@@ -40,9 +40,11 @@ impl FarmAgent {
                 answer(done, self.supervision().count(counting))
             }
             Request::Note { text } => self.application.note(&text),
-            Request::Swap { .. } | Request::StopLast { .. } | Request::Session { .. } => {
-                drop(refuse(request))
-            }
+            Request::Swap { .. }
+            | Request::StopLast { .. }
+            | Request::Session { .. }
+            | Request::OpenCopy { .. }
+            | Request::PackageUpdate { .. } => drop(refuse(request)),
         }
     }
 
@@ -60,6 +62,9 @@ impl FarmAgent {
     }
 
     pub(super) fn on_script_end(&mut self, end: &ScriptEnd) {
+        if self.supervision().defers(end) {
+            return;
+        }
         if self.supervision().on_script_end(end) {
             self.plan.pause(self.born_at.elapsed(), STEP_RETRY);
         }

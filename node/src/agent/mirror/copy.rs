@@ -12,6 +12,7 @@ pub(super) mod disk_failure;
 mod disk_watch;
 pub(super) mod health;
 pub(super) mod offline_changes;
+pub(super) mod overlay;
 pub(super) mod path_changed;
 mod prestart;
 pub(super) mod sessions;

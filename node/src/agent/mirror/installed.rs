@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use consensus::state::{MirrorRecord, ModuleName, PackageHash};
-use fs_mirror::{CopyConfig, CopyGroup, LocalFiles, state_of_directory};
+use fs_mirror::{CopyConfig, CopyGroup, LocalFiles};
 use module::{Configuration, Package, Service};
 use tokio::sync::watch;
 
@@ -56,7 +56,10 @@ pub(crate) struct Installed {
     /// The package that `configuration` and the scripts are from.
     package: PackageHash,
     pub(super) configuration: Configuration,
+    /// Empty while the stopped module is closed.
     pub(super) copy: Arc<CopyGroup>,
+    /// The directories of the record with which this was prepared.
+    recorded_directories: Vec<String>,
     heart: HeartWords,
     pub(super) tuning: MirrorTuning,
     pub(super) addition: Arc<PendingAdd>,
@@ -94,40 +97,31 @@ impl Installed {
         application.end_leftovers().await?;
         boot_policy::follow(member, module, record.package, &configuration.service, ask).await?;
         let checks = CheckRunner::new(member, module, &package, &unpacked)?;
-        let mut configs = copy_configs(member, record)?;
         let tuning = MirrorTuning::default();
         tuning.set(&configuration);
-        for config in &mut configs {
-            config.tuning = Arc::clone(&tuning.of_copies);
-            let local = configuration.rfs.not_replicated.get(&config.directory);
-            config.local_files = local
-                .map(|local| LocalFiles::new(local.matcher()).described_as(&format!("{local:?}")));
-        }
         let scripts = member.paths.scripts(module);
         let version = Version::in_force(&state, &record.outline());
         let addresses = configuration.addresses();
-        // Opening blocks while a mount does not answer, so it gets a thread of its own.
         let opening = blocking(move || {
             std::fs::create_dir_all(scripts)?;
             versions::note(&module_dir, version)?;
             crate::shell::addresses::remove_leftovers(&addresses)?;
-            let copy = CopyGroup::open(configs)?;
             let addition = PendingAdd::load(&module_dir)?;
-            Ok::<_, NotReady>((copy, Arc::new(addition)))
+            Ok::<_, NotReady>(Arc::new(addition))
         });
-        let (copy, addition) = opening.await?;
-        let (folder, opened) = (
-            member.paths.scripts(module),
-            configuration.rfs.directories.clone(),
-        );
-        let copies = copy.copies().to_vec();
-        let statuses = copies.into_iter().map(|copy| status_of(&copy));
-        let opened = opened.into_iter().zip(statuses);
-        blocking(move || crate::shell::scripts::note_directories(&folder, opened)).await;
+        let addition = opening.await?;
+        let copy = open_copy(member, record, &configuration, &tuning).await?;
+        for directory in copy.copies().iter().map(|it| it.directory().to_owned()) {
+            // After a failure the next backup tries again.
+            tokio::task::spawn_blocking(move || {
+                fs_mirror::secondary::BackupSource::remove_snapshot(&directory)
+            });
+        }
         Ok(Some(Installed {
             heart: HeartWords::follow(member, module, &configuration.heart)?,
             installation,
             package: record.package,
+            recorded_directories: record.directories.clone(),
             configuration,
             copy,
             tuning,
@@ -138,6 +132,11 @@ impl Installed {
             stray_vips: StrayVips::watch(Arc::clone(member), module.clone()),
             reconfiguring: Reconfiguring::default(),
         }))
+    }
+
+    /// True when the module must be prepared again, because directories were added or removed.
+    pub(super) fn has_other_directories(&self, record: Option<&MirrorRecord>) -> bool {
+        record.is_some_and(|it| it.directories != self.recorded_directories)
     }
 
     /// The replicated directories.
@@ -172,7 +171,8 @@ impl Installed {
         record: Option<&MirrorRecord>,
     ) {
         self.checks.follow_application(&self.application);
-        if let Some(record) = record.filter(|record| record.package != self.package)
+        if let Some(record) =
+            record.filter(|it| it.package != self.package && !self.has_other_directories(record))
             && let Some(fetched) = self.reconfiguring.fetched(&cx.member, &record.outline())
         {
             let outcome = fetched
@@ -207,19 +207,57 @@ impl Installed {
     }
 }
 
+pub(super) async fn open_copy(
+    member: &Member,
+    record: &MirrorRecord,
+    configuration: &Configuration,
+    tuning: &MirrorTuning,
+) -> Result<Arc<CopyGroup>, NotReady> {
+    let mut configs = with_local_files(copy_configs(member, record)?, configuration);
+    for config in &mut configs {
+        config.tuning = Arc::clone(&tuning.of_copies);
+    }
+    let (folder, directories) = (
+        member.paths.scripts(&record.name),
+        configuration.rfs.directories.clone(),
+    );
+    // Opening blocks while a mount does not answer, so it gets a thread of its own.
+    blocking(move || {
+        let copy = CopyGroup::open(configs)?;
+        let statuses = copy.copies().iter().map(|copy| status_of(copy));
+        crate::shell::scripts::note_directories(&folder, directories.into_iter().zip(statuses));
+        Ok(copy)
+    })
+    .await
+}
+
+/// Adds the rules of `<notreplicated>`.
+pub(crate) fn with_local_files(
+    mut configs: Vec<CopyConfig>,
+    configuration: &Configuration,
+) -> Vec<CopyConfig> {
+    for config in &mut configs {
+        let local = configuration.rfs.not_replicated.get(&config.directory);
+        config.local_files =
+            local.map(|local| LocalFiles::new(local.matcher()).described_as(&format!("{local:?}")));
+    }
+    configs
+}
+
 /// The paths of this server's copy of each directory, and of the files that describe it.
 pub(crate) fn copy_configs(
     member: &Member,
     record: &MirrorRecord,
 ) -> std::io::Result<Vec<CopyConfig>> {
     let module_dir = member.module_dir(&record.name)?;
-    let config = |(number, directory)| CopyConfig {
+    let config = |(directory, state_dir)| CopyConfig {
         module: record.name.to_string(),
         directory: PathBuf::from(directory),
-        state_dir: state_of_directory(&module_dir, number),
+        state_dir,
         run_dir: member.paths.run(),
         local_files: None,
         tuning: Arc::default(),
     };
-    Ok(record.directories.iter().enumerate().map(config).collect())
+    let states = crate::modules::slots::state_directories(&module_dir, record)?;
+    Ok(record.directories.iter().zip(states).map(config).collect())
 }

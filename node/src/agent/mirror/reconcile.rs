@@ -1,5 +1,6 @@
 //! The agent of a mirror and its loop: wait for an event, bring the parts up to date, ask the planner for the next step, and do it.
 
+mod closing;
 mod events;
 mod proposals;
 mod rule_actions;
@@ -21,6 +22,7 @@ use super::context::Context;
 use super::copy::cover::Uncovered;
 use super::copy::directories::Directories;
 use super::copy::health::CopyHealth;
+use super::copy::overlay::PackageOverlay;
 use super::copy::path_changed::PathChanged;
 use super::copy::sessions::Sessions;
 use super::exclusive::ExclusiveGroup;
@@ -57,6 +59,8 @@ pub(super) struct MirrorAgent {
     planner: Planner,
     health: CopyHealth,
     sessions: Sessions,
+    closing: closing::Closing,
+    overlay: PackageOverlay,
     switchover: Switchover,
     failback: AutoFailback,
     exclusive: ExclusiveGroup,
@@ -105,6 +109,8 @@ impl MirrorAgent {
             role: Role::Nothing,
             planner,
             sessions: Sessions::default(),
+            closing: closing::Closing::default(),
+            overlay: PackageOverlay::default(),
             switchover: Switchover::default(),
             failback: AutoFailback::default(),
             exclusive: ExclusiveGroup::default(),
@@ -124,7 +130,7 @@ impl MirrorAgent {
     /// Runs until the module is uninstalled or the daemon stops. When the path of the copy has changed, returns what the next agent needs.
     pub(super) async fn run(mut self, requests: mpsc::Receiver<Request>) -> Option<PathChanged> {
         let mut inbox = Inbox::new(&self, requests);
-        let disk_watch = self.health.watch_disks(&self.cx, &self.installed);
+        self.health.watch_disks(&self.cx, &self.installed);
         loop {
             match self.turn(&mut inbox).await {
                 Turn::Again => {}
@@ -142,7 +148,7 @@ impl MirrorAgent {
             }
         }
         // Before the inbox, whose end tells the daemon that it may start the next agent.
-        drop((disk_watch, self));
+        drop(self);
         None
     }
 
@@ -151,6 +157,9 @@ impl MirrorAgent {
         inbox.mark_seen();
         let record = self.cx.record();
         let record = record.as_ref();
+        if !self.reopen(record).await {
+            return Turn::PathChanged;
+        }
         self.upkeep(record);
         let failures = self.health.failures();
         let view = self.view(record, &failures);
@@ -158,7 +167,9 @@ impl MirrorAgent {
         if let Some(why) = self.why_uncovered(&view, goal) {
             self.directories.uncover(why).await;
         }
+        self.close_if_unused(record);
         self.publish(record, goal);
+        self.closing.respond();
         if self.planner.has_left(&view) && self.is_at_rest() {
             self.directories.restore_cover().await;
         }
@@ -218,6 +229,8 @@ impl MirrorAgent {
         self.failback.follow(cx, record);
         self.last_primary.follow(cx, service, record, is_primary);
 
+        self.overlay.follow(cx, self.role.secondary());
+        self.installed.supervision().follow_maintenance(cx.now());
         self.run_checks(record);
         self.follow_wait_rules(record);
     }
@@ -244,12 +257,15 @@ impl MirrorAgent {
                 is_peer_draining: peer.is_some_and(|it| self.cx.member.consensus.is_draining(it)),
                 is_replicating: self.role.secondary().is_some_and(|it| it.has_session()),
                 may_lead: self.may_lead(),
-                keeps_role: self.last_primary.keeps_role(self.installed.service()),
+                // A closed copy cannot vouch for a hand-over.
+                keeps_role: self.last_primary.keeps_role(self.installed.service())
+                    || self.closing.is_closed(),
                 has_given_up: supervisor.given_up.is_unrecorded(),
             },
             failures,
             is_prepared: self.directories.is_checked() && application.state() != ScriptState::Stop,
             has_lost_mount: match &self.role {
+                _ if self.installed.has_other_directories(record) => true,
                 Role::Primary(primary) => primary.has_lost_mount(),
                 Role::Secondary(secondary) => secondary.has_lost_mount(),
                 Role::Nothing => false,

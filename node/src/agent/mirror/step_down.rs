@@ -49,6 +49,7 @@ impl StepDownCheck<'_> {
                 false => CopyReport::Unknown,
             };
             report.trouble = Some(why.clone());
+            (report.is_closed, report.in_maintenance) = (false, false);
         });
         let used = self.used().await;
         let role = stop(&self.member.state(), self.module, self.member.id(), used)
@@ -110,16 +111,12 @@ impl StepDownCheck<'_> {
     /// The newest epoch in which the copy took part, unless it was open since this machine started. Then it may have writes that the other
     /// server lost when it crashed. The state directory knows the epoch without the disk of the copy.
     async fn used(&self) -> Option<Epoch> {
-        let state_dir = self.member.module_dir(self.module).ok()?;
-        let run_dir = self.member.paths.run();
-        let count = self
-            .member
-            .state()
-            .modules
-            .get(self.module)?
-            .directories
-            .len();
-        let read = move || fs_mirror::CopyGroup::epoch_before_boot(&state_dir, &run_dir, count);
+        let configs = super::installed::copy_configs(
+            self.member,
+            self.member.state().modules.get(self.module)?,
+        )
+        .ok()?;
+        let read = move || fs_mirror::CopyGroup::epoch_before_boot(&configs);
         let epoch = blocking(read).await.ok()??;
         Some(Epoch(epoch.0))
     }

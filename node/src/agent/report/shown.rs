@@ -78,6 +78,12 @@ impl Report {
     fn with_troubles(&self, state: ModuleState, quality: Quality, detail: String) -> ShownState {
         let overdue = self.resources.as_ref().and_then(Resources::overdue);
         let (quality, detail) = match overdue {
+            _ if let Some(why) = &self.start_waits => (Quality::NotReady, why.clone()),
+            _ if self.is_paused_for_backup && quality != Quality::NotReady => (
+                Quality::Transient,
+                "replication is paused for a backup".to_owned(),
+            ),
+            _ if self.in_maintenance => (quality, format!("{detail}; in maintenance")),
             Some(overdue) if quality == Quality::Ready && !self.are_checkers_off => {
                 (Quality::NotReady, overdue)
             }

@@ -29,6 +29,8 @@ pub struct Wishes {
     pub settle_s: u64,
     /// How long one step may take.
     pub timeout_s: u64,
+    /// The lease of the profile with which the daemons restart.
+    pub lease_ms: Option<u64>,
 }
 
 /// The part of one member in a plan.

@@ -31,8 +31,10 @@ fn condition_of(kind: Kind) -> Option<Condition> {
         CopiesDiffer | ReplicationSlow | OneCopy | DiskFailed | FileSystemsDiffer => {
             Condition::Copies
         }
-        CheckersOff | FailoverDisabled | Unfenced | SingleVoter | SingleServer
-        | TiebreakerFailed | CredentialsExpire | ProxyOnServer => Condition::Failover,
+        ModuleMaintenance | CheckersOff | FailoverDisabled | Unfenced | SingleVoter
+        | SingleServer | TiebreakerFailed | CredentialsExpire | ProxyOnServer => {
+            Condition::Failover
+        }
         _ => return None,
     })
 }

@@ -49,10 +49,7 @@ pub struct HealthInput<'a> {
 
 impl HealthInput<'_> {
     pub(super) fn lease_ms(&self) -> u64 {
-        self.state
-            .cluster
-            .as_ref()
-            .map_or(0, |cluster| cluster.lease_ms)
+        self.state.lease_ms().unwrap_or(0)
     }
 
     pub(super) fn is_down(&self, server: ServerId) -> bool {

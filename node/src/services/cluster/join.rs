@@ -376,7 +376,7 @@ fn author_or(author: &str, server: &MemberName) -> String {
 }
 
 /// The lease in milliseconds.
-fn lease_of(profile: LeaseProfile) -> u64 {
+pub(super) fn lease_of(profile: LeaseProfile) -> u64 {
     match profile {
         LeaseProfile::Fast => 500,
         LeaseProfile::Default => 1_500,

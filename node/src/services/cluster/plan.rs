@@ -14,6 +14,7 @@ use crate::agent::Report;
 use crate::core::placement::{Placement, PlanMember, PlanModule, ThirdVote};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::rpc::agents::open_copy;
 use crate::services::rpc::arguments::millis;
 use crate::services::rpc::forward;
 use crate::shell::blocking::blocking;
@@ -133,6 +134,8 @@ struct Measured {
 pub(crate) async fn here(daemon: &Daemon, member: &Member) -> Option<UsageReply> {
     let permit = MEASURING.acquire().await.ok()?;
     let (state, root) = (member.state(), member.paths.root().to_owned());
+    let _open =
+        futures_util::future::join_all(state.modules.keys().map(|it| open_copy(daemon, it))).await;
     let measured = |record: Outline| {
         Some(Measured {
             name: record.name.to_string(),

@@ -89,7 +89,10 @@ pub(super) fn cluster_state(member: &Member) -> ClusterStateReply {
         applied_age_ms: applied_age.map_or(u64::MAX, millis),
         has_quorum: lease_left.is_some(),
         lease_remaining_ms: lease_left.map_or(0, millis),
-        lease_ms: member.identity.lease_ms,
+        lease_ms: member
+            .state()
+            .lease_ms()
+            .unwrap_or(member.identity.lease_ms),
         tiebreaker_settings: super::tiebreaker::settings::as_request(&status.state),
         members: members.collect(),
         notices: notices(member, &status, lease_left.is_some()),

@@ -1,5 +1,6 @@
 //! `skcli cluster upgrade`: puts a plan on record, aborts it, and tells its progress. Each member then does its part in [`runner`].
 
+pub(in crate::services) mod lease;
 pub(in crate::services) mod programs;
 pub(super) mod runner;
 
@@ -30,7 +31,7 @@ pub(super) async fn upgrade(
     if request.abort {
         abort(daemon, request).await
     } else {
-        begin(daemon, request).await
+        begin(daemon, request, None).await
     }
 }
 
@@ -44,7 +45,11 @@ pub(super) fn progress(daemon: &Daemon) -> Result<UpgradeReply, Refusal> {
     Ok(reply(&state, plan))
 }
 
-async fn begin(daemon: &Arc<Daemon>, request: &UpgradeRequest) -> Result<UpgradeReply, Refusal> {
+async fn begin(
+    daemon: &Arc<Daemon>,
+    request: &UpgradeRequest,
+    lease_ms: Option<u64>,
+) -> Result<UpgradeReply, Refusal> {
     if request.timeout_s == 0 {
         return Err(Refusal::invalid(
             NOT_BEGUN,
@@ -101,6 +106,7 @@ async fn begin(daemon: &Arc<Daemon>, request: &UpgradeRequest) -> Result<Upgrade
         accepts_pause: request.accept_pause,
         settle_s: request.settle_s,
         timeout_s: request.timeout_s,
+        lease_ms,
     };
     let plan = planning::plan(&state, versions, wishes, &request.author);
     let placed = super::plan::plan(daemon, &member, &[]).await.modules;
@@ -122,19 +128,23 @@ async fn begin(daemon: &Arc<Daemon>, request: &UpgradeRequest) -> Result<Upgrade
             .turns
             .iter()
             .filter_map(|turn| lines.remove(&turn.server));
-        return Ok(told(in_order.chain(forecast).chain(risks)));
+        let lease = lease_ms.map(|it| Line::step(format!("the lease is {it} ms from then on")));
+        return Ok(told(in_order.chain(lease).chain(forecast).chain(risks)));
     }
     record(&member, &state, &plan, &request.author, NOT_BEGUN).await?;
     Ok(reply(&state, plan))
 }
 
 /// Refuses when a server may be unable to start one of `modules`. Returns the other findings as risks.
-async fn check_readiness(
+pub(in crate::services) async fn check_readiness(
     member: &Member,
     state: &ClusterState,
     modules: &[ModuleName],
     what: &str,
 ) -> Result<Vec<Line>, Refusal> {
+    for module in modules {
+        crate::services::module::maintenance::refuse_module(state, what, module)?;
+    }
     let found = findings::of(member, state, modules).await;
     if let Some(finding) = found.iter().find(|it| planning::is_blocking(it)) {
         return Err(findings::refusal(what, finding));
@@ -215,8 +225,10 @@ fn still_drained(state: &ClusterState, plan: &Plan) -> Option<String> {
 
 /// An answer without a plan to follow.
 fn told(lines: impl IntoIterator<Item: Into<Line>>) -> UpgradeReply {
+    let plan = api::plan::Plan::from_iter(lines);
     UpgradeReply {
-        lines: api::plan::Plan::from_iter(lines).printed(),
+        lines: plan.printed(),
+        typed: Some(plan),
         ..UpgradeReply::default()
     }
 }
@@ -231,6 +243,7 @@ fn reply(state: &ClusterState, plan: Plan) -> UpgradeReply {
     };
     UpgradeReply {
         plan: plan.id,
+        typed: None,
         lines: plan.log.into_iter().chain(drained).collect(),
         outcome: outcome.into(),
         failure,

@@ -69,7 +69,7 @@ pub(super) async fn drain(daemon: &Daemon, request: &DrainRequest) -> Result<Cha
     Ok(ChangeReply::new(change.lines_or(done.lines), 0))
 }
 
-async fn wait_for_last_connection(
+pub(crate) async fn wait_for_last_connection(
     member: &Member,
     server: ServerId,
     wait_s: u64,

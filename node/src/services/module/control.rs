@@ -139,7 +139,7 @@ fn errand(request: &ModuleRequest, verb: Verb) -> ControlRequest {
         from_script: request.from_script,
         expected_epoch: request.expected_epoch,
         records_errand: is_named,
-        units: Vec::new(),
+        ..ControlRequest::default()
     }
 }
 
@@ -188,6 +188,10 @@ async fn control_here(
         }
         Verb::KeepAll => super::copies::diverged::keep_all_here(daemon, request).await,
         Verb::FormerCopies => former_copies::here(daemon, request).await,
+        Verb::Adopt => super::maintenance::adopt::here(daemon, request).await,
+        Verb::Backup => super::maintenance::backup_run::start(daemon, request).await,
+        Verb::BackupOutput => super::maintenance::backup_run::output(daemon, request).await,
+        Verb::AddDirectories => super::setup::directories::here(daemon, request).await,
         Verb::Unspecified => Err(Refusal::invalid(
             "nothing was done",
             "this version does not know the verb",

@@ -45,10 +45,9 @@ impl ProtectionService {
         work: impl Future<Output = Result<T, Refusal>> + Send + 'static,
     ) -> Result<Response<T>, Status> {
         let (turn, work) = (Arc::clone(&self.turn).lock_owned().await, Box::pin(work));
-        let done = tokio::spawn(async move { (work.await, turn).0 });
-        Ok(Response::new(done.await.map_err(|_| {
-            Status::unavailable("the daemon is stopping")
-        })??))
+        Ok(Response::new(
+            super::maintenance::detached(async move { (work.await, turn).0 }).await?,
+        ))
     }
 }
 
@@ -108,7 +107,7 @@ impl Protection for ProtectionService {
     }
 }
 
-fn module_request(module: &str, author: &str, server: &str) -> ModuleRequest {
+pub(super) fn module_request(module: &str, author: &str, server: &str) -> ModuleRequest {
     ModuleRequest {
         module: module.to_owned(),
         author: author.to_owned(),

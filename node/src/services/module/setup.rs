@@ -2,6 +2,7 @@
 
 pub(crate) mod config;
 pub(super) mod difference;
+pub(super) mod directories;
 mod existing;
 pub(super) mod install;
 pub(crate) mod leases;

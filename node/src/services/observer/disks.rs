@@ -43,6 +43,7 @@ pub(super) async fn keep_measured(
             count(&copies, &mut counted);
             measured.send_replace(Some(DiskReport {
                 rooms: rooms(&state_directory, &copies),
+                machine: crate::shell::usage::machine(),
                 set_aside: counted
                     .values()
                     .flat_map(|(_, sets)| sets.clone())

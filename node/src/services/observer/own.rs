@@ -244,6 +244,7 @@ fn module_report(
         unsaved: saved_trees::unsaved(&report),
         takes_clients: report.takes_clients(),
         is_given_up: report.is_given_up(),
+        is_paused_for_backup: report.is_paused_for_backup,
         waits_for_schedule: shown.is_waiting_for_schedule(),
         disk_failure: report.failures.disk,
         application_failure: report.application_trouble,

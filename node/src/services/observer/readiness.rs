@@ -32,6 +32,7 @@ use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::modules::packages;
 use crate::services::access::console_certificate_until;
+use crate::services::rpc::agents::open_copy;
 use crate::services::rpc::disk_threads;
 use crate::services::rpc::lookup::CATCH_UP_MAX;
 use machine::{Machine, Roots};
@@ -141,7 +142,13 @@ impl Surveyor {
             let newest = Some(newest.map_or(record.last_cause, |event| event.id));
             let last = before.modules.get(record.name.as_str());
             let known = self.known.get(&record.name);
-            let now = if known.is_some_and(|known| known.surveyed_after == newest) {
+            // The disk of a stopped module may be unmounted at any moment, so it is read again only on request.
+            let is_left_alone = !is_asked
+                && last.is_some()
+                && state.modules.contains_key(&record.name)
+                && record.wanted_on(me) == consensus::state::Wanted::Stopped;
+            let now = if known.is_some_and(|known| known.surveyed_after == newest || is_left_alone)
+            {
                 last.cloned()
             } else {
                 let now = self.of_module(record, newest, walk_max).await;
@@ -199,6 +206,7 @@ impl Surveyor {
             self.known.insert(record.name.clone(), known);
         }
         let known = self.known.get_mut(&record.name)?;
+        let _open = open_copy(&self.daemon, &record.name).await;
         let roots = if known.needs.directories.is_empty() {
             Roots::ByPath
         } else {

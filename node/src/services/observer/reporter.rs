@@ -135,6 +135,20 @@ impl Reporter for PeerService {
         Ok(Response::new(program))
     }
 
+    async fn read_manifest(
+        &self,
+        request: Request<api::peer::v1::ManifestRequest>,
+    ) -> Result<Response<api::peer::v1::Manifest>, Status> {
+        self.require_servers(PeerCaller::of(&request)).await?;
+        Ok(Response::new(
+            crate::services::module::maintenance::adopt::manifest_here(
+                &self.daemon,
+                request.into_inner(),
+            )
+            .await?,
+        ))
+    }
+
     type LogStream = BoxStream<'static, Result<LogLine, Status>>;
 
     async fn log(&self, request: Request<LogRequest>) -> Result<Response<Self::LogStream>, Status> {

@@ -1,12 +1,16 @@
 //! Members and modules as the overview shows them.
 
-use api::console::v1::{MemberView, MirrorFigures, ModuleServer, ModuleView, Trouble};
+use api::console::v1::{
+    DiskView, DrillView, MemberView, MirrorFigures, ModuleServer, ModuleView, Trouble,
+};
 use api::v1::ModuleState;
 use consensus::state::{
     Event, EventKind, FarmRecord, Member, MemberKind, MirrorRecord, Outline, ServerId, Wanted,
 };
 use evidence::StoppedBy;
 
+use crate::core::cluster::backups::Backups;
+use crate::core::cluster::maintenance::{self, JsonDocument, Maintenance};
 use crate::core::farm::table::group_of;
 use crate::core::troubles::past::{stop_ms, stopped_by};
 use crate::core::troubles::{HealthInput, Sign, sign_of_member, sign_of_server};
@@ -20,9 +24,25 @@ pub(super) fn members(
     status: &consensus::Status,
     troubles: &[Trouble],
 ) -> Vec<MemberView> {
+    let maintenance = Maintenance::of(input.state);
     let view = |each: &Member| {
         let last = input.reports.get(&each.id).map(|last| &last.member);
+        let measured = input.live(each.id).and_then(|it| it.member.disks.as_ref());
+        let rooms = measured.iter().flat_map(|it| &it.rooms);
         MemberView {
+            maintenance: maintenance
+                .servers
+                .get(&each.id.0)
+                .map(|it| it.window.clone().view()),
+            machine: measured.and_then(|it| it.machine),
+            disks: rooms
+                .map(|it| DiskView {
+                    directory: it.directory.clone(),
+                    used_bytes: it.used_bytes,
+                    free_bytes: it.free_bytes,
+                })
+                .collect(),
+            lease_ms: input.state.lease_ms().unwrap_or(0),
             id: each.id.0,
             name: each.name.to_string(),
             sign: sign_of_member(input, each, troubles).word().to_owned(),
@@ -63,10 +83,21 @@ pub(super) fn module(
             .collect(),
         stopped: stopped(input, record, sign).map(facts::event),
         package_hash: record.package.to_string(),
+        maintenance: maintenance::of_module(input.state, &record.name, input.now_unix_ms)
+            .map(|it| it.view()),
         ..ModuleView::default()
     };
     if let Some(mirror) = input.state.modules.get(&record.name) {
         add_roles(input, mirror, &mut view);
+        let tests = crate::core::troubles::test_results_of(input.state, mirror.installation);
+        view.last_drill = tests.drilled_unix_ms.map(|at_unix_ms| DrillView {
+            at_unix_ms,
+            has_passed: tests.drill_failures.is_empty(),
+        });
+        view.backup = Backups::of(input.state)
+            .modules
+            .get(&mirror.installation)
+            .map(|it| it.view(input.state));
         for (host, server) in mirror.hosts().zip(&mut view.servers) {
             if mirror.primary == Some(host) && host == input.me {
                 server.figures = figures.cloned();

@@ -24,3 +24,11 @@ pub(crate) fn ask_agent(
         )),
     }
 }
+
+/// See [`agent::AgentHandle::open_copy`].
+pub(crate) async fn open_copy(
+    daemon: &Daemon,
+    module: &ModuleName,
+) -> Option<tokio::sync::oneshot::Receiver<()>> {
+    daemon.agent(module)?.open_copy().await
+}

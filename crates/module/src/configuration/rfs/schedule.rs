@@ -33,7 +33,8 @@ impl Schedule {
     }
 
     /// Reads no clock, because a package that was accepted must stay so.
-    fn parse(text: &str) -> Option<Schedule> {
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Schedule> {
         let cron: Cron = text.is_ascii().then(|| text.parse().ok())??;
         cron.find_next_occurrence(&DateTime::UNIX_EPOCH, false)
             .ok()?;
@@ -57,7 +58,9 @@ impl Schedule {
             })
     }
 
-    fn next_after(&self, time: SystemTime) -> Option<DateTime<Local>> {
+    /// The first of the times that lies after `time`.
+    #[must_use]
+    pub fn next_after(&self, time: SystemTime) -> Option<DateTime<Local>> {
         let second = DateTime::from_timestamp(DateTime::<Local>::from(time).timestamp(), 0)?;
         self.cron
             .find_next_occurrence(&second.with_timezone(&Local), false)

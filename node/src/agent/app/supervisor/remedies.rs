@@ -6,6 +6,7 @@ use checkers::Reason;
 use module::Action;
 
 use super::Supervision;
+use super::suspension::Failure;
 use crate::agent::app::reboot::Reboot;
 use crate::agent::checks::runner::Handler;
 use crate::core::app::script_order::StopAction;
@@ -28,11 +29,13 @@ impl Supervision<'_> {
         if self.kept.restart.is_some() || self.kept.given_up.is_given_up() {
             return None;
         }
-        let handled = self.take_handled();
-        if self.checks.is_off() {
-            return None;
-        }
-        let (action, reason) = handled.or_else(|| self.checks.take_due(now))?;
+        let (action, reason) = match self.next_failure(now)? {
+            Failure::Rule(action, reason) => (action, reason),
+            Failure::Death => {
+                self.application.expect_life(true);
+                return Some((Remedy::Restart, super::ENDED.to_owned()));
+            }
+        };
         let because = format!("{}: {}", reason.label, reason.text);
         if action == Action::StopStart {
             self.application.stop_for(StopAction::StopStart);
@@ -70,6 +73,15 @@ impl Supervision<'_> {
             Action::RestartServices(names) => self.restart_services(&names, &reason, &because),
         }
         Some((Remedy::Done, because))
+    }
+
+    pub(super) fn due_rule(&mut self, now: Duration) -> Option<Failure> {
+        let handled = self.take_handled();
+        if self.checks.is_off() {
+            return None;
+        }
+        let (action, reason) = handled.or_else(|| self.checks.take_due(now))?;
+        Some(Failure::Rule(action, reason))
     }
 
     /// The consequence of a program that has failed to mend something.

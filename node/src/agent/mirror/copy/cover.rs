@@ -50,6 +50,10 @@ impl Cover {
         }
     }
 
+    pub(super) fn is_released(&self) -> bool {
+        matches!(self.state, CoverState::Off(Uncovered::Stopped))
+    }
+
     pub(super) fn is_on(&self) -> bool {
         matches!(self.state, CoverState::On(_))
     }

@@ -64,6 +64,19 @@ impl Directories {
         self.cover.restore().await;
     }
 
+    /// Keeps what is known of the last record.
+    pub(crate) fn replace_by(&mut self, next: Directories) {
+        *self = Directories {
+            former: self.former,
+            ..next
+        };
+    }
+
+    /// True when they are uncovered because the module is stopped.
+    pub(crate) fn is_released(&self) -> bool {
+        self.cover.is_released()
+    }
+
     pub(crate) fn has_path_changed(&self) -> bool {
         self.has_path_changed
     }

@@ -22,6 +22,7 @@ pub(crate) struct CopyHealth {
     disk_failure: DiskFailure,
     /// Why this copy cannot be brought up to date.
     trouble: CopyTrouble,
+    disk_watch: Option<mpsc::Sender<()>>,
 }
 
 impl CopyHealth {
@@ -31,6 +32,7 @@ impl CopyHealth {
             copy: Arc::clone(copy),
             disk_failure: DiskFailure::default(),
             trouble: CopyTrouble::default(),
+            disk_watch: None,
         }
     }
 
@@ -39,9 +41,10 @@ impl CopyHealth {
         &self.disk_failure
     }
 
-    /// Looks for disks that hang, until the result is dropped.
-    pub(crate) fn watch_disks(&self, cx: &Context, installed: &Installed) -> mpsc::Sender<()> {
-        disk_watch::start(cx, installed, self.trouble.clone())
+    /// Looks for disks that hang below the present copy of `installed`, and releases the former one.
+    pub(crate) fn watch_disks(&mut self, cx: &Context, installed: &Installed) {
+        self.copy = Arc::clone(&installed.copy);
+        self.disk_watch = Some(disk_watch::start(cx, installed, self.trouble.clone()));
     }
 
     /// Takes the events of a secondary, in its threads.

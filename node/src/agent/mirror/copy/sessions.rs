@@ -54,7 +54,7 @@ impl Sessions {
             record.epoch.0 >= hello.epoch.0 && named != Some(hello.from)
         });
         let is_welcome = is_credible && !is_usurped && !health.refuses_sessions();
-        let Some(secondary) = secondary.filter(|_| is_welcome) else {
+        let Some(secondary) = secondary.filter(|it| is_welcome && !it.is_paused()) else {
             refuse(cx, link);
             return false;
         };

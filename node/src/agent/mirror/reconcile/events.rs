@@ -20,7 +20,7 @@ use crate::core::mirror::planner::STEP_RETRY;
 /// Only a request and the end of a script carry news. Every other event says that the situation may have changed, and the agent reads that
 /// situation anew, so such events may merge, or come without a change.
 ///
-/// The same turn follows each event and each step. It begins with the upkeep:
+/// The same turn follows each event and each step. It opens a closed copy that is needed, and does the upkeep:
 ///
 /// 1. A stream that waited for its record is answered. It comes first, because a session that compares everything makes the copy forget
 ///    its failures.
@@ -123,6 +123,7 @@ impl MirrorAgent {
             end = self.installed.application.ended() => Ok(Event::ScriptEnded(end)),
             () = self.installed.checks.changed() => Ok(Event::ResourceChanged),
             () = self.other.changed() => Ok(Event::OtherServerChanged),
+            () = self.closing.released() => Ok(Event::TimePassed),
             () = tokio::time::sleep_until(wakeup.at) => Ok(Event::TimePassed),
         };
         event.unwrap_or(Event::Closed)
@@ -171,6 +172,10 @@ impl MirrorAgent {
             // The service refuses it for a mirror.
             Request::Traffic { .. } => {}
             Request::Note { text } => self.installed.application.note(&text),
+            Request::OpenCopy { done } => self.closing.request(done),
+            Request::PackageUpdate { done: _done } => {
+                self.overlay.request(cx, self.role.secondary())
+            }
             Request::Session { link, hello } => self.on_session(link, hello),
         }
     }
@@ -179,7 +184,8 @@ impl MirrorAgent {
         let record = self.cx.record();
         let is_stale = record.is_some_and(|record| asker.is_stale_at(record.epoch));
         let is_serving = self.role.running() == Running::Leading(Stage::Serving);
-        if is_stale || !is_serving || self.installed.application.is_busy() {
+        let start_waits = self.cx.report.borrow().start_waits.is_some();
+        if is_stale || !(is_serving || start_waits) || self.installed.application.is_busy() {
             return answer(done, Err(RestartRefused::NotServing));
         }
         self.installed.supervisor.restart = Some(done);
@@ -191,6 +197,8 @@ impl MirrorAgent {
 
     pub(super) fn on_session(&mut self, link: Link, hello: Hello) {
         let (cx, secondary, from) = (&self.cx, self.role.secondary(), hello.from);
+        let secondary =
+            secondary.filter(|_| !self.installed.has_other_directories(cx.record().as_ref()));
         let (directories, health) = (&mut self.directories, &self.health);
         if self
             .sessions
@@ -203,6 +211,9 @@ impl MirrorAgent {
     }
 
     fn on_script_end(&mut self, end: &ScriptEnd) {
+        if self.installed.supervision().defers(end) {
+            return;
+        }
         if self.installed.supervision().on_script_end(end) {
             self.pause(STEP_RETRY);
         }

@@ -148,6 +148,7 @@ impl MirrorAgent {
             && !self.switchover.is_pending()
             && !self.shutdown.is_asked()
             && self.installed.supervisor.restart.is_none()
+            && !self.installed.supervisor.shows_maintenance()
             && !self.installed.application.is_busy();
         let (cx, service) = (&self.cx, self.installed.service());
         let due = self

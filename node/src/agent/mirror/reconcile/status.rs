@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::MirrorAgent;
 use crate::agent::CopyReport;
 use crate::core::mirror::goal::Goal;
+use crate::core::mirror::plan::{Running, Stage};
 use crate::core::mirror::right::Right;
 
 impl MirrorAgent {
@@ -35,6 +36,18 @@ impl MirrorAgent {
             waits.then(|| schedule.next_text(SystemTime::now()))
         });
         let diverged_since = record.and_then(|it| it.diverged.get(&cx.me()).copied());
+        let is_start_due = self.role.running() == Running::Leading(Stage::Reachable)
+            && matches!(goal, Goal::Lead { .. })
+            && !installed.application.is_busy();
+        let start_waits = is_start_due
+            .then(|| installed.supervisor.why_start_waits())
+            .flatten();
+        let backup_source = self
+            .role
+            .secondary()
+            .filter(|_| peer_counts)
+            .and_then(|it| it.backup_source());
+        let is_paused = self.role.secondary().is_some_and(|it| it.is_paused());
         let checks = &installed.checks;
         checks.note_replication(&stats);
         cx.report.send_modify(|report| {
@@ -53,14 +66,17 @@ impl MirrorAgent {
             checks.publish(report, cx.now());
             report.disk_probe = self.health.disk_probe();
             report.failures = failures;
-            report.copies = Arc::downgrade(&installed.copy);
             report.service = Some(installed.service().clone());
-            report.aside = Some(installed.copy.aside());
             report.diverged_since = diverged_since;
-            report.copy = match installed.copy.was_equal() {
-                true => CopyReport::Equal,
-                false => CopyReport::Open,
-            };
+            report.is_closed = self.closing.is_closed();
+            match report.is_closed {
+                true => report.copies = std::sync::Weak::new(),
+                false => describe_copy(&installed.copy, report),
+            }
+            report.in_maintenance = installed.supervisor.shows_maintenance();
+            report.start_waits = start_waits;
+            report.backup_source = backup_source;
+            report.is_paused_for_backup = is_paused;
             report.resync = progress;
             report.stats = stats;
             report.tuning = Some(installed.tuning.of_copies.get());
@@ -91,4 +107,14 @@ impl MirrorAgent {
             tracing::info!(%module, "writers do not wait for a slow secondary any more");
         }
     }
+}
+
+pub(super) fn describe_copy(copy: &Arc<fs_mirror::CopyGroup>, report: &mut crate::agent::Report) {
+    report.copies = Arc::downgrade(copy);
+    report.aside = Some(copy.aside());
+    report.copy = if copy.was_equal() {
+        CopyReport::Equal
+    } else {
+        CopyReport::Open
+    };
 }

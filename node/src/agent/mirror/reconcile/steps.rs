@@ -57,6 +57,11 @@ impl MirrorAgent {
                 self.pause(SCRIPTS_LOOK);
                 false
             }
+            Next::InOrder(Some(Step::StartApplication))
+                if self.installed.supervisor.why_start_waits().is_some() =>
+            {
+                false
+            }
             Next::InOrder(Some(Step::AddAddresses))
                 if !self
                     .exclusive

@@ -93,7 +93,10 @@ async fn look(
     };
     let done = match action {
         Action::Wait => Ok(()),
-        Action::Record(next) => return record(member, &state, &next, &plan.author, WHAT).await,
+        Action::Record(next) => {
+            let next = super::lease::finish(member, &state, next).await?;
+            return record(member, &state, &next, &plan.author, WHAT).await;
+        }
         Action::SetDrained(is_drained) => {
             let server = member.id();
             let command = Command::SetDrained(SetDrained { server, is_drained });
@@ -107,6 +110,7 @@ async fn look(
         }
         Action::Restart if attempt.has_asked_restart => Ok(()),
         Action::Restart => {
+            super::lease::prepare_restart(member, &state, &plan).await?;
             attempt.has_asked_restart = true;
             restart(daemon, member, &plan.wishes).await
         }

@@ -15,6 +15,7 @@ use crate::agent::copy_configs;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::copies::diverged;
+use crate::services::rpc::agents::open_copy;
 use crate::services::rpc::disk_threads::COPIES;
 use crate::services::rpc::forward;
 use crate::services::rpc::refusal::{Refusal, chain};
@@ -117,7 +118,7 @@ pub(crate) async fn here(
     what: &str,
 ) -> Result<CopyCheck, Refusal> {
     let checked = match opened(daemon, record).await {
-        Ok(group) => {
+        Ok((group, _open)) => {
             let configs =
                 copy_configs(member, record).map_err(|it| Refusal::failed(what, chain(it)))?;
             let until = (depth == CopyCheckDepth::Changes).then(|| Instant::now() + SEARCH_MAX);
@@ -133,9 +134,13 @@ pub(crate) async fn here(
     }))
 }
 
-async fn opened(daemon: &Daemon, record: &MirrorRecord) -> Result<Arc<CopyGroup>, String> {
+async fn opened(
+    daemon: &Daemon,
+    record: &MirrorRecord,
+) -> Result<(Arc<CopyGroup>, impl Send + use<>), String> {
     let started = Instant::now();
     loop {
+        let token = open_copy(daemon, &record.name).await;
         let agent = daemon.agent(&record.name);
         let report = agent
             .map(|it| it.report().borrow().clone())
@@ -143,7 +148,7 @@ async fn opened(daemon: &Daemon, record: &MirrorRecord) -> Result<Arc<CopyGroup>
         // Just after an installation the agent may be that of an earlier module with the same name.
         let is_current = !record.in_sync.is_empty() || report.epoch >= Some(record.epoch);
         match (report.copies.upgrade(), report.trouble) {
-            (Some(group), _) if is_current => return Ok(group),
+            (Some(group), _) if is_current => return Ok((group, token)),
             (_, Some(why)) if started.elapsed() >= REOPEN_MAX => return Err(why),
             _ if started.elapsed() >= OPEN_MAX => return Err("it is not open yet".to_owned()),
             _ => {}

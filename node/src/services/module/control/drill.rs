@@ -377,6 +377,7 @@ impl Drill<'_> {
             ),
         };
         let edit = |results: &mut ModuleTestResults| {
+            results.drilled_unix_ms = Some(crate::member::unix_ms());
             results.drill_failures = failure
                 .map(|why| (standby.0, why.clone()))
                 .into_iter()

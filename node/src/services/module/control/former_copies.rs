@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::rpc::agents::open_copy;
 use crate::services::rpc::forward;
 use crate::services::rpc::refusal::Refusal;
 
@@ -117,12 +118,14 @@ pub(crate) async fn here(
         let report = daemon.agent(&module)?.report();
         let report = report.borrow();
         match report.epoch {
-            Some(epoch) => (epoch.0 >= request.expected_epoch).then(|| report.copies.upgrade()),
+            Some(epoch) => (epoch.0 >= request.expected_epoch && !report.is_closed)
+                .then(|| report.copies.upgrade()),
             None => report.trouble.as_ref().map(|_| None),
         }
     };
     let opened = async {
         loop {
+            let _open = open_copy(daemon, &module).await;
             match settled() {
                 Some(copies) => return copies,
                 None => sleep(OPENED_LOOK).await,

@@ -12,6 +12,7 @@ use super::promotion::check_chosen;
 use super::start::set_wanted;
 use super::wait::{Until, WaitGoal, settled};
 use crate::daemon::Daemon;
+use crate::services::module::maintenance;
 use crate::services::module::setup::config;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{newest_mirror, require_member, servers_named};
@@ -41,6 +42,7 @@ pub(crate) async fn prim(
                 .next("--server NAME"),
         );
     };
+    maintenance::refuse_server(&state, WHAT, server)?;
     let name = state.name_of(server);
     let mut replacement = None;
     if record.primary.is_none() {

@@ -13,6 +13,7 @@ use super::wait::{Until, WaitGoal, settled};
 use super::{boot_start, stop};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::module::maintenance;
 use crate::services::module::setup::config;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{
@@ -60,6 +61,14 @@ pub(super) async fn set_wanted(
         change = change.because(evidence::Cause::SCRIPT);
     }
     let (mut lines, mut done) = (Plan::default(), Vec::new());
+    if wanted == Wanted::Started {
+        lines.extend(maintenance::limit_start(
+            &state,
+            what,
+            &record.name,
+            &mut servers,
+        )?);
+    }
     let mirror = state.modules.get(&record.name);
     if let Some(mirror) = mirror.filter(|_| wanted == Wanted::Started) {
         config::refuse_unfinished(what, mirror)?;

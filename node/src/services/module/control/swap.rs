@@ -16,6 +16,7 @@ use super::{CONTROL_DEADLINE, asker, at_primary, copy_check, recorded_errand};
 use crate::agent::{self, SwapRefused};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::module::maintenance;
 use crate::services::module::status::state::excluded_on_peer;
 use crate::services::observer::overview::HealthWatch;
 use crate::services::rpc::agents::ask_agent;
@@ -44,6 +45,10 @@ pub(super) async fn here(
     let member = require_member(daemon, WHAT)?;
     let (state, record) = newest_mirror_heard_of(&member, WHAT, &request.module).await?;
     check_epoch(&state, WHAT, &record.name, request.expected_epoch)?;
+    maintenance::refuse_module(&state, WHAT, &record.name)?;
+    if let Some(peer) = record.peer_of(member.id()) {
+        maintenance::refuse_server(&state, WHAT, peer)?;
+    }
     let state_command = format!("skcli module state -m {}", record.name);
     if record.in_sync.len() < 2 {
         return Err(Refusal::not_now(WHAT, SwapRefused::NoSecondary.to_string())

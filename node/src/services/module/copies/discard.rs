@@ -11,6 +11,7 @@ use consensus::state::{Command, Epoch, MirrorRecord, ServerId};
 use super::diverged::{aside_of, ask, here};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::rpc::agents::open_copy;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::forward;
 use crate::services::rpc::lookup::{require_member, require_mirror_in_state, servers_named};
@@ -112,6 +113,7 @@ pub(crate) async fn discard_here(
     id: u64,
 ) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = "the set is given up, but not removed";
+    let _open = open_copy(daemon, &record.name).await;
     let was_there = match aside_of(daemon, record) {
         None => return Err(Refusal::not_now(WHAT, "the copy is not open")),
         Some(aside) => blocking(move || aside.discard(fs_mirror::Epoch(id)))

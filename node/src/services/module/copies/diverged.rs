@@ -16,6 +16,7 @@ use fs_mirror::{Amount, AsideFile, AsideGroup, AsideSet};
 use crate::core::replication::amounts::size;
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::rpc::agents::open_copy;
 use crate::services::rpc::disk_threads::COPIES;
 use crate::services::rpc::forward;
 use crate::services::rpc::lookup::{require_member, require_mirror, require_mirror_in_state};
@@ -99,6 +100,7 @@ pub(crate) async fn here(
     record: &MirrorRecord,
 ) -> Result<DivergedServer, Refusal> {
     const WHAT: &str = "the files that were set aside are not listed";
+    let _open = open_copy(daemon, &record.name).await;
     let aside = aside_of(daemon, record);
     let copy_is_closed = aside.is_none();
     let sets = match aside {
@@ -126,6 +128,7 @@ pub(crate) async fn foreign_here(
     record: &MirrorRecord,
 ) -> Result<Amount, Refusal> {
     const WHAT: &str = "the files that would be set aside are not counted";
+    let _open = open_copy(daemon, &record.name).await;
     let Some(aside) = aside_of(daemon, record) else {
         return Err(Refusal::not_now(WHAT, "the copy is not open"));
     };
@@ -141,7 +144,9 @@ pub(crate) async fn keep_all_here(
     const WHAT: &str = "the files of this copy are not set aside yet";
     let member = require_member(daemon, WHAT)?;
     let record = require_mirror(&member, WHAT, &request.module).await?;
-    let Some(aside) = aside_of(daemon, &record) else {
+    // The primary repeats its request, which must not keep the disk of a stopped module busy.
+    let is_started = record.wanted_on(member.id()) == consensus::state::Wanted::Started;
+    let Some(aside) = aside_of(daemon, &record).filter(|_| is_started) else {
         return Err(Refusal::not_now(WHAT, "the copy is not open"));
     };
     // An agent that takes its copy for whole would forget the note at once. The primary asks again.
@@ -202,9 +207,15 @@ pub(crate) async fn risk_of_filling(
 }
 
 pub(super) fn aside_of(daemon: &Daemon, record: &MirrorRecord) -> Option<AsideGroup> {
-    daemon
-        .agent(&record.name)
-        .and_then(|agent| agent.report().borrow().aside.clone())
+    Some(
+        daemon
+            .agent(&record.name)?
+            .report()
+            .borrow()
+            .copies
+            .upgrade()?
+            .aside(),
+    )
 }
 
 fn pending(record: &MirrorRecord, server: ServerId) -> u64 {

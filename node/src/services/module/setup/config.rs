@@ -17,6 +17,7 @@ use consensus::state::{
 use module::{Configuration, Package};
 
 use super::difference::difference;
+use super::directories::DirectoryChange;
 use super::{leases, names, preflight};
 use crate::core::app::checker_change;
 use crate::core::app::checker_change::Launch;
@@ -27,6 +28,7 @@ use crate::modules::unfinished;
 use crate::modules::versions;
 use crate::modules::versions::Version;
 use crate::services::farm::commands;
+use crate::services::module::maintenance::detached;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::disk_threads::STATE;
 use crate::services::rpc::lookup::{newest_outline, require_member, require_outline};
@@ -64,7 +66,7 @@ pub(crate) async fn show(
 /// Replaces the package of a module, or shows what that would change. The servers of the module fetch the new package before it
 /// is committed.
 pub(crate) async fn change(
-    daemon: &Daemon,
+    daemon: &Arc<Daemon>,
     request: ConfigureRequest,
 ) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = "the configuration was not changed";
@@ -93,8 +95,14 @@ pub(crate) async fn change(
     } else {
         (bytes, new, Vec::new())
     };
+    let mut directories = None;
     if let Some(mirror) = state.modules.get(&record.name) {
         refuse_other_directories(WHAT, mirror, new.configuration())?;
+        directories = DirectoryChange::of(
+            &state,
+            mirror,
+            &directories_of(&record.name, new.configuration()),
+        )?;
     }
     refuse_other_local_files(WHAT, &record.name, &old, &new)?;
     super::existing::refuse_shared_units(
@@ -124,7 +132,19 @@ pub(crate) async fn change(
         let (state, record) = newest_outline(&member, WHAT, &request.module).await?;
         check_package(&state, WHAT, &record, &request.replaces_hash)?;
     }
-    change.make(command).await?;
+    let restarted = match directories {
+        Some(it) => Some(
+            detached(it.make(
+                Arc::clone(daemon),
+                command,
+                request.author.clone(),
+                request.dry_run,
+            ))
+            .await?,
+        ),
+        None => change.make(command).await.map(|()| None)?,
+    };
+    let keeps_running = restarted.is_none() && !record.active.is_empty();
 
     let difference = difference(&old, &new).into_iter();
     let mut lines = Plan::from_iter(difference.map(|it| Line::new(Kind::Difference, it)));
@@ -140,7 +160,7 @@ pub(crate) async fn change(
     } else {
         format!("module {}: the new configuration is in force", record.name)
     };
-    lines.extend(change.lines_or(vec![done]));
+    lines.extend(restarted.unwrap_or_else(|| change.lines_or(vec![done])));
     let risks = risks_of_writes(&record.name, old.configuration(), new.configuration());
     lines.extend(risks.into_iter().map(Line::risk));
     let released = old
@@ -150,7 +170,7 @@ pub(crate) async fn change(
         .iter()
         .filter(|it| !new.configuration().units.names.contains(it));
     lines.extend(released.map(|unit| Line::risk(format!("{unit} may run on both servers from now on; to keep it off, run on both: systemctl disable {unit}"))));
-    if !record.active.is_empty() {
+    if keeps_running {
         lines.extend(pending_cache(&record.name, &old, &new).map(Line::advice));
         lines.extend(risk_of_checkers(&record.name, &old, &new).map(Line::risk));
         let place = state
@@ -259,7 +279,7 @@ fn refuse_other_mode(
     Err(Refusal::not_now(what, why).next(installing_anew(name)))
 }
 
-/// Refuses other directories, because they hold other files: a person would have to say whose copy is the good one, as at the
+/// Refuses to replace all directories, because they hold other files: a person would have to say whose copy is the good one, as at the
 /// first start.
 fn refuse_other_directories(
     what: &str,
@@ -275,12 +295,15 @@ fn refuse_other_directories(
         return Err(Refusal::not_now(what, why).next(installing_anew(&record.name)));
     }
     if unfinished::is_unfinished(record)
-        || directories_of(&record.name, configuration) == record.directories
+        || !record.has_files()
+        || directories_of(&record.name, configuration)
+            .iter()
+            .any(|it| record.directories.contains(it))
     {
         return Ok(());
     }
     let why = format!(
-        "the replicated directory stays {} while the module is installed; with another directory it is a new module, whose first start needs `skcli module prim`; uninstalling it leaves the files in place",
+        "the replicated directory stays {} while the module is installed, unless a change keeps at least one directory; with only other directories it is a new module, whose first start needs `skcli module prim`; uninstalling it leaves the files in place",
         record.directories.join(", then ")
     );
     Err(Refusal::not_now(what, why).next(installing_anew(&record.name)))
@@ -294,7 +317,12 @@ fn refuse_other_local_files(
     new: &Package,
 ) -> Result<(), Refusal> {
     let old = &old.configuration().rfs;
-    if old.directories.is_empty() || old.not_replicated == new.configuration().rfs.not_replicated {
+    let new = &new.configuration().rfs;
+    let mut kept = old
+        .directories
+        .iter()
+        .filter(|it| new.directories.contains(it));
+    if kept.all(|it| old.not_replicated.get(it) == new.not_replicated.get(it)) {
         return Ok(());
     }
     let why = "<notreplicated> stays as it is while the module is installed, because each server has its own version of those files; uninstalling the module leaves the files in place, and `skcli module prim` then says whose count";
@@ -389,13 +417,12 @@ async fn prepare(
     let added = new.configuration().virtual_addresses.iter();
     let added = added.filter(|each| !record.addresses.contains(&each.addr));
     let mut needs = preflight::request_of(new.configuration());
-    if !state
-        .modules
-        .get(&record.name)
-        .is_some_and(unfinished::is_unfinished)
-    {
-        needs.directories.clear();
-    }
+    needs.directories.retain(|it| {
+        state
+            .modules
+            .get(&record.name)
+            .is_some_and(|mirror| !mirror.directories.contains(it))
+    });
     let request = CheckModuleRequest {
         addresses: added
             .map(|each| CheckedAddress {

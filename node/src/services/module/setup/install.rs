@@ -73,6 +73,10 @@ pub(crate) async fn install(
         .chain(resolved.notices)
         .chain(in_use)
         .chain(findings)
+        .chain(super::directories::backup_notice(
+            &request.module,
+            &preflight::request_of(configuration).directories,
+        ))
         .collect();
     let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run);
     if !change.is_dry_run() {

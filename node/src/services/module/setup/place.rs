@@ -261,10 +261,14 @@ fn why_counted(state: &ClusterState, record: &MirrorRecord, me: ServerId) -> Opt
     let other = others.first().map(|other| state.name_of(*other));
     let other = other.unwrap_or_else(|| "OTHER".to_owned());
     Some(if record.in_sync.len() > 1 {
-        let why = format!("the copy of {mine} counts until {other} leads without it");
+        let why = format!(
+            "the copy of {mine} counts until {other} leads without it; `skcli module adopt {module}` keeps the files of a moved or restored directory"
+        );
         Refusal::not_now(WHAT, why).next(format!("skcli module start {module} --server {other}"))
     } else {
-        let why = format!("the copy of {mine} is the only one with every acknowledged write");
+        let why = format!(
+            "the copy of {mine} is the only one with every acknowledged write; `skcli module adopt {module}` keeps the files of a moved or restored directory"
+        );
         Refusal::not_now(WHAT, why).next(format!(
             "mount its disk; when it is lost for good (this shows what is given up): skcli module prim {module} --server {other} --force"
         ))

@@ -258,10 +258,23 @@ pub(crate) async fn check_here(
         Ok(notices.collect::<Result<Vec<_>, _>>()?)
     };
     match tokio::task::spawn_blocking(probe_all).await {
-        Ok(Ok(notices)) => Ok(notices),
+        Ok(Ok(notices)) => Ok(notices
+            .into_iter()
+            .chain(mount_point_notices(&request.directories))
+            .collect()),
         Ok(Err(error)) => Err(Refusal::not_now(what, chain(error))),
         Err(error) => Err(Refusal::failed(what, chain(error))),
     }
+}
+
+fn mount_point_notices(directories: &[String]) -> impl Iterator<Item = String> {
+    let mounts = mountinfo::read("self").unwrap_or_default();
+    let points = directories.iter().filter(move |path| {
+        mounts
+            .iter()
+            .any(|it| it.point == Path::new(path) && it.source != "sidekick")
+    });
+    points.map(|it| format!("{it} is a mount point, which the module hides from fstrim and xfs_growfs; to trim or grow that file system, first run `skcli node maintenance on`"))
 }
 
 /// Looks at the directories on a thread of its own, so that a disk that hangs blocks no other task.
@@ -313,7 +326,7 @@ async fn check_directories(
     }
 }
 
-pub(super) fn not_mounted(what: &str, name: &MemberName, point: &Path) -> Refusal {
+pub(crate) fn not_mounted(what: &str, name: &MemberName, point: &Path) -> Refusal {
     let point = point.display();
     let why = format!("the disk that /etc/fstab names for {point} is not mounted on {name}");
     Refusal::not_now(what, why).next(format!("mount {point}    # on {name}"))

@@ -74,6 +74,7 @@ fn of_record(state: &ClusterState, record: &Outline) -> ModuleStateReply {
         .rev()
         .find(|event| event.id == record.last_cause);
     let common = ModuleStateReply {
+        has_maintenance: crate::core::cluster::maintenance::affects(state, record),
         module: record.name.to_string(),
         epoch: record.epoch.0,
         mode: state
@@ -327,6 +328,13 @@ pub(crate) fn of_report(
         rules: report.rules.iter().map(resources::rule).collect(),
         started_unix_ms: member.start_times.of(record.name.as_ref()).unwrap_or(0),
         checkers_off: report.are_checkers_off,
+        in_maintenance: report.in_maintenance
+            || crate::core::cluster::maintenance::of_module(
+                state,
+                &record.name,
+                crate::member::unix_ms(),
+            )
+            .is_some(),
         copy_check: None,
         stops: Some(report.is_stopping()),
         waits_for_schedule: Some(

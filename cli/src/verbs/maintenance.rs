@@ -1,0 +1,145 @@
+//! Maintenance modes, moved directories and backups.
+
+use crate::args::maintenance::{Adopt, Backup, ModuleMaintenance, ServerMaintenance, Switch};
+use crate::args::module::Change;
+use crate::author::author;
+use crate::connection::{DaemonClient, answer};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::render;
+use api::v1::{
+    AdoptRequest, BackupRequest, MaintenanceRequest, ModuleRequest, PackageUpdateRequest,
+};
+
+/// The daemon limits each step of these commands itself.
+const WAIT_S: u64 = 31 * 86_400;
+
+fn author_of(change: &Change) -> String {
+    change.by.clone().unwrap_or_else(author)
+}
+
+fn request(args: &Switch, name: String, dry_run: bool) -> MaintenanceRequest {
+    MaintenanceRequest {
+        name,
+        on: args.switch == "on",
+        reason: args.reason.clone().unwrap_or_default(),
+        duration_s: 0,
+        wait_s: args.wait,
+        dry_run,
+        author: author(),
+    }
+}
+
+pub(super) async fn module(
+    args: &ModuleMaintenance,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let (name, dry_run) = (args.change.name.get(), args.change.dry_run);
+    let request = MaintenanceRequest {
+        duration_s: args.duration.unwrap_or(0),
+        author: author_of(&args.change),
+        ..request(&args.switch, name.clone(), dry_run)
+    };
+    let reply = answer(
+        args.switch.wait,
+        daemon.maintenance().await?.set_module(request),
+    )
+    .await?;
+    output.module_change(&name, dry_run, &reply)
+}
+
+pub(crate) async fn server(
+    args: &ServerMaintenance,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let request = request(
+        &args.switch,
+        args.server.clone().unwrap_or_default(),
+        args.dry_run,
+    );
+    let reply = answer(WAIT_S, daemon.maintenance().await?.set_server(request)).await?;
+    output.answer(
+        || render::json::lines(args.dry_run, &reply),
+        || render::module::change(args.dry_run, &reply),
+    )
+}
+
+pub(super) async fn adopt(
+    args: &Adopt,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let (name, dry_run) = (args.change.name.get(), args.change.dry_run);
+    let request = AdoptRequest {
+        module: name.clone(),
+        server: args.server.clone().unwrap_or_default(),
+        accept_differences: args.accept_differences,
+        dry_run,
+        author: author_of(&args.change),
+    };
+    let reply = answer(WAIT_S, daemon.maintenance().await?.adopt(request)).await?;
+    output.module_change(&name, dry_run, &reply)
+}
+
+pub(super) async fn backup(
+    args: &Backup,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let (name, dry_run) = (args.change.name.get(), args.change.dry_run);
+    let named = ModuleRequest {
+        module: name.clone(),
+        dry_run,
+        author: author_of(&args.change),
+        wait_s: WAIT_S,
+        ..ModuleRequest::default()
+    };
+    let mut client = daemon.maintenance().await?;
+    if args.show {
+        let details = answer(0, client.show_backup(named)).await?;
+        return output.answer(
+            || serde_json::to_value(&details).unwrap_or_default(),
+            || render::backup::details(&details),
+        );
+    }
+    if args.cancel {
+        return output.module_change(
+            &name,
+            dry_run,
+            &answer(0, client.cancel_backup(named)).await?,
+        );
+    }
+    if args.schedule.is_none() && !dry_run {
+        output.hint(&format!("the backup continues without this command; to stop it: skcli module backup {name} --cancel"));
+    }
+    let reply = if args.command.is_empty() && args.schedule.is_none() {
+        answer(WAIT_S, client.run_backup(named)).await?
+    } else {
+        let request = BackupRequest {
+            module: named.module,
+            command: args.command.clone(),
+            schedule: args.schedule.clone().unwrap_or_default(),
+            timeout_s: args.timeout.unwrap_or(0),
+            pause_replication: args.pause_replication,
+            wait: true,
+            dry_run,
+            author: named.author,
+        };
+        answer(WAIT_S, client.backup(request)).await?
+    };
+    output.module_change(&name, dry_run, &reply)
+}
+
+pub(crate) async fn package_hook(daemon: &DaemonClient) -> Result<u8, Failure> {
+    answer(
+        0,
+        daemon
+            .maintenance()
+            .await?
+            .begin_package_update(PackageUpdateRequest {}),
+    )
+    .await
+    .map(|_| 0)
+}

@@ -1,0 +1,343 @@
+//! Adds or removes replicated directories, with one restart of the application.
+//!
+//! The standby stops first, so the primary alone is in sync when the change is committed, and its new directories become the source.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::peer::v1::{ControlRequest, Verb};
+use api::plan::{Line, Plan};
+use api::v1::{ChangeReply, ModuleRequest};
+use consensus::state::command::SetWanted;
+use consensus::state::{ClusterState, Command, MirrorRecord, Outline, Wanted};
+
+use crate::agent::{Occupancy, holder_of};
+use crate::core::cluster::maintenance::Maintenance;
+use crate::core::mirror::start_choice::last_primary;
+use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::modules::slots;
+use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
+use crate::services::module::control::{numbered, run_on, stop};
+use crate::services::module::maintenance::documents::{Editor, own_run, require_release};
+use crate::services::module::protection::module_request;
+use crate::services::rpc::change::VerbChange;
+use crate::services::rpc::disk_threads::STATE;
+use crate::services::rpc::lookup::{newest_mirror, require_member};
+use crate::services::rpc::refusal::Refusal;
+
+const WHAT: &str = "the directories were not changed";
+const STEP_MAX: Duration = Duration::from_secs(400);
+
+/// The warning that `directories` disappear from backups that stay on one file system.
+pub(super) fn backup_notice(module: &str, directories: &[String]) -> Option<String> {
+    (!directories.is_empty()).then(|| format!(
+        "backups with --one-file-system or -x will silently skip {}; name the path in them, or use `skcli module backup {module}`", directories.join(", ")
+    ))
+}
+
+pub(super) struct DirectoryChange {
+    record: MirrorRecord,
+    added: Vec<String>,
+    removed: Vec<String>,
+}
+
+impl DirectoryChange {
+    /// `None` if the directories stay as they are.
+    pub(super) fn of(
+        state: &ClusterState,
+        record: &MirrorRecord,
+        new: &[String],
+    ) -> Result<Option<DirectoryChange>, Refusal> {
+        if new == record.directories || crate::modules::unfinished::is_unfinished(record) {
+            return Ok(None);
+        }
+        let without = |all: &[String], others: &[String]| {
+            Vec::from_iter(all.iter().filter(|it| !others.contains(it)).cloned())
+        };
+        let change = DirectoryChange {
+            record: record.clone(),
+            added: without(new, &record.directories),
+            removed: without(&record.directories, new),
+        };
+        let name = &record.name;
+        for (added, removed) in change
+            .added
+            .iter()
+            .flat_map(|added| change.removed.iter().map(move |removed| (added, removed)))
+        {
+            if Path::new(added).starts_with(removed) || Path::new(removed).starts_with(added) {
+                let why =
+                    format!("{added} overlaps {removed}; remove the one before you add the other");
+                return Err(Refusal::not_now(WHAT, why)
+                    .next(format!("skcli module config {name} --export DIRECTORY")));
+            }
+        }
+        let are_up = record
+            .hosts()
+            .all(|it| state.members.get(&it).is_some_and(|it| !it.is_down));
+        let is_mirrored = record.primary.is_some()
+            && record
+                .hosts()
+                .all(|it| record.in_sync.contains(&it) && record.wanted_on(it) == Wanted::Started);
+        let is_stopped = record.primary.is_none()
+            && record
+                .hosts()
+                .all(|it| record.wanted_on(it) == Wanted::Stopped);
+        if !(are_up && (is_mirrored || is_stopped && record.diverged.is_empty())) {
+            return Err(Refusal::not_now(
+                WHAT,
+                format!("both servers must be up, and {name} must be in sync or stopped on both"),
+            )
+            .next(format!("skcli module state {name}")));
+        }
+        Ok(Some(change))
+    }
+
+    /// Commits `command`, the new configuration.
+    pub(super) async fn make(
+        self,
+        daemon: Arc<Daemon>,
+        command: Command,
+        author: String,
+        is_dry_run: bool,
+    ) -> Result<Plan, Refusal> {
+        let member = require_member(&daemon, WHAT)?;
+        require_release(&member, WHAT).await?;
+        self.try_out(&daemon, &member, &command).await?;
+        let mut plan = self.plan(&member.state(), is_dry_run);
+        if is_dry_run {
+            return Ok(plan);
+        }
+        let (name, installation) = (&self.record.name, self.record.installation);
+        let Some(primary) = self.record.primary else {
+            return self
+                .commit(&daemon, &member, command, &author)
+                .await
+                .map(|()| plan);
+        };
+        let editor = Editor {
+            member: &member,
+            what: WHAT,
+            author: &author,
+            module: Some(name),
+        };
+        if !editor
+            .edit(None, |all: &mut Maintenance| {
+                _ = all.restarts.entry(installation).or_insert(own_run(&member))
+            })
+            .await?
+        {
+            return Err(
+                Refusal::not_now(WHAT, "another change of the directories is in progress")
+                    .next(format!("skcli module state {name}")),
+            );
+        }
+        let committed = self.commit(&daemon, &member, command, &author).await;
+        // Only a missing quorum makes this fail.
+        while start_again(&editor, &self.record.outline()).await.is_err() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        let is_held = crate::core::cluster::maintenance::of_module(
+            &member.state(),
+            name,
+            crate::member::unix_ms(),
+        )
+        .is_some();
+        let servers = Vec::from_iter((!is_held).then_some(primary));
+        let started = wait_until(
+            &daemon,
+            &member,
+            WaitGoal {
+                module: name,
+                servers: &servers,
+                until: Until::Leads,
+            },
+            STEP_MAX,
+        )
+        .await;
+        committed?;
+        plan.extend(started.map_err(|it| it.after(&plan))?);
+        Ok(plan)
+    }
+
+    /// Finds what can be found before anything stops.
+    async fn try_out(
+        &self,
+        daemon: &Arc<Daemon>,
+        member: &Arc<Member>,
+        command: &Command,
+    ) -> Result<(), Refusal> {
+        let mut trial = VerbChange::new(member, WHAT, "", true);
+        for server in self.record.hosts() {
+            trial.make(self.want(server, Wanted::Stopped)).await?;
+            if Some(server) != self.record.primary {
+                run_on(daemon, member, server, self.preparation(true), WHAT).await?;
+            }
+        }
+        trial.make(command.clone()).await
+    }
+
+    fn want(&self, server: consensus::state::ServerId, wanted: Wanted) -> Command {
+        Command::SetWanted(SetWanted {
+            module: self.record.name.clone(),
+            server,
+            wanted,
+        })
+    }
+
+    fn preparation(&self, is_dry_run: bool) -> ControlRequest {
+        ControlRequest {
+            directories: self.added.clone(),
+            ..numbered(
+                Verb::AddDirectories,
+                self.record.name.as_str(),
+                "",
+                is_dry_run,
+            )
+        }
+    }
+
+    async fn commit(
+        &self,
+        daemon: &Arc<Daemon>,
+        member: &Arc<Member>,
+        command: Command,
+        author: &str,
+    ) -> Result<(), Refusal> {
+        let (name, mut servers) = (
+            self.record.name.as_str(),
+            Vec::from_iter(self.record.hosts()),
+        );
+        servers.sort_by_key(|it| Some(*it) == self.record.primary);
+        for server in servers {
+            stop::stop(
+                daemon,
+                ModuleRequest {
+                    wait_s: STEP_MAX.as_secs(),
+                    ..module_request(name, author, &member.name_of(server))
+                },
+            )
+            .await?;
+            run_on(daemon, member, server, self.preparation(false), WHAT).await?;
+        }
+        let (_, now) = newest_mirror(member, WHAT, name).await?;
+        if now.package != self.record.package
+            || self
+                .record
+                .primary
+                .is_some_and(|it| now.in_sync != [it].into())
+        {
+            return Err(Refusal::not_now(
+                WHAT,
+                "the roles or the configuration have changed meanwhile",
+            )
+            .next(format!("skcli module state {name}")));
+        }
+        VerbChange::new(member, WHAT, author, false)
+            .awaited()
+            .make(command)
+            .await
+    }
+
+    fn plan(&self, state: &ClusterState, is_dry_run: bool) -> Plan {
+        let (record, name) = (&self.record, &self.record.name);
+        let only = record
+            .in_sync
+            .first()
+            .copied()
+            .filter(|_| record.in_sync.len() == 1);
+        let source = record
+            .primary
+            .or(only)
+            .map_or("the server that you promote".to_owned(), |it| {
+                state.name_of(it)
+            });
+        let added = self.added.iter().map(|it| format!("{it} is replicated, beginning with the files of {source}; the other server saves what differs"));
+        let removed = self.removed.iter().map(|it| {
+            format!("{it} is no longer replicated; its files stay, and {source} has the newest")
+        });
+        let mut plan = Plan::from_iter(added.chain(removed).map(|it| {
+            if is_dry_run {
+                Line::step(it)
+            } else {
+                Line::info(it)
+            }
+        }));
+        plan.extend(backup_notice(name.as_str(), &self.added).map(Line::notice));
+        if record.primary.is_some() {
+            plan.push(Line::risk(format!("{name} restarts once on {source}, and cannot fail over until the resync has finished")));
+        } else if record.in_sync.len() > 1 {
+            let last =
+                last_primary(state, record).map_or("NAME".to_owned(), |it| state.name_of(it));
+            plan.push(Line::advice(format!("to start it: skcli module prim {name} --server {last} && skcli module start {name} --all")));
+        }
+        plan
+    }
+}
+
+/// Ends the restart, also for a daemon that has died in it. A copy that cannot start then raises its own alert.
+pub(crate) async fn start_again(editor: &Editor<'_>, record: &Outline) -> Result<(), Refusal> {
+    let state = crate::services::rpc::lookup::state_for_change(editor.member, WHAT).await?;
+    if let Some(now) = state
+        .modules
+        .get(&record.name)
+        .filter(|it| it.installation == record.installation)
+    {
+        let mut change = VerbChange::new(editor.member, WHAT, editor.author, false).awaited();
+        for server in now
+            .hosts()
+            .filter(|it| !crate::core::cluster::maintenance::blocks(&state, *it))
+        {
+            change
+                .make(Command::SetWanted(SetWanted {
+                    module: now.name.clone(),
+                    server,
+                    wanted: Wanted::Started,
+                }))
+                .await?;
+        }
+    }
+    editor
+        .edit(None, |all: &mut Maintenance| {
+            _ = all.restarts.remove(&record.installation)
+        })
+        .await
+        .map(drop)
+}
+
+/// Runs on each server. A process that uses a new directory would keep the whole module from starting.
+pub(crate) async fn here(
+    daemon: &Daemon,
+    request: &ControlRequest,
+) -> Result<ChangeReply, Refusal> {
+    let member = require_member(daemon, WHAT)?;
+    let (_, record) = newest_mirror(&member, WHAT, &request.module).await?;
+    if let Occupancy::By(holder, directory) = holder_of(&Vec::from_iter(
+        request.directories.iter().map(PathBuf::from),
+    ))
+    .await
+    {
+        let why = format!(
+            "{} (process {}) uses {}, and is not part of the module",
+            holder.name,
+            holder.process,
+            directory.display()
+        );
+        return Err(Refusal::not_now(WHAT, why).next(format!(
+            "{}    # on {}",
+            holder.way_out(),
+            member.name()
+        )));
+    }
+    if !request.dry_run {
+        let added = request.directories.clone();
+        STATE
+            .run(WHAT, move || {
+                slots::add(&member.module_dir(&record.name)?, &record, added)
+            })
+            .await?;
+    }
+    Ok(ChangeReply::empty(0))
+}
