@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import fs from "node:fs";
 import { test } from "node:test";
 import { frenchEvents } from "../../web/events.fr.js";
+import { readable } from "../../web/lib/readable.js";
 import { attributeOf, tagsOf, withAttribute } from "../../web/lib/xml.js";
 import { frenchRefusals } from "../../web/refusals.fr.js";
 import { texts as en } from "../../web/text.en.js";
@@ -65,6 +66,18 @@ test("check 20: no file of the page turns text into markup or code", () => {
     files.filter((file) => sinks.test(read(`console/web/${file}`))),
     [],
   );
+});
+
+test("internal names become words, but files and commands stay as they are", () => {
+  const inWords = (text) => readable(text, (name) => ["intf.10.0.1.100", "custom.web"].includes(name));
+  assert.equal(inWords("waits for intf.10.0.1.100."), "waits for network interface 10.0.1.100.");
+  assert.equal(inWords("t_db: tcp.db has been down for 15 s"), "TCP check db has been down for 15 s");
+  assert.equal(
+    inWords("tcp.db is down: Connection refused (os error 111)"),
+    "TCP check db is down: Connection refused",
+  );
+  for (const text of ["cannot read custom.conf", "/etc/custom.web", "skcli module set -r custom.web", "db.lan is down"])
+    assert.equal(inWords(text), text);
 });
 
 test("the form changes one attribute, and leaves the rest of the XML as it is", () => {

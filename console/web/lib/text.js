@@ -1,7 +1,9 @@
 // The texts of the page, and the sentences of the daemon in the reader's language.
 
-import { signal } from "../vendor.js";
+import { computed, signal } from "../vendor.js";
 import { html, visible } from "./html.js";
+import { modules } from "./picture.js";
+import { readable } from "./readable.js";
 
 /** @import { Sentence } from "../api.js" */
 /** @import { Children, Signal } from "../vendor.js" */
@@ -31,11 +33,21 @@ export const t = (key, fields = {}) => language.value.texts[key].replace(/\{(\w+
  */
 export const word = (group, value) => language.value.texts[`${group}_${value}`] ?? value;
 
-/** @param {string} text */
-export const english = (text) => html`<span lang="en">${text}</span>`;
+const resourceNames = computed(
+  () =>
+    new Set(
+      modules.value.flatMap(({ servers }) => servers.flatMap(({ resources }) => resources.map(({ name }) => name))),
+    ),
+);
+
+/** @param {string} text a message of the daemon */
+export const inWords = (text) => readable(text, (name) => resourceNames.peek().has(name));
+
+/** @param {string} [text] a message of the daemon */
+export const english = (text) => html`<span lang="en">${inWords(text ?? "")}</span>`;
 
 /**
- * In a pattern, `{field:en}` is English, and `{field:group}` is a `word`.
+ * In a pattern, `{field:en}` and `{detail}` are English, and `{field:group}` is a `word`.
  * @param {Sentence} sentence
  * @param {Patterns | undefined} patterns
  * @param {(text: string) => Children} mark
@@ -46,7 +58,7 @@ export function say({ kind, fields, text }, patterns, mark = english) {
   const pattern = typeof found === "function" ? found(fields) : found;
   const parts = pattern?.split(/[{}]/).map((part, index) => {
     if (index % 2 === 0) return part;
-    const [name, group] = part.split(":");
+    const [name, group = name === "detail" ? "en" : ""] = part.split(":");
     if (!group || !(name in fields)) return fields[name];
     return group === "en" ? mark(fields[name]) : word(group, fields[name]);
   });
@@ -66,4 +78,4 @@ export function tell(sentence, mark) {
 }
 
 /** @param {Sentence[]} sentences */
-export const plainly = (sentences) => visible(sentences.flatMap((each) => tell(each, String)).join(""));
+export const plainly = (sentences) => visible(sentences.flatMap((each) => tell(each, inWords)).join(""));

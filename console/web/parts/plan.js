@@ -25,7 +25,7 @@ export function Copyable({ text }) {
  * @param {{lines: string[]}} props
  */
 export const Lines = ({ lines }) =>
-  lines.length > 0 && html`<ul class="lines" lang="en">${lines.map((line) => html`<li>${line}</li>`)}</ul>`;
+  lines.length > 0 && html`<ul class="lines">${lines.map((line) => html`<li>${english(line)}</li>`)}</ul>`;
 
 /** @param {{sign: string, children: Children}} props */
 export const Fact = ({ sign, children }) => html`<p class="role"><${Sign} sign=${sign} /><span>${children}</span></p>`;

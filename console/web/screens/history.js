@@ -34,7 +34,7 @@ function EventLine({ event }) {
     <tr>
       <td><time>${moment(event.at_unix_ms, "medium")}</time></td>
       <td>${module && html`<a href="#/modules/${module}/why">${module}</a>`}</td>
-      <td>${eventText(event)}${evidence && evidence !== "command" && html`<br /><small lang="en">${evidence}</small>`}</td>
+      <td>${eventText(event)}${evidence && evidence !== "command" && html`<br /><small>${english(evidence)}</small>`}</td>
       <td><small lang="en">${event.author}</small></td>
     </tr>`;
 }

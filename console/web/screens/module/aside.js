@@ -4,7 +4,7 @@ import { moment, size } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { newestEvent } from "../../lib/picture.js";
 import { may } from "../../lib/session.js";
-import { t, word } from "../../lib/text.js";
+import { english, t, word } from "../../lib/text.js";
 import { ask } from "../../parts/change.js";
 import { Action, loaded, useAnswer } from "../../parts/loading.js";
 import { Copyable } from "../../parts/plan.js";
@@ -31,7 +31,7 @@ function KeptSet({ module, server, kept }) {
       <h2>${t("asideOn", { server, count: kept.files_total, size: size(kept.bytes_total) })}</h2>
       ${may("Module/DiscardDiverged") && html`<${Action} run=${discard}>${t("discard")}…<//>`}
     </div>
-    <p class="muted" lang="en">${kept.why}</p>
+    <p class="muted">${english(kept.why)}</p>
     <${Copyable} text=${kept.directory} />
     ${kept.trees.map((tree) => html`<p class="muted">${t("savedTree")}</p><${Copyable} text=${tree} />`)}
     <ul class="list">${kept.files.map(fileLine)}${unlisted > 0 && html`<li>${t("moreFiles", { count: unlisted })}</li>`}</ul>`;

@@ -2,7 +2,6 @@
 // coloured text lies below it. The library only cuts the text into tokens, because the policy of the page forbids markup from strings.
 
 import { html, visible } from "../../lib/html.js";
-import { english } from "../../lib/text.js";
 import { Field } from "../../parts/fields.js";
 import { useLayoutEffect, useRef } from "../../vendor.js";
 import { languages, tokenizeText } from "../../vendor-syntax.js";
@@ -73,7 +72,7 @@ export default function Code({ path, fault, ...field }) {
   // The sign for a hidden character is wider than it, so the two layers would part.
   const isColoured = text.length <= COLOURED_CHARS_MAX && visible(text) === text;
   const lines = isColoured ? addTo([[]], tokenizeText(text, grammarOf(path, text))) : [];
-  const hint = fault && html`<span role="alert">${own("atLine", fault)} ${english(fault.why)}</span>`;
+  const hint = fault && html`<span role="alert">${own("atLine", fault)} <span lang="en">${fault.why}</span></span>`;
   return html`
     <div class="code" ref=${box}>
       ${isColoured && html`<pre aria-hidden="true">${lines.map((line, index) => html`<span class=${index + 1 === fault?.line ? "faulty" : undefined}>${line}</span>`)}</pre>`}

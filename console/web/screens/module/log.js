@@ -4,7 +4,7 @@ import { moment } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { isLive } from "../../lib/picture.js";
 import { Refusal, stream } from "../../lib/rest.js";
-import { t } from "../../lib/text.js";
+import { inWords, t } from "../../lib/text.js";
 import { Field, named, OneOf, Select, useDraft } from "../../parts/fields.js";
 import { loaded } from "../../parts/loading.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "../../vendor.js";
@@ -18,10 +18,13 @@ const SEARCHED_LINES_MAX = 10_000;
 /** Within this distance from the end, the reader follows the log. */
 const NEAR_END_PX = 40;
 
+/** The output of a script is shown verbatim. @param {LogLine} line */
+const textOf = ({ script, text }) => (script && script !== "sidekick" ? text : inWords(text));
+
 /** @param {{line: LogLine}} props */
 const Line = ({ line }) => html`
   <p data-level=${line.level}>
-    <time>${moment(line.at_unix_ms, "medium")}</time> <span lang="en">${line.script && html`<b>${line.script}: </b>`}${line.text}</span>
+    <time>${moment(line.at_unix_ms, "medium")}</time> <span lang="en">${line.script && html`<b>${line.script}: </b>`}${textOf(line)}</span>
   </p>`;
 
 /** @param {{lines: LogLine[], none?: string}} props */
@@ -65,8 +68,9 @@ function useLog(module, server, newest) {
  */
 function matching(lines, { words, levels, source }) {
   const wanted = words.toLowerCase().split(/\s+/);
-  return lines.filter(({ level, script, text }) => {
-    const whole = `${script}: ${text}`.toLowerCase();
+  return lines.filter((line) => {
+    const { level, script } = line;
+    const whole = `${script}: ${textOf(line)}`.toLowerCase();
     return (
       (!levels || levels.split(" ").includes(level)) &&
       (!source || source === script) &&

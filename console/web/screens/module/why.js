@@ -14,7 +14,7 @@ import { LogLines } from "./log.js";
 
 /** @param {string} label @param {string[]} lines */
 const part = (label, lines) =>
-  lines.length > 0 && html`<dt>${label}</dt><dd lang="en">${lines.map((line) => html`<p>${line}</p>`)}</dd>`;
+  lines.length > 0 && html`<dt>${label}</dt><dd>${lines.map((line) => html`<p>${english(line)}</p>`)}</dd>`;
 
 /**
  * The event has the fields that a translation needs.
