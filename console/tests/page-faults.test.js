@@ -92,7 +92,7 @@ browserSuite("faults", prepare, () => {
     if (isLong) await inspect(marie);
     assert.equal(await marie.page.getByRole("log").getByText(`${lost} is silent.`).count(), 1);
     await marie.open("cluster");
-    await marie.sees(`${heir} no replication ${lost} shop`);
+    await marie.sees(`${heir} does not replicate to ${lost} shop`);
     await marie.sees(`Cut: s1 – s2, ${lost} – w`);
     await following.sees(`${heir} serves`, following.line("shop"));
     await following.sees("marie", following.page.getByRole("banner"));

@@ -68,7 +68,7 @@ browserSuite("together", prepare, () => {
     while (tabs.length < 12) tabs.push(await openTab());
     for (const tab of tabs) await tab.locator(".module").waitFor();
     await lab.api("s1", "POST", "/quiet", { ticket, json: {} });
-    for (const tab of tabs) await tab.getByText("No messages about").waitFor();
+    for (const tab of tabs) await tab.getByText(/No messages about/).waitFor();
 
     // On the other server no tab competes for the places.
     await until("the token on s2", () => lab.api("s2", "GET", "/session", { ticket: token }));

@@ -22,10 +22,9 @@ function App() {
   return html`<${Frame} />`;
 }
 
-// Without its style sheet the page would run, and show neither its colours nor that something is missing.
-if (!getComputedStyle(document.documentElement).getPropertyValue("--pad")) {
-  const sheet = document.querySelector("link[rel=stylesheet]");
-  sheet?.replaceWith(sheet.cloneNode());
+// Without a style sheet the page would run, and show neither its colours nor that something is missing.
+if (!["--pad", "--accent-ground"].every((name) => getComputedStyle(document.documentElement).getPropertyValue(name))) {
+  for (const sheet of document.querySelectorAll("link[rel=stylesheet]")) sheet.replaceWith(sheet.cloneNode());
 }
 document.documentElement.dataset.theme = localStorage.getItem("theme") ?? "";
 effect(() => (hasTicket.value && !isAlone.value ? watch() : undefined));

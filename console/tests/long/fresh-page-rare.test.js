@@ -104,10 +104,12 @@ browserSuite("rare changes", prepare, () => {
 
   it("a member is renamed, and removed when it is gone", async () => {
     const marie = await visit("s1", { ticket });
-    await marie.follow("Cluster");
-    await marie.press("Edit…", marie.line("s3"));
+    await marie.follow("s3");
+    await marie.press("Edit…");
     await marie.type({ Name: "lyon" });
     await marie.confirm("Save");
+    await marie.sees("lyon", marie.page.locator("h1"));
+    await marie.follow("Cluster");
     await lab.powerCut("s3");
     await marie.press("Remove…", marie.line("lyon"));
     await inspect(marie);

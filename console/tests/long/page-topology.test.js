@@ -1,11 +1,11 @@
-// The picture of the cluster: live in a lab, and with more members and modules than a lab has.
+// The pages of the cluster and its servers: live in a lab, and with more members and modules than a lab has.
 
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import * as lab from "../lab.js";
 import { browserSuite, visit } from "../page/browser.js";
 import { inspect } from "../page/inspect.js";
-import { atRest } from "../page/modules.js";
+import { atRest, partnerOf } from "../page/modules.js";
 
 let ticket;
 
@@ -58,12 +58,13 @@ browserSuite("topology", prepare, () => {
     await marie.page.addInitScript(tellOnly, crowded(await lab.api("s1", "GET", "/overview", { ticket })));
     await marie.page.reload();
     await marie.open("cluster");
-    await marie.sees("LAN 1", marie.page.locator("figure", { hasText: marie.texts.linksWork }));
+    await marie.sees("s1 – s4 (LAN 2)", marie.page.locator("figcaption"));
+    assert.equal(await marie.page.locator("figure").count(), 1);
     assert.equal(await marie.page.locator(".wire.ready").count(), 41);
     assert.equal(await marie.page.locator(".wire.down").getAttribute("data-ends"), "s1 – s4");
     assert.equal(await marie.page.locator(".flows a").count(), 100);
     assert.equal(await marie.page.locator(".flows > li").count(), 7);
-    await marie.sees("s5 pas de réplication", marie.page.locator(".flows > li").first());
+    await marie.sees("s5 ne réplique pas vers", marie.page.locator(".flows > li").first());
     await inspect(marie);
   });
 
@@ -76,7 +77,7 @@ browserSuite("topology", prepare, () => {
     await marie.page.addInitScript(tellOnly, { ...overview, members, tiebreaker });
     await marie.page.reload();
     await marie.open("cluster");
-    assert.equal(await marie.page.locator(".wire.down").getAttribute("data-ends"), `s2 – ${marie.texts.tie_switch}`);
+    assert.equal(await marie.page.locator(".wire.down").getAttribute("data-ends"), `s2 – ${marie.texts.tiebreaker}`);
     await inspect(marie);
     await marie.follow(/shop$/, marie.page.locator(".flows"));
     await marie.sees("Pour se connecter");
@@ -92,7 +93,7 @@ browserSuite("topology", prepare, () => {
     await marie.page.locator(".flows a").focus();
     await lab.cutOff("s2");
     await marie.sees("Cut: s1 – s2, s2 – w");
-    await marie.sees("s1 no replication s2 shop");
+    await marie.sees("s1 does not replicate to s2 shop");
     assert.equal(await marie.page.innerText(":focus"), "shop");
     await paul.sees("Cut: s1 – s2, s2 – w Not known: s1 – w");
     assert.equal(await paul.page.locator(".wire.ready, .arrow.ready").count(), 0);
@@ -109,5 +110,33 @@ browserSuite("topology", prepare, () => {
     await marie.page.mouse.move(0, 0);
     await marie.sees("Done.");
     await marie.page.locator(".notice > div").waitFor({ state: "detached" });
+  });
+
+  it("a directory that was copied to another place is adopted from the page of its server", async () => {
+    const standby = partnerOf((await atRest("shop", ticket)).primary);
+    const marie = await visit("s1", { ticket, byKeyboard: true });
+    await lab.shell(standby, `skcli node maintenance on; cd ${lab.data("")}; mv shop old; cp -a old shop`);
+    await marie.follow(standby);
+    await marie.press("Adopt directory…");
+    await marie.confirm("Adopt directory");
+    await lab.until(
+      "the adoption",
+      async () => (await lab.api("s1", "GET", "/events?kind=directory_adopted", { ticket })).events[0],
+    );
+    await marie.press("End maintenance…");
+    await marie.confirm("End maintenance");
+    await marie.sees(`${standby} up to date`, marie.line("shop"));
+  });
+
+  it("the lease profile is changed", async () => {
+    await atRest("shop", ticket);
+    const marie = await visit("s1", { ticket, byKeyboard: true });
+    await marie.follow("Cluster");
+    await marie.sees("declared down after 1.5 s");
+    await marie.press("Change profile…");
+    await marie.choose(marie.texts.lease_wide);
+    await marie.sees("skcli cluster lease wide", marie.dialog);
+    await marie.confirm("Change profile");
+    await marie.page.getByText(/declared down after 10\ss/).waitFor({ timeout: 200_000 });
   });
 });

@@ -2,6 +2,7 @@
 
 import { html } from "../lib/html.js";
 import { members } from "../lib/picture.js";
+import { navigate, route } from "../lib/place.js";
 import { call } from "../lib/rest.js";
 import { t } from "../lib/text.js";
 import { ask } from "../parts/change.js";
@@ -65,6 +66,7 @@ export function editMember({ name, addresses }) {
       path: `/cluster/members/${name}`,
       json: { name: values.name, addresses: listOf(values.addresses) },
     }),
+    after: (_, values) => route.value[0] === "servers" && navigate(`#/servers/${values.name}`),
   });
 }
 

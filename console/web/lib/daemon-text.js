@@ -1,4 +1,4 @@
-// Events and refusals in the reader's language. The first picture needs neither.
+// Events and refusals in the reader's language. They load after the first picture.
 
 import { frenchEvents } from "../events.fr.js";
 import { frenchRefusals } from "../refusals.fr.js";

@@ -9,8 +9,11 @@ export const DAY_MS = 24 * HOUR_MS;
 
 const locale = () => navigator.languages.find((each) => each.startsWith(language.value.code)) ?? language.value.code;
 
+/** @param {number} value @param {number} digits */
+export const decimal = (value, digits) => Number(value.toFixed(digits)).toLocaleString(locale());
+
 /** @param {number} value @param {string} unit */
-const amount = (value, unit, digits = 0) => `${Number(value.toFixed(digits)).toLocaleString(locale())}\u00a0${unit}`;
+const amount = (value, unit, digits = 0) => `${decimal(value, digits)}\u00a0${unit}`;
 
 /**
  * Cuts off after the tenths, as `skcli` does.

@@ -6,6 +6,8 @@ import { computed, signal } from "../vendor.js";
 /** @import { Refusal } from "./rest.js" */
 /** @import { Signal } from "../vendor.js" */
 
+const EVENTS_MAX = 50;
+
 /** @type {Signal<Overview | undefined>} */
 export const picture = signal();
 /**
@@ -63,7 +65,7 @@ function put(list, item, key) {
  */
 export const UPDATES = {
   beat: (_, beat) => beat,
-  event: (_, event) => ({ events: [event] }),
+  event: (old, event) => ({ events: [event, ...old.events.filter(({ id }) => id !== event.id)].slice(0, EVENTS_MAX) }),
   module: (old, module) => ({ modules: put(old.modules, module, "name") }),
   member: (old, member) => ({ members: put(old.members, member, "name") }),
   trouble: (old, trouble) => ({ troubles: put(old.troubles, trouble, "id") }),

@@ -31,6 +31,7 @@ import Refused from "./refusal.js";
  * @property {(plan: Plan, draft: Draft<V>) => Children} [consent] fields below the plan
  * @property {Order} [trial] a dry run that needs none of the fields
  * @property {(done: Done, values: V) => unknown} [after] runs when the change is made
+ * @property {boolean} [isBackground] the response only means that the work has started
  * @property {boolean} [isDangerous]
  * @property {boolean} [followsEvents] no epoch guards the plan, so each event of the cluster renews it
  * @property {boolean} [isTriedByHand] the dry run calls another system, which must get nothing half typed
@@ -108,7 +109,9 @@ async function carryOut(change, values, errand, close) {
   if (answer.status === HTTP_GOES_ON) return;
   await change.after?.(done, values);
   const asksAgain = dialog.value && dialog.value !== own;
-  const news = !asksAgain && html`<div><strong>${t("done")}</strong><${Lines} lines=${done.lines} /></div>`;
+  const news =
+    !asksAgain &&
+    html`<div><strong>${t(change.isBackground ? "inBackground" : "done")}</strong><${Lines} lines=${done.lines} /></div>`;
   // A warning or a command to copy stays until it is closed.
   if (done.has_warnings) notice.value = news;
   else tellBriefly(news);
@@ -142,7 +145,8 @@ function useChange(change) {
   useLayoutEffect(() => {
     errand.current = "";
     sending.clear();
-    const isDue = !change.isTriedByHand && !form.current?.querySelector("input:invalid:not([data-proof])");
+    const isDue =
+      !change.isTriedByHand && !form.current?.querySelector(":is(input, textarea):invalid:not([data-proof])");
     trial.supersede(isDue);
     const timer = isDue ? setTimeout(trial.run, change.fields ? TYPING_PAUSE_MS : 0) : undefined;
     return () => clearTimeout(timer);

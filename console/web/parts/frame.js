@@ -14,6 +14,7 @@ import { Lazy, Waiting } from "./loading.js";
 /** @type {Record<string, () => Promise<unknown>>} */
 const SCREENS = {
   modules: () => import("../screens/module.js"),
+  servers: () => import("../screens/server.js"),
   new: () => import("../screens/new-module.js"),
   cluster: () => import("../screens/cluster.js"),
   history: () => import("../screens/history.js"),

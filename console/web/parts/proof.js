@@ -26,7 +26,7 @@ const isFresh = () => now.peek() < (session.value?.fresh_until ?? 0);
 export const isGuarded = ({ method, path }) =>
   loginWay() === "password" &&
   !isFresh() &&
-  (/^\/(users|tokens|directories|services)\/|^\/modules(\/.+\/(settings|match))?$/.test(path) ||
+  (/^\/(users|tokens|directories|services)\/|^\/modules(\/.+\/(settings|match|backup))?$/.test(path) ||
     (method === "PUT" && path === "/cluster/tiebreaker"));
 
 /** @param {unknown} error */

@@ -16,6 +16,7 @@ const TAB_OF_VERB = {
   explain: "why",
   log: "log",
   config: "settings",
+  backup: "backup",
   diverged: "aside",
 };
 

@@ -2,7 +2,7 @@
 
 import { age, duration, moment, percent, seconds, size } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { isLive, liveSign, members } from "../lib/picture.js";
+import { isLive, liveSign, members, modules } from "../lib/picture.js";
 import { t, word } from "../lib/text.js";
 import { Sign } from "./sign.js";
 
@@ -12,6 +12,10 @@ const BUCKETS = 1024;
 
 /** @param {ModuleView} module */
 export const isNeverStarted = (module) => module.mode === "mirror" && module.in_sync.length === 0;
+
+/** @param {string} name of a server */
+export const modulesServedBy = (name) =>
+  modules.value.filter(({ servers }) => servers.some((server) => server.name === name && server.takes_clients));
 
 /** @param {ModuleServer} server */
 const isCatchingUp = (server) => server.reintegration != null && server.reintegration.phase !== "done";
@@ -26,8 +30,10 @@ function role(module, server) {
       ? t("serves")
       : t("servesShare", { share: percent((100 * server.buckets) / BUCKETS) });
   }
+  if (member?.maintenance || (module.maintenance && module.primary === server.name)) return t("inMaintenance");
   if (isCatchingUp(server)) return t("catchesUp");
   if (server.state === "SECOND" && module.in_sync.includes(server.name)) return t("upToDate");
+  if (module.backup?.running_on === server.name) return t("backingUp");
   if (server.state === "UP" && member?.is_drained) return t("drained");
   return server.state === "WAIT" && server.sign !== "under_way" ? t("waits") : word("sign", server.sign);
 }

@@ -1,22 +1,24 @@
-// The picture of the cluster, its members, and who hears whom.
+// The picture of the cluster, its members, and its settings.
 
+import { changeLease } from "../dialogs/maintenance.js";
 import { drain, editMember, invite, removeMember } from "../dialogs/members.js";
 import { chooseTiebreaker, testTiebreaker } from "../dialogs/tiebreaker.js";
-import { age, duration, seconds } from "../lib/format.js";
+import { seconds } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { isPair, liveSign, members, modules, tiebreaker } from "../lib/picture.js";
 import { may } from "../lib/session.js";
 import { english, t, word } from "../lib/text.js";
-import { isHeard } from "../lib/topology.js";
 import { Action } from "../parts/loading.js";
+import { MemberState } from "../parts/member.js";
 import { Fact } from "../parts/plan.js";
-import { Sign, SignWord } from "../parts/sign.js";
+import { Sign } from "../parts/sign.js";
 import { ClusterPicture } from "./cluster/picture.js";
 
-/** @import { Hearing, MemberView, TiebreakerView } from "../api.js" */
+/** @import { MemberView, TiebreakerView } from "../api.js" */
 
 /** @param {{member: MemberView}} props */
-function MemberActions({ member }) {
+export function MemberActions({ member }) {
+  if (!may("Cluster/Set")) return null;
   const { name } = member;
   const hasFarm = modules.value.some(
     ({ mode, servers }) => mode === "farm" && servers.some((each) => each.name === name),
@@ -30,12 +32,10 @@ function MemberActions({ member }) {
     </span>`;
 }
 
-/** @param {{member: MemberView}} props */
-function MemberLine({ member }) {
-  const { silent_since_unix_ms: since, version } = member;
-  const sign = liveSign(member.sign);
+/** @param {MemberView} member */
+export function memberFacts(member) {
+  const { version } = member;
   const facts = [
-    since != null && t(member.is_down ? "silentFor" : "unknownFor", { age: age(since) }),
     word("member", member.is_witness ? "witness" : "server"),
     t(member.is_voter ? "votes" : "hasNoVote"),
     member.is_leader && t("leadsVotes"),
@@ -43,42 +43,29 @@ function MemberLine({ member }) {
     member.addresses.join(", "),
     version && t("version", { version }),
   ];
-  return html`
-    <li aria-label=${member.name}>
-      <${Sign} sign=${sign} />
-      <div><b>${member.name}</b> <${SignWord} sign=${sign} /><br /><small>${facts.filter(Boolean).join(" · ")}</small></div>
-      ${may("Cluster/Set") && html`<${MemberActions} member=${member} />`}
-    </li>`;
+  return facts.filter(Boolean).join(" · ");
 }
 
-/** @param {Hearing} hearing @param {MemberView} other */
-function lanLine(hearing, other) {
-  const { lan, age_ms: ms } = hearing;
-  if (ms == null) return html`<${Fact} sign=${liveSign("at_risk")}>${t("lanNever", { lan })}<//>`;
-  if (!isHeard(hearing, other))
-    return html`<${Fact} sign=${liveSign("at_risk")}>${t("lanSilent", { lan, age: duration(ms) })}<//>`;
-  return html`<${Fact} sign=${liveSign("ready")}>${t("lanHeard", { lan, age: seconds(ms) })}<//>`;
-}
+/** @param {{member: MemberView}} props */
+const MemberLine = ({ member }) => html`
+  <li aria-label=${member.name}>
+    <${Sign} sign=${liveSign(member.sign)} />
+    <div>
+      <a class="title" href="#/servers/${member.name}">${member.name}</a> <${MemberState} member=${member} /><br />
+      <small>${memberFacts(member)}</small>
+    </div>
+    <${MemberActions} member=${member} />
+  </li>`;
 
-/** @param {{listener: MemberView, other: MemberView}} props */
-function Pair({ listener, other }) {
-  if (listener === other) return html`<td />`;
-  const lans = listener.hears.filter(({ member }) => member === other.name);
+function Lease() {
+  const leaseMs = members.value.find((member) => member.lease_ms)?.lease_ms;
+  if (!leaseMs) return null;
   return html`
-    <td data-label="${listener.name} ← ${other.name}">
-      ${lans.length > 0 ? lans.map((each) => lanLine(each, other)) : html`<${Fact} sign="unknown">${t("sign_unknown")}<//>`}
-    </td>`;
-}
-
-function Hearings() {
-  const all = members.value;
-  const rows = all.map(
-    (listener) => html`
-      <tr><th scope="row">${t("hears", { name: listener.name })}</th>${all.map((other) => html`<${Pair} listener=${listener} other=${other} />`)}</tr>`,
-  );
-  return html`
-    <div class="bar"><h2>${t("whoHears")}</h2></div>
-    <table class="hearings"><thead><tr><td />${all.map(({ name }) => html`<th scope="col">${name}</th>`)}</tr></thead><tbody>${rows}</tbody></table>`;
+    <div class="bar"><h2>${t("leaseProfile")}</h2></div>
+    <section class="card row" aria-label=${t("leaseProfile")}>
+      <p>${t("lease")} <b>${seconds(leaseMs)}</b>.</p>
+      ${may("Maintenance/SetLease") && html`<${Action} run=${() => changeLease(leaseMs)}>${t("changeLease")}…<//>`}
+    </section>`;
 }
 
 /** @param {{view: TiebreakerView}} props */
@@ -119,5 +106,5 @@ export default function ClusterScreen() {
     <ul class="list">${all.map((member) => html`<${MemberLine} key=${member.id} member=${member} />`)}</ul>
     ${mayInvite && all.length > 1 && html`<small>${t("howToLeave")} <code>skcli cluster leave</code></small>`}
     ${isPair.value && tiebreaker.value && html`<${Tiebreaker} view=${tiebreaker.value} />`}
-    ${all.length > 1 && html`<${Hearings} />`}`;
+    <${Lease} />`;
 }

@@ -8,6 +8,7 @@ import { may } from "../lib/session.js";
 import { t, word } from "../lib/text.js";
 import { Sign, SignWord } from "../parts/sign.js";
 import { AsideTab } from "./module/aside.js";
+import { BackupTab } from "./module/backup.js";
 import { LogTab } from "./module/log.js";
 import { NowTab } from "./module/now.js";
 import { SettingsTab } from "./module/settings.js";
@@ -20,6 +21,7 @@ const TABS = [
   { name: "availability", right: "Observer/History", view: AvailabilityTab },
   { name: "log", right: "Observer/Log", view: LogTab },
   { name: "settings", right: "Module/Configuration", view: SettingsTab },
+  { name: "backup", right: "Module/State", view: BackupTab, needsFiles: true },
   { name: "aside", right: "Module/Diverged", view: AsideTab, mode: "mirror" },
 ];
 
@@ -28,7 +30,10 @@ export default function ModuleScreen() {
   const module = modules.value.find((each) => each.name === name);
   if (!module)
     return html`<div class="card empty"><h1>${t("noSuchModule")}</h1><a href="#/overview">${t("toOverview")}</a></div>`;
-  const tabs = TABS.filter(({ right, mode = module.mode }) => may(right, name) && mode === module.mode);
+  const tabs = TABS.filter(
+    ({ right, mode = module.mode, needsFiles }) =>
+      may(right, name) && mode === module.mode && (!needsFiles || module.directories.length > 0),
+  );
   const open = tabs.find((tab) => tab.name === wish) ?? TABS[0];
   const links = tabs.map(
     (tab) =>

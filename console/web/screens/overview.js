@@ -1,16 +1,17 @@
-// Is all well? One line for each trouble and each module.
+// Is all well? One line for each trouble, module and server, and the recent events.
 
 import { age, moment } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { isLive, liveSign, modules, now, troubles } from "../lib/picture.js";
+import { isLive, liveSign, members, modules, now, troubles } from "../lib/picture.js";
 import { may } from "../lib/session.js";
 import { t, tell } from "../lib/text.js";
-import { Action, useAnswer } from "../parts/loading.js";
-import { isNeverStarted, LastMove, Progress, Role } from "../parts/roles.js";
+import { Action, Lazy, useAnswer } from "../parts/loading.js";
+import { diskUsage, Gauge, MemberState, machineUsage } from "../parts/member.js";
+import { isNeverStarted, LastMove, modulesServedBy, Progress, Role } from "../parts/roles.js";
 import { Sign, SignWord } from "../parts/sign.js";
 import { useLayoutEffect } from "../vendor.js";
 
-/** @import { ModuleView, QuietTime, Trouble } from "../api.js" */
+/** @import { MemberView, ModuleView, QuietTime, Trouble } from "../api.js" */
 /** @import { Loaded } from "../parts/loading.js" */
 
 const verbs = () => import("../dialogs/module.js");
@@ -26,9 +27,27 @@ function MainAction({ module }) {
   }
   if (!may("Module/Start", module.name)) return null;
   const running = module.mode === "mirror" ? "swap" : "stop";
-  const verb = module.servers.some((each) => each.wanted === "stopped") ? "start" : running;
+  const inMaintenance = members.value.filter((each) => each.maintenance).map(({ name }) => name);
+  const verb = module.servers.some((each) => each.wanted === "stopped" && !inMaintenance.includes(each.name))
+    ? "start"
+    : running;
   const isOff = verb === "swap" && module.in_sync.length < 2;
   return html`<${Action} isOff=${isOff} run=${async () => (await verbs())[verb](module)}>${t(verb)}…<//>`;
+}
+
+/** @param {{module: ModuleView}} props */
+function BackupAndDrill({ module: { name, directories, backup, last_drill: drill } }) {
+  const last = backup?.last_success_unix_ms;
+  const backupText = last ? t("backupAgo", { age: age(last) }) : t("noBackup");
+  const drillText = drill
+    ? t(drill.has_passed ? "drillPassed" : "drillFailed", { age: age(drill.at_unix_ms) })
+    : t("noDrill");
+  return html`
+    <small class="safeguards">
+      ${directories.length > 0 && html`<a href="#/modules/${name}/backup">${backup?.running_on ? t("backupRunning") : backupText}</a>`}
+      ${backup?.failure && html`<span class="state at_risk">${t("backupFailed")}</span>`}
+      <span class=${drill && !drill.has_passed ? "state at_risk" : ""}>${drillText}</span>
+    </small>`;
 }
 
 /** @param {{module: ModuleView}} props */
@@ -40,8 +59,12 @@ function ModuleLine({ module }) {
       <div class="name">
         <a href="#/modules/${module.name}">${module.name}</a>
         <small><${SignWord} sign=${sign} /> <span>${module.addresses.join(", ")}</span></small>
+        ${module.maintenance && html`<span class="badge at_risk">${t("inMaintenance")}</span>`}
       </div>
-      <div class="roles">${module.servers.map((server) => html`<${Role} module=${module} server=${server} />`)}</div>
+      <div class="roles">
+        ${module.servers.map((server) => html`<${Role} module=${module} server=${server} />`)}
+        ${module.mode === "mirror" && html`<${BackupAndDrill} module=${module} />`}
+      </div>
       <small class="move"><${LastMove} module=${module} /></small>
       <div class="act"><${MainAction} module=${module} /></div>
       ${module.servers.map((server) => html`<${Progress} server=${server} />`)}
@@ -61,6 +84,28 @@ function ModuleList() {
   const urgency = (module) => ["at_risk", "down"].indexOf(module.sign);
   const sorted = modules.value.toSorted((a, b) => urgency(b) - urgency(a) || a.name.localeCompare(b.name));
   return html`<ul class="list">${sorted.map((module) => html`<${ModuleLine} key=${module.name} module=${module} />`)}</ul>`;
+}
+
+/** @param {{member: MemberView}} props */
+function ServerLine({ member }) {
+  const { name, disks = [], is_witness: isWitness } = member;
+  const fullestDisk = disks
+    .map(diskUsage)
+    .sort((a, b) => b.share - a.share)
+    .slice(0, 1);
+  const gauges = [...machineUsage(member), ...fullestDisk].map((usage) => html`<${Gauge} ...${usage} detail="" />`);
+  const served = modulesServedBy(name).map((module) => module.name);
+  const names = served.length > 3 ? t("moduleCount", { count: served.length }) : served.join(", ");
+  return html`
+    <li class="machine" aria-label=${`${t("server")} ${name}`}>
+      <${Sign} sign=${liveSign(member.sign)} />
+      <p class="row">
+        <span><a class="title" href="#/servers/${name}">${name}</a> <${MemberState} member=${member} /></span>
+        ${isWitness && html`<small>${t("member_witness")}</small>`}
+        ${names && html`<span class="badge ${isLive.value ? "active" : "unknown"}">${t("runsModules", { names })}</span>`}
+      </p>
+      ${!isWitness && gauges.length > 0 && html`<div class="gauges">${gauges}</div>`}
+    </li>`;
 }
 
 /** @param {Trouble} trouble */
@@ -115,4 +160,14 @@ export const OverviewScreen = () => html`
     ${may("Access/Quiet") && html`<${Action} run=${async () => (await quiet()).beginQuiet()}>${t("quiet")}…<//>`}
     ${may("Module/Install") && isLive.value && html`<a class="button" href="#/new">${t("newModule")}</a>`}
   </div>
-  <${ModuleList} />`;
+  <${ModuleList} />
+  <div class="columns wide">
+    <section class="stack">
+      <div class="bar"><h2>${t("servers")}</h2></div>
+      <ul class="list">${members.value.map((member) => html`<${ServerLine} key=${member.id} member=${member} />`)}</ul>
+    </section>
+    <section class="stack">
+      <div class="bar"><h2>${t("recentEvents")}</h2><a href="#/history">${t("allEvents")}</a></div>
+      <${Lazy} load=${() => import("../parts/recent-events.js")} />
+    </section>
+  </div>`;

@@ -3,9 +3,11 @@
 import { force, lead, place, restart, start, stop, swap, switchCheckers, uninstall } from "../../dialogs/module.js";
 import { html } from "../../lib/html.js";
 import { liveSign, members } from "../../lib/picture.js";
+import { resourceLabel } from "../../lib/readable.js";
 import { may } from "../../lib/session.js";
-import { english, t, word } from "../../lib/text.js";
+import { english, language, t, word } from "../../lib/text.js";
 import { Action } from "../../parts/loading.js";
+import { MaintenanceBanner, MaintenanceButton } from "../../parts/maintenance.js";
 import { Fact } from "../../parts/plan.js";
 import { isNeverStarted, LastMove, Progress, Role } from "../../parts/roles.js";
 import { Connect } from "./connect.js";
@@ -50,13 +52,15 @@ function ServerActions({ module, server }) {
 
 /** @param {ResourceReply} resource */
 const resourceLine = ({ name, value, detail }) => html`
-  <${Fact} sign=${liveSign(value === "up" ? "ready" : "down")}><code>${name}</code> ${english(detail)}<//>`;
+  <${Fact} sign=${liveSign(value === "up" ? "ready" : "down")}>
+    <span class="resource" translate=${false}>${resourceLabel(name, language.value.code)}</span> <small>${english(detail)}</small>
+  <//>`;
 
 /** @param {{module: ModuleView, server: ModuleServer}} props */
 const ServerCard = ({ module, server }) => html`
   <section class="card stack server" aria-label=${server.name}>
     <h2><${Role} module=${module} server=${server} /></h2>
-    <p class="muted" lang="en">${[server.state, server.detail].filter(Boolean).join(": ")}</p>
+    <p class="muted">${english([server.state, server.detail].filter(Boolean).join(": "))}</p>
     <${Progress} server=${server} />
     ${server.resources.filter(isChecked).map(resourceLine)}
     ${may("Module/Stop", module.name) && html`<${ServerActions} module=${module} server=${server} />`}
@@ -71,6 +75,7 @@ function Verbs({ module }) {
       ${module.mode === "mirror" && html`<${Action} kind="primary" isOff=${cannotSwap} run=${() => swap(module)}>${t("swap")}…<//>`}
       <${Action} isOff=${isOff} run=${() => restart(module)}>${t("restart")}…<//>
       <${Action} run=${() => (isOff ? start : stop)(module)}>${t(isOff ? "start" : "stop")}…<//>
+      ${may("Maintenance/SetModule", module.name) && html`<${MaintenanceButton} subject=${module} />`}
     </div>`;
 }
 
@@ -104,6 +109,7 @@ export function NowTab({ module }) {
     ${may("Module/Stop", module.name) && html`<${Verbs} module=${module} />`}
     <div class="columns">${module.servers.map((server) => html`<${ServerCard} key=${server.name} module=${module} server=${server} />`)}</div>`;
   return html`
+    <${MaintenanceBanner} subject=${module} />
     ${areRulesOff && html`<p class="box at_risk">${t("rulesAreOff")}</p>`}
     ${isNeverStarted(module) ? html`<${FirstStart} module=${module} />` : running}
     <div class="columns"><${Connect} key=${module.name} module=${module} /><${Readiness} module=${module} /></div>
