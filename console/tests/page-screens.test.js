@@ -12,13 +12,16 @@ import "./page/topology.js";
 /** Each screen, the keys of the buttons whose dialogs are inspected, and of those that look alike and are left to long/. */
 const TOUR = [
   ["overview", ["swap", "quiet"], []],
-  ["modules/shop", ["uninstall"], ["restart", "stop", "rulesOff"]],
+  ["modules/shop", ["uninstall", "startMaintenance"], ["restart", "stop", "rulesOff"]],
   ["modules/shop/why", [], []],
   ["modules/shop/log", [], []],
   ["modules/shop/settings", [], []],
   ["modules/shop/aside", [], []],
+  ["modules/shop/backup", ["scheduleBackup"], ["runBackup"]],
+  ["servers/s2", ["adopt"], ["startMaintenance"]],
+  ["servers/w", [], []],
   ["new", [], []],
-  ["cluster", [], ["edit", "addServer"]],
+  ["cluster", ["changeLease"], ["edit", "addServer"]],
   ["history", [], []],
   ["people", ["addUser", "setUp"], ["addToken", "edit", "remove"]],
   ["notifications", ["addChannel"], []],

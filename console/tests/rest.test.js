@@ -89,7 +89,9 @@ function sampleBody(path, module) {
   if (path.endsWith("/{member}")) return { name: "lyon" };
   if (path.includes("/channels/")) return { kind: "mail", to: "ops@example.com" };
   if (path.includes("/users/")) return { role: "reader", password: "twelve letters" };
-  if (path.endsWith("/checkers")) return { on: true };
+  if (/\/(checkers|maintenance)$/.test(path)) return { on: true };
+  if (path.endsWith("/backup")) return { command: ["true"] };
+  if (path.endsWith("/lease")) return { profile: "wide" };
   return path.includes("/tokens/") ? { role: "reader" } : {};
 }
 
@@ -122,8 +124,9 @@ const REFUSED_SAMPLES = {
     "DELETE /users/{name}",
     "DELETE /users/{name}/factor",
   ],
-  // All members are up, shop runs on both servers, and a witness breaks the ties, and there is no farm and no provider.
+  // All members are up, shop runs on both servers, and a witness breaks the ties, and there is no farm, provider or backup schedule.
   409: [
+    "POST /modules/{module}/backup/run",
     "POST /modules/{module}/unprotect",
     "POST /cluster/members/{member}/drain",
     "POST /cluster/tiebreaker/seize",

@@ -7,6 +7,7 @@ import * as lab from "../lab.js";
 import { browserSuite, PHONE, until, visit } from "../page/browser.js";
 import { inspect } from "../page/inspect.js";
 import { atRest, leaveBehind, startCatchingUp } from "../page/modules.js";
+import { makeToken } from "../rest.js";
 
 const SECRET = "what only the primary knows";
 let ticket;
@@ -183,6 +184,41 @@ browserSuite("the page of a module", prepare, () => {
     await startSecondary();
     await atRest("shop", ticket);
     assert.doesNotMatch(await hasCompared(/what the journals had marked/), /every block/);
+  });
+
+  it("a backup fails and is dismissed; an operator runs and cancels one, without seeing its command", async () => {
+    await atRest("shop", ticket);
+    const marie = await visit("s1", { ticket });
+    await marie.open("modules/shop/backup");
+    await marie.press("Back up now…");
+    await marie.type({ Command: "echo repository is locked; exit 3" });
+    await marie.confirm("Back up now");
+    await marie.sees("Last attempt failed", card(marie, "Backup"));
+    await marie.sees("repository is locked", card(marie, "Output"));
+    await inspect(marie);
+    await marie.press("Dismiss failure…");
+    await marie.confirm("Dismiss failure");
+    await marie.page.getByText("Last attempt failed").waitFor({ state: "detached" });
+
+    await marie.press("Set schedule…");
+    await marie.type({ Command: "echo hunter2; sleep 1d", Schedule: "nightly" });
+    await marie.dialog.getByRole("alert").waitFor();
+    await marie.type({ Schedule: "0 3 1 1 *" });
+    await marie.confirm("Save");
+    await atRest("shop", ticket);
+    const paul = await visit("s2", { ticket: await makeToken(ticket, "paul", "operator", ["shop"]) });
+    await paul.open("modules/shop/backup");
+    await paul.press("Back up now…");
+    await paul.confirm("Back up now");
+    await paul.sees("Running on s2");
+    await marie.sees("hunter2", card(marie, "Output"));
+    assert.doesNotMatch(await paul.page.innerText("body"), /hunter2|Set schedule/);
+    await paul.press("Cancel backup…");
+    await paul.confirm("Cancel backup");
+    await marie.page.getByText("Running on s2 since").waitFor({ state: "detached" });
+    await marie.press("Remove schedule…");
+    await marie.confirm("Remove schedule");
+    await marie.sees("Schedule not set");
   });
 
   it("the card of the secondary shows how far a resync is", async () => {

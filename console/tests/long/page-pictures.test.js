@@ -24,6 +24,14 @@ async function prepare() {
   });
   await lab.api("s1", "PUT", "/tokens/wall", { ticket, json: { role: "reader" } });
   await switchOver("web", ticket);
+  await lab.shell(
+    "s1",
+    `skcli module drill shop
+    touch ${lab.data("shop")}/orders.db ${lab.data("shop")}/customers.db
+    skcli module backup shop --schedule '0 2 * * *' -- tar -cvf ${lab.data("shop.tar")} -C ${lab.data("shop")} .
+    skcli module backup shop`,
+  );
+  await atRest("shop", ticket);
 }
 
 browserSuite("pictures", prepare, () => {
@@ -38,6 +46,8 @@ browserSuite("pictures", prepare, () => {
     for (const [name, place] of [
       ["new-module", "new"],
       ["module", "modules/shop"],
+      ["backup", "modules/shop/backup"],
+      ["server", "servers/s1"],
       ["people", "people"],
       ["cluster-well", "cluster"],
     ]) {
@@ -64,7 +74,7 @@ browserSuite("pictures", prepare, () => {
     await lab.mend();
     await Promise.all(["shop", "web"].map((name) => atRest(name, ticket)));
     await startCatchingUp("wiki", { address: "10.77.1.102" });
-    const marie = await visit("s2", { ticket, viewport: WINDOW });
+    const marie = await visit("s2", { ticket, viewport: { ...WINDOW, height: 1000 } });
     await marie.sees(/\d\d % .* left/, marie.line("wiki"));
     await picture("overview", marie);
   });

@@ -8,6 +8,7 @@ import { texts as fr } from "../../web/text.fr.js";
 import { DESK, isLong, PHONE } from "./browser.js";
 
 const WCAG = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"];
+const RAW_NAMES = /\b(intf|ip)\.\d\S*|os error \d+/g;
 const LOOKS = [
   [DESK, "light"],
   [PHONE, "dark"],
@@ -78,8 +79,8 @@ function unmarkedText() {
 
 let inspections = 0;
 
-/** Each call takes the next look. In long/ it takes all four. */
-export async function inspect(visitor) {
+/** Without a `look`, each call takes the next one. In long/ it takes all four. */
+export async function inspect(visitor, look) {
   const { page } = visitor;
   await visitor.settled();
   const words = wordsOf(await page.evaluate(unmarkedText));
@@ -89,16 +90,17 @@ export async function inspect(visitor) {
   const isStray = (word) =>
     ["undefined", "null", "nan"].includes(word) || (visitor.language === "fr" && isEnglish(word));
   const faults = words.filter(isStray).map((word) => `stray word: ${word}`);
+  faults.push(...((await page.innerText("body")).match(RAW_NAMES) ?? []).map((name) => `raw name: ${name}`));
   const hasCanvas = (await page.locator("canvas").count()) > 0;
   await page.setViewportSize(PHONE);
   if (hasCanvas) await visitor.painted();
   faults.push(...(await page.evaluate(cutElements)));
-  for (const [viewport, colorScheme] of isLong ? LOOKS : [LOOKS[inspections++ % LOOKS.length]]) {
+  for (const [viewport, colorScheme] of isLong ? LOOKS : [look ?? LOOKS[inspections++ % LOOKS.length]]) {
     await page.setViewportSize(viewport);
     await page.emulateMedia({ colorScheme });
     if (hasCanvas) await visitor.painted();
     faults.push(...(await violations(page)), ...(await page.evaluate(cutElements)));
   }
-  await page.setViewportSize(DESK);
+  if (!look) await page.setViewportSize(DESK);
   assert.equal(faults.length, 0, `${page.url()}\n${faults.join("\n")}`);
 }

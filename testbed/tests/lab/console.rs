@@ -56,6 +56,11 @@ fn remote() {
 }
 
 #[test]
+fn page_maintenance() {
+    file("page-maintenance");
+}
+
+#[test]
 fn fresh_page() {
     file("fresh-page");
 }
