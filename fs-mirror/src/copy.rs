@@ -55,7 +55,7 @@ pub use inner_mounts::MountInside;
 pub(crate) use inode_key::InodeKey;
 pub(crate) use local_files::Border;
 pub use local_files::LocalFiles;
-pub use mount_table::{detach_overlay, points_below};
+pub use mount_table::points_below;
 pub use presence::{Presence, has_files};
 pub use sealed::SealedError;
 pub(crate) use unmarked::{OnFound, Unmarked};

@@ -36,6 +36,7 @@ use crate::mount::fuse::{Answer, Frontend};
 use control::AbortHandle;
 pub(crate) use cover::{Cover, open_below_cover};
 pub use cover::{cover, uncover};
+pub use overlay::detach_overlay;
 pub use served::abort_all;
 use watch::MountWatch;
 pub use watch::OnLost;

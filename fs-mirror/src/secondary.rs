@@ -315,7 +315,7 @@ impl Secondary {
     pub fn set_overlay(&self, staging: Option<&std::path::Path>) -> std::io::Result<()> {
         match staging {
             Some(staging) => crate::mount::overlay::mount(&self.copy, staging),
-            None => crate::copy::mount_table::detach_overlay(self.copy.directory()),
+            None => crate::mount::detach_overlay(self.copy.directory()),
         }
     }
 

@@ -100,11 +100,6 @@ pub(crate) fn overlaid_connection(directory: &Path) -> Option<u32> {
         .map(|it| it.device.1)
 }
 
-/// Detaches our overlay, if there is one.
-pub fn detach_overlay(directory: &Path) -> io::Result<()> {
-    overlaid_connection(directory).map_or(Ok(()), |_| detach(directory))
-}
-
 fn mounts() -> impl DoubleEndedIterator<Item = Mount> {
     mountinfo::read("self").unwrap_or_default().into_iter()
 }

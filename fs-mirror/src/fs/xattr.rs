@@ -56,8 +56,11 @@ impl<C: Completion> Fs<C> {
         flags: u32,
     ) -> Result<Changed<()>, Errno> {
         self.admit_growth(value.len())?;
-        check_not_own(name)?;
         let inode = self.inode(node)?;
+        // A backup of the real directory has it, and its restore must not fail.
+        if name == OWN_ATTRIBUTE {
+            return self.ship_xattr(&inode, name, None);
+        }
         let _changing = self.changing()?;
         self.bind_on_use(&inode);
         let mut order = inode.order.lock();

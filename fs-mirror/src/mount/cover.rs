@@ -77,7 +77,7 @@ pub fn cover(directory: &Path) -> Result<(), MountError> {
 /// # Errors
 /// The system refused to unmount.
 pub fn uncover(directory: &Path) -> io::Result<()> {
-    mount_table::detach_overlay(directory)?;
+    super::detach_overlay(directory)?;
     while unused_layers(directory) > 0 {
         // The first write afterwards must have a later change time than the last one of replication.
         copy::now_past();
@@ -96,7 +96,7 @@ pub(crate) fn open_below_cover(
     // If a daemon has left one that cannot be detached, the directory counts as mounted.
     let _ = path
         .canonicalize()
-        .and_then(|it| mount_table::detach_overlay(&it));
+        .and_then(|it| super::detach_overlay(&it));
     let Some(directory) = path.canonicalize().ok().filter(|it| unused_layers(it) > 0) else {
         return Ok(None);
     };

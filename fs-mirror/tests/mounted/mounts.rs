@@ -222,9 +222,11 @@ fn the_name_of_the_copy_is_not_for_the_application() {
             .windows(NAME.len())
             .any(|name| name == NAME.as_bytes())
     );
-    assert!(setxattr(&path, NAME, b"mine", XattrFlags::empty()).is_err());
+    let before = value;
+    setxattr(&path, NAME, b"mine", XattrFlags::empty()).unwrap();
     assert!(removexattr(&path, NAME).is_err());
     getxattr(&below, NAME, &mut value[..]).unwrap();
+    assert_eq!(value, before);
 }
 
 /// Tells whether a watched mount was lost.
