@@ -107,6 +107,7 @@ fn module_reply() -> ModuleStateReply {
         )
     };
     ModuleStateReply {
+        has_maintenance: false,
         module: "pg".into(),
         epoch: 7,
         primary: "s1".into(),

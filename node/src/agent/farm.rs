@@ -233,6 +233,7 @@ impl FarmAgent {
                 .is_some_and(|farm| farm.granted.contains_key(&me) || farm.next.contains_key(&me)),
             is_configured: record.is_some_and(|farm| farm.settings.package == self.package),
             is_open: !self.is_closed_by_script()
+                && !self.supervisor.tolerates_failure(&self.checks)
                 && !self.traffic.is_deaf()
                 && record.and_then(|farm| self.why_blocked(farm)).is_none(),
         }

@@ -16,7 +16,6 @@ mod requests;
 mod retry;
 mod uninstall;
 
-pub(crate) use app::open_files::{Occupancy, holder_of};
 pub(crate) use app::scripts::ask_script;
 pub use checks::remote::{AskServer, RemoteStatus};
 pub use checks::runner::RuleReport;

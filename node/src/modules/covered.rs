@@ -91,7 +91,7 @@ impl CoveredList {
     pub(crate) fn detach_overlays(&self) {
         for Entry { path, .. } in self.read().unwrap_or_default() {
             // The next daemon tries again.
-            let _ = fs_mirror::copy::detach_overlay(&path);
+            let _ = mount::detach_overlay(&path);
         }
     }
 

@@ -84,6 +84,7 @@ impl Cluster for Calls {
         _: Request<api::v1::UpgradeProgressRequest>,
     ) -> Result<Response<api::v1::UpgradeReply>, Status> {
         Ok(Response::new(api::v1::UpgradeReply {
+            typed: None,
             plan: 1,
             lines: vec!["begun".into(), "stopped".into()],
             outcome: api::v1::UpgradeOutcome::Failed.into(),

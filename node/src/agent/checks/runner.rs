@@ -159,6 +159,10 @@ impl CheckRunner {
         self.settled_at = Instant::now();
     }
 
+    pub(crate) fn any_rule_holds(&self) -> bool {
+        self.verdict.rules.iter().any(|it| it.holds_since.is_some())
+    }
+
     pub(crate) fn is_serving(&self) -> bool {
         matches!(self.moment, Moment::Alone | Moment::Prim)
     }

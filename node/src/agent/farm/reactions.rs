@@ -53,6 +53,10 @@ impl FarmAgent {
         done: oneshot::Sender<Result<(), RestartRefused>>,
         script: Option<String>,
     ) {
+        if self.report.borrow().start_waits.is_some() {
+            self.supervisor.restart = Some(done);
+            return;
+        }
         if self.app_state != AppState::Running || self.application.is_busy() {
             return answer(done, Err(RestartRefused::NotServing));
         }

@@ -70,6 +70,22 @@ impl JsonDocument for Backups {
     }
 }
 
+impl Job {
+    /// True if the files are probably read outside the mount namespace of the command.
+    pub(crate) fn delegates(&self) -> bool {
+        let mut words = self
+            .command
+            .iter()
+            .flat_map(|it| it.split([' ', '\n', ';', '&', '|', '(']));
+        words.any(|it| {
+            matches!(
+                it.rsplit("bin/").next(),
+                Some("systemctl" | "systemd-run" | "docker")
+            )
+        })
+    }
+}
+
 impl Run {
     pub(crate) fn is_same(&self, other: &Run) -> bool {
         (self.daemon, self.since_unix_ms) == (other.daemon, other.since_unix_ms)
@@ -176,6 +192,26 @@ mod tests {
         assert_eq!(
             times.map(|now| stored().is_overdue(now)),
             [false, false, true]
+        );
+    }
+
+    #[test]
+    fn a_command_that_calls_a_daemon_is_recognized() {
+        let delegates = |line: &str| {
+            Job {
+                command: vec![line.to_owned()],
+                ..Job::default()
+            }
+            .delegates()
+        };
+        assert_eq!(
+            [
+                "cd /;/usr/bin/docker run",
+                "systemctl",
+                "tar -c /srv/docker"
+            ]
+            .map(delegates),
+            [true, true, false]
         );
     }
 

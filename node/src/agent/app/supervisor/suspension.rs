@@ -69,6 +69,15 @@ impl Supervisor {
         }
     }
 
+    /// True while a failure of the application is known, and not acted on.
+    pub(crate) fn tolerates_failure(
+        &self,
+        checks: &crate::agent::checks::runner::CheckRunner,
+    ) -> bool {
+        self.suspension.has_died
+            || !matches!(self.suspension.phase, Phase::Supervising) && checks.any_rule_holds()
+    }
+
     /// Stays true after the maintenance until the application is supervised again.
     pub(crate) fn shows_maintenance(&self) -> bool {
         match self.suspension.phase {

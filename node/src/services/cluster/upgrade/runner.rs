@@ -77,6 +77,18 @@ async fn look(
         Some(turn) => obstacle(daemon, member, &state, &plan.wishes, turn).await,
         None => None,
     };
+    if own.is_some()
+        && plan.step == Step::Settle
+        && plan
+            .wishes
+            .lease_ms
+            .is_some_and(|it| it != member.identity.lease_ms)
+    {
+        attempt.failure = Some(
+            "it has restarted before it had the new profile; repeat `skcli cluster lease`"
+                .to_owned(),
+        );
+    }
     let calm_since = attempt.calm_since.unwrap_or_else(Instant::now);
     attempt.calm_since = obstacle.is_none().then_some(calm_since);
     let action = match &attempt.failure {

@@ -50,6 +50,7 @@ pub(crate) async fn force(
         let why = "only one server can be primary: name it";
         return Err(Refusal::invalid(WHAT, why).next("--server NAME"));
     };
+    crate::services::module::maintenance::refuse_server(&state, WHAT, server)?;
     let epoch = match request.epoch {
         0 if request.dry_run => record.epoch,
         typed => Epoch(typed),

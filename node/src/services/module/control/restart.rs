@@ -33,6 +33,9 @@ pub(super) async fn here(
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, WHAT)?;
     let record = require_module(&member, WHAT, &request.module).await?;
+    if request.from_script {
+        crate::services::module::maintenance::refuse_module(&member.state(), WHAT, &record.name)?;
+    }
     // The epoch of a mirror was checked on the way here, and the only copy needs no majority for a restart (R6).
     if !member.state().modules.contains_key(&record.name) {
         check_newest(&member, WHAT, &request.module, request.expected_epoch).await?;

@@ -58,6 +58,7 @@ pub(super) async fn set_wanted(
     let mut servers = servers_named(member.id(), &state, what, &record, &request.server)?;
     let mut change = VerbChange::new(&member, what, &request.author, request.dry_run).awaited();
     if request.from_script {
+        maintenance::refuse_module(&state, what, &record.name)?;
         change = change.because(evidence::Cause::SCRIPT);
     }
     let (mut lines, mut done) = (Plan::default(), Vec::new());

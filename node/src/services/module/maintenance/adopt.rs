@@ -171,7 +171,7 @@ async fn new_directories(
     .await
 }
 
-/// True if the directory equals a copy that is in sync. Anything else needs the operator's consent.
+/// True if the directory equals that of the peer. Unless that is a copy in sync, it needs the operator's consent.
 async fn compare(
     member: &Member,
     record: &MirrorRecord,
@@ -185,24 +185,40 @@ async fn compare(
         of_peer(member, record, &config.directory)
     );
     let ours = ours?;
+    // Two empty directories may both be mount points without their disks.
+    let is_equal = theirs
+        .as_ref()
+        .is_ok_and(|(_, theirs, _)| theirs.digest == ours.digest && ours.files > 0);
     let finding = match theirs {
-        // Two empty directories may both be mount points without their disks.
-        Ok((peer, theirs)) if theirs.digest == ours.digest && ours.files > 0 => {
-            plan.push(format!("{directory} has {}; names, owners, modes, sizes and times are the same as on {peer}", summary(&ours)));
-            return Ok(true);
-        }
-        Ok((peer, theirs)) => {
+        Ok((peer, theirs, is_replaced)) => {
+            let peer = if is_replaced {
+                format!("{peer}, whose directory was replaced too and may be as old")
+            } else {
+                peer
+            };
+            let equal = format!(
+                "{directory} has {}; names, owners, modes, sizes and times are the same as on {peer}",
+                summary(&ours)
+            );
+            if is_equal && !is_replaced {
+                plan.push(equal);
+                return Ok(true);
+            }
             let examples = ours
                 .differences(&theirs)
                 .into_iter()
                 .take(EXAMPLES_MAX)
                 .map(|(path, how)| format!("; {how}: {path}"));
-            format!(
-                "{directory} has {} on {server}, and {} on {peer}{}",
-                summary(&ours),
-                summary(&theirs),
-                String::from_iter(examples)
-            )
+            let examples = String::from_iter(examples);
+            if is_equal {
+                equal
+            } else {
+                format!(
+                    "{directory} has {} on {server}, and {} on {peer}{examples}",
+                    summary(&ours),
+                    summary(&theirs)
+                )
+            }
         }
         Err(why) => format!(
             "{directory} has {}, and cannot be compared: {why}",
@@ -220,11 +236,11 @@ async fn compare(
             )
         });
         return Err(Refusal::not_now(WHAT, finding).next(format!(
-            "skcli module adopt {name} --server {server} --accept-differences    # after a restore. After a move, copy again with rsync -aHAX{}", other.unwrap_or_default()
+            "skcli module adopt {name} --server {server} --accept-differences    # if these are the files to serve. Otherwise copy again with rsync -aHAX{}", other.unwrap_or_default()
         )));
     }
     plan.extend([Line::info(finding), Line::risk(format!("these files replace the data that {name} last served; the other server saves what differs"))]);
-    Ok(false)
+    Ok(is_equal)
 }
 
 fn summary(manifest: &Manifest) -> String {
@@ -245,11 +261,12 @@ async fn read(config: CopyConfig) -> Result<Manifest, Refusal> {
         .map_err(|error| Refusal::not_now(WHAT, chain(error)))
 }
 
+/// The name of the peer, its manifest, and whether its directory is replaced.
 async fn of_peer(
     member: &Member,
     record: &MirrorRecord,
     directory: &Path,
-) -> Result<(String, Manifest), String> {
+) -> Result<(String, Manifest, bool), String> {
     let peer = record
         .peer_of(member.id())
         .filter(|it| record.in_sync.contains(it))
@@ -272,6 +289,7 @@ async fn of_peer(
         newest_unix_s,
         digest,
         entries,
+        is_replaced,
     } = reply.into_inner();
     Ok((
         name,
@@ -282,6 +300,7 @@ async fn of_peer(
             digest,
             entries: entries.into_iter().collect(),
         },
+        is_replaced,
     ))
 }
 
@@ -298,6 +317,10 @@ pub(crate) async fn manifest_here(
     let config = config
         .filter(|_| !is_mounted(daemon, &record))
         .ok_or_else(|| Refusal::not_now(WHAT, "the module is running there"))?;
+    let is_replaced = new_directories(daemon, &member, &record)
+        .await?
+        .iter()
+        .any(|it| it.directory == config.directory);
     let Manifest {
         files,
         bytes,
@@ -306,6 +329,7 @@ pub(crate) async fn manifest_here(
         entries,
     } = read(config).await?;
     Ok(wire::Manifest {
+        is_replaced,
         files,
         bytes,
         newest_unix_s,

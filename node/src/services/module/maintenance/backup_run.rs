@@ -65,6 +65,9 @@ pub(crate) async fn start(
     let probed = source.clone();
     let obstacle = match job.pauses_replication {
         true => Some("--pause-replication is set".to_owned()),
+        false if job.delegates() => {
+            Some("a daemon that the command calls would not see a clone".to_owned())
+        }
         false => {
             COPIES
                 .run(NOT_STARTED, move || Ok(probed.snapshot_obstacle()))

@@ -67,7 +67,7 @@ pub(super) async fn set(
         return reply(vec![
             Line::step(text),
             Line::risk(
-                "a stopped application is started, and one that was started outside its unit or start script is restarted",
+                "a stopped application is started; if you have started its program directly, stop that first",
             ),
         ]);
     }

@@ -303,6 +303,18 @@ impl Work<'_> {
             .iter()
             .filter(|_| !self.request.dry_run)
         {
+            let state = self.member.state();
+            if state
+                .modules
+                .get(&module.name)
+                .is_some_and(|it| !it.in_sync.iter().any(|holder| is_up(&state, *holder)))
+            {
+                self.plan.push(Line::risk(format!(
+                    "{0} waits for the server with the newest copy: skcli module state {0}",
+                    module.name
+                )));
+                continue;
+            }
             let goal = WaitGoal {
                 module: &module.name,
                 servers: &[self.server],

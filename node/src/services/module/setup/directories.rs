@@ -2,7 +2,8 @@
 //!
 //! The standby stops first, so the primary alone is in sync when the change is committed, and its new directories become the source.
 
-use std::path::{Path, PathBuf};
+use std::os::fd::AsFd;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,6 @@ use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::SetWanted;
 use consensus::state::{ClusterState, Command, MirrorRecord, Outline, Wanted};
 
-use crate::agent::{Occupancy, holder_of};
 use crate::core::cluster::maintenance::Maintenance;
 use crate::core::mirror::start_choice::last_primary;
 use crate::daemon::Daemon;
@@ -23,9 +23,10 @@ use crate::services::module::control::{numbered, run_on, stop};
 use crate::services::module::maintenance::documents::{Editor, own_run, require_release};
 use crate::services::module::protection::module_request;
 use crate::services::rpc::change::VerbChange;
-use crate::services::rpc::disk_threads::STATE;
+use crate::services::rpc::disk_threads::{COPIES, STATE};
 use crate::services::rpc::lookup::{newest_mirror, require_member};
 use crate::services::rpc::refusal::Refusal;
+use crate::shell::open_files::{Bypass, about, find_bypass};
 
 const WHAT: &str = "the directories were not changed";
 const STEP_MAX: Duration = Duration::from_secs(400);
@@ -105,8 +106,9 @@ impl DirectoryChange {
     ) -> Result<Plan, Refusal> {
         let member = require_member(&daemon, WHAT)?;
         require_release(&member, WHAT).await?;
-        self.try_out(&daemon, &member, &command).await?;
+        let risks = self.try_out(&daemon, &member, &command).await?;
         let mut plan = self.plan(&member.state(), is_dry_run);
+        plan.extend(risks.into_iter().filter(|_| is_dry_run));
         if is_dry_run {
             return Ok(plan);
         }
@@ -123,18 +125,16 @@ impl DirectoryChange {
             author: &author,
             module: Some(name),
         };
-        if !editor
+        let marked = editor
             .edit(None, |all: &mut Maintenance| {
-                _ = all.restarts.entry(installation).or_insert(own_run(&member))
+                _ = all.restarts.insert(installation, own_run(&member))
             })
-            .await?
-        {
-            return Err(
-                Refusal::not_now(WHAT, "another change of the directories is in progress")
-                    .next(format!("skcli module state {name}")),
-            );
-        }
-        let committed = self.commit(&daemon, &member, command, &author).await;
+            .await;
+        // A mark whose proposal has timed out may be committed all the same, so it is removed too.
+        let committed = match marked {
+            Ok(_) => self.commit(&daemon, &member, command, &author).await,
+            Err(refusal) => Err(refusal),
+        };
         // Only a missing quorum makes this fail.
         while start_again(&editor, &self.record.outline()).await.is_err() {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -168,15 +168,18 @@ impl DirectoryChange {
         daemon: &Arc<Daemon>,
         member: &Arc<Member>,
         command: &Command,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Plan, Refusal> {
+        let mut risks = Plan::default();
         let mut trial = VerbChange::new(member, WHAT, "", true);
         for server in self.record.hosts() {
             trial.make(self.want(server, Wanted::Stopped)).await?;
-            if Some(server) != self.record.primary {
-                run_on(daemon, member, server, self.preparation(true), WHAT).await?;
-            }
+            risks.extend(
+                run_on(daemon, member, server, self.preparation(true), WHAT)
+                    .await?
+                    .into_plan(),
+            );
         }
-        trial.make(command.clone()).await
+        trial.make(command.clone()).await.map(|()| risks)
     }
 
     fn want(&self, server: consensus::state::ServerId, wanted: Wanted) -> Command {
@@ -314,22 +317,47 @@ pub(crate) async fn here(
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, WHAT)?;
     let (_, record) = newest_mirror(&member, WHAT, &request.module).await?;
-    if let Occupancy::By(holder, directory) = holder_of(&Vec::from_iter(
-        request.directories.iter().map(PathBuf::from),
-    ))
-    .await
-    {
-        let why = format!(
-            "{} (process {}) uses {}, and is not part of the module",
-            holder.name,
-            holder.process,
-            directory.display()
-        );
-        return Err(Refusal::not_now(WHAT, why).next(format!(
-            "{}    # on {}",
-            holder.way_out(),
-            member.name()
-        )));
+    let (directories, server) = (request.directories.clone(), member.name());
+    let is_serving = record.primary == Some(member.id());
+    let users = COPIES.run(WHAT, move || {
+        let search = |path: String| {
+            let directory = std::fs::canonicalize(&path)?;
+            Ok(
+                find_bypass(&directory, std::fs::File::open(&directory)?.as_fd())?
+                    .map(|it| (path, it)),
+            )
+        };
+        directories
+            .into_iter()
+            .map(search)
+            .collect::<std::io::Result<Vec<_>>>()
+    });
+    let mut risks = Vec::new();
+    for (directory, bypass) in users.await?.into_iter().flatten() {
+        let (user, remedy, is_login) = match bypass {
+            Bypass::Process(it) | Bypass::Volume(it, _) => {
+                let is_login =
+                    about(it.process, "cgroup").is_some_and(|group| group.contains("/session-"));
+                (
+                    format!("{} (process {})", it.name, it.process),
+                    it.way_out(),
+                    is_login,
+                )
+            }
+            Bypass::BindMount(point) => (
+                format!("the bind mount {}", point.display()),
+                module::shell_words(&["umount", &point.to_string_lossy()]),
+                false,
+            ),
+        };
+        if is_login || !is_serving {
+            return Err(Refusal::not_now(
+                WHAT,
+                format!("{user} uses {directory}, and is not part of the module"),
+            )
+            .next(format!("{remedy}    # on {server}")));
+        }
+        risks.push(Line::risk(format!("{user} uses {directory} on {server}; unless it ends with the application, the change is refused after the restart")));
     }
     if !request.dry_run {
         let added = request.directories.clone();
@@ -339,5 +367,5 @@ pub(crate) async fn here(
             })
             .await?;
     }
-    Ok(ChangeReply::empty(0))
+    Ok(ChangeReply::new(risks, 0))
 }
