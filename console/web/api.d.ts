@@ -17,9 +17,38 @@ export interface Account {
   until?: number | null;
 }
 
+export interface AdoptOptions {
+  accept_differences?: boolean;
+  server?: string;
+}
+
 export interface Availability {
   damage: string;
   modules: Array<ModuleAvailability>;
+}
+
+export interface BackupDetailsView {
+  command: Array<string>;
+  output: Array<string>;
+  pause_replication: boolean;
+  status?: BackupView | null;
+  timeout_s: number;
+}
+
+export interface BackupOptions {
+  command?: Array<string>;
+  pause_replication?: boolean;
+  schedule?: string;
+  timeout_s?: number;
+}
+
+export interface BackupView {
+  due_unix_ms?: number | null;
+  failure: string;
+  last_success_unix_ms?: number | null;
+  running_on: string;
+  running_since_unix_ms?: number | null;
+  schedule: string;
 }
 
 export interface Beat {
@@ -114,6 +143,12 @@ export interface Directories {
   openid?: OpenId | null;
 }
 
+export interface DiskView {
+  directory: string;
+  free_bytes: number;
+  used_bytes: number;
+}
+
 export interface DivergedFile {
   kept_at_unix_ms: number;
   path: string;
@@ -152,6 +187,11 @@ export interface Done {
 
 export interface Drain {
   undo?: boolean;
+}
+
+export interface DrillView {
+  at_unix_ms: number;
+  has_passed: boolean;
 }
 
 export interface Entry {
@@ -304,6 +344,11 @@ export interface Ldap {
   url?: string;
 }
 
+export interface LeaseOptions {
+  accept_pause?: boolean;
+  profile: string;
+}
+
 export interface LogLine {
   at_unix_ms: number;
   level: string;
@@ -319,6 +364,26 @@ export interface LoginOptions {
   server: string;
 }
 
+export interface MachineView {
+  load_hundredths: number;
+  memory_bytes: number;
+  memory_used_bytes: number;
+  processors: number;
+}
+
+export interface MaintenanceOptions {
+  duration_s?: number;
+  on: boolean;
+  reason?: string;
+}
+
+export interface MaintenanceView {
+  author: string;
+  reason: string;
+  since_unix_ms: number;
+  until_unix_ms?: number | null;
+}
+
 export interface MatchOptions {
   from?: string;
 }
@@ -331,6 +396,7 @@ export interface MemberChange {
 export interface MemberView {
   addresses: Array<string>;
   certificate_until_unix_ms?: number | null;
+  disks: Array<DiskView>;
   hears: Array<Hearing>;
   id: number;
   is_down: boolean;
@@ -338,6 +404,9 @@ export interface MemberView {
   is_leader: boolean;
   is_voter: boolean;
   is_witness: boolean;
+  lease_ms: number;
+  machine?: MachineView | null;
+  maintenance?: MaintenanceView | null;
   name: string;
   sign: string;
   silent_since_unix_ms?: number | null;
@@ -391,12 +460,15 @@ export interface ModuleServer {
 
 export interface ModuleView {
   addresses: Array<string>;
+  backup?: BackupView | null;
   directories: Array<string>;
   epoch: number;
   evidence: Array<EvidenceView>;
   in_sync: Array<string>;
+  last_drill?: DrillView | null;
   last_gap_ms?: number | null;
   last_move?: Event | null;
+  maintenance?: MaintenanceView | null;
   mode: string;
   name: string;
   package_hash: string;

@@ -13,10 +13,10 @@ use testbed::oracle::Application;
 use testbed::scenario::Arena;
 use testbed::wait;
 
-const DEADLINE: Duration = Duration::from_secs(60);
-const PROBE: &str = r#"<check><tcp ident="web" protocol="http"><to addr="10.77.1.100" port="8000" interval="2" timeout="2"/></tcp></check>"#;
+pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
+pub(crate) const PROBE: &str = r#"<check><tcp ident="web" protocol="http"><to addr="10.77.1.100" port="8000" interval="2" timeout="2"/></tcp></check>"#;
 /// `settings` stands for the files in `/etc`, which each server has for itself.
-const START: &str = r#"#!/bin/sh -e
+pub(crate) const START: &str = r#"#!/bin/sh -e
 cd "$SK_DIRECTORY/.."
 bind=::
 [ ! -e settings ] || . ./settings
@@ -40,7 +40,7 @@ impl Site {
     }
 
     /// The module `web` runs on s1.
-    fn with(service: &str, checkers: &str, start: &str) -> Site {
+    pub(crate) fn with(service: &str, checkers: &str, start: &str) -> Site {
         let site = Site::empty();
         let lab = site.arena.lab();
         let (package, data) = (lab.site().directory().join("web"), lab.data_path());
@@ -86,7 +86,7 @@ impl Site {
         self.skcli.run(&Vec::from_iter(command.split(' '))).unwrap()
     }
 
-    fn fails(&self, command: &str) -> String {
+    pub(crate) fn fails(&self, command: &str) -> String {
         let finished = self
             .skcli
             .try_run(&Vec::from_iter(command.split(' ')))
@@ -97,7 +97,14 @@ impl Site {
 
     /// Runs in the parent of the replicated directories.
     pub(crate) fn shell(&self, place: &str, script: &str) -> String {
-        let script = format!("cd {}; {script}", self.arena.lab().data_path().display());
+        let (data, root) = (self.arena.lab().data_path(), self.arena.lab().root(place));
+        let skcli = lab::program("skcli").unwrap();
+        let script = format!(
+            "skcli() {{ {} --root {} \"$@\"; }}; cd {}; {script}",
+            skcli.display(),
+            root.display(),
+            data.display()
+        );
         let finished = self
             .arena
             .lab()
@@ -129,7 +136,7 @@ impl Site {
         })
     }
 
-    fn wait_served_by(&self, server: &str) {
+    pub(crate) fn wait_served_by(&self, server: &str) {
         self.wait_until(&format!("service on {server}"), |status, _| {
             let module = &status["modules"][0];
             module["primary"] == server && module["evidence"][0]["state"] == "confirmed"

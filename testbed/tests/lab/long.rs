@@ -1,5 +1,6 @@
 //! The tests of `make test-long`. A test's place states its tier: `make test` runs all but those in this module (`.config/nextest.toml`).
 
+mod backups;
 mod health;
 mod protect;
 mod sabotage;

@@ -14,4 +14,5 @@ mod health;
 mod identity;
 mod life;
 mod long;
+mod maintenance;
 mod scenarios;

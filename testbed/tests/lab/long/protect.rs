@@ -2,6 +2,7 @@
 
 mod databases;
 mod faults;
+mod second_year;
 mod services;
 
 use std::time::{Duration, Instant};
