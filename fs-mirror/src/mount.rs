@@ -25,6 +25,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use fuser::{Config, INodeNo, Notifier, Session, SessionACL};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
@@ -121,6 +122,8 @@ pub struct Mount {
     /// Under this number the kernel lists the connection.
     connection: Option<u32>,
     abort_handle: AbortHandle,
+    /// Shows an abort immediately, whereas the threads take a moment to end.
+    device: OwnedFd,
     session: thread::JoinHandle<io::Result<()>>,
     watch: Option<MountWatch>,
     fs: Arc<Fs<Answer>>,
@@ -156,7 +159,9 @@ impl Mount {
             (device, _) => device?,
         };
         let frontend = Frontend::new(Arc::clone(&fs));
-        let session = Session::from_fd(frontend, device, SessionACL::All, config(threads));
+        let session = device
+            .try_clone()
+            .and_then(|it| Session::from_fd(frontend, it, SessionACL::All, config(threads)));
         let session = session.map_err(|error| given_up(directory, failed(error)))?;
         let (notifier, of_stale) = (session.notifier(), session.notifier());
         // A negative offset drops attributes only. Dropping pages would wait for requests that read them, perhaps for
@@ -176,6 +181,7 @@ impl Mount {
             directory: directory.to_owned(),
             connection,
             abort_handle: AbortHandle::open(connection),
+            device,
             session,
             watch: None,
             _served: served::Served::note(directory),
@@ -201,7 +207,10 @@ impl Mount {
     /// True when no thread answers requests any more, because somebody else has ended the connection, as `umount -f`
     /// does.
     pub fn has_ended(&self) -> bool {
-        self.session.is_finished()
+        let mut polled = [PollFd::new(&self.device, PollFlags::empty())];
+        let is_aborted = poll(&mut polled, Some(&Timespec::default())).is_ok()
+            && polled[0].revents().contains(PollFlags::ERR);
+        is_aborted || self.session.is_finished()
     }
 
     /// True when the path leads to our mount. Otherwise unmounting would take off the mount below it, perhaps the disk

@@ -229,6 +229,19 @@ fn the_name_of_the_copy_is_not_for_the_application() {
     assert_eq!(value, before);
 }
 
+/// The application was started on the dead mount if its threads had not ended yet.
+#[test]
+fn regression_an_abort_by_somebody_else_is_seen_immediately() {
+    let mounted = Mounted::new(MountAccess::ReadWrite);
+    let (mount, _busy) = (
+        mounted.mount.as_ref().unwrap(),
+        std::fs::File::open(mounted.path()).unwrap(),
+    );
+    assert!(!mount.has_ended());
+    rustix::mount::unmount(mounted.path(), rustix::mount::UnmountFlags::FORCE).unwrap_err();
+    assert!(mount.has_ended());
+}
+
 /// Tells whether a watched mount was lost.
 fn watched(mounted: &mut Mounted) -> std::sync::mpsc::Receiver<()> {
     let (told, lost) = std::sync::mpsc::channel();
