@@ -118,7 +118,17 @@ fn as_unit(guest: Guest<'_>, options: &[&str], script: &str) -> anyhow::Result<C
         )
     })?;
     let mut command = Command::new(lab::files::tool("nsenter").context("nsenter is missing")?);
-    command.env_clear().args(["--all", "--target", init]);
+    // A shutdown stops all processes for a moment. An nsenter that forks would stop itself for good, and its unreaped child would block the reboot.
+    command.env_clear().args([
+        "--all",
+        "--no-fork",
+        "--target",
+        init,
+        "/bin/sh",
+        "-c",
+        r#""$@"; exit"#,
+        "sh",
+    ]);
     command.args(AS_UNIT.split_whitespace()).args(options);
     // systemd would expand variables, and Debian 12 has no option against that.
     command.args(["/bin/bash", "-c", &script.replace('$', "$$")]);
