@@ -75,6 +75,10 @@ impl Run<'_> {
             let package = package_in_force(self.daemon, &wish.name).await?;
             installed.ips = package.configuration().addresses();
             installed.files = files_of(&package);
+            // The daemon refuses a change that keeps no directory.
+            let present = &package.configuration().rfs.directories;
+            installed.has_other_directories = *present != wish.replicated
+                && present.iter().any(|it| wish.replicated.contains(it));
             installed.package_hash = package.hash().map(|byte| format!("{byte:02x}")).concat();
             let mut servers = state.servers.iter();
             if self.goal.is_whole

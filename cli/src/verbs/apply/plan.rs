@@ -123,6 +123,8 @@ pub(super) struct Installed {
     pub(super) files: Files,
     pub(super) package_hash: String,
     pub(super) ips: Vec<std::net::IpAddr>,
+    /// The file would add or remove a replicated directory, which restarts the application.
+    pub(super) has_other_directories: bool,
     /// The replicated directories that this machine lacks.
     pub(super) missing_directories: Vec<PathBuf>,
 }
@@ -431,7 +433,7 @@ impl Plan {
         let lease_ms = seen.cluster.as_ref().map_or(0, |it| it.lease_ms);
         let lease = Lease::of(lease_ms).unwrap_or(Lease::Default);
         if lease_ms > 0 && goal.description.lease.is_some_and(|it| it != lease) {
-            self.pending.push(format!("the lease stays {lease_ms} ms, because a change restarts the daemons; run `skcli cluster lease PROFILE`, or correct the file"));
+            self.pending.push(format!("the lease stays {lease_ms} ms, because a change restarts the daemons; correct the file, or see: skcli cluster lease --help"));
         }
         for member in seen.cluster.iter().flat_map(|cluster| &cluster.members) {
             let name = &member.name;
@@ -473,7 +475,9 @@ impl Plan {
                 next: format!("skcli module config {module}"),
             });
         }
-        if !is_configured {
+        if installed.has_other_directories {
+            self.pending.push(format!("{module} keeps its configuration, because the file has other replicated directories; correct the file, or: skcli module config {module} PACKAGE"));
+        } else if !is_configured {
             let module = module.clone();
             self.steps.push(Step::Configure { module, files });
         }

@@ -212,3 +212,18 @@ fn a_module_that_inherits_an_address_is_checked_after_its_release() {
     seen.modules.get_mut("db").unwrap().ips = both.wishes[1].ips.clone();
     assert!(!seen.can_check(&both, &step));
 }
+
+#[test]
+fn regression_other_directories_and_maintenance_are_left_pending() {
+    let (mut changed, mut stopped) = (running(), installed());
+    changed.modules.get_mut("db").unwrap().files.clear();
+    assert!(matches!(next("s1", &changed), Some(Step::Configure { .. })));
+    assert!(next("s1", &stopped).is_some());
+    changed.modules.get_mut("db").unwrap().has_other_directories = true;
+    stopped.modules.get_mut("db").unwrap().state.has_maintenance = true;
+    for (seen, reason) in [(changed, "directories"), (stopped, "maintenance")] {
+        let plan = plan(&goal("s1"), &seen);
+        assert_eq!(plan.steps, []);
+        assert!(plan.pending.iter().any(|it| it.contains(reason)));
+    }
+}
