@@ -25,7 +25,7 @@ pub(crate) struct ModuleMaintenance {
     #[command(flatten)]
     pub(crate) change: Change,
     /// End it automatically after this time, such as 30m or 2h
-    #[arg(long = "for", value_name = "TIME", value_parser = duration)]
+    #[arg(long = "for", value_name = "TIME", value_parser = with_unit)]
     pub(crate) duration: Option<u64>,
 }
 
@@ -104,4 +104,12 @@ fn duration(text: &str) -> Result<u64, String> {
     Some(seconds(text)?)
         .filter(|it| *it > 0)
         .ok_or_else(|| "expected at least 1s".to_owned())
+}
+
+/// `--for 2` would start the application in the middle of the work.
+fn with_unit(text: &str) -> Result<u64, String> {
+    match text.ends_with(['s', 'm', 'h', 'd']) {
+        true => duration(text),
+        false => Err("expected a unit, as in 90m or 2h".to_owned()),
+    }
 }

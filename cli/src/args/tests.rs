@@ -128,6 +128,7 @@ fn unknown_word(line: &str, at: usize) -> Option<String> {
                 .any(|each| each.get_long() == Some(option))
     };
     words
+        .take_while(|word| *word != "--")
         .filter_map(|word| word.strip_prefix("--"))
         .map(|option| option.trim_end_matches(|c: char| !c.is_ascii_lowercase()))
         .find(|option| !option.is_empty() && !is_known(option))

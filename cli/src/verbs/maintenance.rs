@@ -59,6 +59,9 @@ pub(crate) async fn server(
         args.server.clone().unwrap_or_default(),
         args.dry_run,
     );
+    if !args.dry_run {
+        output.hint("this continues if you press Ctrl-C");
+    }
     let reply = answer(WAIT_S, daemon.maintenance().await?.set_server(request)).await?;
     output.answer(
         || render::json::lines(args.dry_run, &reply),

@@ -100,10 +100,10 @@ kinds! {
         fr "les copies de {module} diffèrent ; différences trouvées quand {holder} était primaire : {count}"
     ModuleMaintenance "module_maintenance" Warning
         en "{module} is in maintenance, so its application is neither restarted nor started after a failover ({detail})"
-        fr "{module} est en maintenance : son application n’est ni redémarrée, ni démarrée après une bascule ({detail})"
+        fr "{module} est en maintenance : son application n’est ni redémarrée, ni démarrée après une bascule ({detail:en})"
     ServerMaintenance "server_maintenance" Warning
         en "{member} is in maintenance and cannot take over ({detail})"
-        fr "{member} est en maintenance et ne peut pas prendre le relais ({detail})"
+        fr "{member} est en maintenance et ne peut pas prendre le relais ({detail:en})"
     OneCopy "one_copy" Warning
         en "{module} has only one copy, on {holder}"
         fr "{module} n'a plus qu'une copie, sur {holder}"
@@ -145,7 +145,7 @@ kinds! {
         fr "l'état de santé de {module} est inconnu : {detail:en}"
     BackupFailed "backup_failed" Warning
         en "the backup of {module} has failed: {detail}"
-        fr "la sauvegarde de {module} a échoué : {detail}"
+        fr "la sauvegarde de {module} a échoué : {detail:en}"
     BackupOverdue "backup_overdue" Warning
         en "the scheduled backup of {module} is more than an hour overdue"
         fr "la sauvegarde planifiée de {module} a plus d’une heure de retard"

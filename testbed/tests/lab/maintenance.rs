@@ -187,6 +187,20 @@ fn a_server_in_maintenance_releases_its_disk_across_a_reboot() {
 }
 
 #[test]
+fn off_cancels_an_on_that_is_still_switching_over() {
+    let site = Site::with("", "", START);
+    site.shell(
+        "s1",
+        "kill -STOP $(cat pid); (skcli node maintenance on || touch cancelled) >/dev/null 2>&1 &",
+    );
+    site.until("s1", "skcli module state web | grep -q stopping");
+    site.refuses("node maintenance off s1 --wait 1", "stopping");
+    site.shell("s1", "kill -CONT $(cat pid)");
+    site.until("s1", "[ -e cancelled ]");
+    site.wait_for(&[]);
+}
+
+#[test]
 fn a_moved_directory_is_adopted_and_a_differing_one_needs_consent() {
     let site = Site::with("", PROBE, START);
     site.shell(
@@ -342,6 +356,7 @@ fn a_backup_that_fails_or_hangs_raises_an_alert_and_leaves_nothing() {
 
     site.shell("s2", HANG);
     site.refuses("module backup web -- true", "another backup");
+    site.refuses("node maintenance on s2", "--cancel");
     site.run("module backup web --cancel");
     site.wait_for(&[]);
     site.shell("s2", &format!("if pgrep -x sleep; then exit 1; fi; {HANG}"));

@@ -138,6 +138,27 @@ pub(in crate::services) fn refuse_module(
     })
 }
 
+/// A change of roles would fail a running backup.
+pub(super) fn refuse_backup(
+    state: &ClusterState,
+    what: &str,
+    module: &consensus::state::Outline,
+) -> Result<(), Refusal> {
+    crate::core::cluster::backups::Backup::of(state, module.installation)
+        .running()
+        .map_or(Ok(()), |run| {
+            let why = format!(
+                "{} is backing up {}",
+                state.name_of(run.server()),
+                module.name
+            );
+            Err(Refusal::not_now(what, why).next(format!(
+                "wait for it, or: skcli module backup {} --cancel",
+                module.name
+            )))
+        })
+}
+
 pub(super) fn refuse_server(
     state: &ClusterState,
     what: &str,

@@ -54,6 +54,7 @@ struct Summary {
     epoch: Option<Epoch>,
     run: Option<Run>,
     has_failed: bool,
+    in_maintenance: bool,
     resource_changes: Option<u64>,
     differences: Option<u64>,
 }
@@ -72,6 +73,7 @@ impl Subject {
                     epoch: report.epoch,
                     run: run_of(&self.member, &self.module, &report),
                     has_failed: report.application_trouble.is_some(),
+                    in_maintenance: report.in_maintenance,
                     resource_changes: report.resources.as_ref().map(|it| *it.changed().borrow()),
                     differences: report
                         .peer_commands

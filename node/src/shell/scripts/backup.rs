@@ -50,7 +50,9 @@ impl BackupCommand<'_> {
                 (supervise(child, &cgroup, interruption).await, Some(logging))
             }
             Err(error) => (
-                Err(format!("the command could not be started: {error:#}")),
+                Err(format!(
+                    "the program could not be started: {error:#}; it must be installed there, and a shell line needs `sh -c`"
+                )),
                 None,
             ),
         };

@@ -132,13 +132,15 @@ pub fn forecast(
         let mut turns = plan.turns.iter();
         turns.any(|turn| state.name_of(turn.server) == name)
     };
+    let accept = if plan.wishes.lease_ms.is_some() {
+        "repeat the command with --accept-pause"
+    } else {
+        "skcli cluster upgrade --accept-pause"
+    };
     let voter = stopped_by_voter(state).filter(|(voter, _)| has_turn(voter));
-    let mut pauses = Vec::from_iter(voter.map(|(voter, modules)| {
-        Objection {
-            why: format!("{voter} is the only voter, so its restart may pause {modules}"),
-            next: "skcli cluster tiebreaker state    or    skcli cluster upgrade --accept-pause"
-                .to_owned(),
-        }
+    let mut pauses = Vec::from_iter(voter.map(|(voter, modules)| Objection {
+        why: format!("{voter} is the only voter, so its restart may pause {modules}"),
+        next: format!("skcli cluster tiebreaker state    or    {accept}"),
     }));
     for turn in &plan.turns {
         let name = state.name_of(turn.server);
@@ -150,7 +152,7 @@ pub fn forecast(
         }
         pauses.extend(only_server_of(state, turn.server).map(|farm| Objection {
             why: format!("only {name} serves {farm}, which pauses while it restarts"),
-            next: "skcli cluster upgrade --accept-pause".to_owned(),
+            next: accept.to_owned(),
         }));
     }
     for pause in pauses {

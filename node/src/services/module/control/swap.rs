@@ -51,6 +51,7 @@ pub(super) async fn here(
     }
     let state_command = format!("skcli module state -m {}", record.name);
     if record.in_sync.len() < 2 {
+        maintenance::refuse_backup(&state, WHAT, &record.outline())?;
         return Err(Refusal::not_now(WHAT, SwapRefused::NoSecondary.to_string())
             .kind("no_secondary")
             .field("module", &record.name)

@@ -81,8 +81,8 @@ pub(crate) async fn start(
     );
     let method = match obstacle {
         Some(why) => Line::risk(format!(
-            "{server} leaves the in-sync set for at most {} s and its resync, and cannot take over meanwhile, because {why}",
-            job.timeout_s
+            "{server} leaves the in-sync set, and cannot take over until the backup (at most {} min) and its resync have ended, because {why}",
+            job.timeout_s.div_ceil(60)
         )),
         None => Line::notice(format!(
             "{server} stays in sync by cloning the files with reflinks; if that fails, it leaves the in-sync set for the backup"

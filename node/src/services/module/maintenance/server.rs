@@ -1,6 +1,7 @@
 //! `skcli node maintenance on|off`. Either can be repeated after an interruption.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, MaintenanceRequest, ModuleRequest};
@@ -21,6 +22,9 @@ use crate::services::module::protection::module_request;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{member_named, require_member, state_for_change};
 use crate::services::rpc::refusal::Refusal;
+
+/// How long `off` waits for the cluster to notice a server that has just booted.
+const REJOIN_MAX: Duration = Duration::from_secs(15);
 
 struct Work<'a> {
     daemon: &'a Arc<Daemon>,
@@ -48,12 +52,18 @@ pub(super) async fn set(
         ));
     }
     let (member, window) = (require_member(&daemon, what)?, window_of(what, &request)?);
-    let state = state_for_change(&member, what).await?;
+    let mut state = state_for_change(&member, what).await?;
     let server = if request.name.is_empty() {
         member.id()
     } else {
         member_named(&state, what, &request.name)?
     };
+    if !request.on && !is_up(&state, server) {
+        let mut applied = member.consensus.watch();
+        let rejoined = applied.wait_for(|it| is_up(&it.state, server));
+        _ = tokio::time::timeout(REJOIN_MAX, rejoined).await;
+        state = state_for_change(&member, what).await?;
+    }
     let mut work = Work {
         daemon: &daemon,
         member: &member,
@@ -82,6 +92,9 @@ impl Work<'_> {
     async fn begin(&mut self, state: &ClusterState, window: Window) -> Result<(), Refusal> {
         let (server, name) = (self.server, self.name.clone());
         require_release(self.member, self.what).await?;
+        for module in self.started(state) {
+            super::refuse_backup(state, self.what, &module)?;
+        }
         self.check(state)?;
         let led = Vec::from_iter(
             self.started(state)
@@ -93,28 +106,10 @@ impl Work<'_> {
             self.plan
                 .extend(check_readiness(self.member, state, &names, self.what).await?);
         }
-        // All switchovers are tried before the first one is made.
-        for dry_run in [true, false]
-            .into_iter()
-            .take(if self.request.dry_run { 1 } else { 2 })
-        {
-            for module in &led {
-                let reply = swap::swap(
-                    self.daemon,
-                    ModuleRequest {
-                        dry_run,
-                        expected_epoch: module.epoch.0,
-                        ..self.command(module)
-                    },
-                )
-                .await?;
-                if dry_run == self.request.dry_run {
-                    self.plan.extend(reply.into_plan());
-                }
-            }
-        }
+        let switchovers = self.switch_over(&led, true).await?;
         let text = format!("{name} is in maintenance ({})", window.summary());
         if self.request.dry_run {
+            self.plan.extend(switchovers);
             self.plan.extend(
                 self.has_farms(state)
                     .then(|| Line::step(format!("{name} drains its farms"))),
@@ -127,13 +122,64 @@ impl Work<'_> {
             self.plan.push(Line::step(text));
         } else {
             self.record(state, window, &text).await?;
+            // An `off` during the switchovers finds the record, and removing it cancels the rest.
+            match self.switch_over(&led, false).await {
+                Ok(done) => self.plan.extend(done),
+                Err(refusal) => {
+                    if !Maintenance::of(state).servers.contains_key(&server.0) {
+                        self.remove_record().await?;
+                    }
+                    return Err(refusal);
+                }
+            }
             self.release().await?;
             self.plan.push(text);
+        }
+        if state.members.len() > 1 && state.voters() == [server].into() {
+            self.plan.push(Line::risk(format!("{name} is the only voter: while it is off, the other server keeps serving but accepts no changes")));
         }
         self.plan.push(Line::risk(format!(
             "{name} cannot take over until: skcli node maintenance off {name}"
         )));
         Ok(())
+    }
+
+    async fn switch_over(&self, modules: &[Outline], dry_run: bool) -> Result<Plan, Refusal> {
+        let mut plan = Plan::default();
+        for module in modules {
+            if !dry_run {
+                self.unless_cancelled().await?;
+            }
+            let request = ModuleRequest {
+                dry_run,
+                expected_epoch: module.epoch.0,
+                ..self.command(module)
+            };
+            let reply = swap::swap(self.daemon, request)
+                .await
+                .map_err(|it| if dry_run { it } else { it.after(&plan) })?;
+            plan.extend(reply.into_plan());
+        }
+        Ok(plan)
+    }
+
+    async fn unless_cancelled(&self) -> Result<Arc<ClusterState>, Refusal> {
+        let state = Some(state_for_change(self.member, self.what).await?)
+            .filter(|it| maintenance::blocks(it, self.server));
+        state.ok_or_else(|| {
+            Refusal::not_now(self.what, "another command has ended the maintenance")
+                .next("skcli status")
+        })
+    }
+
+    async fn remove_record(&self) -> Result<(), Refusal> {
+        let note = Note::new(
+            "server_maintenance_off",
+            &[("server", &self.name)],
+            format!("the maintenance of {} has ended", self.name),
+        );
+        self.edit(Some(note), |all| _ = all.servers.remove(&self.server.0))
+            .await
     }
 
     /// Refuses if a module would be left without a server.
@@ -206,7 +252,7 @@ impl Work<'_> {
     }
 
     async fn release(&mut self) -> Result<(), Refusal> {
-        if self.has_farms(&self.member.state()) {
+        if self.has_farms(&*self.unless_cancelled().await?) {
             self.drain(true).await?;
             if wait_for_last_connection(self.member, self.server, wait_of(self.request).as_secs())
                 .await
@@ -219,15 +265,10 @@ impl Work<'_> {
             }
         }
         // The other server may have failed, or entered maintenance, meanwhile.
-        let state = state_for_change(self.member, self.what).await?;
+        let state = self.unless_cancelled().await?;
         self.check(&state)?;
-        if !maintenance::blocks(&state, self.server) {
-            return Err(
-                Refusal::not_now(self.what, "another command has ended the maintenance")
-                    .next("skcli status"),
-            );
-        }
         for module in state.outlines().filter(|it| it.is_on(self.server)) {
+            self.unless_cancelled().await?;
             let mut request = self.command(&module);
             request.wait_s *= u64::from(is_up(&state, self.server));
             stop::stop(self.daemon, request).await?;
@@ -290,9 +331,7 @@ impl Work<'_> {
         if state.farms.drained.contains(&server) && !recorded.was_drained {
             self.drain(false).await?;
         }
-        let note = Note::new("server_maintenance_off", &[("server", &name)], text.clone());
-        self.edit(Some(note), |all| _ = all.servers.remove(&server.0))
-            .await?;
+        self.remove_record().await?;
         self.await_ready(text).await
     }
 

@@ -179,7 +179,7 @@ impl Prober {
         if let Some(lost) = found
             .listening
             .as_ref()
-            .filter(|it| still_serves && it.outcome() == Failed)
+            .filter(|it| still_serves && !report.in_maintenance && it.outcome() == Failed)
         {
             served.record.lost_ports = Some(lost.detail.clone());
         }
