@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Groups of verbs.
-const GROUPS: [&str; 3] = ["cluster", "cluster tiebreaker", "module"];
+const GROUPS: [&str; 4] = ["cluster", "cluster tiebreaker", "module", "node"];
 /// The module that was never started.
 const IDLE: &str = "idle";
 /// The cluster is at rest within this time after a change.
@@ -177,6 +177,15 @@ fn cases(arena: &Arena, fresh: &Fresh) -> anyhow::Result<Vec<Case>> {
             &[&["new"], &me[..]].concat(),
             ToTheRefusal,
         ),
+        case("cluster lease", "s1", &["wide"], ToAPlan),
+        case("node drain", "s1", &["s9"], ToTheRefusal),
+        case("node maintenance", "s1", &["on"], ToAPlan),
+        case("node maintenance", "s1", &["on", "s9"], ToTheRefusal),
+        case("module maintenance", "s2", &["on", MODULE], ToAPlan),
+        case("module backup", "s1", &[MODULE, "--", "true"], ToAPlan),
+        case("module backup", "s1", &[IDLE, "--", "true"], ToTheRefusal),
+        case("module adopt", "s1", &["unknown"], ToTheRefusal),
+        case("module match", "s1", &["unknown"], ToTheRefusal),
         case("module drill", "s2", &of(MODULE), ToAPlan),
         case("module drill", "s1", &of(IDLE), ToTheRefusal),
         case("module resync", "s2", &of(MODULE), ToAPlan),
@@ -338,7 +347,8 @@ fn try_one(arena: &Arena, fresh: &Fresh, case: &Case) -> anyhow::Result<()> {
     };
     let before = fingerprint(arena, fresh)?;
     let words = case.words();
-    let tried = skcli.try_run(&[&words[..], &["--dry-run"]].concat())?;
+    let (verb, arguments) = words.split_at(words.len() - case.arguments.len());
+    let tried = skcli.try_run(&[verb, &["--dry-run"], arguments].concat())?;
     let after = fingerprint(arena, fresh)?;
     ensure!(
         before == after,
