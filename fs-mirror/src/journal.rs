@@ -4,31 +4,38 @@
 //! keep this promise is given up, and the next reintegration compares everything.
 //!
 //! Each change gets two marks before it is made. The coarse one is in the activity log on the disk, and is mostly there already. The
-//! fine one is in memory. It takes the place of the coarse ones at an orderly end, and through a database when no checkpoint drops it.
+//! fine one is in memory until a checkpoint drops it, or a save moves it to the database.
 
 mod checkpoint;
 mod database;
 mod file;
 pub(crate) mod marks;
-pub(crate) mod packed;
+mod packed;
 mod ranges;
+mod reading;
 pub(crate) mod renames;
+mod rows;
 mod saving;
+mod sealed;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 pub(crate) use checkpoint::{CheckpointId, Generation};
-use file::{Heading, JournalFile};
+use database::Database;
+use file::{DatabaseRef, Heading, JournalFile};
 use marks::{Mark, Marks, Part};
 use saving::Unsaved;
+pub(crate) use snapshot::Snapshot;
 
 /// How long new requests may wait for those under way.
 const STANDSTILL_MAX: Duration = Duration::from_millis(200);
@@ -38,17 +45,17 @@ pub(crate) const STANDSTILL_PAUSE: Duration = Duration::from_millis(800);
 /// The journal of one copy. Its locks are taken in the order of its fields.
 #[derive(Debug)]
 pub(crate) struct Journal {
+    /// The database, once it is open. Held while it is written. No request waits for it.
+    saving: Mutex<Option<Arc<Database>>>,
     /// Shared by all requests, from before their marks until they are shipped.
     changing: RwLock<()>,
-    /// Held across all work on the databases. No request waits for it.
-    saving: Mutex<()>,
     /// Held across all work on the file.
     file: Mutex<Option<JournalFile>>,
     /// Never held across work on the disk.
     state: Mutex<JournalState>,
     /// Counts the marks after which the names of hard links must be searched again.
     moves: AtomicU64,
-    /// Hints for the next resync, in memory alone.
+    /// Hints for the next resync.
     pub(crate) renames: Mutex<renames::Renames>,
     directory: PathBuf,
     module: String,
@@ -76,7 +83,9 @@ struct JournalState {
     /// Changes only while no request is under way.
     recent_since: Generation,
     unsaved: Unsaved,
-    /// Fine marks that the database which is being written lacks. `None` cancels that save.
+    /// A save has moved marks out of `recent`, so the current checkpoint must not drop the database.
+    has_saved_recent: bool,
+    /// Fine marks that the batch which is being written lacks. `None` cancels that save.
     since_cut: Option<Marks>,
 }
 
@@ -119,6 +128,7 @@ impl Journal {
             },
             Err(error) => journal.remove(error)?,
         }
+        journal.renames.get_mut().needs_restore = journal.state.get_mut().tree().is_some();
         journal.tidy();
         Ok(journal)
     }
@@ -227,12 +237,6 @@ impl Journal {
         self.moves.load(Ordering::Acquire)
     }
 
-    /// The finest marks that are known; `None` without a checkpoint.
-    pub(crate) fn marks(&self) -> Option<Marks> {
-        let state = self.state.lock();
-        (!state.heading.checkpoints.is_empty()).then(|| state.fine())
-    }
-
     /// Forgets the checkpoint, so that the next reintegration compares everything. Durable on return.
     ///
     /// # Errors
@@ -269,14 +273,22 @@ impl Journal {
 impl JournalState {
     /// Takes what a file says. Changes nothing when its database cannot be read.
     fn restore(&mut self, directory: &Path, heading: Heading, marks: &[Mark]) -> io::Result<()> {
-        if let Some(database) = heading.database {
-            self.earlier.add_listed(database.read(directory)?);
+        if let Some(DatabaseRef::Sealed(sealed)) = heading.database {
+            self.earlier.add_listed(sealed.read(directory)?);
+            self.unsaved.count(true);
         }
         // The set may become coarser than the file. That is safe, because each later reading makes it so in the same way.
         self.durable.add_all(marks);
         self.earlier.add_listed(self.durable.listed());
         (self.heading, self.is_kept) = (heading, true);
         Ok(())
+    }
+
+    fn tree(&self) -> Option<store::TreeVersion> {
+        match self.heading.database? {
+            DatabaseRef::Tree(version) => Some(version),
+            DatabaseRef::Sealed(_) => None,
+        }
     }
 
     fn add_fine(&mut self, path: &[u8], part: &Part) {

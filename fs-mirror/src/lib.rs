@@ -35,6 +35,7 @@ pub use group::{
 pub use primary::resync::{Progress, ResyncLimit, ResyncPhase};
 pub use primary::{DrainError, Primary, PrimaryEvent, PrimaryOptions, StopError, Unmount};
 pub use secondary::{Secondary, SecondaryEvent};
+pub use store::serve_if_child as serve_if_journal_process;
 pub use stream::link::Link;
 pub use stream::wire::{Hello, HelloReply, RefusalReason, Start};
 pub use tuning::{CacheMode, Tuning, TuningValues};

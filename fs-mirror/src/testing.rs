@@ -31,6 +31,17 @@ use crate::stream::wire::{Hello, Start};
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
+/// Lets the test executable serve as the journal process.
+#[used]
+#[expect(unsafe_code, reason = "the test harness owns `main`")]
+#[unsafe(link_section = ".init_array")]
+static BEFORE_MAIN: extern "C" fn() = {
+    extern "C" fn serve() {
+        crate::serve_if_journal_process();
+    }
+    serve
+};
+
 /// A self-made CA and one certificate for `localhost`.
 pub(crate) struct Authority {
     root: CertificateDer<'static>,

@@ -79,6 +79,7 @@ enum Action {
 }
 
 fn main() -> ExitCode {
+    fs_mirror::serve_if_journal_process();
     start_log();
     match run(Arguments::parse().command) {
         Ok(code) => code,

@@ -11,7 +11,7 @@
 //!   dirty pages, so a retry that succeeds proves nothing;
 //! * a store is bound to one server of one cluster ([`Store::bind`]) and carries a format version.
 //!
-//! Data whose loss is cheaper than a panic goes into a database of its own ([`write_sealed`]).
+//! Data whose loss is cheaper than a panic goes into an [`IsolatedTree`], which runs sled in a child process.
 //!
 //! **Invariant:** there is no way to flush without syncing.
 
@@ -19,6 +19,7 @@ mod batch;
 mod durability;
 mod error;
 mod identity;
+mod isolated;
 mod open;
 mod sealed;
 mod store;
@@ -27,6 +28,7 @@ mod tree;
 pub use batch::Batch;
 pub use error::{BindError, OpenError, StoreError};
 pub use identity::{FORMAT_VERSION, StoreHistory, StoreIdentity};
-pub use sealed::{Seal, read_sealed, write_sealed};
+pub use isolated::{IsolatedTree, Record, TreeVersion, Updates, serve_if_child};
+pub use sealed::{Seal, read_sealed};
 pub use store::{Pending, Store};
 pub use tree::{KEY_BYTES_MAX, Records, Tree, VALUE_BYTES_MAX};

@@ -15,7 +15,7 @@ use crate::durability::DATA_FILE;
 use crate::error::OpenError;
 
 /// Page cache in bytes. The cluster state and the log's tail fit; a witness must stay below 30 MiB resident.
-const CACHE_BYTES: u64 = 8 * 1024 * 1024;
+pub(crate) const CACHE_BYTES: u64 = 8 * 1024 * 1024;
 
 /// How long to wait for a lock that is held: sled releases it a moment after the last handle is dropped, when its own
 /// threads have ended, and a daemon that restarts at once may find its dying predecessor.
@@ -34,10 +34,10 @@ struct Opening {
 }
 
 /// Opens the database in `directory`; waits `LOCK_PATIENCE` for one that is just being closed.
-pub(crate) fn open_database(directory: &Path) -> Result<sled::Db, OpenError> {
+pub(crate) fn open_database(directory: &Path, cache_bytes: u64) -> Result<sled::Db, OpenError> {
     let deadline = Instant::now() + LOCK_PATIENCE;
     loop {
-        match try_open_database(directory) {
+        match try_open_database(directory, cache_bytes) {
             Err(OpenError::InUse(_)) if Instant::now() < deadline => std::thread::sleep(LOCK_RETRY),
             outcome => return outcome,
         }
@@ -72,7 +72,7 @@ impl Drop for CloseBarrier {
 
 /// Release builds abort on panic, so the panic hook does the quarantine: the next start finds no store and refuses to vote
 /// with an empty one (rule R12). Where panics unwind, the panic becomes [`OpenError::Damaged`].
-fn try_open_database(directory: &Path) -> Result<sled::Db, OpenError> {
+fn try_open_database(directory: &Path, cache_bytes: u64) -> Result<sled::Db, OpenError> {
     let io_error = |source| OpenError::Io {
         directory: directory.to_owned(),
         source,
@@ -86,7 +86,7 @@ fn try_open_database(directory: &Path) -> Result<sled::Db, OpenError> {
     }));
     let config = sled::Config::new()
         .path(directory)
-        .cache_capacity(CACHE_BYTES);
+        .cache_capacity(cache_bytes);
     let outcome = panic::catch_unwind(AssertUnwindSafe(|| config.open()));
     let quarantined = OPENING.take().and_then(|opening| opening.quarantined);
     match outcome {

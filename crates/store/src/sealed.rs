@@ -1,8 +1,6 @@
-//! A database that is written once, and whose damage must never end the process.
+//! Reads the write-once database of journal format 2.
 //!
-//! sled may panic on damaged files, and in its destructor on a failed disk. So it only works in a scratch directory, which it neither
-//! syncs nor keeps. A finished database is copied out of there. It is copied back to be read, and sled sees it only if it still has its
-//! [`Seal`]. Between two calls nothing is open and nothing is locked.
+//! sled may panic on damaged files, so it opens a scratch copy, and only if that still matches its [`Seal`].
 
 use std::fs::{self, DirEntry, File};
 use std::io::{self, Read};
@@ -10,46 +8,14 @@ use std::path::Path;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::durability::sync_tree;
-
 /// Page cache in bytes. Records come and go in their order, so only the last pages are needed again.
 const CACHE_BYTES: u64 = 1 << 20;
-/// So many records may wait in memory for sled's threads.
-const UNWRITTEN_MAX: usize = 256;
 
 /// The digests of the files of a database and of its records. Whoever wants to read it keeps them elsewhere.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seal(pub [u128; 2]);
 
-/// Makes a database of `records`, whose keys ascend, in the new `directory`. Durable on return. `scratch` is a path that was never used.
-///
-/// # Errors
-/// Both directories may be left, and the caller removes them.
-pub fn write_sealed<K: AsRef<[u8]>, V: AsRef<[u8]>>(
-    directory: &Path,
-    scratch: &Path,
-    records: impl IntoIterator<Item = (K, V)>,
-) -> io::Result<Seal> {
-    let database = open_scratch(scratch)?;
-    let (mut of_files, mut of_records) = (Xxh3::new(), Xxh3::new());
-    for (index, (key, value)) in records.into_iter().enumerate() {
-        let (key, value): (&[u8], &[u8]) = (key.as_ref(), value.as_ref());
-        add_record(&mut of_records, key, value);
-        database.insert(key, value)?;
-        if (index + 1).is_multiple_of(UNWRITTEN_MAX) {
-            database.flush()?;
-        }
-    }
-    database.flush()?;
-    copy_files(scratch, directory, &mut of_files)?;
-    sync_tree(directory)?;
-    if let Some(parent) = directory.parent() {
-        File::open(parent)?.sync_all()?;
-    }
-    Ok(Seal([of_files.digest128(), of_records.digest128()]))
-}
-
-/// Calls `each` with key and value of every record, in their order. Changes nothing in `directory`. `scratch` is as for [`write_sealed`].
+/// Calls `each` with key and value of every record, in their order. Changes nothing in `directory`. `scratch` is a path that was never used.
 ///
 /// # Errors
 /// `InvalidData`: the database is damaged, or another one. After any error, what `each` has got counts for nothing, and the caller
@@ -122,41 +88,4 @@ fn copy_files(from: &Path, to: &Path, digest: &mut Xxh3) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::durability::DATA_FILE;
-
-    /// Goal: a database of several segments is read as often as wanted, and no damage of it reaches sled.
-    #[test]
-    fn a_sealed_database_is_read_whole_or_refused() {
-        let place = tempfile::tempdir().unwrap();
-        let directory = place.path().join("sealed");
-        let scratch = |name: &str| place.path().join(name);
-        let records: Vec<(Vec<u8>, Vec<u8>)> = (0..1000_u32)
-            .map(|number| (number.to_be_bytes().to_vec(), vec![number as u8; 4096]))
-            .collect();
-        let seal = write_sealed(&directory, &scratch("written"), records.clone()).unwrap();
-        let read = |name: &str| {
-            let mut found = Vec::new();
-            read_sealed(&directory, &scratch(name), seal, |key, value| {
-                found.push((key.to_vec(), value.to_vec()));
-            })
-            .map(|()| found == records)
-            .map_err(|error| error.kind())
-        };
-        assert_eq!([read("first"), read("second")], [Ok(true); 2]);
-
-        let data = directory.join(DATA_FILE);
-        let whole = fs::read(&data).unwrap();
-        let mut flipped = whole.clone();
-        flipped[whole.len() / 2] ^= 1;
-        let cut = whole[..whole.len() / 2].to_vec();
-        for (name, bytes) in [("flipped", flipped), ("cut", cut), ("empty", Vec::new())] {
-            fs::write(&data, bytes).unwrap();
-            assert_eq!(read(name), Err(io::ErrorKind::InvalidData), "{name}");
-        }
-    }
 }

@@ -6,8 +6,9 @@ use std::ops::ControlFlow;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::fs::{FileType, Stat, fstat};
 use rustix::io::Errno;
 
@@ -21,6 +22,9 @@ const NO_JOURNAL: &str = "the module has namespacepolicy=\"0\"";
 const MOUNT_LOST: &str = "somebody else took the mount off";
 /// With more hard links to search, everything is marked.
 const LINKS_MAX: usize = 100_000;
+
+/// All modules lose their peer at once. A save that does not get its turn stays due.
+static ONE_SAVE: Mutex<()> = Mutex::new(());
 
 /// Says when a search should end early. It fails with `ECANCELED` then.
 pub(crate) type IsOver<'a> = &'a dyn Fn() -> bool;
@@ -204,17 +208,26 @@ impl Copy {
     /// Puts the fine marks on the disk, so that a crash does not make them coarse. A primary does that by itself when no checkpoint drops
     /// them. False when there is no journal, or the marks were not saved; the coarse ones stay then.
     pub fn save_marks(&self) -> bool {
-        self.journal.save()
+        let is_saved = self.journal.save();
+        if is_saved {
+            self.journal.compact();
+        }
+        self.journal.close_if_idle();
+        is_saved
     }
 
     /// Begins to save the fine marks if that is due. Nobody waits for the thread, whose disk may hang.
     pub(crate) fn save_marks_if_due(self: &Arc<Self>, now: Instant, is_alone: bool) {
         if !self.journal.is_save_due(now, is_alone) {
-            return;
+            return self.journal.close_if_idle();
         }
         let copy = Arc::clone(self);
         let thread = std::thread::Builder::new().name("mirror-journal".into());
-        if let Err(error) = thread.spawn(move || copy.save_marks()) {
+        if let Err(error) = thread.spawn(move || {
+            ONE_SAVE
+                .try_lock_for(Duration::from_secs(1))
+                .map(|_turn| copy.save_marks())
+        }) {
             tracing::debug!(%error, "could not start a thread that saves the fine marks");
         }
     }

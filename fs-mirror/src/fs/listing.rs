@@ -18,8 +18,7 @@ use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::names;
 use crate::fs::shipping::{Completion, Ticket};
 use crate::fs::xattr;
-use crate::journal::marks::Marked;
-use crate::journal::packed::Packed;
+use crate::journal::marks::{FileMarks, Marked};
 use crate::stream::change::{AttributeChange, Change, FileId};
 
 /// An object that a listing has bound. The resync that takes it gives its reference back.
@@ -28,7 +27,7 @@ pub(crate) struct ListedObject {
     pub(crate) inode: Arc<Inode>,
     pub(crate) file: FileId,
     /// The bytes to compare, within its length when it was bound. Later writes are shipped as they are written.
-    pub(crate) bytes: Packed,
+    pub(crate) bytes: FileMarks,
 }
 
 impl<C: Completion> Fs<C> {
@@ -350,7 +349,7 @@ impl<C: Completion> Fs<C> {
 
     /// Keeps directories, to be listed, and files with content, to be compared.
     fn remember(&self, inode: &Arc<Inode>, file: FileId, size: u64, marked: Marked) {
-        let mut bytes = Packed::default();
+        let mut bytes = FileMarks::default();
         if inode.kind == FileType::RegularFile {
             bytes = marked.bytes_within(size);
         } else if inode.is_directory() && !marked.is_whole() {

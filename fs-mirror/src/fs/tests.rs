@@ -534,7 +534,10 @@ fn blocks_are_compared_as_they_are_now() {
     fixture.begin(true);
     fixture.shipped();
     let found = fixture.fs.take_found().remove(0);
-    assert_eq!(found.bytes.runs().last().map_or(0, |run| run.end), 1000);
+    assert_eq!(
+        found.bytes.ranges(None).last().map_or(0, |run| run.end),
+        1000
+    );
     let open = fixture.fs.open_for_resync(&found.inode).unwrap();
     let block = |offset| blocks::BlockOf {
         inode: &found.inode,
@@ -652,10 +655,10 @@ fn regression_a_link_that_loses_its_listed_name_is_compared_as_a_whole() {
     fixture.fs.begin_resync(7, marks.into_tree());
     let _unlinked = fixture.fs.unlink(NodeId::ROOT, b"a").unwrap();
     let found = fixture.fs.take_found();
-    assert_eq!(found[0].bytes.runs().next(), Some(0..100));
+    assert_eq!(found[0].bytes.ranges(None).next(), Some(0..100));
     fixture.fs.list(&found[1].inode, 7);
     let found = fixture.fs.take_found();
-    assert_eq!(found[0].bytes.runs().next(), Some(0..100));
+    assert_eq!(found[0].bytes.ranges(None).next(), Some(0..100));
 }
 
 /// Goal: of two sweeps that have both found an object marked, the later one ships nothing. The secondary would refuse it, and be dropped.

@@ -84,7 +84,7 @@ impl Journal {
         } else {
             state.earlier.add_listed(recent.listed());
         }
-        state.is_kept = true;
+        (state.is_kept, state.has_saved_recent) = (true, false);
         state.recent_since = state.generation.advance();
         Some(state.recent_since)
     }
@@ -115,7 +115,10 @@ impl Journal {
         self.rewrite(generation, |state| {
             state.heading.checkpoints = vec![id];
             state.earlier = Marks::default();
-            state.forget_database();
+            state.generation.advance();
+            if !state.has_saved_recent {
+                state.forget_database();
+            }
             let has_marks = !state.recent.is_empty();
             state.unsaved.count(has_marks);
             working_set.add_all(&state.recent.coarsened().list());
@@ -144,13 +147,10 @@ impl Journal {
             return;
         }
         let generation = self.next_generation();
-        if self.marks().is_some_and(|marks| marks.has_packed()) {
-            self.save();
-        } else {
-            self.rewrite(generation, |state| {
-                state.forget_database();
-                state.fine()
-            });
+        let has_renames = !self.renames.lock().missed.is_empty();
+        let has_many = self.state.lock().fine().has_packed();
+        if !((has_renames || has_many) && self.save()) {
+            self.rewrite(generation, |state| state.fine().unpacked());
         }
     }
 
@@ -222,6 +222,10 @@ impl Journal {
 }
 
 impl JournalState {
+    pub(super) fn is_checkpointing(&self) -> bool {
+        self.generation == self.recent_since && self.generation != Generation::default()
+    }
+
     fn is_at(&self, generation: Generation) -> bool {
         self.is_in_use && self.generation == generation
     }

@@ -9,8 +9,8 @@
 //! of marks. It overwrites zeros, so that its flush waits for no journal of the file system. A batch begins only when the one before
 //! is on the disk, so only the last record can be torn.
 //!
-//! A file that begins with "SKJOURN2" has a [`Database`] at the end of its first record, and only the marks that came after it. A release
-//! that knows no database refuses such a file.
+//! A file that begins with "SKJOURN2" or "SKJOURN3" has a [`DatabaseRef`] at the end of its first record, and only the marks that came
+//! after it. A release that does not know that kind of database refuses the file.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -18,14 +18,16 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use store::TreeVersion;
 
 use super::CheckpointId;
-use super::database::Database;
 use super::marks::Mark;
+use super::sealed::Sealed;
 
 pub(crate) const FILE_NAME: &str = "journal";
 const MAGIC: &[u8; 8] = b"SKJOURN1";
-const MAGIC_WITH_DATABASE: &[u8; 8] = b"SKJOURN2";
+const MAGIC_SEALED: &[u8; 8] = b"SKJOURN2";
+const MAGIC_TREE: &[u8; 8] = b"SKJOURN3";
 const RECORD_HEADER_BYTES: usize = 12;
 /// Zeros that are written ahead.
 const SPARE_BYTES: usize = 16 << 10;
@@ -43,7 +45,23 @@ pub(super) struct Heading {
     pub(super) local_files: u64,
     /// Has the marks that the file lacks.
     #[serde(skip)]
-    pub(super) database: Option<Database>,
+    pub(super) database: Option<DatabaseRef>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum DatabaseRef {
+    /// Format 2. Its marks stay in memory until the next save replaces it.
+    Sealed(Sealed),
+    Tree(TreeVersion),
+}
+
+impl DatabaseRef {
+    pub(super) fn id(self) -> u64 {
+        match self {
+            DatabaseRef::Sealed(sealed) => sealed.id,
+            DatabaseRef::Tree(version) => version.id,
+        }
+    }
 }
 
 /// Why the activity log cannot be used.
@@ -51,7 +69,7 @@ pub(super) struct Heading {
 pub(super) enum JournalFileError {
     #[error("the journal is damaged at byte {0}")]
     Damaged(usize),
-    #[error("the journal has another format than version 1 or 2")]
+    #[error("the journal has another format than version 1, 2 or 3")]
     Version,
     #[error("the journal cannot be read: {0}")]
     Io(#[from] io::Error),
@@ -115,7 +133,8 @@ impl JournalFile {
         };
         let (magic, first) = match heading.database {
             None => (MAGIC, record(&(heading, marks))?),
-            Some(database) => (MAGIC_WITH_DATABASE, record(&(heading, marks, database))?),
+            Some(DatabaseRef::Sealed(sealed)) => (MAGIC_SEALED, record(&(heading, marks, sealed))?),
+            Some(DatabaseRef::Tree(version)) => (MAGIC_TREE, record(&(heading, marks, version))?),
         };
         file.write([&magic[..], &first].concat())?;
         fs::rename(fresh, directory.join(FILE_NAME))?;
@@ -183,16 +202,22 @@ fn payload_of(bytes: &[u8]) -> Option<&[u8]> {
 pub(super) fn decode(bytes: &[u8]) -> Result<(Heading, Vec<Mark>, u64), JournalFileError> {
     use JournalFileError::{Damaged, Version};
 
-    let has_database = bytes.starts_with(MAGIC_WITH_DATABASE);
-    if !has_database && !bytes.starts_with(MAGIC) {
+    if ![MAGIC, MAGIC_SEALED, MAGIC_TREE]
+        .iter()
+        .any(|magic| bytes.starts_with(*magic))
+    {
         return Err(Version);
     }
     let first = payload_of(&bytes[MAGIC.len()..]).ok_or(Damaged(MAGIC.len()))?;
     let ((mut heading, mut marks), rest) = postcard::take_from_bytes::<(Heading, Vec<Mark>)>(first)
         .map_err(|_| Damaged(MAGIC.len()))?;
     // No checksum covers the magic, so the record decides.
-    if has_database || !rest.is_empty() {
-        heading.database = Some(postcard::from_bytes(rest).map_err(|_| Damaged(MAGIC.len()))?);
+    if !bytes.starts_with(MAGIC) || !rest.is_empty() {
+        let database = match bytes.starts_with(MAGIC_TREE) {
+            true => postcard::from_bytes(rest).map(DatabaseRef::Tree),
+            false => postcard::from_bytes(rest).map(DatabaseRef::Sealed),
+        };
+        heading.database = Some(database.map_err(|_| Damaged(MAGIC.len()))?);
     }
     let mut end = MAGIC.len() + RECORD_HEADER_BYTES + first.len();
     while let Some(payload) = payload_of(&bytes[end..]) {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::packed::{Packed, closed, cut_at};
 use super::ranges::{Ranges, widened};
-pub(crate) use fine::Listed;
+pub(crate) use fine::{FileMarks, Listed, StoredBlocks};
 
 /// The head of a file: the bytes that a mark of its directory covers.
 pub(crate) const HEAD_BYTES: u64 = 1 << 20;
@@ -78,6 +78,7 @@ pub(crate) struct Marked {
     bytes: Ranges,
     /// More bytes, which may overlap those.
     packed: Packed,
+    stored: Option<Box<StoredBlocks>>,
     children: BTreeMap<Box<[u8]>, Marked>,
 }
 
@@ -314,7 +315,11 @@ impl Marked {
             return Vec::new();
         }
         let (mut gaps, mut start) = (VecDeque::new(), 0);
-        for run in self.runs_within(size).chain(std::iter::once(size..size)) {
+        for run in self
+            .bytes_within(size)
+            .ranges(None)
+            .chain(std::iter::once(size..size))
+        {
             gaps.extend((start < run.start).then_some(start..run.start));
             if gaps.len() > ENTRIES_MAX {
                 gaps.pop_front();
@@ -326,11 +331,20 @@ impl Marked {
 
     /// The marked bytes of a file of this size. A packed run stays a run of its own within a coarse mark: it is likely to differ, and
     /// the bytes around it are not.
-    pub(crate) fn bytes_within(self, size: u64) -> Packed {
+    pub(crate) fn bytes_within(&self, size: u64) -> FileMarks {
         if self.is_whole() {
-            return std::iter::once(0..size).collect();
+            return FileMarks {
+                loaded: std::iter::once(0..size).collect(),
+                stored: None,
+            };
         }
-        self.runs_within(size).collect()
+        FileMarks {
+            loaded: self.runs_within(size).collect(),
+            stored: self
+                .stored
+                .as_ref()
+                .and_then(|stored| stored.within(0..size)),
+        }
     }
 
     fn runs_within(&self, size: u64) -> impl Iterator<Item = Range<u64>> + '_ {
@@ -353,6 +367,11 @@ impl Marked {
         marks.extend(self.bytes.runs().map(Part::Bytes).map(mark));
         if let Some(gap) = packed_gap {
             marks.extend(closed(self.packed.runs(), gap).map(Part::Bytes).map(mark));
+            marks.extend(
+                self.stored
+                    .iter()
+                    .map(|stored| mark(Part::Bytes(stored.span.clone()))),
+            );
         }
         for (name, child) in &self.children {
             child.list(&joined(path, name), packed_gap, marks);

@@ -11,7 +11,7 @@ const PAGE_BYTES: u64 = 4096;
 
 /// Runs that are not empty, in their order. They may touch. Stored.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Packed(Box<[u8]>);
+pub(crate) struct Packed(pub(super) Box<[u8]>);
 
 /// Reads the runs of a [`Packed`].
 #[derive(Debug)]
@@ -84,16 +84,6 @@ fn push_number(bytes: &mut Vec<u8>, number: u64) {
 }
 
 impl<B: AsRef<[u8]>> Unpacking<B> {
-    /// The length of all runs that are not read yet.
-    pub(crate) fn left(&self) -> u64 {
-        let rest: Unpacking<&[u8]> = Unpacking {
-            bytes: self.bytes.as_ref(),
-            read: self.read,
-            end: self.end,
-        };
-        rest.map(|run| run.end - run.start).sum()
-    }
-
     fn number(&mut self) -> Option<u64> {
         let mut coded = 0_u128;
         for shift in (0..u128::BITS).step_by(7) {

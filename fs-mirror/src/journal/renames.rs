@@ -42,8 +42,8 @@ impl Hint {
     }
 }
 
-/// A rename, and what decides whether it is kept.
-#[derive(Clone, Debug)]
+/// A rename, and what decides whether it is kept. Stored.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Missed {
     pub(crate) rename: Rename,
     /// The size of a file; `u64::MAX` for a directory.
@@ -54,7 +54,9 @@ pub(crate) struct Missed {
 /// In the order in which they were made.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Renames {
-    missed: Vec<Missed>,
+    pub(super) missed: Vec<Missed>,
+    /// The database has earlier ones, from the previous run of the daemon.
+    pub(super) needs_restore: bool,
 }
 
 impl Renames {
@@ -95,7 +97,15 @@ impl Renames {
     }
 
     pub(crate) fn clear(&mut self) {
-        self.missed = Vec::new();
+        *self = Renames::default();
+    }
+
+    pub(super) fn restore(&mut self, stored: Vec<Missed>) {
+        if std::mem::take(&mut self.needs_restore) {
+            for later in std::mem::replace(&mut self.missed, stored) {
+                self.note(later);
+            }
+        }
     }
 
     /// True when an earlier rename has moved away what the secondary has under this path. What has the path now is new.

@@ -67,7 +67,7 @@ proptest! {
                 let names = path.split(|byte| *byte == b'/');
                 let file = names.fold(read.clone().into_tree(), |mut above, name| above.take_child(name));
                 let runs = file.bytes_within(u64::MAX);
-                prop_assert!(bytes.is_empty() || runs.runs().any(|run| run.start <= bytes.start && bytes.end <= run.end));
+                prop_assert!(bytes.is_empty() || runs.ranges(None).any(|run| run.start <= bytes.start && bytes.end <= run.end));
             }
         }
     }

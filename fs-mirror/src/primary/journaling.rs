@@ -13,7 +13,7 @@ use crate::fs::inodes::Inode;
 use crate::fs::shipping::{Completion, Shipping};
 use crate::journal::marks::{Mark, Marked, Marks};
 use crate::journal::renames::Hint;
-use crate::journal::{CheckpointId, STANDSTILL_PAUSE};
+use crate::journal::{CheckpointId, STANDSTILL_PAUSE, Snapshot};
 use crate::primary::dialogue::Dialogue;
 use crate::primary::replicator::Replicator;
 use crate::primary::resync::clearing::Clearing;
@@ -36,11 +36,12 @@ pub(super) struct Journaling<C: Completion> {
 }
 
 impl<C: Completion> Journaling<C> {
-    /// Begins the resync with what both journals have marked, or else with everything. Returns the directory to list first.
+    /// Begins the resync with what both journals have marked, or else with everything. Returns the directory to list first, and the
+    /// source of the marks that were not loaded.
     ///
     /// # Errors
     /// The session is over, or a journal that must not be used cannot be removed.
-    pub(super) fn begin_resync(&self) -> io::Result<Arc<Inode>> {
+    pub(super) fn begin_resync(&self) -> io::Result<(Arc<Inode>, Option<Arc<Snapshot>>)> {
         let journal = &self.copy.journal;
         let theirs = self.marks_of_secondary()?.map(|marks| marks.list());
         if self.replicator.is_peer_full() && self.replicator.has_notices(self.session) {
@@ -52,16 +53,23 @@ impl<C: Completion> Journaling<C> {
                 let moves = journal.moves();
                 drop(still);
                 self.copy.resolve_links(&|| self.dialogue.is_over())?;
+                let Some(saved) = journal.saved_marks() else {
+                    break;
+                };
+                let snapshot = saved.snapshot.clone();
                 let _still = self.standing_still()?;
                 if journal.moves() == moves
-                    && let Some(mut marks) = journal.marks()
+                    && let Some(mut marks) = saved.with_unsaved()
                 {
                     marks.add_all_fine(&theirs);
-                    return Ok(self.fs.begin_resync(self.session, marks.into_tree()));
+                    return Ok((
+                        self.fs.begin_resync(self.session, marks.into_tree()),
+                        snapshot,
+                    ));
                 }
             }
         }
-        Ok(self.fs.begin_resync(self.session, Marked::whole()))
+        Ok((self.fs.begin_resync(self.session, Marked::whole()), None))
     }
 
     /// Removes from the secondary what the resync would remove sooner or later.
@@ -125,13 +133,14 @@ impl<C: Completion> Journaling<C> {
             let resolve = ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
             openat2(self.copy.root(), path, flags, Mode::empty(), resolve).is_ok()
         };
+        // This also loads the renames of the previous run.
+        let marks = self.copy.journal.marks();
         // A copy, so that the application does not wait for the disk.
         let missed = self.copy.journal.renames.lock().clone();
         let renames = missed.useful(exists);
         if renames.is_empty() {
             return;
         }
-        let marks = self.copy.journal.marks();
         for some in renames.chunks(RENAMES_IN_NOTICE_MAX) {
             let hints = some
                 .iter()

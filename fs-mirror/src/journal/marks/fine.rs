@@ -2,6 +2,8 @@
 //!
 //! The marks of the activity log are never packed. Every release must make the same set of one file.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use super::{ENTRIES_MAX, EXTENT_BYTES, Mark, Marked, Marks, Part, joined, names_of};
@@ -13,9 +15,43 @@ const PACKED_BYTES_MAX: usize = 12 << 20;
 /// A whole set. Stored.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Listed {
-    unpacked: Vec<Mark>,
+    pub(in crate::journal) unpacked: Vec<Mark>,
     /// By the path of their file.
-    packed: Vec<(Vec<u8>, Packed)>,
+    pub(in crate::journal) packed: Vec<(Vec<u8>, Packed)>,
+}
+
+/// Stands for marked blocks that were left in the database.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct StoredBlocks {
+    /// The path in their keys. The file may have been renamed since.
+    pub(in crate::journal) path: Vec<u8>,
+    /// From the first block to the last.
+    pub(in crate::journal) span: Range<u64>,
+}
+
+impl StoredBlocks {
+    pub(in crate::journal) fn within(&self, bytes: Range<u64>) -> Option<Box<StoredBlocks>> {
+        let span = self.span.start.max(bytes.start)..self.span.end.min(bytes.end);
+        (!span.is_empty()).then(|| {
+            Box::new(StoredBlocks {
+                path: self.path.clone(),
+                span,
+            })
+        })
+    }
+}
+
+/// The marked bytes of one file.
+#[derive(Default, Debug)]
+pub(crate) struct FileMarks {
+    pub(in crate::journal) loaded: Packed,
+    pub(in crate::journal) stored: Option<Box<StoredBlocks>>,
+}
+
+impl FileMarks {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.loaded.is_empty() && self.stored.is_none()
+    }
 }
 
 impl Marks {
@@ -35,12 +71,12 @@ impl Marks {
     pub(crate) fn add_listed(&mut self, listed: Listed) {
         self.add_all_fine(&listed.unpacked);
         for (path, runs) in listed.packed {
-            self.add_packed(&path, &runs);
+            self.add_packed(&path, &runs, None);
         }
         self.limit_packed(PACKED_BYTES_MAX);
     }
 
-    /// The set as it is.
+    /// The set as it is, without its [`StoredBlocks`].
     pub(crate) fn listed(&self) -> Listed {
         let mut packed = Vec::new();
         self.root.list_packed(&[], &mut packed);
@@ -48,6 +84,13 @@ impl Marks {
             unpacked: self.list_unpacked(),
             packed,
         }
+    }
+
+    /// A set for the activity log that covers this one.
+    pub(crate) fn unpacked(&self) -> Marks {
+        let mut marks = Marks::default();
+        marks.add_all(&self.list());
+        marks
     }
 
     pub(crate) fn has_packed(&self) -> bool {
@@ -88,7 +131,15 @@ impl Marks {
         }
     }
 
-    fn add_packed(&mut self, path: &[u8], runs: &Packed) {
+    /// `stored` is the span of further runs that stay in the database.
+    pub(in crate::journal) fn add_packed(
+        &mut self,
+        path: &[u8],
+        runs: &Packed,
+        stored: Option<Range<u64>>,
+    ) {
+        // This applies the depth limit.
+        self.insert(path, &Part::NAME);
         if self.covers(path, &Part::WHOLE) {
             return;
         }
@@ -100,6 +151,12 @@ impl Marks {
             });
         }
         node.packed.add(runs);
+        if let Some(span) = stored {
+            node.stored = Some(Box::new(StoredBlocks {
+                path: path.to_vec(),
+                span,
+            }));
+        }
         self.make_room();
     }
 
@@ -158,6 +215,6 @@ mod tests {
         marks.limit_packed(marks.packed_bytes() - 1);
         let runs = marks.into_tree().take_child(b"f").bytes_within(u64::MAX);
         let groups = (0..1000).map(|group| group * MIB..group * MIB + 3 * 4096);
-        assert!(runs.into_iter().eq(groups));
+        assert!(runs.ranges(None).eq(groups));
     }
 }

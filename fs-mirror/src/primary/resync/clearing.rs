@@ -172,7 +172,7 @@ impl<'a, C: Completion> Clearing<'a, C> {
             return Ok(());
         }
         if let Ok(open) = self.of.copy.open_file(&path) {
-            self.punch_holes(file, &open, marked.bytes_within(size), mtime)?;
+            self.punch_holes(file, &open, marked.bytes_within(size).ranges(None), mtime)?;
         }
         self.ship(&Change::Forget { file })
     }

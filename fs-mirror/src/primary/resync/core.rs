@@ -9,7 +9,6 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::ops::Range;
 
-use crate::journal::packed::{Packed, Unpacking};
 use crate::stream::change::FileId;
 
 /// Files that may be known and not compared yet before listing waits: each holds a descriptor.
@@ -71,12 +70,12 @@ struct FileState {
     is_read: bool,
 }
 
-#[derive(Debug)]
 struct FileReading {
     file: FileId,
-    /// What is left of the present run; not empty. `None` at the end of the file.
+    /// What is left of the present run; not empty. `None` before the first run and after the last.
     run: Option<Range<u64>>,
-    later: Unpacking,
+    later: Box<dyn Iterator<Item = Range<u64>>>,
+    bytes_left: u64,
     /// Bytes that were asked for since something was equal, or the run began.
     differing_bytes: u64,
     /// Blocks that were sent since the last digest.
@@ -84,10 +83,6 @@ struct FileReading {
 }
 
 impl FileReading {
-    fn left(&self) -> u64 {
-        self.run.as_ref().map_or(0, |run| run.end - run.start) + self.later.left()
-    }
-
     fn skips_digest(&self) -> bool {
         self.differing_bytes >= DIFFERING_BYTES_MIN && self.unasked < UNASKED_MAX
     }
@@ -102,7 +97,7 @@ pub(crate) struct Bytes {
 }
 
 /// The state of a resync.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Plan {
     directories: Vec<FileId>,
     files: VecDeque<FileReading>,
@@ -138,19 +133,22 @@ impl Plan {
         self.directories.push(directory);
     }
 
-    /// A file was bound, and these bytes of it are to be compared.
-    pub(crate) fn on_file(&mut self, file: FileId, bytes: impl IntoIterator<Item = Range<u64>>) {
-        let mut later = Packed::from_iter(bytes).into_iter();
-        let run = later.next();
-        let reading = FileReading {
+    /// A file was bound, and these `ranges` of it are to be compared, `bytes` in all. They are taken one by one when its turn comes.
+    pub(crate) fn on_file(
+        &mut self,
+        file: FileId,
+        bytes: u64,
+        ranges: Box<dyn Iterator<Item = Range<u64>>>,
+    ) {
+        self.bytes.total += bytes;
+        self.files.push_back(FileReading {
             file,
-            run,
-            later,
+            run: None,
+            later: ranges,
+            bytes_left: bytes,
             differing_bytes: 0,
             unasked: 0,
-        };
-        self.bytes.total += reading.left();
-        self.files.push_back(reading);
+        });
     }
 
     /// Chooses the next step. `List`, `Compare` and `Send` are begun by this call: each must be followed by its
@@ -215,10 +213,14 @@ impl Plan {
         if self.wanted.len() >= WANTED_MAX {
             return None;
         }
-        if self.reading.is_none() {
-            let reading = self.files.pop_front()?;
+        while self.reading.is_none() {
+            let mut reading = self.files.pop_front()?;
             self.states.insert(reading.file, FileState::default());
-            self.reading = Some(reading);
+            reading.run = reading.later.next();
+            match reading.run {
+                Some(_) => self.reading = Some(reading),
+                None => self.read(reading.file),
+            }
         }
         let reading = self.reading.as_ref()?;
         let run = reading.run.as_ref()?;
@@ -253,7 +255,7 @@ impl Plan {
         if self.pieces.pop_front().is_some() {
             self.block_done(block);
         } else if let Some(reading) = self.reading.take_if(|reading| reading.file == block.file) {
-            self.bytes.done += reading.left();
+            self.bytes.done += reading.bytes_left;
             self.read(block.file);
         }
     }
@@ -264,6 +266,7 @@ impl Plan {
         let Some(reading) = self.reading_of(block) else {
             return;
         };
+        reading.bytes_left = reading.bytes_left.saturating_sub(block.length.into());
         let end = block.offset + u64::from(block.length);
         reading.run = match reading.run.take() {
             Some(run) if end < run.end => Some(end..run.end),
@@ -390,7 +393,11 @@ impl Plan {
     }
 
     pub(crate) fn bytes(&self) -> Bytes {
-        self.bytes
+        // A journal that fails during the resync yields more ranges than were counted.
+        Bytes {
+            total: self.bytes.total.max(self.bytes.done),
+            ..self.bytes
+        }
     }
 
     /// True while directories are still to be listed, so that the total is not known yet.

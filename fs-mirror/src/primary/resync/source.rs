@@ -15,6 +15,7 @@ use crate::fs::Fs;
 use crate::fs::blocks::{BlockOf, BlockShipment};
 use crate::fs::inodes::Inode;
 use crate::fs::shipping::{Completion, Ticket};
+use crate::journal::Snapshot;
 use crate::primary::resync::core::{BlockRange, DIGESTS_OUT_MAX, Plan, ResyncStep};
 use crate::primary::resync::stopwatch::Stopwatch;
 use crate::primary::resync::{Progress, ResyncLimit, ResyncListener, ResyncPhase};
@@ -128,12 +129,15 @@ impl<C: Completion> ResyncSource<C> {
     }
 
     /// Runs the resync. Call once, on a thread of its own, when the session has begun. `begin` returns the root, bound.
-    pub(crate) fn run(&self, begin: impl FnOnce() -> std::io::Result<Arc<Inode>>) -> ResyncOutcome {
+    pub(crate) fn run(
+        &self,
+        begin: impl FnOnce() -> std::io::Result<(Arc<Inode>, Option<Arc<Snapshot>>)>,
+    ) -> ResyncOutcome {
         // Being nice is a courtesy: without it everything works as well.
         let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICENESS);
         let started = Instant::now();
-        let root = match begin() {
-            Ok(root) => root,
+        let (root, snapshot) = match begin() {
+            Ok(begun) => begun,
             Err(error) => {
                 tracing::debug!(%error, "the journals were not exchanged");
                 self.fs
@@ -144,6 +148,7 @@ impl<C: Completion> ResyncSource<C> {
         self.progress.lock().is_from_journals = self.fs.is_from_journals(self.session);
         let mut work = ResyncWork {
             source: self,
+            snapshot,
             plan: Plan::new(self.copy.tuning().get().block_bytes),
             held: HashMap::new(),
             buffer: Vec::new(),
@@ -228,6 +233,7 @@ impl<C: Completion> ResyncListener for ResyncSource<C> {
 /// The resync thread's own state.
 struct ResyncWork<'a, C: Completion> {
     source: &'a ResyncSource<C>,
+    snapshot: Option<Arc<Snapshot>>,
     plan: Plan,
     held: HashMap<FileId, PlannedObject>,
     buffer: Vec<u8>,
@@ -289,7 +295,9 @@ impl<C: Completion> ResyncWork<'_, C> {
             if found.inode.is_directory() {
                 self.plan.on_directory(found.file);
             } else {
-                self.plan.on_file(found.file, found.bytes);
+                let ranges = || found.bytes.ranges(self.snapshot.as_deref());
+                let bytes = ranges().map(|range| range.end - range.start).sum();
+                self.plan.on_file(found.file, bytes, ranges());
                 self.source.progress.lock().files_total += 1;
             }
             self.held.insert(

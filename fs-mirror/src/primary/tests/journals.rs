@@ -283,7 +283,7 @@ fn a_primary_that_is_alone_saves_many_marks_by_itself() {
     }
     let file = pair.ours.path().with_file_name("state").join("journal");
     eventually("the file names a database", || {
-        std::fs::read(&file).unwrap().starts_with(b"SKJOURN2")
+        std::fs::read(&file).unwrap().starts_with(b"SKJOURN3")
     });
 }
 

@@ -64,7 +64,7 @@ impl Run {
                         .for_each(|directory| self.plan.on_directory(directory));
                     files
                         .into_iter()
-                        .for_each(|(file, size)| self.plan.on_file(file, Some(0..size)));
+                        .for_each(|(file, size)| self.plan.add_file(file, Some(0..size)));
                     self.plan.on_listed(directory);
                 }
                 ResyncStep::Compare(block) => {
@@ -82,7 +82,11 @@ impl Run {
                     self.answers.push_back((self.seq, None));
                 }
                 ResyncStep::Wait => {
-                    assert!(self.answer_one(), "waits for nothing: {:?}", self.plan)
+                    assert!(
+                        self.answer_one(),
+                        "waits for nothing: {:?}",
+                        self.plan.bytes()
+                    )
                 }
                 ResyncStep::Finish => return,
             }
@@ -90,7 +94,7 @@ impl Run {
                 self.answer_one();
             }
         }
-        panic!("does not end: {:?}", self.plan);
+        panic!("does not end: {:?}", self.plan.bytes());
     }
 }
 
@@ -193,7 +197,7 @@ fn blocks_are_sent_unasked_only_while_everything_differs() {
 fn runs_that_differ_say_nothing_of_the_next_one() {
     const RUNS: u64 = 10_000;
     let mut plan = Plan::new(BLOCK_BYTES);
-    plan.on_file(FileId(5), (0..RUNS).map(|at| at * 8192..at * 8192 + 4096));
+    plan.add_file(FileId(5), (0..RUNS).map(|at| at * 8192..at * 8192 + 4096));
     let mut compared = 0;
     for seq in 1..=2 * RUNS {
         match plan.next() {
@@ -214,7 +218,7 @@ fn runs_that_differ_say_nothing_of_the_next_one() {
 fn a_file_that_vanishes_counts_as_done() {
     let mut plan = Plan::new(BLOCK_BYTES);
     plan.credit = 0;
-    plan.on_file(FileId(5), Some(0..3 * BLOCK_BYTES));
+    plan.add_file(FileId(5), Some(0..3 * BLOCK_BYTES));
     let ResyncStep::Compare(first) = plan.next() else {
         panic!("nothing to compare")
     };
@@ -254,11 +258,19 @@ fn listing_waits_while_too_many_files_are_held() {
     let mut plan = Plan::new(BLOCK_BYTES);
     plan.on_directory(FileId(2));
     for n in 0..FILES_HELD_MAX as u64 {
-        plan.on_file(FileId(10 + n), Some(0..1));
+        plan.add_file(FileId(10 + n), Some(0..1));
     }
     let ResyncStep::Compare(block) = plan.next() else {
         panic!("lists with every place taken")
     };
     plan.on_compared(block, 1);
     assert_eq!(plan.next(), ResyncStep::List(FileId(2)));
+}
+
+impl Plan {
+    fn add_file(&mut self, file: FileId, ranges: impl IntoIterator<Item = Range<u64>>) {
+        let ranges = Vec::from_iter(ranges);
+        let bytes = ranges.iter().map(|range| range.end - range.start).sum();
+        self.on_file(file, bytes, Box::new(ranges.into_iter()));
+    }
 }

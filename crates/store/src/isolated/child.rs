@@ -1,0 +1,159 @@
+//! The child process of an [`super::IsolatedTree`]. It serves the socket on its standard input until that is closed.
+
+use std::error::Error;
+use std::io;
+use std::mem::ManuallyDrop;
+use std::ops::Range;
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+
+use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
+
+use super::{Record, Request, TreeVersion, Updates, receive, send};
+use crate::durability::Durability;
+use crate::open::open_database;
+
+/// Records are written and read in key order, so few pages are needed twice.
+const CACHE_BYTES: u64 = 256 << 10;
+const SCAN_BYTES_MAX: usize = 32 << 10;
+/// sled allocates whatever a damaged length field says.
+const MEMORY_BYTES_MAX: u64 = 1 << 30;
+const HEADER_KEY: &[u8] = b"";
+
+type Fallible<T> = Result<T, Box<dyn Error>>;
+
+/// Stored with every update.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Header {
+    version: TreeVersion,
+    /// The XOR of the digests of all other records.
+    checksum: u128,
+}
+
+struct OpenTree {
+    /// Its destructor would write, and delay the child of the next daemon.
+    database: ManuallyDrop<sled::Db>,
+    durability: Durability,
+    header: Header,
+}
+
+pub(super) fn serve(directory: &Path) -> io::Result<()> {
+    confine();
+    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let mut tree = match OpenTree::open(directory, receive(&socket)?) {
+        Ok(tree) => tree,
+        Err(error) => return respond::<()>(&socket, Err(error)),
+    };
+    respond(&socket, Ok(()))?;
+    loop {
+        match receive(&socket)? {
+            Request::Scan(keys) => respond(&socket, tree.scan(keys))?,
+            Request::Update(updates) => respond(&socket, tree.update(updates))?,
+            Request::Sync => respond(&socket, tree.sync())?,
+        }
+    }
+}
+
+/// The tree works without any of these settings.
+fn confine() {
+    let limit = Some(MEMORY_BYTES_MAX);
+    let _ = setrlimit(
+        Resource::Data,
+        Rlimit {
+            current: limit,
+            maximum: limit,
+        },
+    );
+    let _ = std::fs::write("/proc/self/oom_score_adj", "0");
+    let _ = rustix::thread::set_name(c"sk-journal");
+    let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
+    // After a panic in one of sled's threads, the others may wait forever.
+    std::panic::set_hook(Box::new(|_| std::process::abort()));
+}
+
+fn respond<T: Serialize>(socket: &UnixStream, result: Fallible<T>) -> io::Result<()> {
+    send(
+        socket,
+        &result.map_err(|error| error.source().unwrap_or(&*error).to_string()),
+    )
+}
+
+impl OpenTree {
+    fn open(directory: &Path, synced: TreeVersion) -> Fallible<OpenTree> {
+        const DAMAGED: &str = "its files are damaged or outdated";
+        let database = match open_database(directory, CACHE_BYTES) {
+            Err(crate::OpenError::Damaged { .. }) => return Err(DAMAGED.into()),
+            opened => ManuallyDrop::new(opened?),
+        };
+        let mut header = Header {
+            version: TreeVersion {
+                sequence: 0,
+                ..synced
+            },
+            checksum: 0,
+        };
+        let mut checksum = 0;
+        for record in database.iter() {
+            match record? {
+                (key, value) if key == HEADER_KEY => header = postcard::from_bytes(&value)?,
+                (key, value) => checksum ^= digest(&key, &value),
+            }
+        }
+        if header.version.id != synced.id
+            || header.version.sequence < synced.sequence
+            || header.checksum != checksum
+        {
+            return Err(DAMAGED.into());
+        }
+        Ok(OpenTree {
+            database,
+            durability: Durability::establish(directory)?,
+            header,
+        })
+    }
+
+    fn scan(&self, keys: Range<Vec<u8>>) -> Fallible<(Vec<Record>, bool)> {
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        for record in self.database.range(keys) {
+            if bytes >= SCAN_BYTES_MAX {
+                return Ok((records, true));
+            }
+            let (key, value) = record?;
+            bytes += key.len() + value.len();
+            records.push((key.to_vec(), value.to_vec()));
+        }
+        Ok((records, false))
+    }
+
+    fn update(&mut self, updates: Updates) -> Fallible<()> {
+        let mut batch = sled::Batch::default();
+        for (key, value) in updates {
+            if let Some(old) = self.database.get(&key)? {
+                self.header.checksum ^= digest(&key, &old);
+            }
+            match value {
+                Some(value) => {
+                    self.header.checksum ^= digest(&key, &value);
+                    batch.insert(key, value);
+                }
+                None => batch.remove(key),
+            }
+        }
+        self.header.version.sequence += 1;
+        batch.insert(HEADER_KEY, postcard::to_stdvec(&self.header)?);
+        Ok(self.database.apply_batch(batch)?)
+    }
+
+    fn sync(&self) -> Fallible<TreeVersion> {
+        self.durability
+            .wait_durable(self.durability.ticket(), || self.database.flush())?;
+        Ok(self.header.version)
+    }
+}
+
+fn digest(key: &[u8], value: &[u8]) -> u128 {
+    xxh3_128_with_seed(value, xxh3_64(key))
+}
