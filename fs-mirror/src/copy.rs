@@ -20,6 +20,7 @@ mod identity;
 mod inode_key;
 pub(crate) mod journaling;
 mod local_files;
+pub(crate) mod offline;
 mod opened;
 mod presence;
 mod probing;
@@ -258,6 +259,7 @@ impl Copy {
                 root: Arc::clone(&root),
             }),
             former: Mutex::new(FormerCopy::of(root.as_fd())),
+            unmarked: Arc::new(Unmarked::new(custody.unexamined())),
             module: config.module,
             tuning: config.tuning,
             directory,
@@ -266,7 +268,6 @@ impl Copy {
             custody,
             aside,
             journal,
-            unmarked: Arc::default(),
             calls: Arc::default(),
             mounted_note,
             current_use: Mutex::default(),
@@ -398,8 +399,12 @@ impl Copy {
         if leads {
             self.aside.saver.on_promoted();
         }
-        self.custody.begin(leads);
-        *self.unmarked.unexamined.lock() = self.custody.foreign_now();
+        let (cover, note) = (
+            mount_table::cover_id(&self.directory),
+            self.mounted_note.with_extension("cover"),
+        );
+        self.custody
+            .begin_below(cover, &note, leads, &mut self.unmarked.unexamined.lock());
         self.journal.begin_use(self.tuning.get().zone_bytes);
         opened::set_mounted(&self.mounted_note, true);
         *current
@@ -431,6 +436,7 @@ impl Copy {
         epoch: Epoch,
         diverged_since: Option<Epoch>,
     ) -> Result<Option<Arc<Keeper>>, (PathBuf, io::Error)> {
+        self.keep_late_findings();
         let (foreign, set) = match (diverged_since, self.custody.foreign(epoch)) {
             (Some(since), foreign) => (foreign.map(|(foreign, _)| foreign), since),
             (None, Some((foreign, set))) => (Some(foreign), set),

@@ -14,6 +14,7 @@ mod packed;
 mod ranges;
 mod reading;
 pub(crate) mod renames;
+mod resume_point;
 mod rows;
 mod saving;
 mod sealed;
@@ -34,6 +35,7 @@ pub(crate) use checkpoint::{CheckpointId, Generation};
 use database::Database;
 use file::{DatabaseRef, Heading, JournalFile};
 use marks::{Mark, Marks, Part};
+pub(crate) use resume_point::Remainder;
 use saving::Unsaved;
 pub(crate) use snapshot::Snapshot;
 
@@ -57,6 +59,7 @@ pub(crate) struct Journal {
     moves: AtomicU64,
     /// Hints for the next resync.
     pub(crate) renames: Mutex<renames::Renames>,
+    pub(crate) linked_files: Mutex<resume_point::LinkedFiles>,
     directory: PathBuf,
     module: String,
 }
@@ -83,7 +86,7 @@ struct JournalState {
     /// Changes only while no request is under way.
     recent_since: Generation,
     unsaved: Unsaved,
-    /// A save has moved marks out of `recent`, so the current checkpoint must not drop the database.
+    /// The database has marks that were written since the newest checkpoint began, so that checkpoint must not drop it.
     has_saved_recent: bool,
     /// Fine marks that the batch which is being written lacks. `None` cancels that save.
     since_cut: Option<Marks>,
@@ -107,6 +110,7 @@ impl Journal {
             state: Mutex::default(),
             moves: AtomicU64::new(0),
             renames: Mutex::default(),
+            linked_files: Mutex::default(),
             directory: directory.to_owned(),
             module: module.to_owned(),
         };
@@ -131,6 +135,11 @@ impl Journal {
         journal.renames.get_mut().needs_restore = journal.state.get_mut().tree().is_some();
         journal.tidy();
         Ok(journal)
+    }
+
+    /// Removes the journal of a copy that is not open. Durable on return.
+    pub(crate) fn discard(directory: &Path) -> io::Result<()> {
+        JournalFile::remove(directory)
     }
 
     /// Lets a request in that changes something. Taken before every other lock, and only once.
@@ -170,7 +179,7 @@ impl Journal {
         let fine = match part {
             Part::Bytes(_) if is_new_directory => Part::WHOLE,
             Part::Bytes(bytes) => Part::Bytes(ranges::widened(bytes.clone(), state.zone_bytes)),
-            Part::Below(_) | Part::Inode(_) => part.clone(),
+            Part::Below(_) | Part::Inode(_) | Part::Names => part.clone(),
         };
         state.add_fine(path, &fine);
         let covers = |marks: &Marks| marks.covers(path, part);

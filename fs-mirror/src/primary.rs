@@ -46,8 +46,9 @@ use crate::stream::link::Link;
 use crate::stream::stats::ReplicationStats;
 use crate::stream::wire::{Hello, Start};
 
-/// Why a session that began without a comparison is abandoned when this copy shows a change that did not pass the mount.
-pub const CHANGED_IN_SWITCHOVER: &str = "the copy of the primary was changed during the switchover";
+/// Why a session is abandoned when this copy shows a change that did not pass the mount, and that its resync has not compared.
+pub const CHANGED_IN_SWITCHOVER: &str =
+    "the copy of the primary was changed while it was not mounted";
 
 /// How long processes may take to leave the directory before a clean unmount becomes an abort.
 pub const USERS_LEAVE_WITHIN: Duration = Duration::from_secs(5);
@@ -190,8 +191,9 @@ impl Primary {
     pub fn attach(&self, link: Link, hello: Hello) -> Result<(), AttachError> {
         let mut resync = self.resync.lock();
         let is_identical = hello.start == Start::Identical;
-        let on_found = is_identical.then(|| self.abandoning(hello.session));
-        self.copy.unmarked.on_found(on_found);
+        self.copy
+            .unmarked
+            .on_found(self.abandoning(hello.session), !is_identical);
         if is_identical {
             let journaling = self.begin_session(link, &hello, Dialogue::default())?;
             journaling.start_checkpoints(self.copy.journal.checkpoints().len() != 1);
@@ -230,7 +232,7 @@ impl Primary {
         link: Link,
         hello: &Hello,
         dialogue: Dialogue,
-    ) -> Result<Journaling<Answer>, AttachError> {
+    ) -> Result<Arc<Journaling<Answer>>, AttachError> {
         let (dialogue, handle) = (Arc::new(dialogue), link.handle());
         self.replicator
             .attach(link, hello, Arc::clone(&dialogue) as _)?;
@@ -238,14 +240,16 @@ impl Primary {
             self.fs.allow_unbinding(hello.session);
         }
         *self.dialogue.lock() = Arc::clone(&dialogue);
-        Ok(Journaling {
+        Ok(Arc::new(Journaling {
             copy: Arc::clone(&self.copy),
             fs: Arc::clone(&self.fs),
             replicator: Arc::clone(&self.replicator),
             dialogue,
             link: handle,
             session: hello.session,
-        })
+            resume_point: Mutex::default(),
+            has_refused: AtomicBool::new(false),
+        }))
     }
 
     /// Makes a checkpoint now if the copies are in sync, and waits for it.
@@ -279,13 +283,13 @@ impl Primary {
     fn run_resync(
         &self,
         source: Arc<ResyncSource<Answer>>,
-        journaling: Journaling<Answer>,
+        journaling: Arc<Journaling<Answer>>,
     ) -> io::Result<JoinHandle<()>> {
         let session = journaling.session;
         let (replicator, events) = (Arc::clone(&self.replicator), Arc::clone(&self.events));
         std::thread::Builder::new()
             .name("mirror-resync".into())
-            .spawn(move || match source.run(|| journaling.begin_resync()) {
+            .spawn(move || match source.run(&journaling) {
                 ResyncOutcome::Complete {
                     bytes_total,
                     bytes_sent,

@@ -213,8 +213,9 @@ impl Secondary {
             self.copy.begin_rewriting();
         }
         let (events, id) = (self.events.clone(), hello.session);
-        let on_found = (hello.start == Start::Identical).then(|| self.closing(id));
-        self.copy.unmarked.on_found(on_found);
+        self.copy
+            .unmarked
+            .on_found(self.closing(id), hello.start == Start::Compare);
         let on_end =
             Box::new(move |cause| events(SecondaryEvent::SessionEnded { session: id, cause }));
         let options = SessionOptions {
@@ -246,7 +247,7 @@ impl Secondary {
                 && followed.session.id() == id
             {
                 tracing::warn!(
-                    "this copy was changed during the switchover: it does not count until it has been compared"
+                    "this copy was changed while it was not mounted: it does not count until it has been compared"
                 );
                 followed.session.close();
             }

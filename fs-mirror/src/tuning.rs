@@ -22,6 +22,8 @@ pub enum CacheMode {
 /// The limits of one module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TuningValues {
+    /// The least time between two resume points of a resync.
+    pub resume_point_interval: Duration,
     /// Content that a resync may send in a second, for all directories together.
     pub resync_bytes_per_second: Option<u64>,
     /// A resync logs each file of which it sends something.
@@ -52,6 +54,7 @@ impl Default for TuningValues {
     fn default() -> TuningValues {
         TuningValues {
             resync_bytes_per_second: None,
+            resume_point_interval: Duration::from_secs(1),
             logs_resynced_files: false,
             cache: CacheMode::default(),
             syncs_on_receipt: false,

@@ -124,6 +124,11 @@ impl Copy {
             path: config.directory.clone(),
             source: errno.into(),
         })?;
+        crate::journal::Journal::discard(&config.state_dir).map_err(|source| OpenError::Io {
+            action: "remove the journal in",
+            path: config.state_dir.clone(),
+            source,
+        })?;
         Custody::renew(&config.state_dir)?;
         Custody::record_change_by_hand(&config.state_dir)?;
         CopyIdentity::replace(root.as_fd(), &config.state_dir)?;

@@ -316,7 +316,7 @@ impl Aside {
             return Ok(false);
         }
         let foreign = self.custody.foreign_now();
-        if foreign.is_nothing() {
+        if self.custody.were_covered(&foreign) {
             return Ok(false);
         }
         // A name that was removed is known by the time of its directory, which nobody can set back.

@@ -13,6 +13,8 @@
 //!   everything is foreign   replication wrote   what changes is foreign
 //! ```
 
+mod gaps;
+
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -46,7 +48,7 @@ type UnixNs = i64;
 
 /// From the last change by replication to its next, both not included. From [`UnixNs::MIN`] to [`UnixNs::MIN`]: everything
 /// that was in the copy, but a person gave it up.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 struct Gap {
     from: UnixNs,
     to: UnixNs,
@@ -194,6 +196,8 @@ struct CustodyState {
     uses: u64,
     /// See [`BY_HAND`].
     is_by_hand: bool,
+    /// The gaps during which the cover stayed on.
+    covered: Vec<Gap>,
 }
 
 impl Custody {
@@ -220,6 +224,7 @@ impl Custody {
                 record: record.unwrap_or_default(),
                 out_since: Some(out_since),
                 uses: 0,
+                covered: Vec::new(),
                 is_by_hand: directory.join(BY_HAND).exists(),
             }),
             saving: Mutex::default(),
@@ -239,19 +244,18 @@ impl Custody {
         Ok(())
     }
 
-    /// From now on replication writes to the copy. One that leads waits for no disk here.
-    pub(super) fn begin(&self, leads: bool) {
+    /// From now on replication writes to the copy. One that leads waits for no disk here. Returns the gap that ends.
+    fn begin(&self, leads: bool) -> Option<Gap> {
         let until = now_past();
-        let (of_use, is_changed) = {
+        let (of_use, is_changed, gap) = {
             let mut state = self.0.state.lock();
             let before = state.record.clone();
-            if let Some(from) = state.out_since.take() {
-                state.record.gaps.push(Gap { from, to: until });
-                limit(&mut state.record.gaps);
-            }
+            let gap = state.out_since.take().map(|from| Gap { from, to: until });
+            state.record.gaps.extend(gap);
+            limit(&mut state.record.gaps);
             state.record.boot = boot();
             state.uses += 1;
-            (state.uses, state.record != before)
+            (state.uses, state.record != before, gap)
         };
         match (is_changed, leads) {
             (true, true) => self.0.save_later(),
@@ -260,6 +264,7 @@ impl Custody {
         }
         let shared = Arc::clone(&self.0);
         in_background(move || shared.touch_until_the_end_of(of_use));
+        gap
     }
 
     /// True when the file was read, or has been written since.

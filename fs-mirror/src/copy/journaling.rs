@@ -5,7 +5,6 @@ use std::io;
 use std::ops::ControlFlow;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -13,12 +12,10 @@ use rustix::fs::{FileType, Stat, fstat};
 use rustix::io::Errno;
 
 use super::unmarked::{ChangeTime, change_time};
-use super::{Copy, CopyConfig, Custody, Foreign, opened};
+use super::{Copy, CopyConfig, Custody, opened};
 use crate::journal::marks::{Mark, Marks, Part};
 use crate::journal::{Generation, Journal};
 
-pub(crate) const CHANGED_BY_HAND: &str = "files were changed while the directory was not mounted";
-const NO_JOURNAL: &str = "the module has namespacepolicy=\"0\"";
 const MOUNT_LOST: &str = "somebody else took the mount off";
 /// With more hard links to search, everything is marked.
 const LINKS_MAX: usize = 100_000;
@@ -47,87 +44,6 @@ pub(super) fn open(config: &CopyConfig, root: &OwnedFd, custody: &Custody) -> io
 }
 
 impl Copy {
-    /// Before a resync: gives the journal up unless it covers every change of this copy. Reads the status of all files if the directory was without its
-    /// mount since the copies were equal.
-    pub(crate) fn examine(&self, is_over: IsOver<'_>) -> io::Result<()> {
-        if self.is_doubted() {
-            self.journal.give_up("the disk of this copy has failed")?;
-        }
-        if self.custody.is_new() || self.custody.is_by_hand() {
-            self.journal.give_up(CHANGED_BY_HAND)?;
-        }
-        if !self.tuning.get().keeps_journal {
-            self.journal.give_up(NO_JOURNAL)?;
-        }
-        let has_journal = self.journal.generation().is_some();
-        if has_journal {
-            self.search_once(is_over)?;
-        }
-        // The evidence may belong to the next role by now.
-        if is_over() {
-            return Err(Errno::CANCELED.into());
-        }
-        if !has_journal {
-            // A whole comparison finds every change.
-            *self.unmarked.unexamined.lock() = Foreign::default();
-        }
-        self.unmarked.is_found.store(false, Ordering::Release);
-        Ok(())
-    }
-
-    /// False when the copy was changed by hand during a switchover, after which nothing is compared. A checkpoint would hide that from
-    /// the next resync.
-    pub(crate) fn is_fit_for_checkpoint(&self, is_over: IsOver<'_>) -> bool {
-        self.search_once(is_over).is_ok() && !self.unmarked.is_found.load(Ordering::Acquire)
-    }
-
-    fn search_once(&self, is_over: IsOver<'_>) -> io::Result<()> {
-        let foreign = self.unmarked.unexamined.lock().clone();
-        self.search_for(&foreign, is_over)?;
-        let mut unexamined = self.unmarked.unexamined.lock();
-        if *unexamined == foreign {
-            *unexamined = Foreign::default();
-        }
-        Ok(())
-    }
-
-    /// Gives the journal up if anything is `foreign`, or may be. Also searches without a journal, because a checkpoint would begin one.
-    pub(super) fn search_for(&self, foreign: &Foreign, is_over: IsOver<'_>) -> io::Result<()> {
-        if foreign.is_nothing() {
-            return Ok(());
-        }
-        if !self.tuning.get().keeps_journal {
-            return self.give_up_until_resync(NO_JOURNAL);
-        }
-        if foreign.has_clock_gone_back() {
-            return self.give_up_until_resync(
-                "the clock was set back while the directory was not mounted",
-            );
-        }
-        let mut is_found = foreign.is_foreign(&fstat(self.root())?);
-        let walked = self.walk(&[], |_, stat| {
-            is_found |= foreign.is_foreign(stat);
-            until(is_found || is_over())
-        });
-        match walked {
-            _ if is_found => {
-                let given_up = self.give_up_until_resync(CHANGED_BY_HAND);
-                self.unmarked.tell_found();
-                given_up
-            }
-            Ok(ControlFlow::Continue(())) => Ok(()),
-            Ok(ControlFlow::Break(())) => Err(Errno::CANCELED.into()),
-            Err(errno) => {
-                self.give_up_until_resync(&format!("the directory cannot be searched: {errno}"))
-            }
-        }
-    }
-
-    fn give_up_until_resync(&self, reason: &str) -> io::Result<()> {
-        self.unmarked.is_found.store(true, Ordering::Release);
-        self.journal.give_up(reason)
-    }
-
     /// Marks all names of each file that is marked by its number, or lies in a directory that was moved. A reintegration that saw only
     /// some names of a file would tear them apart from the others.
     pub(crate) fn resolve_links(&self, is_over: IsOver<'_>) -> io::Result<()> {
@@ -240,11 +156,11 @@ impl Copy {
     }
 }
 
-fn is_linked(stat: &Stat) -> bool {
+pub(super) fn is_linked(stat: &Stat) -> bool {
     stat.st_nlink > 1 && !FileType::from_raw_mode(stat.st_mode).is_dir()
 }
 
-fn until(is_enough: bool) -> ControlFlow<()> {
+pub(super) fn until(is_enough: bool) -> ControlFlow<()> {
     if is_enough {
         ControlFlow::Break(())
     } else {

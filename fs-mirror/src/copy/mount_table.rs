@@ -83,6 +83,22 @@ pub(crate) fn own_layers(directory: &Path) -> usize {
         .count()
 }
 
+/// Carries the random id of a cover. The option has no effect on a dead mount, and unique mount ids need Linux 6.8.
+pub(crate) const COVER_ID_OPTION: &str = "max_read=";
+
+/// The id of the cover on `directory` (canonical), even below a mirror.
+pub(crate) fn cover_id(directory: &Path) -> Option<u32> {
+    let ours = mounts().filter(|it| is_ours(it) && it.point == directory);
+    ours.filter_map(|it| {
+        it.options
+            .split(',')
+            .find_map(|it| it.strip_prefix(COVER_ID_OPTION))?
+            .parse()
+            .ok()
+    })
+    .next_back()
+}
+
 /// Detaches the topmost mount on `directory`, whoever uses it.
 pub(crate) fn detach(directory: &Path) -> io::Result<()> {
     unmount(directory, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).map_err(io::Error::from)

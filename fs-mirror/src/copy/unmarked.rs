@@ -36,32 +36,33 @@ pub(crate) struct Unmarked {
     pub(super) unexamined: Mutex<Foreign>,
     /// A change by hand was seen or cannot be ruled out, and no resync has begun since.
     pub(super) is_found: AtomicBool,
+    /// The resync of this session will still see new marks.
+    pub(super) awaits_examination: AtomicBool,
     on_found: Mutex<Option<OnFound>>,
     /// The last stamp, and the change time that applications knew before it.
     stamped: Mutex<Option<(ChangeTime, ChangeTime)>>,
 }
 
 impl Unmarked {
-    /// True when the object was changed by hand and no search has seen that yet. The next change would hide it.
-    pub(crate) fn is_changed_by_hand(&self, stat: &Stat) -> bool {
-        let unexamined = self.unexamined.lock();
-        let is_foreign = unexamined.is_foreign(stat);
-        self.is_found.fetch_or(is_foreign, Ordering::AcqRel);
-        drop(unexamined);
-        if is_foreign {
-            self.tell_found();
+    pub(super) fn new(unexamined: Foreign) -> Unmarked {
+        Unmarked {
+            unexamined: Mutex::new(unexamined),
+            ..Unmarked::default()
         }
-        is_foreign
     }
 
-    /// Sets what a change by hand means for the session that begins. One that compares nothing must end then, because the copies differ.
-    pub(crate) fn on_found(&self, on_found: Option<OnFound>) {
+    /// Sets how to end the session that begins if a change by hand is found that it will not compare.
+    pub(crate) fn on_found(&self, on_found: OnFound, has_resync: bool) {
         let is_new = self.unexamined.lock().is_of_new_copy();
-        *self.on_found.lock() = on_found.filter(|_| !is_new);
+        self.awaits_examination.store(has_resync, Ordering::Release);
+        *self.on_found.lock() = Some(on_found).filter(|_| !is_new);
     }
 
     pub(super) fn tell_found(&self) {
-        let on_found = self.on_found.lock().take();
+        let on_found = self
+            .on_found
+            .lock()
+            .take_if(|_| !self.awaits_examination.load(Ordering::Acquire));
         if let Some(OnFound(tell)) = on_found {
             tell();
         }

@@ -37,6 +37,7 @@ impl<C: Completion> Fs<C> {
         let _namespace = self.lock_namespace();
         self.unlisted.lock().clear();
         self.forgotten.lock().clear();
+        self.journal.linked_files.lock().clear();
         if !self.needs_whole_listing.swap(false, Ordering::AcqRel) && !marked.is_whole() {
             self.unlisted.lock().insert(FileId::ROOT, marked);
             self.on_use_session.store(session, Ordering::Release);
@@ -61,6 +62,29 @@ impl<C: Completion> Fs<C> {
     /// Takes the objects that listings have bound since the last call.
     pub(crate) fn take_found(&self) -> Vec<ListedObject> {
         std::mem::take(&mut *self.found.lock())
+    }
+
+    /// The marks of those `directories` that have not been listed. `None` if a request has found more objects, which must be taken first.
+    pub(crate) fn unlisted<'a>(
+        &self,
+        session: u64,
+        directories: impl Iterator<Item = (FileId, &'a Inode)>,
+    ) -> Option<Vec<(&'a Inode, Marked)>> {
+        let _namespace = self.lock_namespace();
+        let marks_of = |file| {
+            self.unlisted
+                .lock()
+                .get(&file)
+                .cloned()
+                .unwrap_or_else(Marked::whole)
+        };
+        let unlisted = directories.filter(|(_, inode)| inode.binding.listed_in(session).is_none());
+        let is_complete = self.found.lock().is_empty();
+        is_complete.then(|| {
+            unlisted
+                .map(|(file, inode)| (inode, marks_of(file)))
+                .collect()
+        })
     }
 
     /// Notes that the resync takes no more objects. False when a request has found some meanwhile, which it must take first.
@@ -310,6 +334,10 @@ impl<C: Completion> Fs<C> {
         };
         let attributes = attributes::on_wire(&stat);
         let xattrs = replicated_names(inode)?;
+        let is_linked = stat.st_nlink > 1 && !inode.is_directory();
+        if is_linked {
+            self.journal.linked_files.lock().insert(stat.st_ino);
+        }
         let known = inode.binding.file_in(session);
         let file = known.unwrap_or_else(|| self.next_file_id());
         let is_forgotten = known.is_none() && self.forgotten.lock().remove(&inode.node);
@@ -335,7 +363,6 @@ impl<C: Completion> Fs<C> {
         } else {
             inode.binding.bind(session, file, 1);
             // The secondary may make such a file anew, while its marks are those of this name alone.
-            let is_linked = stat.st_nlink > 1 && !inode.is_directory();
             let is_whole = is_linked || is_forgotten;
             self.remember(
                 inode,

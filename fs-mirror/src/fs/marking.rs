@@ -13,7 +13,6 @@ use std::path::Path;
 
 use rustix::fs::{FileType, Stat};
 
-use crate::copy::journaling::CHANGED_BY_HAND;
 use crate::fs::inodes::{Inode, MarkedPaths, Order};
 use crate::fs::shipping::Completion;
 use crate::fs::{Errno, Fs, NodeId};
@@ -111,18 +110,18 @@ impl<C: Completion> Fs<C> {
             if to.is_some() {
                 self.journal.note_move();
             }
-            self.check_by_hand(&stat)?;
+            self.check_by_hand(names.first(), &stat)?;
             return self.mark_paths(&MarkedPaths::Known(names), &part);
         }
         let Some(inode) = self.inodes.get(self.inodes.node_of(stat.st_ino)) else {
-            self.check_by_hand(&stat)?;
+            self.check_by_hand(names.first(), &stat)?;
             return self.mark_names(&mut MarkedPaths::Unknown(stat.st_ino), &stat, names);
         };
         let mut order = inode.order.lock();
         let stat = inode.stat()?;
         if stat.st_nlink == 1 {
             if !names.is_empty() {
-                self.check_by_hand(&stat)?;
+                self.check_by_hand(names.first(), &stat)?;
             }
             order.paths = Some((generation, MarkedPaths::Known(Vec::new())));
         }
@@ -216,7 +215,7 @@ impl<C: Completion> Fs<C> {
         if is_local || inode.is_gone() {
             return Ok(MarkedPaths::Known(Vec::new()));
         }
-        self.check_by_hand(stat)?;
+        self.check_by_hand(path.as_ref(), stat)?;
         if path.is_none() {
             self.journal.note_move();
         }
@@ -225,7 +224,7 @@ impl<C: Completion> Fs<C> {
         }))
     }
 
-    pub(super) fn checked_path(&self, inode: &Inode) -> Option<Vec<u8>> {
+    pub(crate) fn checked_path(&self, inode: &Inode) -> Option<Vec<u8>> {
         if inode.node == NodeId::ROOT {
             return Some(Vec::new());
         }
@@ -240,11 +239,11 @@ impl<C: Completion> Fs<C> {
             .is_some_and(|border| border.is_local_path(path, is_directory))
     }
 
-    fn check_by_hand(&self, stat: &Stat) -> Result<(), Errno> {
-        match self.unmarked.is_changed_by_hand(stat) {
-            true => self.journaled(self.journal.give_up(CHANGED_BY_HAND)),
-            false => Ok(()),
-        }
+    fn check_by_hand(&self, path: Option<&Vec<u8>>, stat: &Stat) -> Result<(), Errno> {
+        self.journaled(
+            self.unmarked
+                .check(&self.journal, path.map(Vec::as_slice), stat),
+        )
     }
 
     /// A server that can neither mark a change nor forget its checkpoint cannot lead (R11).

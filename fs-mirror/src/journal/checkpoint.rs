@@ -13,7 +13,7 @@ use std::io;
 use serde::{Deserialize, Serialize};
 
 use super::file::JournalFile;
-use super::marks::Marks;
+use super::marks::{Mark, Marks};
 use super::{Journal, JournalState};
 
 /// Checkpoints that a journal knows. The oldest goes when several in a row were not completed.
@@ -64,6 +64,14 @@ impl Journal {
     /// Cancels a checkpoint that is under way. A secondary begins its own half with this.
     pub(crate) fn next_generation(&self) -> Generation {
         self.state.lock().generation.advance()
+    }
+
+    /// Cancels this checkpoint unless it is complete.
+    pub(crate) fn cancel(&self, generation: Generation) {
+        let mut state = self.state.lock();
+        if state.generation == generation {
+            state.generation.advance();
+        }
     }
 
     pub(crate) fn is_current(&self, generation: Generation) -> bool {
@@ -126,18 +134,20 @@ impl Journal {
         })
     }
 
-    /// The secondary has everything up to the checkpoint on its disk, and so has the primary.
+    /// The secondary has everything up to the checkpoint on its disk, and so has the primary. Only `kept` stays marked.
     pub(crate) fn restart_at(
         &self,
         generation: Generation,
         id: CheckpointId,
         stamp: (i64, i64),
+        kept: &[Mark],
     ) -> bool {
         self.rewrite(generation, |state| {
             state.clear();
             (state.heading.checkpoints, state.heading.stamp) = (vec![id], stamp);
             state.is_kept = true;
-            Marks::default()
+            state.earlier.add_all(kept);
+            state.earlier.clone()
         })
     }
 
@@ -226,7 +236,7 @@ impl JournalState {
         self.generation == self.recent_since && self.generation != Generation::default()
     }
 
-    fn is_at(&self, generation: Generation) -> bool {
+    pub(super) fn is_at(&self, generation: Generation) -> bool {
         self.is_in_use && self.generation == generation
     }
 }

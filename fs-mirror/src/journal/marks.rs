@@ -56,6 +56,8 @@ pub(crate) enum Part {
     Below(Reach),
     /// The file with this number on this server, under all its names. The path is empty.
     Inode(u64),
+    /// The directory was changed offline, so it may have gained or lost any name. A resync first asks both copies which.
+    Names,
 }
 
 impl Part {
@@ -87,6 +89,8 @@ pub(crate) struct Marked {
 pub(crate) struct Marks {
     root: Marked,
     inodes: BTreeSet<u64>,
+    /// The paths of the marks [`Part::Names`].
+    pub(crate) edited_directories: BTreeSet<Vec<u8>>,
     entries: usize,
 }
 
@@ -110,6 +114,7 @@ impl Marks {
         reach == Reach::Whole
             || match part {
                 Part::Inode(number) => self.inodes.contains(number),
+                Part::Names => self.edited_directories.contains(path),
                 Part::Below(wanted) => is_named && reach >= *wanted,
                 Part::Bytes(bytes) => {
                     let rest = bytes.start.max(if has_head { HEAD_BYTES } else { 0 })..bytes.end;
@@ -169,6 +174,9 @@ impl Marks {
         }
         match part {
             Part::Inode(number) => self.entries += usize::from(self.inodes.insert(*number)),
+            Part::Names => {
+                self.entries += usize::from(self.edited_directories.insert(path.to_vec()))
+            }
             Part::Below(reach) => node.reach = node.reach.max(*reach),
             Part::Bytes(bytes) => {
                 self.entries -= node.bytes.runs().len();
@@ -183,7 +191,7 @@ impl Marks {
     pub(crate) fn coarse(&self, path: &[u8], part: &Part) -> Mark {
         let (path, part) = match part {
             Part::Inode(_) if self.inodes.len() >= BUSY_TREE_FROM => (&[][..], Part::WHOLE),
-            Part::Inode(_) | Part::Below(_) => (path, part.clone()),
+            Part::Inode(_) | Part::Below(_) | Part::Names => (path, part.clone()),
             Part::Bytes(bytes) => {
                 match self.busy_ancestor(path).filter(|_| bytes.end <= HEAD_BYTES) {
                     Some((ancestor, reach)) => (ancestor, Part::Below(reach)),
@@ -257,12 +265,16 @@ impl Marks {
             path: Vec::new(),
             part: Part::Inode(*number),
         };
-        let mut marks = self.inodes.iter().map(of_inode).collect();
+        let edited = self.edited_directories.iter().map(|path| Mark {
+            path: path.clone(),
+            part: Part::Names,
+        });
+        let mut marks = self.inodes.iter().map(of_inode).chain(edited).collect();
         self.root.list(&[], packed_gap, &mut marks);
         marks
     }
 
-    /// The marks by path. Those of inodes must have been resolved.
+    /// The marks by path. Those of inodes and edited directories must have been resolved.
     pub(crate) fn into_tree(self) -> Marked {
         self.root
     }
@@ -353,7 +365,7 @@ impl Marked {
             .map(move |run| run.start..run.end.min(size))
     }
 
-    fn list(&self, path: &[u8], packed_gap: Option<u64>, marks: &mut Vec<Mark>) {
+    pub(super) fn list(&self, path: &[u8], packed_gap: Option<u64>, marks: &mut Vec<Mark>) {
         let (before, mark) = (marks.len(), |part| Mark {
             path: path.to_vec(),
             part,

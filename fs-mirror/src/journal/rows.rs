@@ -33,9 +33,17 @@ pub(super) enum Kind {
     Extents,
     /// Bytes.
     Blocks,
+    /// Nothing.
+    Names,
 }
 
-const KINDS: [Kind; 4] = [Kind::Reach, Kind::Inodes, Kind::Extents, Kind::Blocks];
+const KINDS: [Kind; 5] = [
+    Kind::Reach,
+    Kind::Inodes,
+    Kind::Extents,
+    Kind::Blocks,
+    Kind::Names,
+];
 
 /// One mark. Rows sort as their keys do.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -94,6 +102,7 @@ impl Row {
             Part::Below(below) => reach(below),
             Part::Bytes(bytes) if bytes.is_empty() => reach(Reach::Name),
             Part::Bytes(bytes) => (Kind::Extents, bytes),
+            Part::Names => (Kind::Names, 0..1),
             Part::Inode(u64::MAX) => reach(Reach::Whole),
             Part::Inode(number) => (Kind::Inodes, number..number + 1),
         };
@@ -112,6 +121,7 @@ impl Row {
                 .take(self.end as usize)
                 .map(Part::Below)
                 .collect(),
+            Kind::Names => vec![Part::Names],
             Kind::Inodes => (self.start..self.end).map(Part::Inode).collect(),
             Kind::Extents | Kind::Blocks => vec![Part::Bytes(self.start..self.end)],
         }

@@ -179,7 +179,7 @@ fn a_takeover_cancels_the_checkpoint_of_the_secondary() {
     journal.end_use();
     journal.begin_use(4096);
     journal.mark(b"f", &Part::NAME).unwrap();
-    assert!(!journal.restart_at(generation, CheckpointId(2), STAMP));
+    assert!(!journal.restart_at(generation, CheckpointId(2), STAMP, &[]));
     assert!(journal.marks().unwrap().covers(b"f", &Part::NAME));
 }
 

@@ -62,7 +62,12 @@ impl Cover {
 /// # Errors
 /// See [`MountError`]; nothing is mounted then.
 pub fn cover(directory: &Path) -> Result<(), MountError> {
-    drop(mount_over(directory, MountAccess::ReadOnly, None)?);
+    let id = format!(
+        "{}{}",
+        mount_table::COVER_ID_OPTION,
+        rand::random_range(1 << 20..u32::MAX)
+    );
+    drop(mount_over(directory, MountAccess::ReadOnly, Some(&id))?);
     let Some(connection) = mount_table::connection_of(directory) else {
         let error = MountError::of(directory, io::ErrorKind::NotFound.into());
         return Err(given_up(directory, error));

@@ -1,19 +1,25 @@
 //! The primary's half of the dialogue about the journals: it finds what a resync must compare, and makes the checkpoints.
 
+mod offline_names;
+mod resume_point;
+
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::RwLockWriteGuard;
+use parking_lot::{Mutex, RwLockWriteGuard};
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 
 use crate::Copy;
+use crate::copy::offline::OfflineChanges;
 use crate::fs::Fs;
 use crate::fs::inodes::Inode;
 use crate::fs::shipping::{Completion, Shipping};
 use crate::journal::marks::{Mark, Marked, Marks};
 use crate::journal::renames::Hint;
-use crate::journal::{CheckpointId, STANDSTILL_PAUSE, Snapshot};
+use crate::journal::{CheckpointId, Generation, STANDSTILL_PAUSE, Snapshot};
 use crate::primary::dialogue::Dialogue;
 use crate::primary::replicator::Replicator;
 use crate::primary::resync::clearing::Clearing;
@@ -33,6 +39,10 @@ pub(super) struct Journaling<C: Completion> {
     pub(super) dialogue: Arc<Dialogue>,
     pub(super) link: LinkHandle,
     pub(super) session: u64,
+    /// The thread of the newest resume point.
+    pub(super) resume_point: Mutex<Option<JoinHandle<()>>>,
+    /// The secondary has refused a resume point. Further ones would push the shared checkpoint out of the journal.
+    pub(super) has_refused: AtomicBool,
 }
 
 impl<C: Completion> Journaling<C> {
@@ -44,6 +54,9 @@ impl<C: Completion> Journaling<C> {
     pub(super) fn begin_resync(&self) -> io::Result<(Arc<Inode>, Option<Arc<Snapshot>>)> {
         let journal = &self.copy.journal;
         let theirs = self.marks_of_secondary()?.map(|marks| marks.list());
+        if let Some(theirs) = &theirs {
+            self.mark_offline_names(theirs)?;
+        }
         if self.replicator.is_peer_full() && self.replicator.has_notices(self.session) {
             self.make_room(theirs.as_deref())?;
         }
@@ -105,7 +118,11 @@ impl<C: Completion> Journaling<C> {
             .replicator
             .notify(self.session, &ToSecondary::AskMarks(journal.checkpoints()))
         {
-            self.copy.examine(&|| self.dialogue.is_over())?;
+            if self.copy.examine(&|| self.dialogue.is_over())? == OfflineChanges::FoundBelowCover {
+                // The node asks the secondary to keep its differing files, and begins another session.
+                self.fs.abandon(self.session, super::CHANGED_IN_SWITCHOVER);
+                return Err(io::ErrorKind::ConnectionAborted.into());
+            }
             theirs = self.dialogue.marks();
         }
         match theirs {
@@ -151,7 +168,7 @@ impl<C: Completion> Journaling<C> {
     }
 
     /// Makes checkpoints from now on, because the copies are in sync. Nobody waits for the thread, whose disk may hang.
-    pub(super) fn start_checkpoints(self, is_due: bool) {
+    pub(super) fn start_checkpoints(self: Arc<Self>, is_due: bool) {
         self.copy.journal.renames.lock().clear();
         if !self.replicator.has_notices(self.session) {
             return;
@@ -162,6 +179,9 @@ impl<C: Completion> Journaling<C> {
             .is_some_and(|is_wanted| is_wanted || is_due);
         let thread = std::thread::Builder::new().name("mirror-journal".into());
         let spawned = thread.spawn(move || {
+            // The secondary handles one checkpoint at a time.
+            let resume_point = self.resume_point.lock().take();
+            drop(resume_point.map(JoinHandle::join));
             let mut next = Some(is_due);
             while let Some(is_due) = next {
                 if is_due && self.copy.tuning().get().keeps_journal {
@@ -186,20 +206,30 @@ impl<C: Completion> Journaling<C> {
         let Some(generation) = journal.begin(|| self.replicator.session() == self.session) else {
             return;
         };
-        let stamp = match self.copy.sync_for(generation) {
-            Ok(Some(stamp)) => stamp,
-            Ok(None) => return,
-            Err(errno) => return self.fs.note_failed_sync(errno),
-        };
-        self.fs.sweep_times();
-        let id = CheckpointId(rand::random());
-        if journal.announce(generation, id, stamp)
-            && self
-                .replicator
-                .notify(self.session, &ToSecondary::Checkpoint(id))
-            && self.dialogue.has_checkpoint(id)
-        {
-            journal.complete(generation, id);
+        if let Some(stamp) = self.sync_for(generation) {
+            self.agree(generation, stamp, ToSecondary::Checkpoint);
         }
+    }
+
+    fn sync_for(&self, generation: Generation) -> Option<(i64, i64)> {
+        self.copy
+            .sync_for(generation)
+            .inspect_err(|errno| self.fs.note_failed_sync(*errno))
+            .ok()?
+    }
+
+    /// The steps of a checkpoint after the sync. True when it is complete.
+    fn agree(
+        &self,
+        generation: Generation,
+        stamp: (i64, i64),
+        notice: fn(CheckpointId) -> ToSecondary,
+    ) -> bool {
+        self.fs.sweep_times();
+        let (journal, id) = (&self.copy.journal, CheckpointId(rand::random()));
+        journal.announce(generation, id, stamp)
+            && self.replicator.notify(self.session, &notice(id))
+            && self.dialogue.has_checkpoint(id)
+            && journal.complete(generation, id)
     }
 }

@@ -2,14 +2,17 @@
 
 mod by_hand;
 mod damage;
+mod damaged_journals;
 mod former_tenure;
 mod journals;
 mod load;
 mod local_files;
 mod metadata;
+mod offline;
 mod posix;
 mod renames;
 mod replacing;
+mod resuming;
 mod room;
 mod tuning;
 mod verify;

@@ -208,6 +208,9 @@ fn match_or_make(tree: &mut ObjectTree, entry: &ListedEntry<'_>) -> Result<(), A
         Some((fd, stat))
             if is_same_kind(&fd, &stat, entry.kind)? && !tree.is_bound(InodeKey::of(&stat)) =>
         {
+            if stat.st_nlink > 1 && entry.kind != Kind::Directory {
+                tree.copy.journal.linked_files.lock().insert(stat.st_ino);
+            }
             let above = tree.directory(entry.place.parent)?.moved_in;
             let keeper = tree.keeper();
             let moved = keeper.and_then(|keeper| keeper.moved_in(&stat, above));

@@ -31,6 +31,8 @@ pub(crate) enum ToSecondary {
     Expect(Expected),
     /// Comes before `AskMarks`: some renames that the secondary has missed, which it may follow. Since version 5.
     Renames(Vec<Hint>),
+    /// A checkpoint during a resync. The journal of the primary has marks for all that is still to be compared. Since version 6.
+    ResumePoint(CheckpointId),
 }
 
 /// What the secondary has under a name unless its copy is damaged, because no journal has marked it.
@@ -135,5 +137,20 @@ mod tests {
         };
         let sample = [5, 1, 1, b'a', 3, b'd', b'/', b'b', 1];
         assert!(matches!(decode(&sample), Ok(ToSecondary::Renames(found)) if found == [hint]));
+    }
+
+    #[test]
+    fn the_samples_of_version_6_are_understood() {
+        assert!(matches!(
+            decode(&[6, 7]),
+            Ok(ToSecondary::ResumePoint(CheckpointId(7)))
+        ));
+        let mark = Mark {
+            path: b"d".to_vec(),
+            part: Part::Names,
+        };
+        assert!(
+            matches!(decode(&[0, 1, 1, b'd', 3]), Ok(ToPrimary::Marks(marks)) if marks == [mark])
+        );
     }
 }

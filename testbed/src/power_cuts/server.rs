@@ -54,6 +54,8 @@ impl Server {
                 Cache::Writebehind => CacheMode::WriteBehind,
             },
             syncs_on_receipt,
+            // No resync here lasts as long as the default.
+            resume_point_interval: std::time::Duration::ZERO,
             ..TuningValues::default()
         });
     }

@@ -254,7 +254,7 @@ impl Job {
     /// False when the journal proves that this server has changed nothing since both copies were equal (R9).
     fn may_have_own_writes(&self, copy: &Copy) -> bool {
         let is_unmarked = || copy.journal.marks().is_some_and(|marks| marks.is_empty());
-        // The search for offline changes drops the journal if it finds one.
+        // The search for offline changes marks those that it finds.
         !(is_unmarked() && copy.examine(&|| self.is_stopped()).is_ok() && is_unmarked())
     }
 

@@ -13,7 +13,7 @@ use crate::journal::packed::{Packed, closed};
 const PACKED_BYTES_MAX: usize = 12 << 20;
 
 /// A whole set. Stored.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Default, Debug, Serialize, Deserialize)]
 pub(crate) struct Listed {
     pub(in crate::journal) unpacked: Vec<Mark>,
     /// By the path of their file.
@@ -190,7 +190,20 @@ impl Marked {
         }
     }
 
-    fn list_packed(&self, path: &[u8], packed: &mut Vec<(Vec<u8>, Packed)>) {
+    pub(in crate::journal) fn visit_stored(
+        &self,
+        path: &[u8],
+        visit: &mut dyn FnMut(&[u8], &StoredBlocks),
+    ) {
+        if let Some(stored) = &self.stored {
+            visit(path, stored);
+        }
+        for (name, child) in &self.children {
+            child.visit_stored(&joined(path, name), visit);
+        }
+    }
+
+    pub(in crate::journal) fn list_packed(&self, path: &[u8], packed: &mut Vec<(Vec<u8>, Packed)>) {
         if !self.packed.is_empty() {
             packed.push((path.to_vec(), self.packed.clone()));
         }

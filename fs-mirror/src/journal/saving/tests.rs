@@ -129,7 +129,9 @@ fn a_crash_at_any_step_of_a_save_loses_no_mark() {
 fn a_save_does_not_outlive_its_journal_or_the_use_of_the_copy() {
     let ends: [fn(&Journal); 3] = [
         |journal| journal.give_up("of this test").unwrap(),
-        |journal| assert!(journal.restart_at(journal.next_generation(), CheckpointId(2), STAMP)),
+        |journal| {
+            assert!(journal.restart_at(journal.next_generation(), CheckpointId(2), STAMP, &[]))
+        },
         Journal::end_use,
     ];
     for end in ends {
@@ -259,6 +261,34 @@ fn the_sample_of_version_2_opens_and_is_migrated() {
         assert!(journal.save());
         assert_eq!(databases(directory.path()).len(), 1);
     }
+}
+
+#[test]
+fn the_sample_of_version_3_opens() {
+    let mut marks = sample_marks().to_vec();
+    marks.insert(
+        1,
+        Mark {
+            path: b"a".to_vec(),
+            part: Part::Names,
+        },
+    );
+    marks.push(Mark {
+        path: b"e".to_vec(),
+        part: Part::Bytes(0..8 * MIB),
+    });
+    if std::env::var_os("UPDATE_TESTDATA").is_some() && !sample(3).exists() {
+        let (directory, journal) = started();
+        journal.mark_all(marks.clone()).unwrap();
+        journal.renames.lock().note_paths("old", "d", MIB);
+        assert!(journal.save());
+        copy_tree(directory.path(), &sample(3));
+    }
+    let directory = tempfile::tempdir().unwrap();
+    copy_tree(&sample(3), directory.path());
+    let journal = open(directory.path());
+    assert_eq!(journal.marks().unwrap().list(), marks);
+    assert_eq!(journal.renames.lock().missed[0].rename.from, b"old");
 }
 
 #[test]

@@ -6,7 +6,7 @@
 //! It holds no lock. No object is bound yet, so the secondary gets no other change, and the numbers used here are forgotten at once.
 //! It takes away only what differs from this copy at some moment. The journals have marked that, so the resync compares it afterwards.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
 use std::os::fd::OwnedFd;
@@ -20,8 +20,7 @@ use crate::fs::shipping::{Completion, Shipping as _, Ticket};
 use crate::journal::marks::{Marked, joined};
 use crate::primary::journaling::Journaling;
 use crate::stream::change::{AttributeChange, Attributes, Change, FileId, Kind, Time};
-use crate::stream::notice::ToSecondary;
-use crate::stream::probe::{Finding, ObjectStatus, PROBES_MAX, Probe, Question};
+use crate::stream::probe::{Finding, ObjectStatus, PROBES_MAX, Question};
 
 /// Files with several names that are remembered. Further ones keep their duplicates until the resync meets them.
 const LINKS_MAX: usize = 1_000_000;
@@ -61,7 +60,7 @@ impl<'a, C: Completion> Clearing<'a, C> {
         while let Some(mut directory) = self.waiting.pop() {
             let mut names = match directory.marked.names() {
                 Some(names) => names,
-                None => self.their_names(&directory.path)?,
+                None => Vec::from_iter(self.of.their_names(&directory.path)?),
             };
             names.retain(|name| names::check(name).is_ok());
             for some in names.chunks(PROBES_MAX) {
@@ -76,25 +75,12 @@ impl<'a, C: Completion> Clearing<'a, C> {
         Ok(())
     }
 
-    /// All at once, because a removal may move the positions in a directory.
-    fn their_names(&self, path: &[u8]) -> io::Result<Vec<Box<[u8]>>> {
-        let (mut all, mut position) = (BTreeSet::new(), Some(0));
-        while let Some(from) = position.take() {
-            let probe = Question::Names { from }.about(path);
-            if let Some(Finding::Names { names, next }) = self.ask(vec![probe])?.pop() {
-                all.extend(names.into_iter().map(Vec::into_boxed_slice));
-                position = next;
-            }
-        }
-        Ok(Vec::from_iter(all))
-    }
-
     fn clear_names(&mut self, directory: &mut Directory, names: &[Box<[u8]>]) -> io::Result<()> {
         let probes: Vec<_> = names
             .iter()
             .map(|name| Question::Status.about(&joined(&directory.path, name)))
             .collect();
-        let findings = self.ask(probes.clone())?;
+        let findings = self.of.ask(probes.clone())?;
         for ((name, probe), theirs) in names.iter().zip(probes).zip(findings) {
             let Finding::Status(theirs) = theirs else {
                 continue;
@@ -206,17 +192,6 @@ impl<'a, C: Completion> Clearing<'a, C> {
             self.ship(&Change::SetAttributes { file, change })?;
         }
         Ok(())
-    }
-
-    fn ask(&self, probes: Vec<Probe>) -> io::Result<Vec<Finding>> {
-        let (of, count) = (self.of, probes.len());
-        let is_sent = of
-            .replicator
-            .notify(of.session, &ToSecondary::Probes(probes));
-        let findings = is_sent.then(|| of.dialogue.findings()).flatten();
-        findings
-            .filter(|findings| findings.len() == count)
-            .ok_or(io::ErrorKind::ConnectionAborted.into())
     }
 
     fn ship(&self, change: &Change<'_>) -> io::Result<()> {

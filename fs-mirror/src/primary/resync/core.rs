@@ -392,6 +392,27 @@ impl Plan {
         std::mem::take(&mut self.over)
     }
 
+    /// For each file whose comparison has begun, the offset below which it is equal.
+    pub(crate) fn equal_below(&self) -> HashMap<FileId, u64> {
+        let shipped = self.out.values().map(
+            |(Shipped::Digest(block) | Shipped::Piece(block) | Shipped::Content(block))| block,
+        );
+        let pending = shipped
+            .chain(&self.pieces)
+            .chain(&self.wanted)
+            .map(|block| (block.file, block.offset));
+        let unread = self
+            .reading
+            .as_ref()
+            .and_then(|it| Some((it.file, it.run.as_ref()?.start)));
+        let mut offsets = HashMap::new();
+        for (file, offset) in pending.chain(unread) {
+            let least = offsets.entry(file).or_insert(offset);
+            *least = offset.min(*least);
+        }
+        offsets
+    }
+
     pub(crate) fn bytes(&self) -> Bytes {
         // A journal that fails during the resync yields more ranges than were counted.
         Bytes {

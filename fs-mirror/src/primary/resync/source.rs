@@ -3,6 +3,8 @@
 //! It never holds a lock while it waits, ships no more than the plan's windows allow, and reads without keeping the
 //! application's writes waiting. It ends with the acknowledged barrier, or with the session.
 
+mod resume_points;
+
 use std::collections::{HashMap, HashSet};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -16,10 +18,13 @@ use crate::fs::blocks::{BlockOf, BlockShipment};
 use crate::fs::inodes::Inode;
 use crate::fs::shipping::{Completion, Ticket};
 use crate::journal::Snapshot;
+use crate::journal::marks::FileMarks;
+use crate::primary::journaling::Journaling;
 use crate::primary::resync::core::{BlockRange, DIGESTS_OUT_MAX, Plan, ResyncStep};
 use crate::primary::resync::stopwatch::Stopwatch;
 use crate::primary::resync::{Progress, ResyncLimit, ResyncListener, ResyncPhase};
 use crate::stream::change::FileId;
+use resume_points::ResumePoints;
 
 /// The resync thread gives way to the application's (see `nice(1)`).
 const NICENESS: i32 = 5;
@@ -95,6 +100,7 @@ enum ResyncEvent {
 #[derive(Debug)]
 struct PlannedObject {
     inode: Arc<Inode>,
+    marks: FileMarks,
     open: Option<OwnedFd>,
     is_logged: bool,
     bytes_unsynced: u64,
@@ -128,15 +134,12 @@ impl<C: Completion> ResyncSource<C> {
         }
     }
 
-    /// Runs the resync. Call once, on a thread of its own, when the session has begun. `begin` returns the root, bound.
-    pub(crate) fn run(
-        &self,
-        begin: impl FnOnce() -> std::io::Result<(Arc<Inode>, Option<Arc<Snapshot>>)>,
-    ) -> ResyncOutcome {
+    /// Runs the resync. Call once, on a thread of its own, when the session has begun.
+    pub(in crate::primary) fn run(&self, journaling: &Arc<Journaling<C>>) -> ResyncOutcome {
         // Being nice is a courtesy: without it everything works as well.
         let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICENESS);
         let started = Instant::now();
-        let (root, snapshot) = match begin() {
+        let (root, snapshot) = match journaling.begin_resync() {
             Ok(begun) => begun,
             Err(error) => {
                 tracing::debug!(%error, "the journals were not exchanged");
@@ -148,6 +151,8 @@ impl<C: Completion> ResyncSource<C> {
         self.progress.lock().is_from_journals = self.fs.is_from_journals(self.session);
         let mut work = ResyncWork {
             source: self,
+            journaling,
+            resume_points: ResumePoints::default(),
             snapshot,
             plan: Plan::new(self.copy.tuning().get().block_bytes),
             held: HashMap::new(),
@@ -234,6 +239,8 @@ impl<C: Completion> ResyncListener for ResyncSource<C> {
 struct ResyncWork<'a, C: Completion> {
     source: &'a ResyncSource<C>,
     snapshot: Option<Arc<Snapshot>>,
+    journaling: &'a Arc<Journaling<C>>,
+    resume_points: ResumePoints,
     plan: Plan,
     held: HashMap<FileId, PlannedObject>,
     buffer: Vec<u8>,
@@ -247,6 +254,7 @@ impl<C: Completion> ResyncWork<'_, C> {
             FileId::ROOT,
             PlannedObject {
                 inode: root,
+                marks: FileMarks::default(),
                 open: None,
                 is_logged: false,
                 bytes_unsynced: 0,
@@ -275,6 +283,7 @@ impl<C: Completion> ResyncWork<'_, C> {
             } else {
                 ResyncPhase::Comparing
             });
+            self.begin_resume_point_if_due();
         }
     }
 
@@ -304,6 +313,7 @@ impl<C: Completion> ResyncWork<'_, C> {
                 found.file,
                 PlannedObject {
                     inode: found.inode,
+                    marks: found.bytes,
                     open: None,
                     is_logged: false,
                     bytes_unsynced: 0,

@@ -5,7 +5,7 @@ use crate::copy::InodeKey;
 
 /// Changes the copy as a person does while it is not in use. The clock of inodes ticks every few milliseconds, so this
 /// waits before and after.
-fn by_hand(copy: &TestCopy, script: &str) {
+pub(super) fn by_hand(copy: &TestCopy, script: &str) {
     const TICK: Duration = Duration::from_millis(20);
     thread::sleep(TICK);
     sh_in(copy, script);
@@ -13,7 +13,7 @@ fn by_hand(copy: &TestCopy, script: &str) {
 }
 
 /// The files that were set aside from the secondary's copy, by name, and whether each was removed.
-fn set_aside(pair: &Pair) -> Vec<(String, bool)> {
+pub(super) fn set_aside(pair: &Pair) -> Vec<(String, bool)> {
     let sets = pair.theirs.copy.aside().sets(100).unwrap();
     let files = sets.into_iter().flat_map(|set| set.files);
     files
@@ -233,8 +233,12 @@ fn regression_a_change_during_a_switchover_ends_the_session() {
                 .is_none_or(|chmod| chmod.wait().unwrap().success())
         );
         let changed = if on_primary { &pair.ours } else { &pair.theirs };
-        eventually("the next resync compares everything", || {
-            changed.copy.journal.checkpoints().is_empty()
+        eventually("the next resync compares the file", || {
+            changed
+                .copy
+                .journal
+                .marks()
+                .is_none_or(|marks| marks.covers(b"log", &crate::journal::marks::Part::WHOLE))
         });
     }
 }

@@ -169,7 +169,8 @@ fn a_file_that_was_changed_below_a_stopped_module_is_found() {
         );
         let mut pair = Pair::of(ours, theirs, false, "true");
         pair.sh(application);
-        assert!(!pair.come_back().is_from_journals);
+        let progress = pair.come_back();
+        assert_eq!((progress.entries, progress.bytes_total), (2, (5 << 20) + 3));
         pair.finish_equal();
     }
 }
@@ -331,7 +332,7 @@ fn regression_a_change_by_hand_during_a_switchover_outlasts_the_checkpoints() {
         pair.primary().checkpoint(PATIENCE);
         pair.secondary.as_ref().unwrap().end_session();
         pair.wait_lost();
-        assert!(!pair.come_back().is_from_journals);
+        assert_eq!(pair.come_back().is_from_journals, has_journals);
         pair.finish_equal();
     }
 }

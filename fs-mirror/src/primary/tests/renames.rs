@@ -53,6 +53,20 @@ fn what_was_renamed_is_not_sent_again() {
     }
 }
 
+#[test]
+fn renames_survive_a_restart_of_the_primary() {
+    let mut pair = alone();
+    for change in ["mv d e", "mv e/sub sub"] {
+        pair.sh(change);
+        pair.primary().stop(Unmount::Clean).unwrap();
+        let (ours, theirs) = pair.crash();
+        pair = Pair::of(ours, theirs, false, "true");
+    }
+    pair.sh("mv file sub/");
+    assert_eq!(pair.come_back().bytes_sent, 0);
+    pair.finish_equal();
+}
+
 /// The primary has no mark for the hole, where the file that the secondary moves has data.
 #[test]
 fn a_renamed_file_keeps_nothing_that_was_cut_off() {
@@ -110,7 +124,7 @@ fn a_copy_that_was_changed_by_hand_follows_no_rename() {
     pair.sh("mv file f");
     sh_in(&pair.theirs, "sleep 0.02; echo by hand >> file");
     let progress = pair.come_back();
-    assert!(!progress.is_from_journals);
+    assert!(progress.is_from_journals);
     assert_eq!(progress.bytes_sent, MIB);
     pair.finish_equal();
 }

@@ -15,7 +15,8 @@ use super::renaming;
 use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::inner_mounts;
-use crate::journal::marks::Part;
+use crate::copy::offline::{CHANGED_BY_HAND, OfflineChanges};
+use crate::journal::marks::{Mark, Part};
 use crate::journal::renames::{Hint, RENAMES_MAX};
 use crate::journal::{CheckpointId, Generation};
 use crate::stream::notice::{MARKS_IN_NOTICE_MAX, ToPrimary, ToSecondary};
@@ -43,6 +44,7 @@ struct AnsweringState {
 enum Asked {
     Marks(Vec<CheckpointId>),
     Checkpoint(CheckpointId),
+    ResumePoint(CheckpointId),
 }
 
 impl SessionState {
@@ -56,6 +58,7 @@ impl SessionState {
         let notice = match notice {
             ToSecondary::AskMarks(theirs) => Asked::Marks(theirs),
             ToSecondary::Checkpoint(id) => Asked::Checkpoint(id),
+            ToSecondary::ResumePoint(id) => Asked::ResumePoint(id),
             ToSecondary::Probes(probes) => return self.on_probes(copy, probes),
             ToSecondary::ProbeInOrder(probe) => {
                 self.on_probe_in_order(copy, &probe);
@@ -96,15 +99,16 @@ impl SessionState {
                 .send_marks(copy, theirs)
                 .map(ToPrimary::MarksEnd)
                 .map_err(of_journal),
-            Asked::Checkpoint(id)
-                if self.has_failed() || !copy.is_fit_for_checkpoint(&|| self.is_over()) =>
-            {
-                Ok(ToPrimary::Checkpointed {
-                    id: *id,
-                    is_durable: false,
-                })
+            Asked::Checkpoint(id) => {
+                let is_fit = !self.has_failed() && copy.is_fit_for_checkpoint(&|| self.is_over());
+                checkpoint(copy, *id, generation, is_fit.then(Vec::new))
             }
-            Asked::Checkpoint(id) => checkpoint(copy, *id, generation),
+            Asked::ResumePoint(id) => {
+                copy.record_examined();
+                let is_fit = !self.has_failed() && copy.is_fit_for_resume_point();
+                let kept = copy.journal.linked_files.lock().marks();
+                checkpoint(copy, *id, generation, kept.filter(|_| is_fit))
+            }
         };
         let mut state = self.answering.state.lock();
         match answer {
@@ -113,24 +117,29 @@ impl SessionState {
             Err(error) => self.fail(0, error),
         }
         state.is_busy = false;
-        state.checkpoints += u64::from(matches!(notice, Asked::Checkpoint(_)));
+        state.checkpoints += u64::from(!matches!(notice, Asked::Marks(_)));
         self.answering.answered.notify_all();
     }
 
     fn send_marks(&self, copy: &Copy, theirs: &[CheckpointId]) -> io::Result<Option<CheckpointId>> {
+        copy.journal.linked_files.lock().clear();
         let ours = copy.journal.checkpoints();
         let shared = ours.into_iter().find(|id| theirs.contains(id));
         match shared {
             Some(id) => copy.journal.keep_only(id)?,
             None => copy.journal.give_up("the copies share no checkpoint")?,
         }
-        copy.examine(&|| self.is_over())?;
+        let changes = copy.examine(&|| self.is_over())?;
         // After the search, which goes by change times, and before that for hard links, which starts from the marks.
-        self.follow_renames(copy)?;
+        self.follow_renames(copy, changes)?;
         copy.resolve_links(&|| self.is_over())?;
         let Some(mut marks) = copy.journal.marks().map(|marks| marks.list()) else {
             return Ok(None);
         };
+        // Earlier releases do not know this mark.
+        if !self.link.has_version_6() && marks.iter().any(|mark| mark.part == Part::Names) {
+            return copy.journal.give_up(CHANGED_BY_HAND).map(|()| None);
+        }
         marks.retain(|mark| !matches!(mark.part, Part::Inode(_)));
         for some in marks.chunks(MARKS_IN_NOTICE_MAX) {
             self.outbox.notify(&ToPrimary::Marks(some.to_vec()));
@@ -139,12 +148,15 @@ impl SessionState {
         Ok(shared)
     }
 
-    /// A copy without a journal follows none: it may have content of its own, which is set aside under the names that it has.
-    fn follow_renames(&self, copy: &Copy) -> io::Result<()> {
+    /// A copy with offline changes or without a journal follows none: it may have content of its own, which is set aside under the names that it has.
+    fn follow_renames(&self, copy: &Copy, changes: OfflineChanges) -> io::Result<()> {
         // Those of this server's last time as primary are out of date from now on.
         copy.journal.renames.lock().clear();
         let renames = std::mem::take(&mut self.answering.state.lock().renames);
-        if renames.is_empty() || copy.journal.generation().is_none() {
+        if renames.is_empty()
+            || changes != OfflineChanges::None
+            || copy.journal.generation().is_none()
+        {
             return Ok(());
         }
         renaming::mark(copy, &renames)?;
@@ -180,13 +192,22 @@ impl SessionState {
     }
 }
 
+/// `kept` are the marks that stay; `None` refuses the checkpoint.
 fn checkpoint(
     copy: &Copy,
     id: CheckpointId,
     generation: Generation,
+    kept: Option<Vec<Mark>>,
 ) -> Result<ToPrimary, ApplyError> {
+    let Some(kept) = kept else {
+        return Ok(ToPrimary::Checkpointed {
+            id,
+            is_durable: false,
+        });
+    };
     let stamp = copy.sync_for(generation).map_err(ApplyError::NotSynced)?;
-    let is_durable = stamp.is_some_and(|stamp| copy.journal.restart_at(generation, id, stamp));
+    let is_durable =
+        stamp.is_some_and(|stamp| copy.journal.restart_at(generation, id, stamp, &kept));
     Ok(ToPrimary::Checkpointed { id, is_durable })
 }
 

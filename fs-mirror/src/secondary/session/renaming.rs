@@ -58,7 +58,7 @@ pub(super) fn follow(copy: &Copy, hint: &Hint, mounts: &[PathBuf]) -> io::Result
         return Err(Errno::BUSY.into());
     }
     let (old, old_name) = parent_of(copy, &rename.from, usize::MAX)?;
-    let moved = movable(&old, old_name)?;
+    let moved = movable(copy, &old, old_name)?;
     let border = copy.border();
     if let Some(border) = &border {
         let is_local = |path: &Path| border.is_local_path(path, is_directory(&moved));
@@ -68,7 +68,7 @@ pub(super) fn follow(copy: &Copy, hint: &Hint, mounts: &[PathBuf]) -> io::Result
         }
     }
     let (new, new_name) = parent_of(copy, &rename.to, hint.old_parents)?;
-    let flags = match movable(&new, new_name) {
+    let flags = match movable(copy, &new, new_name) {
         Err(Errno::NOENT) => RenameFlags::NOREPLACE,
         Err(errno) => return Err(errno.into()),
         // The local files of one directory would turn up in another.
@@ -85,8 +85,12 @@ pub(super) fn follow(copy: &Copy, hint: &Hint, mounts: &[PathBuf]) -> io::Result
 
 /// The status of an object. Fails for a file with several names: the comparison might write to it, and its other names have no mark.
 /// Those of the files in a marked directory are searched before the marks are sent.
-fn movable(directory: &OwnedFd, name: &[u8]) -> Result<Stat, Errno> {
+fn movable(copy: &Copy, directory: &OwnedFd, name: &[u8]) -> Result<Stat, Errno> {
     let stat = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
+    // The rename would overwrite the change time, and the file would not be set aside.
+    if copy.is_foreign(&stat) {
+        return Err(Errno::BUSY);
+    }
     match is_directory(&stat) || stat.st_nlink == 1 {
         true => Ok(stat),
         false => Err(Errno::MLINK),

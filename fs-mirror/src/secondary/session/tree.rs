@@ -13,7 +13,6 @@ use rustix::io::Errno;
 use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::Keeper;
-use crate::copy::journaling::CHANGED_BY_HAND;
 use crate::copy::{Border, InodeKey};
 use crate::fs::covered::open_covered;
 use crate::fs::descriptors::{Descriptors, Volume};
@@ -77,9 +76,8 @@ impl ObjectTree {
     /// An object that is about to be known; `fd` is an `O_PATH` descriptor.
     pub(crate) fn new_object(&self, file: FileId, fd: OwnedFd, stat: &Stat) -> Object {
         // The change that follows would hide the time of one by hand.
-        if self.copy.unmarked.is_changed_by_hand(stat)
-            && let Err(error) = self.copy.journal.give_up(CHANGED_BY_HAND)
-        {
+        let path = (file == FileId::ROOT).then_some(&[][..]);
+        if let Err(error) = self.copy.unmarked.check(&self.copy.journal, path, stat) {
             tracing::warn!(%error, "could not remove the journal");
         }
         Object::new(file, self.volume.hold(fd), stat)

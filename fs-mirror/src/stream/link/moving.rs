@@ -119,6 +119,11 @@ impl LinkHandle {
         self.0.version.load(Ordering::Acquire) >= 5
     }
 
+    /// The same for the notice `ResumePoint` and the mark `Names`.
+    pub(crate) fn has_version_6(&self) -> bool {
+        self.0.version.load(Ordering::Acquire) >= 6
+    }
+
     /// First half of a move: receives nothing any more over the connection in use, and returns the number of bytes that
     /// have arrived.
     /// [`LinkHandle::resume`] or [`LinkHandle::close`] must follow.

@@ -1,7 +1,7 @@
 //! The progress of a reintegration as operators see it, over all its sessions.
 //!
-//! A session that follows a cut compares from the beginning. The figures stand still until it has passed them, and the time left
-//! includes that way.
+//! A session that follows a cut begins at the last resume point, so its totals may be smaller. Progress is therefore derived from what
+//! is left, and never goes back.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -108,10 +108,14 @@ impl ShownProgress {
             reached.is_from_journals = now.is_from_journals;
         }
         if now.phase > ResyncPhase::Listing {
-            let percent = now
+            let bytes_left = now.bytes_total.saturating_sub(now.bytes_done);
+            let files_left = now.files_total.saturating_sub(now.files_done);
+            reached.bytes_done = reached.bytes_done.max(reached.bytes_total - bytes_left);
+            reached.files_done = reached.files_done.max(reached.files_total - files_left);
+            let percent = reached
                 .bytes_done
                 .saturating_mul(100)
-                .checked_div(now.bytes_total);
+                .checked_div(reached.bytes_total);
             self.percent = self.percent.max(percent.map(|percent| percent.min(99)));
         }
     }
@@ -216,6 +220,20 @@ mod tests {
         };
         assert_eq!(seconds_left(&[0, 10, 20, 30, 31, 32, 42]), 95);
         assert_eq!(seconds_left(&[0, 10, 10, 20, 20, 30, 30, 40]), 144);
+    }
+
+    #[test]
+    fn a_resumed_session_continues_the_percentage() {
+        let mut meter = Reintegration::default();
+        meter.on_attached();
+        meter.on_lost(at(6, ResyncPhase::Comparing, 600));
+        meter.on_attached();
+        let resumed = Progress {
+            bytes_total: 450,
+            ..at(1, ResyncPhase::Comparing, 150)
+        };
+        let shown = meter.look(resumed, false).unwrap();
+        assert_eq!((shown.percent, shown.reached.bytes_done), (Some(70), 700));
     }
 
     #[test]

@@ -146,7 +146,10 @@ fn a_module_is_saved_only_if_one_of_its_directories_has_own_writes() {
             copy.examine(&|| false).unwrap();
             copy.set_equal();
             let generation = copy.journal.next_generation();
-            assert!(copy.journal.restart_at(generation, CheckpointId(1), (0, 0)));
+            assert!(
+                copy.journal
+                    .restart_at(generation, CheckpointId(1), (0, 0), &[])
+            );
         }
         if has_written {
             module[1].copy.journal.mark(b"a", &Part::NAME).unwrap();

@@ -46,6 +46,7 @@ impl MirrorTuning {
             zone_bytes: asked.zone_bytes.unwrap_or(default.zone_bytes),
             block_bytes: asked.block_bytes.unwrap_or(default.block_bytes),
             bytes_between_syncs: asked.bytes_between_syncs,
+            ..default
         });
         self.schedules.send_replace(Schedules {
             verify_at: asked.verify_at.clone(),
