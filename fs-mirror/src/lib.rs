@@ -18,6 +18,7 @@ pub mod secondary;
 pub mod stream;
 #[cfg(test)]
 pub(crate) mod testing;
+mod thread_pool;
 pub mod tick;
 mod tuning;
 

@@ -158,7 +158,7 @@ impl Mount {
             }
             (device, _) => device?,
         };
-        let frontend = Frontend::new(Arc::clone(&fs));
+        let frontend = Frontend::new(Arc::clone(&fs), threads);
         let session = device
             .try_clone()
             .and_then(|it| Session::from_fd(frontend, it, SessionACL::All, config(threads)));

@@ -137,17 +137,6 @@ pub fn is_direct(flags: u32) -> bool {
     OFlags::from_bits_retain(flags).contains(OFlags::DIRECT)
 }
 
-/// True when a write with these flags must be on the disks before it is answered. The flags are those of the file and
-/// of this write (`RWF_DSYNC`). For files without `O_DIRECT` the kernel sends an fsync after the write.
-pub fn is_direct_and_synced(flags: u32) -> bool {
-    is_direct(flags) && OFlags::from_bits_retain(flags).intersects(OFlags::DSYNC)
-}
-
-/// True when the kernel sends an fsync after a write with these flags, within the same call.
-pub fn is_sync_next(flags: u32) -> bool {
-    !is_direct(flags) && OFlags::from_bits_retain(flags).intersects(OFlags::DSYNC)
-}
-
 /// The target of a symbolic link.
 pub(super) fn target(inode: &Inode) -> Result<Vec<u8>, Errno> {
     readlinkat(&*inode.fd()?, c"", Vec::new()).map(std::ffi::CString::into_bytes)

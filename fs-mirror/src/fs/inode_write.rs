@@ -29,20 +29,36 @@ pub struct Writing<'a> {
     pub data: &'a [u8],
     /// The writer may not keep setuid and setgid on the file.
     pub clears_privileges: bool,
-    /// Must be on the disks before it is answered.
-    pub is_synced: bool,
-    /// The kernel lets an fsync follow, unless the file was opened with `O_DIRECT`.
-    pub is_sync_next: bool,
+    /// The current flags of the open file. The kernel adds `O_DSYNC` and `O_SYNC` for `RWF_DSYNC` and `RWF_SYNC`.
+    pub flags: u32,
     /// Pages that the kernel has gathered, or that a program changed in memory: no request waits for them, and the caller is not known.
     pub is_writeback: bool,
 }
 
+/// The next step after a write.
+#[derive(Debug)]
+#[must_use]
+pub enum Written {
+    /// Complete the request with this number of bytes.
+    Done(Changed<u32>),
+    /// Call [`Fs::sync_write`].
+    NeedsSync(UnsyncedWrite),
+}
+
+/// A synchronous write that bypassed the page cache. The kernel sends no fsync after it.
+#[derive(Debug)]
+pub struct UnsyncedWrite {
+    ticket: Ticket,
+    bytes: u32,
+    is_data_only: bool,
+}
+
 impl<C: Completion> Fs<C> {
-    /// `pwrite(2)`. The value is the number of bytes written.
+    /// `pwrite(2)`.
     ///
     /// # Errors
     /// As the system call. After a partial write (no space) that part is shipped and counts as success, except in a writeback.
-    pub fn write(&self, id: HandleId, writing: Writing<'_>) -> Result<Changed<u32>, Errno> {
+    pub fn write(&self, id: HandleId, writing: Writing<'_>) -> Result<Written, Errno> {
         self.admit_change(SMALL_CHANGE_BYTES + writing.data.len())?;
         let handle = self.files.get(id)?;
         if writing.is_writeback {
@@ -87,20 +103,42 @@ impl<C: Completion> Fs<C> {
                     ..writing
                 },
             )?;
-            return Ok(rest.map(|_| length as u32));
+            return Ok(match rest {
+                Written::Done(rest) => Written::Done(rest.map(|_| length as u32)),
+                other => other,
+            });
         }
-        let is_synchronous = handle.is_synchronous || writing.is_sync_next;
-        if (handle.is_direct && is_synchronous) || writing.is_synced {
-            let mut synced = self.sync_file(&handle, true)?;
-            synced.ticket = synced.ticket.unless_none(ticket);
-            return Ok(synced.map(|()| written as u32));
+        let has = |flag: i32| writing.flags as i32 & flag == flag;
+        let is_synchronous = !writing.is_writeback && (handle.is_synchronous || has(libc::O_DSYNC));
+        let bytes = written as u32;
+        if is_synchronous && (handle.is_direct || has(libc::O_DIRECT)) {
+            let is_data_only = !has(libc::O_SYNC);
+            return Ok(Written::NeedsSync(UnsyncedWrite {
+                ticket,
+                bytes,
+                is_data_only,
+            }));
         }
-        let wait = if is_gathered || (is_synchronous && !writing.is_writeback) {
+        let wait = if is_gathered || is_synchronous {
             Wait::Later
         } else {
             Wait::UnlessWriteBehind
         };
-        Ok(Changed::new(ticket, written as u32).waiting(wait))
+        Ok(Written::Done(Changed::new(ticket, bytes).waiting(wait)))
+    }
+
+    /// Makes a synchronous write durable. The value is the number of bytes written.
+    ///
+    /// # Errors
+    /// As [`Fs::sync`].
+    pub fn sync_write(
+        &self,
+        handle: HandleId,
+        write: UnsyncedWrite,
+    ) -> Result<Changed<u32>, Errno> {
+        let mut synced = self.sync(handle, write.is_data_only)?;
+        synced.ticket = synced.ticket.unless_none(write.ticket);
+        Ok(synced.map(|()| write.bytes))
     }
 
     /// `fallocate(2)` with its mode bits, for `caller`.

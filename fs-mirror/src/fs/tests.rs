@@ -152,10 +152,18 @@ const WRITING: Writing<'_> = Writing {
     offset: 0,
     data: b"",
     clears_privileges: false,
-    is_synced: false,
-    is_sync_next: false,
+    flags: 0,
     is_writeback: false,
 };
+
+impl Written {
+    fn done(self) -> Changed<u32> {
+        match self {
+            Written::Done(changed) => changed,
+            other => panic!("{other:?}"),
+        }
+    }
+}
 
 const ME: Caller = Caller { uid: 0, gid: 0 };
 

@@ -1,11 +1,11 @@
 //! FUSE requests in, answers out, nothing else: what they mean is decided in `fs`.
 
 mod answer;
+mod blocking;
 mod convert;
 mod groups;
 mod replies;
 
-use std::cell::RefCell;
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -23,6 +23,7 @@ use fuser::{
 
 use crate::fs::{self, Fs, HandleId, MountAccess, NodeId, Renaming, Seek, SetAttributes, Writing};
 pub use answer::Answer;
+use blocking::BlockingRequests;
 use convert::{NO_ATTRIBUTES, caller, dot, errno, file_attr, file_type, new_object, time_change};
 use replies::reply_xattr;
 
@@ -56,29 +57,26 @@ const WELCOME: [InitFlags; 6] = [
     InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP,
 ];
 
-thread_local! {
-    /// The buffer that a thread reads into; it grows to the largest read so far.
-    static READ_BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-}
-
 /// The file system as the kernel sees it.
 #[derive(Debug)]
 pub struct Frontend {
     fs: Arc<Fs<Answer>>,
+    blocking: BlockingRequests,
     timeout: Duration,
     /// The kernel drops pages from its memory that direct I/O changes on the disk.
     keeps_pages_right: bool,
 }
 
 impl Frontend {
-    /// Serves `fs`.
-    pub fn new(fs: Arc<Fs<Answer>>) -> Frontend {
+    /// Serves `fs` on a mount with so many threads.
+    pub fn new(fs: Arc<Fs<Answer>>, threads: usize) -> Frontend {
         let timeout = match fs.access() {
             MountAccess::ReadWrite => KEPT,
             MountAccess::ReadOnly => Duration::ZERO,
         };
         Frontend {
             fs,
+            blocking: BlockingRequests::new(threads),
             timeout,
             keeps_pages_right: false,
         }
@@ -335,16 +333,7 @@ impl Filesystem for Frontend {
         _lock_owner: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        READ_BUFFER.with_borrow_mut(|buffer| {
-            let size = size as usize;
-            if buffer.len() < size {
-                buffer.resize(size, 0);
-            }
-            match self.fs.read(HandleId(fh.0), offset, &mut buffer[..size]) {
-                Ok(length) => reply.data(&buffer[..length]),
-                Err(e) => reply.error(errno(e)),
-            }
-        });
+        self.read_and_reply(HandleId(fh.0), offset, size as usize, reply);
     }
 
     fn write(
@@ -367,16 +356,15 @@ impl Filesystem for Frontend {
         } else {
             self.fs_for(req)
         };
-        let is_synced = fs::is_direct_and_synced(flags.0 as u32);
         let writing = Writing {
             offset,
             data,
             clears_privileges,
-            is_synced,
-            is_sync_next: fs::is_sync_next(flags.0 as u32),
+            flags: flags.0 as u32,
             is_writeback,
         };
-        self.reply_written(fs.write(HandleId(fh.0), writing), reply);
+        let handle = HandleId(fh.0);
+        self.finish_write(handle, fs.write(handle, writing), reply);
     }
 
     fn flush(
@@ -415,7 +403,7 @@ impl Filesystem for Frontend {
         datasync: bool,
         reply: ReplyEmpty,
     ) {
-        self.reply_done(self.fs.sync(HandleId(fh.0), datasync), reply);
+        self.sync_and_reply(move |fs| fs.sync(HandleId(fh.0), datasync), reply);
     }
 
     fn opendir(&self, _req: &Request, ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
@@ -503,7 +491,7 @@ impl Filesystem for Frontend {
         datasync: bool,
         reply: ReplyEmpty,
     ) {
-        self.reply_done(self.fs.sync_directory(HandleId(fh.0), datasync), reply);
+        self.sync_and_reply(move |fs| fs.sync_directory(HandleId(fh.0), datasync), reply);
     }
 
     fn statfs(&self, _req: &Request, _ino: INodeNo, reply: ReplyStatfs) {

@@ -122,13 +122,16 @@ fn the_first_request_of_a_call_with_two_does_not_wait() {
     let nothing = SetAttributes::default();
     let set = fixture.fs.set_attributes(node, None, nothing, ME).unwrap();
     assert_eq!(set.ticket, Ticket::NotShipped);
-    for (is_sync_next, wait) in [(true, Wait::Later), (false, Wait::UnlessWriteBehind)] {
+    for (flags, wait) in [
+        (libc::O_DSYNC as u32, Wait::Later),
+        (0, Wait::UnlessWriteBehind),
+    ] {
         let writing = Writing {
             data: b"x",
-            is_sync_next,
+            flags,
             ..WRITING
         };
-        assert_eq!(fixture.fs.write(file, writing).unwrap().wait, wait);
+        assert_eq!(fixture.fs.write(file, writing).unwrap().done().wait, wait);
     }
 }
 
@@ -142,9 +145,15 @@ fn regression_a_synced_write_is_synced_after_o_direct_was_cleared() {
     fixture.shipped();
     let writing = Writing {
         data: b"x",
-        is_sync_next: true,
+        flags: libc::O_DSYNC as u32,
         ..WRITING
     };
-    assert_eq!(fixture.fs.write(file, writing).unwrap().wait, Wait::Always);
+    let Ok(Written::NeedsSync(write)) = fixture.fs.write(file, writing) else {
+        panic!("the write is not synced")
+    };
+    assert_eq!(
+        fixture.fs.sync_write(file, write).unwrap().wait,
+        Wait::Always
+    );
     assert_eq!(fixture.shipped(), ["write 2 at 0: x", "sync 2 true"]);
 }

@@ -1,12 +1,77 @@
 //! Turns the result of a request into its answer.
 
-use fuser::{Errno, ReplyAttr, ReplyCreate, ReplyEmpty, ReplyEntry, ReplyWrite, ReplyXattr};
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use fuser::{
+    Errno, ReplyAttr, ReplyCreate, ReplyData, ReplyEmpty, ReplyEntry, ReplyWrite, ReplyXattr,
+};
 
 use super::convert::{errno, file_attr};
 use super::{Answer, Frontend};
 use crate::fs::{self, Changed, HandleId};
 
+thread_local! {
+    /// The buffer that a thread reads into; it grows to the largest read so far.
+    static READ_BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
+
 impl Frontend {
+    pub(super) fn read_and_reply(
+        &self,
+        handle: HandleId,
+        offset: u64,
+        size: usize,
+        reply: ReplyData,
+    ) {
+        let fs = Arc::clone(&self.fs);
+        self.blocking.read(move || {
+            READ_BUFFER.with_borrow_mut(|buffer| {
+                if buffer.len() < size {
+                    buffer.resize(size, 0);
+                }
+                match fs.read(handle, offset, &mut buffer[..size]) {
+                    Ok(length) => reply.data(&buffer[..length]),
+                    Err(e) => reply.error(errno(e)),
+                }
+            });
+        });
+    }
+
+    pub(super) fn sync_and_reply(
+        &self,
+        sync: impl FnOnce(&fs::Fs<Answer>) -> Result<Changed<()>, fs::Errno> + Send + 'static,
+        reply: ReplyEmpty,
+    ) {
+        let fs = Arc::clone(&self.fs);
+        self.blocking.sync(move || match sync(&fs) {
+            Ok(synced) => fs.complete(synced.map(|()| Answer::Done(reply))),
+            Err(e) => reply.error(errno(e)),
+        });
+    }
+
+    pub(super) fn finish_write(
+        &self,
+        handle: HandleId,
+        written: Result<fs::Written, fs::Errno>,
+        reply: ReplyWrite,
+    ) {
+        match written {
+            Ok(fs::Written::Done(changed)) => self.reply_written(Ok(changed), reply),
+            Ok(fs::Written::NeedsSync(write)) => {
+                let fs = Arc::clone(&self.fs);
+                self.blocking
+                    .sync(move || match fs.sync_write(handle, write) {
+                        Ok(synced) => {
+                            fs.complete(synced.map(|bytes| Answer::WriteOutcome { reply, bytes }))
+                        }
+                        Err(e) => reply.error(errno(e)),
+                    });
+            }
+            Err(e) => reply.error(errno(e)),
+        }
+    }
+
     pub(super) fn reply_entry(
         &self,
         changed: Result<Changed<fs::KernelAttributes>, fs::Errno>,
