@@ -26,6 +26,7 @@ mod expecting;
 pub(crate) mod file_handle;
 mod fresh_names;
 mod gathered;
+mod group_flush;
 mod handles;
 mod inode_read;
 mod inode_write;
@@ -416,13 +417,24 @@ impl<C: Completion> Fs<C> {
         });
     }
 
-    /// As [`Fs::on_disk`], for a sync.
-    fn synced(&self, sync: impl FnOnce() -> Result<(), Errno>) -> Result<(), Errno> {
+    /// Syncs `inode`, which is open as `file`, on our own disk. Watched and reported as in [`Fs::on_disk`].
+    fn flush_local(
+        &self,
+        inode: &Inode,
+        file: impl std::os::fd::AsFd,
+        is_data_only: bool,
+    ) -> Result<(), Errno> {
         let operation = "fsync";
-        self.calls.lengthy(operation, sync).inspect_err(|&errno| {
-            if errno::is_failed_sync(errno) {
-                (self.on_fault)(DiskFault { operation, errno });
-            }
+        inode.flush.run(is_data_only, |is_data_only| {
+            let sync = || match is_data_only {
+                true => rustix::fs::fdatasync(file),
+                false => rustix::fs::fsync(file),
+            };
+            self.calls.lengthy(operation, sync).inspect_err(|&errno| {
+                if errno::is_failed_sync(errno) {
+                    (self.on_fault)(DiskFault { operation, errno });
+                }
+            })
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rustix::fs::{Mode, OFlags, fsync, openat};
+use rustix::fs::{Mode, OFlags, openat};
 
 use crate::copy::errno::Errno;
 use crate::fs::Changed;
@@ -137,7 +137,7 @@ impl<C: Completion> Fs<C> {
         let (way, count) = (self.ship_way(&handle.inode), self.name_count());
         let ticket = self.ship_sync(&handle.inode, is_data_only);
         let stream = handle.stream.lock();
-        self.synced(|| fsync(stream.directory()))?;
+        self.flush_local(&handle.inode, stream.directory(), false)?;
         self.note_synced_names(&handle.inode, count, ticket);
         let others = self.sync_way(&handle.inode, way)?;
         Ok(Changed::of_sync(ticket, others, ()))

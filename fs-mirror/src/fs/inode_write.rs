@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use rustix::fs::{AtFlags, FallocateFlags, Gid, Mode, Timestamps, Uid};
-use rustix::fs::{chmod, chownat, fallocate, fdatasync, fsync, ftruncate, utimensat};
+use rustix::fs::{chmod, chownat, fallocate, ftruncate, utimensat};
 
 use crate::copy::content::{self, CAPABILITY, WriteOutcome};
 use crate::copy::errno::Errno;
@@ -248,10 +248,7 @@ impl<C: Completion> Fs<C> {
     fn sync_file(&self, handle: &OpenFile, is_data_only: bool) -> Result<Changed<()>, Errno> {
         let way = self.ship_way(&handle.inode);
         let ticket = self.ship_sync(&handle.inode, is_data_only);
-        self.synced(|| match is_data_only {
-            true => fdatasync(&handle.file),
-            false => fsync(&handle.file),
-        })?;
+        self.flush_local(&handle.inode, &handle.file, is_data_only)?;
         let others = self.sync_way(&handle.inode, way)?;
         Ok(Changed::of_sync(ticket, others, ()))
     }

@@ -18,6 +18,7 @@ use rustix::fs::{FileType, Stat, fstat};
 
 use crate::copy::errno::Errno;
 use crate::fs::descriptors::{HeldObject, ObjectPath};
+use crate::fs::group_flush::GroupFlush;
 use crate::fs::leading_names::Way;
 use crate::fs::other_names::OtherNames;
 pub(crate) use binding::Binding;
@@ -44,6 +45,7 @@ pub(crate) struct Inode {
     /// Taken after the order lock, never before.
     pub(super) other_names: Mutex<OtherNames>,
     pub(super) way: Way,
+    pub(super) flush: GroupFlush,
     /// The modification time has moved since it was last shipped.
     pub(crate) has_times_pending: AtomicBool,
     /// All its names are local, or outside the directory. No rename or link can change that.
@@ -88,6 +90,7 @@ impl Inode {
             binding,
             other_names: Mutex::default(),
             way: Way::default(),
+            flush: GroupFlush::default(),
             has_times_pending: AtomicBool::new(false),
             is_left_out: AtomicBool::new(false),
             is_removed: AtomicBool::new(false),

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use rustix::fs::fsync;
 
 use crate::fs::fresh_names::FreshNames;
 use crate::fs::inodes::{Inode, NodeId};
@@ -122,7 +121,7 @@ impl<C: Completion> Fs<C> {
         let mut tickets = Vec::new();
         for (directory, ticket) in way.directories {
             match self.on_disk("opendir", || self.open_stream(&directory)) {
-                Ok(stream) => self.synced(|| fsync(stream.directory()))?,
+                Ok(stream) => self.flush_local(&directory, stream.directory(), false)?,
                 Err(_) if directory.is_gone() => continue,
                 Err(errno) => return Err(errno),
             }

@@ -1,0 +1,104 @@
+//! Concurrent syncs of one object share a flush.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+
+use crate::copy::errno::Errno;
+
+/// One flush runs at a time. The requests that arrive meanwhile share the next one.
+#[derive(Debug, Default)]
+pub(super) struct GroupFlush {
+    running: Mutex<()>,
+    /// The group whose flush has not started.
+    waiting: Mutex<Option<Arc<FlushGroup>>>,
+}
+
+#[derive(Debug, Default)]
+struct FlushGroup {
+    needs_metadata: AtomicBool,
+    /// The previous flush may have lost pages of this group, and Linux reports that only once (R11).
+    previous_error: OnceLock<Errno>,
+    result: OnceLock<Result<(), Errno>>,
+}
+
+impl GroupFlush {
+    /// Returns the result of a flush that started after this call. `flush` is told whether `fdatasync` is enough.
+    pub(super) fn run(
+        &self,
+        is_data_only: bool,
+        flush: impl FnOnce(bool) -> Result<(), Errno>,
+    ) -> Result<(), Errno> {
+        self.finish(&self.join(is_data_only), flush)
+    }
+
+    fn join(&self, is_data_only: bool) -> Arc<FlushGroup> {
+        let mut waiting = self.waiting.lock();
+        let group = waiting.get_or_insert_default();
+        group
+            .needs_metadata
+            .fetch_or(!is_data_only, Ordering::Relaxed);
+        Arc::clone(group)
+    }
+
+    fn finish(
+        &self,
+        group: &FlushGroup,
+        flush: impl FnOnce(bool) -> Result<(), Errno>,
+    ) -> Result<(), Errno> {
+        *group.result.get_or_init(|| {
+            let _running = self.running.lock();
+            *self.waiting.lock() = None;
+            if let Some(errno) = group.previous_error.get() {
+                return Err(*errno);
+            }
+            flush(!group.needs_metadata.load(Ordering::Relaxed)).inspect_err(|errno| {
+                if let Some(next) = &*self.waiting.lock() {
+                    next.previous_error.get_or_init(|| *errno);
+                }
+            })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Three requests arrive during a flush. Returns their results, and the argument of each further flush.
+    fn arrive_during(
+        first: Result<(), Errno>,
+        second: Result<(), Errno>,
+    ) -> (Vec<Result<(), Errno>>, Vec<bool>) {
+        let (shared, mut groups, mut flushes) = (GroupFlush::default(), Vec::new(), Vec::new());
+        let result = shared.run(true, |is_data_only| {
+            assert!(is_data_only);
+            groups.extend([true, false, true].map(|is_data_only| shared.join(is_data_only)));
+            first
+        });
+        assert_eq!(result, first);
+        let results = groups.iter().map(|group| {
+            shared.finish(group, |is_data_only| {
+                flushes.push(is_data_only);
+                second
+            })
+        });
+        (results.collect(), flushes)
+    }
+
+    #[test]
+    fn requests_that_arrive_during_a_flush_share_the_next_one_and_its_result() {
+        for result in [Ok(()), Err(Errno::IO)] {
+            assert_eq!(
+                arrive_during(Ok(()), result),
+                (vec![result; 3], vec![false])
+            );
+        }
+    }
+
+    #[test]
+    fn a_failed_flush_fails_the_requests_that_arrived_during_it() {
+        assert_eq!(arrive_during(Err(Errno::IO), Ok(())).0, [Err(Errno::IO); 3]);
+    }
+}
