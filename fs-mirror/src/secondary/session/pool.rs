@@ -17,6 +17,8 @@ use crate::stream::change::{Change, FileId};
 pub(crate) const QUEUED_BYTES_MAX: usize = 32 << 20;
 /// Changes that wait for a worker.
 pub(crate) const QUEUED_JOBS_MAX: usize = 16 << 10;
+/// Workers that are added for concurrent syncs, so that those do not delay the changes of other files.
+const SYNC_WORKERS_MAX: usize = 64;
 
 /// One change, as the whole frame it came in.
 #[derive(Debug)]
@@ -24,6 +26,8 @@ pub(crate) struct Job {
     pub(crate) owed: Owed,
     pub(crate) frame: Bytes,
     pub(crate) syncs: Syncs,
+    /// Earlier syncs of the object that are complete when this one is.
+    pub(super) merged: Vec<Job>,
     /// Keeps the next notice waiting as long as this job lives.
     pub(super) _unapplied: std::sync::mpsc::Sender<()>,
     pub(super) _applying: Option<super::tracker::Applying>,
@@ -42,6 +46,7 @@ pub(crate) enum Syncs {
     Nothing,
     Data,
     All,
+    FileSystem,
 }
 
 impl Syncs {
@@ -54,25 +59,31 @@ impl Syncs {
             }
         ) {
             Syncs::Data
-        } else if matches!(change, Change::Sync { .. } | Change::Barrier) {
+        } else if matches!(change, Change::Sync { .. }) {
             Syncs::All
+        } else if matches!(change, Change::Barrier) {
+            Syncs::FileSystem
         } else {
             Syncs::Nothing
         }
     }
 }
 
-/// The jobs of one object without the syncs that were acknowledged on receipt and that a later one includes. A slow disk would otherwise
-/// fall behind until the queue is full.
-fn without_needless_syncs(jobs: VecDeque<Job>) -> VecDeque<Job> {
-    let (mut later, mut kept) = (Syncs::Nothing, VecDeque::with_capacity(jobs.len()));
+/// Merges each sync among the jobs of one object into the next remaining one, if that includes it. Barriers are not merged.
+fn merge_syncs(jobs: VecDeque<Job>) -> Vec<Job> {
+    let mut kept: Vec<Job> = Vec::with_capacity(jobs.len());
+    let mut later: Option<usize> = None;
     for job in jobs.into_iter().rev() {
-        let is_answered = matches!(job.owed, Owed::Nothing { .. });
-        if !(job.is_sync() && is_answered && job.syncs <= later) {
-            later = later.max(job.syncs);
-            kept.push_front(job);
+        if matches!(job.syncs, Syncs::Data | Syncs::All) {
+            if let Some(later) = later.filter(|later| job.syncs <= kept[*later].syncs) {
+                kept[later].merged.push(job);
+                continue;
+            }
+            later = Some(kept.len());
         }
+        kept.push(job);
     }
+    kept.reverse();
     kept
 }
 
@@ -110,8 +121,9 @@ pub(crate) trait JobHandler: Send + Sync + 'static {
 }
 
 /// The workers. Jobs come from one thread alone.
-#[derive(Debug)]
 pub(crate) struct Pool {
+    handler: Arc<dyn JobHandler>,
+    workers_min: usize,
     shared: Arc<JobQueues>,
     workers: Vec<JoinHandle<()>>,
 }
@@ -137,6 +149,7 @@ struct QueueState {
     ready: VecDeque<Arc<Object>>,
     queued_bytes: usize,
     queued_jobs: usize,
+    queued_syncs: usize,
     is_stopping: bool,
 }
 
@@ -145,17 +158,24 @@ impl Pool {
     /// The system gives no thread.
     pub(crate) fn start(workers: usize, work: Arc<impl JobHandler>) -> io::Result<Pool> {
         let mut pool = Pool {
+            handler: work,
+            workers_min: workers,
             shared: Arc::default(),
             workers: Vec::new(),
         };
-        for _ in 0..workers {
-            let (shared, work) = (pool.shared.clone(), work.clone());
+        pool.grow_to(workers)?;
+        Ok(pool)
+    }
+
+    fn grow_to(&mut self, workers: usize) -> io::Result<()> {
+        while self.workers.len() < workers {
+            let (shared, handler) = (self.shared.clone(), self.handler.clone());
             let worker = std::thread::Builder::new()
                 .name("mirror-apply".into())
-                .spawn(move || shared.run(&*work))?;
-            pool.workers.push(worker);
+                .spawn(move || shared.run(&*handler))?;
+            self.workers.push(worker);
         }
-        Ok(pool)
+        Ok(())
     }
 
     /// True when any job waits or runs.
@@ -170,7 +190,7 @@ impl Pool {
     }
 
     /// Adds a job behind those of the same object. Waits while too much is queued.
-    pub(crate) fn submit(&self, object: &Arc<Object>, job: Job) {
+    pub(crate) fn submit(&mut self, object: &Arc<Object>, job: Job) {
         let mut state = self.shared.state.lock();
         while state.queued_jobs > 0
             && (state.queued_jobs >= QUEUED_JOBS_MAX
@@ -180,20 +200,25 @@ impl Pool {
         }
         state.queued_bytes += job.frame.len();
         state.queued_jobs += 1;
-        if !job.is_sync() {
+        if job.is_sync() {
+            state.queued_syncs += 1;
+        } else {
             state.changing.insert(object.id);
         }
-        if let Some(queue) = state.queues.get_mut(&object.id) {
-            queue.push_back(job);
-            return;
+        let was_idle = !state.queues.contains_key(&object.id);
+        state.queues.entry(object.id).or_default().push_back(job);
+        let (busy, syncs) = (state.queues.len(), state.queued_syncs);
+        if was_idle {
+            self.shared.busy.store(busy, Ordering::Release);
+            state.ready.push_back(object.clone());
         }
-        state.queues.insert(object.id, VecDeque::from([job]));
-        self.shared
-            .busy
-            .store(state.queues.len(), Ordering::Release);
-        state.ready.push_back(object.clone());
         drop(state);
-        self.shared.work.notify_one();
+        if was_idle {
+            self.shared.work.notify_one();
+        }
+        if let Err(error) = self.grow_to(busy.min(self.workers_min + syncs.min(SYNC_WORKERS_MAX))) {
+            tracing::debug!(%error, "could not add a worker: the job waits for a running one");
+        }
     }
 
     /// Waits until no job of this object waits or runs.
@@ -237,7 +262,7 @@ impl Drop for Pool {
 }
 
 impl JobQueues {
-    fn run(&self, work: &impl JobHandler) {
+    fn run(&self, work: &dyn JobHandler) {
         let mut state = self.state.lock();
         loop {
             let Some(object) = state.ready.pop_front() else {
@@ -254,8 +279,9 @@ impl JobQueues {
                 .unwrap_or_default();
             let bytes: usize = jobs.iter().map(|job| job.frame.len()).sum();
             let count = jobs.len();
+            let syncs = jobs.iter().filter(|job| job.is_sync()).count();
             MutexGuard::unlocked(&mut state, || {
-                let jobs = without_needless_syncs(jobs);
+                let jobs = merge_syncs(jobs);
                 let last_change = jobs.iter().rposition(|job| !job.is_sync());
                 for (index, job) in jobs.into_iter().enumerate() {
                     work.perform(&object, job);
@@ -267,6 +293,7 @@ impl JobQueues {
             });
             state.queued_bytes -= bytes;
             state.queued_jobs -= count;
+            state.queued_syncs -= syncs;
             self.finish(&mut state, object);
         }
     }
@@ -321,14 +348,16 @@ mod tests {
             owed,
             frame: Bytes::new(),
             syncs,
+            merged: Vec::new(),
             _unapplied: mpsc::channel().0,
             _applying: None,
         }
     }
 
     #[test]
-    fn a_sync_is_left_out_only_when_it_is_answered_and_a_later_one_includes_it() {
+    fn a_sync_is_merged_only_into_a_later_one_that_includes_it() {
         let jobs = [
+            job(Owed::Acknowledgement { seq: 0 }, Syncs::FileSystem),
             job(Owed::Nothing { seq: 1 }, Syncs::Data),
             job(Owed::Nothing { seq: 2 }, Syncs::All),
             job(Owed::Acknowledgement { seq: 3 }, Syncs::Data),
@@ -337,9 +366,11 @@ mod tests {
             job(Owed::Nothing { seq: 6 }, Syncs::Data),
             job(Owed::Nothing { seq: 7 }, Syncs::Nothing),
         ];
-        let kept = without_needless_syncs(jobs.into());
-        let kept: Vec<u64> = kept.iter().map(|job| job.owed.seq()).collect();
-        assert_eq!(kept, [2, 3, 5, 6, 7]);
+        let kept = merge_syncs(jobs.into());
+        let numbers = |jobs: &[Job]| Vec::from_iter(jobs.iter().map(|job| job.owed.seq()));
+        assert_eq!(numbers(&kept), [0, 2, 5, 6, 7]);
+        assert_eq!(numbers(&kept[1].merged), [1]);
+        assert_eq!(numbers(&kept[3].merged), [4, 3]);
     }
 
     #[test]
@@ -352,8 +383,8 @@ mod tests {
             turns: Mutex::new(turns),
             done: AtomicUsize::new(0),
         });
-        let pool = Pool::start(2, Arc::clone(&work)).unwrap();
-        for syncs in [Syncs::Nothing, Syncs::All, Syncs::Nothing, Syncs::All] {
+        let mut pool = Pool::start(2, Arc::clone(&work)).unwrap();
+        for syncs in [Syncs::Nothing, Syncs::All, Syncs::Nothing, Syncs::Data] {
             let job = job(Owed::Acknowledgement { seq: 1 }, syncs);
             pool.submit(tree.object(FileId::ROOT).unwrap(), job);
         }

@@ -181,8 +181,14 @@ impl JobHandler for SessionState {
             // This may take long, so changes that were applied before it are acknowledged first.
             self.outbox.kick();
         }
-        if let Err(error) = self.apply_to(object, job.owed, &change) {
-            self.fail_about(subject::of_object(object, &change), job.owed.seq(), error);
+        match self.apply_to(object, job.owed, &change) {
+            Ok(()) => job
+                .merged
+                .iter()
+                .for_each(|sync| self.on_applied(sync.owed)),
+            Err(error) => {
+                self.fail_about(subject::of_object(object, &change), job.owed.seq(), error)
+            }
         }
     }
 
@@ -370,6 +376,7 @@ impl Receiver {
                                 owed,
                                 frame,
                                 syncs,
+                                merged: Vec::new(),
                                 _unapplied: self.since_notice.0.clone(),
                                 _applying: applying,
                             },
