@@ -121,6 +121,10 @@ impl Filesystem for Frontend {
             // The mount works without it.
             let _ = config.add_capabilities(flag);
         }
+        if self.is_primary() {
+            // On the secondary, replication replaces links without the kernel's knowledge.
+            let _ = config.add_capabilities(InitFlags::FUSE_CACHE_SYMLINKS);
+        }
         if self.fs.gathers_writes()
             && config
                 .add_capabilities(InitFlags::FUSE_WRITEBACK_CACHE)

@@ -12,6 +12,9 @@ use crate::stream::change::Time;
 /// Stands for a caller that the kernel does not name. It does that only on mounts with mapped ids, which we do not allow.
 const NOBODY: u32 = 65534;
 
+/// The `st_blksize` of regular files, as on ZFS. Programs size their buffers by it, and each write is a request.
+const PREFERRED_IO_BYTES: u32 = 128 << 10;
+
 /// No object at all: a name that leads nowhere, or attributes that are not known.
 pub(crate) const NO_ATTRIBUTES: FileAttr = FileAttr {
     ino: INodeNo(0),
@@ -61,7 +64,10 @@ pub(crate) fn file_attr(attributes: &KernelAttributes) -> FileAttr {
         uid: stat.st_uid,
         gid: stat.st_gid,
         rdev: stat.st_rdev as u32,
-        blksize: stat.st_blksize as u32,
+        blksize: match rustix::fs::FileType::from_raw_mode(stat.st_mode).is_file() {
+            true => PREFERRED_IO_BYTES,
+            false => stat.st_blksize as u32,
+        },
         flags: 0,
     }
 }
