@@ -38,6 +38,7 @@ mod marking;
 pub(crate) mod names;
 mod on_behalf;
 mod other_names;
+pub(crate) mod page_cache;
 mod rename;
 pub(crate) mod room;
 mod times;
@@ -161,6 +162,8 @@ pub struct Fs<C: Completion> {
     on_stale: OnceLock<OnStale>,
     /// See [`Fs::while_mounting`].
     is_mounting: AtomicBool,
+    /// See [`Fs::allow_uncached_writers`].
+    may_bypass_cache: AtomicBool,
     inodes: InodeTable,
     files: Handles<OpenFile>,
     directories: Handles<DirectoryHandle>,
@@ -257,6 +260,7 @@ impl<C: Completion> Fs<C> {
             on_fault,
             on_stale: OnceLock::new(),
             is_mounting: AtomicBool::new(false),
+            may_bypass_cache: AtomicBool::new(false),
             inodes,
             files: Handles::default(),
             directories: Handles::default(),

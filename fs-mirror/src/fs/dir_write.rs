@@ -15,7 +15,7 @@ use crate::fs::KernelAttributes;
 use crate::fs::SMALL_CHANGE_BYTES;
 use crate::fs::creator::set_umask;
 use crate::fs::entries::{FollowedDirectory, RegisteredObject};
-use crate::fs::handles::{HandleId, OpenFile};
+use crate::fs::handles::HandleId;
 use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::names;
 use crate::fs::shipping::{Completion, Ticket};
@@ -71,7 +71,7 @@ impl<C: Completion> Fs<C> {
                     attributes,
                     ticket,
                 } = registered;
-                let handle = self.files.insert(OpenFile::new(inode, file, flags, seat));
+                let handle = self.add_handle(inode, file, flags, seat);
                 Ok(Changed::new(ticket, (attributes, handle)))
             }
             Err(Errno::EXIST) if !open_flags.contains(OFlags::EXCL) => {

@@ -24,6 +24,8 @@ pub(crate) struct OpenFile {
     pub(super) is_synchronous: bool,
     /// Opened with `O_DIRECT`: the kernel keeps no pages, and sends no fsync after a synchronous write.
     pub(super) is_direct: bool,
+    /// The same applies because the mount has chosen it; see `page_cache`.
+    pub(super) is_uncached: bool,
     /// The user who opened it: pages that programs change in memory come without one.
     pub(super) opened_by: u32,
     pub(super) _seat: Seat,

@@ -1,6 +1,7 @@
 //! Requests that read one object.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use rustix::fs::{Mode, OFlags, SeekFrom, Stat, StatVfs, fstatvfs, openat, readlinkat, seek};
 use rustix::io::pread;
@@ -62,10 +63,39 @@ impl<C: Completion> Fs<C> {
         }
         let seat = self.inodes.descriptors().seat()?;
         let file = self.on_disk("open", || self.reopen(&inode, flags))?;
-        self.confirm(
-            self.files
-                .insert(OpenFile::new(Arc::clone(&inode), file, flags, seat)),
-        )
+        self.confirm(self.add_handle(Arc::clone(&inode), file, flags, seat))
+    }
+
+    pub(super) fn add_handle(
+        &self,
+        inode: Arc<Inode>,
+        file: std::os::fd::OwnedFd,
+        flags: u32,
+        seat: Seat,
+    ) -> HandleId {
+        let flags = OFlags::from_bits_retain(flags);
+        let may_bypass = self.may_bypass_cache.load(Ordering::Relaxed);
+        self.files.insert(OpenFile {
+            is_uncached: inode.cache_users.open(flags, may_bypass),
+            inode,
+            file,
+            is_writable: flags & OFlags::ACCMODE != OFlags::RDONLY,
+            is_synchronous: flags.intersects(OFlags::DSYNC),
+            is_direct: flags.contains(OFlags::DIRECT),
+            opened_by: acting_for(),
+            _seat: seat,
+        })
+    }
+
+    /// Lets write-only handles bypass the page cache, unless the kernel gathers writes there.
+    pub(crate) fn allow_uncached_writers(&self) {
+        self.may_bypass_cache
+            .store(!self.gathers_writes(), Ordering::Relaxed);
+    }
+
+    /// True if the kernel must bypass its page cache for this handle.
+    pub(crate) fn is_uncached(&self, handle: HandleId) -> bool {
+        self.files.get(handle).is_ok_and(|open| open.is_uncached)
     }
 
     /// A kernel that gathers writes reads the rest of a page through the handle of the writer.
@@ -97,6 +127,7 @@ impl<C: Completion> Fs<C> {
         let length = self.on_disk("read", || read_full(&handle.file, offset, buffer))?;
         if self.access == MountAccess::ReadWrite
             && !handle.is_direct
+            && !handle.is_uncached
             && let Some(end) = content::stretch_end(offset, length)
         {
             // The kernel keeps these pages above the mount, and would have them twice.
@@ -168,24 +199,4 @@ pub(super) fn read_full(
         }
     }
     Ok(length)
-}
-
-impl OpenFile {
-    pub(super) fn new(
-        inode: std::sync::Arc<Inode>,
-        file: std::os::fd::OwnedFd,
-        flags: u32,
-        seat: Seat,
-    ) -> OpenFile {
-        let flags = OFlags::from_bits_retain(flags);
-        OpenFile {
-            inode,
-            file,
-            is_writable: flags & OFlags::ACCMODE != OFlags::RDONLY,
-            is_synchronous: flags.intersects(OFlags::DSYNC),
-            is_direct: flags.contains(OFlags::DIRECT),
-            opened_by: acting_for(),
-            _seat: seat,
-        }
-    }
 }

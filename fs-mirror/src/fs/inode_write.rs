@@ -111,7 +111,7 @@ impl<C: Completion> Fs<C> {
         let has = |flag: i32| writing.flags as i32 & flag == flag;
         let is_synchronous = !writing.is_writeback && (handle.is_synchronous || has(libc::O_DSYNC));
         let bytes = written as u32;
-        if is_synchronous && (handle.is_direct || has(libc::O_DIRECT)) {
+        if is_synchronous && (handle.is_direct || handle.is_uncached || has(libc::O_DIRECT)) {
             let is_data_only = !has(libc::O_SYNC);
             return Ok(Written::NeedsSync(UnsyncedWrite {
                 ticket,
@@ -269,9 +269,14 @@ impl<C: Completion> Fs<C> {
 
     /// `close(2)` of the last descriptor. Never fails.
     pub fn release(&self, id: HandleId) {
-        if let Ok(handle) = self.files.get(id)
-            && handle.is_writable
-        {
+        let Ok(handle) = self.files.get(id) else {
+            return;
+        };
+        handle
+            .inode
+            .cache_users
+            .release(handle.is_uncached && handle.is_writable);
+        if handle.is_writable {
             if handle.inode.has_times_pending.load(Ordering::Relaxed) {
                 self.ship_times(&handle.inode);
                 self.shipping.flush_soon();

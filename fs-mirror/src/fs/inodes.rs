@@ -21,6 +21,7 @@ use crate::fs::descriptors::{HeldObject, ObjectPath};
 use crate::fs::group_flush::GroupFlush;
 use crate::fs::leading_names::Way;
 use crate::fs::other_names::OtherNames;
+use crate::fs::page_cache::CacheUsers;
 pub(crate) use binding::Binding;
 pub(crate) use table::{InodeTable, Released};
 
@@ -46,6 +47,7 @@ pub(crate) struct Inode {
     pub(super) other_names: Mutex<OtherNames>,
     pub(super) way: Way,
     pub(super) flush: GroupFlush,
+    pub(super) cache_users: CacheUsers,
     /// The modification time has moved since it was last shipped.
     pub(crate) has_times_pending: AtomicBool,
     /// All its names are local, or outside the directory. No rename or link can change that.
@@ -90,6 +92,7 @@ impl Inode {
             binding,
             other_names: Mutex::default(),
             way: Way::default(),
+            cache_users: CacheUsers::default(),
             flush: GroupFlush::default(),
             has_times_pending: AtomicBool::new(false),
             is_left_out: AtomicBool::new(false),

@@ -12,7 +12,6 @@ use crate::copy::proc_path::ProcPath;
 use crate::fs::blocks::{BlockOf, BlockShipment};
 use crate::fs::creator::set_umask;
 use crate::fs::entries::give_to;
-use crate::fs::handles::OpenFile;
 use crate::fs::inodes::Inode;
 use crate::fs::listing::replicated_names;
 use crate::fs::shipping::{Completion, Ticket};
@@ -50,7 +49,7 @@ impl<C: Completion> Fs<C> {
         let file = self
             .reopen(&inode, flags)
             .inspect_err(|_| self.release_node(inode.node, 1))?;
-        let handle = self.files.insert(OpenFile::new(inode, file, flags, seat));
+        let handle = self.add_handle(inode, file, flags, seat);
         Ok(Changed::new(
             Ticket::NotShipped,
             (self.attributes_of(stat), handle),

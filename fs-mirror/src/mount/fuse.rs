@@ -92,13 +92,14 @@ impl Frontend {
         self.fs.access() == MountAccess::ReadWrite
     }
 
-    fn open_flags(&self, flags: u32) -> FopenFlags {
+    fn open_flags(&self, handle: HandleId, flags: u32) -> FopenFlags {
         // Only gathered writes make a close wait, so the kernel need not ask otherwise.
         let mut answer = FopenFlags::empty();
         answer.set(FopenFlags::FOPEN_NOFLUSH, !self.fs.gathers_writes());
         if self.is_primary() {
             answer |= FopenFlags::FOPEN_KEEP_CACHE;
         }
+        answer.set(FopenFlags::FOPEN_DIRECT_IO, self.fs.is_uncached(handle));
         if fs::is_direct(flags) && self.keeps_pages_right {
             // Otherwise the kernel holds the inode's lock across each write: one at a time per file.
             answer |= FopenFlags::FOPEN_DIRECT_IO | FopenFlags::FOPEN_PARALLEL_DIRECT_WRITES;
@@ -137,6 +138,9 @@ impl Filesystem for Frontend {
         self.keeps_pages_right = config
             .capabilities()
             .contains(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
+        if self.keeps_pages_right && fs::page_cache::invalidates_after_writes() {
+            self.fs.allow_uncached_writers();
+        }
         // Both are within what fuser allows; the nearest value is in force otherwise.
         let _ = config.set_max_write(WRITE_BYTES_MAX);
         let _ = config.set_max_background(BACKGROUND_REQUESTS_MAX);
@@ -321,7 +325,7 @@ impl Filesystem for Frontend {
     ) {
         let flags = flags.0 as u32;
         match self.fs_for(req).open(NodeId(ino.0), flags) {
-            Ok(handle) => reply.opened(FileHandle(handle.0), self.open_flags(flags)),
+            Ok(handle) => reply.opened(FileHandle(handle.0), self.open_flags(handle, flags)),
             Err(e) => reply.error(errno(e)),
         }
     }

@@ -116,7 +116,7 @@ impl Frontend {
                     timeout: self.timeout,
                     attr: file_attr(&value),
                     handle,
-                    flags: self.open_flags(flags),
+                    flags: self.open_flags(handle, flags),
                 })),
             Err(e) => reply.error(errno(e)),
         }
