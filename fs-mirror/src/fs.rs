@@ -208,10 +208,15 @@ impl<C: Completion> std::fmt::Debug for Fs<C> {
 struct ChangeGuard<'a, C: Completion> {
     _share: RwLockReadGuard<'a, ()>,
     shipping: &'a dyn Shipping<C>,
+    /// `None` if the request cannot change a directory.
+    leading: Option<&'a LeadingNames>,
 }
 
 impl<C: Completion> Drop for ChangeGuard<'_, C> {
     fn drop(&mut self) {
+        if let Some(leading) = self.leading {
+            leading.count_change();
+        }
         self.shipping.on_changed();
     }
 }
@@ -381,6 +386,7 @@ impl<C: Completion> Fs<C> {
         Ok(ChangeGuard {
             _share: share,
             shipping: &*self.shipping,
+            leading: Some(&self.leading),
         })
     }
 

@@ -135,6 +135,9 @@ impl<C: Completion> Fs<C> {
         // Its own name may be queued, although nothing in it has changed.
         self.bind_on_use(&handle.inode);
         let (way, count) = (self.ship_way(&handle.inode), self.name_count());
+        if let Some(ticket) = self.covering_sync(&handle.inode, way.as_ref()) {
+            return Ok(Changed::of_sync(ticket, Vec::new(), ()));
+        }
         let ticket = self.ship_sync(&handle.inode, is_data_only);
         let stream = handle.stream.lock();
         self.flush_local(&handle.inode, stream.directory(), false)?;

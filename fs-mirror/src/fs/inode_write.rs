@@ -71,7 +71,8 @@ impl<C: Completion> Fs<C> {
         self.room.take_in(&handle.file, end, length)?;
         let is_gathered = writing.is_writeback && self.gathers_writes();
         let (ticket, written) = {
-            let _changing = self.changing()?;
+            let mut changing = self.changing()?;
+            changing.leading = None;
             self.bind_on_use(&handle.inode);
             let mut order = handle.inode.order.lock();
             self.mark_bytes(&handle.inode, &mut order, writing.offset..end)?;

@@ -20,6 +20,16 @@ pub(super) struct LeadingNames {
     pub(super) fresh: Mutex<FreshNames>,
     /// Each move of a directory may change the way to any object.
     moved_directories: AtomicU64,
+    /// Counts the finished requests that may have changed any directory.
+    changes: AtomicU64,
+    /// The last directory that was synced for a name in it, with `changes` before that sync.
+    last_synced: Mutex<Option<(NodeId, u64, Ticket)>>,
+}
+
+impl LeadingNames {
+    pub(super) fn count_change(&self) {
+        self.changes.fetch_add(1, Ordering::AcqRel);
+    }
 }
 
 /// What an object knows of the way to it.
@@ -43,6 +53,7 @@ pub(super) struct WaySync {
     version: u64,
     /// They cover the names up to this number.
     count: u64,
+    changes: u64,
     directories: Vec<(Arc<Inode>, Ticket)>,
 }
 
@@ -83,6 +94,7 @@ impl<C: Completion> Fs<C> {
         }
         let _namespace = self.lock_namespace();
         let (version, count) = (self.version_of_way(inode), self.name_count());
+        let changes = self.leading.changes.load(Ordering::Acquire);
         let session = self.shipping.session();
         let mut directories = Vec::new();
         for node in self.directories_to_sync(inode) {
@@ -105,6 +117,7 @@ impl<C: Completion> Fs<C> {
         Some(WaySync {
             version,
             count,
+            changes,
             directories,
         })
     }
@@ -126,10 +139,21 @@ impl<C: Completion> Fs<C> {
                 Err(errno) => return Err(errno),
             }
             self.note_synced_names(&directory, way.count, ticket);
+            *self.leading.last_synced.lock() = Some((directory.node, way.changes, ticket));
             tickets.push(ticket);
         }
         *inode.way.synced.lock() = Some((way.version, tickets.clone()));
         Ok(tickets)
+    }
+
+    /// The ticket of a finished sync that makes another one of `directory` redundant. Programs often sync a new file and then its directory.
+    pub(super) fn covering_sync(&self, directory: &Inode, way: Option<&WaySync>) -> Option<Ticket> {
+        let (node, changes, ticket) = (*self.leading.last_synced.lock())?;
+        let is_covered = node == directory.node
+            && changes == self.leading.changes.load(Ordering::Acquire)
+            && way.is_none_or(|way| way.directories.is_empty())
+            && self.is_done(ticket);
+        is_covered.then_some(ticket)
     }
 
     /// Both counts only grow, so the sum changes whenever one does.

@@ -157,3 +157,35 @@ fn regression_a_synced_write_is_synced_after_o_direct_was_cleared() {
     );
     assert_eq!(fixture.shipped(), ["write 2 at 0: x", "sync 2 true"]);
 }
+
+#[test]
+fn a_directory_is_not_synced_again_after_its_new_file_unless_something_changed() {
+    let fixture = Fixture::following(CacheMode::WriteBehind);
+    let (fs, root) = (&fixture.fs, NodeId::ROOT);
+    let directory = fs.open_directory(root).unwrap();
+    let syncs_after = |name: &str, step: &dyn Fn()| {
+        fixture.shipped_by_sync(fixture.create(root, name).1);
+        step();
+        fixture.shipped();
+        assert_eq!(
+            fs.sync_directory(directory, false).unwrap().wait,
+            Wait::Always
+        );
+        fixture.shipped().len()
+    };
+    assert_eq!(syncs_after("a", &|| ()), 0);
+    assert_eq!(syncs_after("b", &|| drop(fs.unlink(root, b"a"))), 1);
+    let chmod = SetAttributes {
+        mode: Some(0o700),
+        ..SetAttributes::default()
+    };
+    assert_eq!(
+        syncs_after("c", &|| drop(fs.set_attributes(root, None, chmod, ME))),
+        1
+    );
+    fixture
+        .recorder
+        .acknowledges
+        .store(false, Ordering::Relaxed);
+    assert_eq!(syncs_after("d", &|| ()), 1);
+}
