@@ -41,6 +41,7 @@ mod other_names;
 pub(crate) mod page_cache;
 mod rename;
 pub(crate) mod room;
+mod send_ahead;
 mod times;
 mod unbinding;
 pub(crate) mod unnamed;

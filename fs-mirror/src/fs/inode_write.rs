@@ -43,6 +43,8 @@ pub enum Written {
     Done(Changed<u32>),
     /// Call [`Fs::sync_write`].
     NeedsSync(UnsyncedWrite),
+    /// Complete the request with this error, once the secondary has undone the write.
+    Undone(Changed<Errno>),
 }
 
 /// A synchronous write that bypassed the page cache. The kernel sends no fsync after it.
@@ -80,12 +82,23 @@ impl<C: Completion> Fs<C> {
                 self.clear_privileges(&handle.inode, &mut order)?;
             }
             order.version += 1;
+            let sent = self.send_ahead(&handle, writing);
             let written = self.on_disk("write", || {
                 write_full(&handle.file, writing.offset, writing.data)
             });
-            let written = written.inspect_err(|_| self.ship_failure(&handle.inode))?;
+            let sent = sent.map(|ticket| match written == Ok(length) {
+                true => ticket,
+                false => self.undo_send_ahead(&handle),
+            });
+            let written = written.inspect_err(|_| self.ship_failure(&handle.inode));
+            if let (Err(errno), Some(ticket)) = (written, sent) {
+                return Ok(Written::Undone(Changed::new(ticket, errno)));
+            }
+            let written = written?;
             let (offset, data) = (writing.offset, &writing.data[..written]);
-            let ticket = self.ship_for(&handle.inode, |file| Change::Write { file, offset, data });
+            let ticket = sent.unwrap_or_else(|| {
+                self.ship_for(&handle.inode, |file| Change::Write { file, offset, data })
+            });
             if is_gathered {
                 order.note_gathered(ticket);
             }

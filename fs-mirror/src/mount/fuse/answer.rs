@@ -22,6 +22,8 @@ pub enum Answer {
         /// The number of bytes.
         bytes: u32,
     },
+    /// A write that failed here after it was sent to the secondary.
+    WriteFailed(ReplyWrite, Errno),
     /// An object and how long the kernel may believe it.
     Entry {
         /// The request.
@@ -69,6 +71,7 @@ impl Answer {
         match self {
             Answer::Done(reply) => reply.ok(),
             Answer::WriteOutcome { reply, bytes } => reply.written(bytes),
+            Answer::WriteFailed(reply, errno) => reply.error(errno),
             Answer::Entry {
                 reply,
                 timeout,
@@ -94,7 +97,9 @@ impl Answer {
     fn fail(self) {
         match self {
             Answer::Done(reply) => reply.error(Errno::EIO),
-            Answer::WriteOutcome { reply, .. } => reply.error(Errno::EIO),
+            Answer::WriteOutcome { reply, .. } | Answer::WriteFailed(reply, _) => {
+                reply.error(Errno::EIO)
+            }
             Answer::Entry { reply, .. } => reply.error(Errno::EIO),
             Answer::Attributes { reply, .. } => reply.error(Errno::EIO),
             Answer::Created { reply, .. } => reply.error(Errno::EIO),

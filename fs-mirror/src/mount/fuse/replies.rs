@@ -58,6 +58,9 @@ impl Frontend {
     ) {
         match written {
             Ok(fs::Written::Done(changed)) => self.reply_written(Ok(changed), reply),
+            Ok(fs::Written::Undone(failed)) => self
+                .fs
+                .complete(failed.map(|e| Answer::WriteFailed(reply, errno(e)))),
             Ok(fs::Written::NeedsSync(write)) => {
                 let fs = Arc::clone(&self.fs);
                 self.blocking
