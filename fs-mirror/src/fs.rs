@@ -58,6 +58,7 @@ use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, Stat, fstat, openat2, stat
 
 use crate::copy::Unmarked;
 use crate::copy::{Border, Copy, DiskCalls, errno};
+use crate::early_writeback::EarlyWriteback;
 use crate::fs::shipping::{Completion, Shipping, Ticket, Wait};
 use crate::gate::Gate;
 use crate::journal::Journal;
@@ -171,6 +172,7 @@ pub struct Fs<C: Completion> {
     namespace: Mutex<()>,
     border: Option<Border>,
     room: Room,
+    early_writeback: EarlyWriteback,
     pending_times: PendingTimes,
     leading: LeadingNames,
     /// The next name on the wire.
@@ -273,6 +275,7 @@ impl<C: Completion> Fs<C> {
             namespace: Mutex::new(()),
             border: copy.border(),
             room: Room::of(copy, ReserveKeeper::Primary)?,
+            early_writeback: EarlyWriteback::default(),
             pending_times: PendingTimes::default(),
             leading: LeadingNames::default(),
             file_id_next: AtomicU64::new(FileId::ROOT.0 + 1),

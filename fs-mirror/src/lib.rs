@@ -7,6 +7,7 @@
 
 mod alone;
 pub mod copy;
+mod early_writeback;
 mod epoch;
 pub mod fs;
 pub mod gate;

@@ -84,7 +84,9 @@ impl<C: Completion> Fs<C> {
             order.version += 1;
             let sent = self.send_ahead(&handle, writing);
             let written = self.on_disk("write", || {
-                write_full(&handle.file, writing.offset, writing.data)
+                let write = || write_full(&handle.file, writing.offset, writing.data);
+                self.early_writeback
+                    .after(&handle.file, writing.offset..end, write)
             });
             let sent = sent.map(|ticket| match written == Ok(length) {
                 true => ticket,

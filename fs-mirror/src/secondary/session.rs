@@ -263,6 +263,7 @@ impl ApplySession {
             open_files: tree.open_files.clone(),
             counters: counters.clone(),
             room,
+            early_writeback: Default::default(),
             is_catching_up: false.into(),
         };
         let shared = Arc::new(SessionState::new(sender, hello.epoch, files, on_receipt));

@@ -11,6 +11,7 @@ use rustix::io::Errno;
 use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::content::{stretch_end, write_behind};
+use crate::early_writeback::EarlyWriteback;
 use crate::fs::descriptors::Descriptors;
 use crate::fs::room::Room;
 use crate::secondary::compare::{ListedEntry, ListingTarget, compare, local, remove_absent};
@@ -236,6 +237,7 @@ pub(crate) struct Files {
     pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) room: Room,
+    pub(crate) early_writeback: EarlyWriteback,
     /// A block has differed since the last barrier, so a reintegration is sending content.
     pub(crate) is_catching_up: AtomicBool,
 }
@@ -259,7 +261,12 @@ impl Files {
                     .bytes_written
                     .fetch_add(data.len() as u64, Ordering::Relaxed);
                 self.take_room(object, offset + data.len() as u64, data.len())?;
-                object.write(open_files, offset, data)?;
+                let (content, bytes) = (
+                    object.content(open_files)?,
+                    offset..offset + data.len() as u64,
+                );
+                let write = || object.write(open_files, offset, data);
+                self.early_writeback.after(&content, bytes, write)?;
                 if let Some(end) = self.writes_behind(change) {
                     write_behind(&*object.content(open_files)?, end);
                 }
