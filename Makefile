@@ -52,7 +52,8 @@ test-templates:
 bench:
 	@tools/setup bench
 	$(CARGO) build --locked --release --bins
-	$(FAST)/testbed bench
+	tools/build-release --optimized 6e1c99f6
+	$(FAST)/testbed bench --earlier $(FAST)/../earlier/6e1c99f6/release/sknode
 
 # A Debian package of the release build, checked: dist/sidekick_VERSION_ARCHITECTURE.deb.
 deb: setup

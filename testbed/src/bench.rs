@@ -14,11 +14,13 @@ pub mod load;
 mod many;
 pub mod pass_through;
 mod report;
+mod requests;
 mod round_trips;
 mod slow_peer;
 mod stand;
 
 use crate::cluster::package::{Acknowledgement, Cache, Mode};
+use cost_line::CostLine;
 use load::Measurement;
 use report::BenchReport;
 use stand::{MeasuredPlace, Stand, Trip};
@@ -54,6 +56,9 @@ pub struct Options {
     /// The cache of the mirror; without it writethrough, and writebehind too for the lines that write
     #[arg(long, value_enum)]
     cache: Option<Cache>,
+    /// The sknode of an earlier release, which is measured in turn with this one
+    #[arg(long, value_parser = |path: &str| std::fs::canonicalize(path))]
+    earlier: Option<std::path::PathBuf>,
 }
 
 /// Which figure of a measurement counts, and which way is better.
@@ -87,6 +92,34 @@ struct TableLine {
 }
 
 impl TableLine {
+    fn against_earlier(&self, cache: Cache, ratio: f64) -> CostLine {
+        let goal = match self.name {
+            CREATE => Some(1.3),
+            APPEND => Some(1.4),
+            _ => None,
+        };
+        CostLine::share(
+            &self.name_with(cache),
+            "times the earlier release",
+            ratio,
+            goal,
+        )
+    }
+
+    fn against_gluster(&self, cache: Cache, ratio: f64) -> Option<CostLine> {
+        let goal = if cache == Cache::Writebehind {
+            2.0
+        } else {
+            1.2
+        };
+        (self.name == LARGE_FILE && gluster::is_installed())
+            .then(|| CostLine::share(&self.name_with(cache), "times GlusterFS", ratio, goal))
+    }
+
+    fn name_with(&self, cache: Cache) -> String {
+        format!("{}, {}", self.name, format!("{cache:?}").to_lowercase())
+    }
+
     fn runs_on(&self, place: MeasuredPlace) -> bool {
         match place {
             MeasuredPlace::Plain | MeasuredPlace::Mirror => true,
@@ -95,6 +128,10 @@ impl TableLine {
         }
     }
 }
+
+const CREATE: &str = "create + 4 KiB + close";
+const APPEND: &str = "append 5,000 bytes";
+const LARGE_FILE: &str = "new file of 256 MiB + fsync";
 
 const LINES: &[TableLine] = &[
     TableLine {
@@ -133,7 +170,21 @@ const LINES: &[TableLine] = &[
         writebehind: Some(Figure::ThroughputShare(50)),
     },
     TableLine {
-        name: "create + 4 KiB + close",
+        name: LARGE_FILE,
+        arguments: &["large-file", "--size", "131072"],
+        figure: Figure::ShippedShare(50),
+        is_goal: false,
+        writebehind: Some(Figure::ThroughputShare(50)),
+    },
+    TableLine {
+        name: APPEND,
+        arguments: &["append", "--size", "5000"],
+        figure: Figure::RateShare(40),
+        is_goal: false,
+        writebehind: Some(Figure::RateShare(60)),
+    },
+    TableLine {
+        name: CREATE,
         arguments: &["create"],
         figure: Figure::RateShare(40),
         is_goal: true,
@@ -184,7 +235,7 @@ const LINES: &[TableLine] = &[
 ];
 
 /// An `--only` that begins with one of these needs no lab for the lines above.
-const OTHER_PARTS: [&str; 4] = ["farm", "coming back", round_trips::NAME, "slow"];
+const OTHER_PARTS: [&str; 5] = ["requests", "farm", "coming back", round_trips::NAME, "slow"];
 
 /// What `--only` compares for the modules at rest.
 const AT_REST: &str = "modules at rest";
@@ -221,6 +272,7 @@ fn measure_all(options: &Options, report: &mut BenchReport) -> anyhow::Result<()
     {
         measure_mirror(options, is_wanted, report)?;
     }
+    report.compare(requests::measure(options, is_wanted)?);
     if is_wanted(round_trips::NAME) {
         report.round_trips(round_trips::measure()?);
     }
@@ -245,33 +297,52 @@ fn measure_mirror(
     let has_second = options.cache.is_none() && lines.iter().any(|line| line.writebehind.is_some());
     let second = has_second.then(|| Stand::new(Mode::new(options.ack, Cache::Writebehind)));
     let second = second.transpose()?;
+    let mut mirrors = Vec::new();
+    for current in std::iter::once(&stand).chain(&second) {
+        let mode = Mode::new(options.ack, current.cache());
+        let earlier = options
+            .earlier
+            .as_ref()
+            .map(|sknode| Stand::running(sknode, mode));
+        mirrors.push((current, earlier.transpose()?));
+    }
     let seconds = options.seconds.to_string();
     for trip in [Trip::Small, Trip::Large] {
         let pings = repeat(options.repeat, || stand.ping(trip, &seconds))?;
         report.trip(trip, &middle(&pings, |m| m.p50_us));
     }
     for line in lines {
-        let second = second.as_ref().filter(|_| line.writebehind.is_some());
-        let mut places: [Series; 4] = Default::default();
-        let mut of_second = Series::default();
+        let mirrors = if line.writebehind.is_some() {
+            &mirrors[..]
+        } else {
+            &mirrors[..1]
+        };
+        let mut baselines: [Series; 3] = Default::default();
+        let mut of_mirrors: [[Series; 2]; 2] = Default::default();
         for _ in 0..options.repeat {
-            for (series, place) in places.iter_mut().zip(MeasuredPlace::ALL) {
+            for (series, place) in baselines.iter_mut().zip(MeasuredPlace::BASELINES) {
                 if line.runs_on(place) {
                     series.measure(&stand, place, line, &seconds)?;
                 }
             }
-            if let Some(second) = second {
-                of_second.measure(second, MeasuredPlace::Mirror, line, &seconds)?;
+            for ((current, earlier), both) in mirrors.iter().zip(&mut of_mirrors) {
+                for (stand, series) in std::iter::once(*current).chain(earlier).zip(both) {
+                    series.measure(stand, MeasuredPlace::Mirror, line, &seconds)?;
+                }
             }
         }
-        let [plain, pass, of_first, gluster] = &places;
-        let mut show = |stand: &Stand, mirror: &Series| {
+        let [plain, pass, gluster] = &baselines;
+        for ((current, earlier), [mirror, of_earlier]) in mirrors.iter().zip(&of_mirrors) {
+            let cache = current.cache();
             let middles = [plain, pass, mirror, gluster].map(|series| series.middle(line.figure));
-            report.line(line, stand.cache(), &middles, mirror.cpu_s_per_gib());
-        };
-        show(&stand, of_first);
-        if let Some(second) = second {
-            show(second, &of_second);
+            report.line(line, cache, &middles, mirror.cpu_s_per_gib());
+            let times = |other: &Series| mirror.per_s() / other.per_s();
+            report.compare(line.against_gluster(cache, times(gluster)));
+            report.compare(
+                earlier
+                    .is_some()
+                    .then(|| line.against_earlier(cache, times(of_earlier))),
+            );
         }
     }
     report.memory(&stand.daemon_memory_mib());
@@ -316,6 +387,10 @@ impl Series {
             Figure::RateShare(_) | Figure::PlainShare(_) => m.per_s,
             Figure::ThroughputShare(_) | Figure::ShippedShare(_) => m.mib_per_s,
         })
+    }
+
+    fn per_s(&self) -> f64 {
+        middle(&self.measured, |m| m.per_s).per_s
     }
 
     fn cpu_s_per_gib(&self) -> f64 {

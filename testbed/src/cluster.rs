@@ -88,10 +88,26 @@ impl Cluster {
         Cluster::form_of(lab, nodes, Profile::default())
     }
 
+    /// As `form`, with this `sknode` on every server.
+    ///
+    /// # Errors
+    /// As `form`.
+    pub fn form_running(mut lab: Lab, sknode: &std::path::Path) -> anyhow::Result<Cluster> {
+        let nodes = lab.topology().nodes.clone();
+        for node in &nodes {
+            lab.start_program(&node.name, sknode)?;
+        }
+        Cluster::form_started(lab, nodes, Profile::default())
+    }
+
     fn form_of(mut lab: Lab, nodes: Vec<Node>, profile: Profile) -> anyhow::Result<Cluster> {
         for node in &nodes {
             lab.start_daemon(&node.name)?;
         }
+        Cluster::form_started(lab, nodes, profile)
+    }
+
+    fn form_started(lab: Lab, nodes: Vec<Node>, profile: Profile) -> anyhow::Result<Cluster> {
         let mut cluster = Cluster {
             lab,
             observer: Observer::new()?,

@@ -26,10 +26,23 @@ impl CostLine {
     }
 
     /// A figure of which more is better.
-    pub(super) fn share(case: &str, unit: &str, value: f64, at_least: f64) -> CostLine {
+    pub(super) fn share(
+        case: &str,
+        unit: &str,
+        value: f64,
+        at_least: impl Into<Option<f64>>,
+    ) -> CostLine {
         CostLine {
-            at_least: Some(at_least),
+            at_least: at_least.into(),
             ..CostLine::new(case, unit, value, None)
+        }
+    }
+
+    pub(super) fn without_goal(self) -> CostLine {
+        CostLine {
+            at_most: None,
+            at_least: None,
+            ..self
         }
     }
 

@@ -80,6 +80,12 @@ enum LoadKind {
     Read(FileOptions),
     /// Create a file, write one block, close
     Create(FileOptions),
+    /// Append blocks to a new file
+    Append(FileOptions),
+    /// Write a new file of 256 MiB, then fsync
+    LargeFile(FileOptions),
+    /// Open, read and close a cached file, while each writer syncs another file
+    Reopen(FileOptions),
     /// List a directory and ask for the status of each file
     List(FileOptions),
     /// Commit one row after the other to SQLite, with WAL and full sync
@@ -118,6 +124,9 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
         LoadKind::Scatter { file, blocks } => files::scatter(file, *blocks)?,
         LoadKind::Read(options) => files::read(options)?,
         LoadKind::Create(options) => files::create(options)?,
+        LoadKind::Append(options) => files::append(options)?,
+        LoadKind::LargeFile(options) => files::large_file(options)?,
+        LoadKind::Reopen(options) => files::reopen(options)?,
         LoadKind::List(options) => files::list(options)?,
         LoadKind::Commit(options) => sqlite::commit(options)?,
         LoadKind::Pgbench(options) => pgbench::run(options)?,

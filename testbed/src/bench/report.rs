@@ -30,6 +30,7 @@ pub(super) struct BenchReport {
     coming_back: Vec<CostLine>,
     round_trips: Vec<TripColumn>,
     slow_peer: Vec<CostLine>,
+    comparisons: Vec<CostLine>,
 }
 
 #[derive(Debug)]
@@ -74,6 +75,10 @@ impl BenchReport {
 
     pub(super) fn slow_peer(&mut self, lines: Vec<CostLine>) {
         self.slow_peer = lines;
+    }
+
+    pub(super) fn compare(&mut self, lines: impl IntoIterator<Item = CostLine>) {
+        self.comparisons.extend(lines);
     }
 
     pub(super) fn farm(&mut self, lines: Vec<FarmLine>) {
@@ -163,6 +168,7 @@ impl BenchReport {
         let lines = self.rows.iter().all(|row| row.is_met || !row.is_goal);
         lines
             && self.round_trips.iter().all(TripColumn::is_met)
+            && self.comparisons.iter().all(CostLine::is_met)
             && self.slow_peer.iter().all(CostLine::is_met)
             && self.coming_back.iter().all(CostLine::is_met)
             && self.farm.iter().all(|line| line.met)
@@ -177,7 +183,12 @@ impl BenchReport {
         if !self.round_trips.is_empty() {
             writeln!(out, "{}", round_trips::table(&self.round_trips))?;
         }
-        for line in self.slow_peer.iter().chain(&self.coming_back) {
+        for line in self
+            .comparisons
+            .iter()
+            .chain(&self.slow_peer)
+            .chain(&self.coming_back)
+        {
             writeln!(out, "{line}")?;
         }
         for line in &self.farm {
@@ -274,6 +285,7 @@ impl BenchReport {
             "at_rest": self.at_rest,
             "farm": self.farm, "coming_back": self.coming_back,
             "round_trips": self.round_trips, "slow_peer": self.slow_peer,
+            "comparisons": self.comparisons,
             "memory_mib": self.memory.iter().cloned().collect::<std::collections::BTreeMap<_, _>>(),
         })
     }

@@ -9,7 +9,7 @@ use crate::oracle::tree;
 use crate::wait;
 use anyhow::{Context as _, ensure};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
@@ -31,10 +31,9 @@ pub(super) enum MeasuredPlace {
 }
 
 impl MeasuredPlace {
-    pub(super) const ALL: [MeasuredPlace; 4] = [
+    pub(super) const BASELINES: [MeasuredPlace; 3] = [
         MeasuredPlace::Plain,
         MeasuredPlace::PassThrough,
-        MeasuredPlace::Mirror,
         MeasuredPlace::Gluster,
     ];
 }
@@ -84,8 +83,30 @@ impl Stand {
         Ok((Stand::in_lab(lab, mode)?, link))
     }
 
+    /// As `new`, with this `sknode`.
+    pub(super) fn running(sknode: &Path, mode: Mode) -> anyhow::Result<Stand> {
+        Stand::on(
+            Cluster::form_running(Lab::up(Topology::mirror())?, sknode)?,
+            mode,
+        )
+    }
+
+    /// As `running`, with daemons whose syncs can be made slow.
+    pub(super) fn with_sync_filter(
+        sknode: &Path,
+        mode: Mode,
+    ) -> anyhow::Result<(Stand, DiskFaults)> {
+        let lab = Lab::up(Topology::mirror())?;
+        fs::create_dir_all(lab.data_below("s1").join("plain"))?;
+        let (faults, cluster) = DiskFaults::for_syncs_of(|_| Cluster::form_running(lab, sknode))?;
+        Ok((Stand::on(cluster, mode)?, faults))
+    }
+
     fn in_lab(lab: Lab, mode: Mode) -> anyhow::Result<Stand> {
-        let mut cluster = Cluster::form(lab)?;
+        Stand::on(Cluster::form(lab)?, mode)
+    }
+
+    fn on(mut cluster: Cluster, mode: Mode) -> anyhow::Result<Stand> {
         cluster.set_acknowledgement(mode.ack);
         cluster.set_cache(mode.cache);
         cluster.install_bare("s1")?;
@@ -256,6 +277,18 @@ impl Stand {
         serde_json::from_str(done.stdout.trim()).with_context(|| format!("it said {}", done.stdout))
     }
 
+    /// Runs `command` on the primary and counts its FUSE requests. It must read no file of the mirror.
+    pub(super) fn count_requests(&self, command: &[&str]) -> anyhow::Result<u64> {
+        let lab = self.cluster.lab();
+        let daemon = lab.server("s1")?.daemon_pid().context("no daemon")?;
+        let before = fuse_reads(daemon)?;
+        let done = lab.exec("s1", command, LOAD_DEADLINE)?;
+        ensure!(done.is_success(), "{}", done.summary());
+        let requests = fuse_reads(daemon)? - before;
+        ensure!(requests > 0, "no request was counted");
+        Ok(requests)
+    }
+
     /// CPU seconds of both mirror daemons since their start.
     pub(super) fn daemon_cpu_s(&self) -> f64 {
         self.daemons().map(|(_, pid)| cpu_s(pid)).sum()
@@ -285,6 +318,20 @@ impl Drop for Stand {
             let _ended_already = child.wait();
         }
     }
+}
+
+/// The read calls of the FUSE threads of a process. Each request takes one.
+fn fuse_reads(pid: u32) -> anyhow::Result<u64> {
+    let mut reads = 0;
+    for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
+        let thread = thread?.path();
+        if fs::read_to_string(thread.join("comm")).is_ok_and(|name| name.starts_with("fuser")) {
+            let io = fs::read_to_string(thread.join("io"))?;
+            let count = io.lines().find_map(|line| line.strip_prefix("syscr: "));
+            reads += count.context("no count of reads")?.parse::<u64>()?;
+        }
+    }
+    Ok(reads)
 }
 
 /// Resident memory of a process.

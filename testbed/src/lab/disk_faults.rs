@@ -59,7 +59,8 @@ pub enum DiskFault {
 
 /// The fault layer below one run of a daemon.
 pub struct DiskFaults {
-    daemon: u32,
+    /// `None`: the fault applies to every filtered process.
+    daemon: Option<u32>,
     injection: Arc<Mutex<Option<Injection>>>,
 }
 
@@ -68,7 +69,7 @@ struct Injection {
     below: PathBuf,
     syncs: u32,
     hits: u32,
-    daemon: u32,
+    daemon: Option<u32>,
 }
 
 impl DiskFaults {
@@ -89,21 +90,43 @@ impl DiskFaults {
         DiskFaults::start_filtered(lab, server, SYNCS)
     }
 
+    /// Filters the syncs of all processes that `start` starts. `start` may inject a fault itself.
+    ///
+    /// # Errors
+    /// The kernel is older than 5.19, or `start` fails.
+    pub fn for_syncs_of<T: Send>(
+        start: impl FnOnce(&DiskFaults) -> anyhow::Result<T> + Send,
+    ) -> anyhow::Result<(DiskFaults, T)> {
+        DiskFaults::filter(SYNCS, start)
+    }
+
     fn start_filtered(lab: &mut Lab, server: &str, calls: &[i64]) -> anyhow::Result<DiskFaults> {
+        let (mut faults, ()) = DiskFaults::filter(calls, |_| lab.start_daemon(server))?;
+        faults.daemon = Some(lab.server(server)?.daemon_pid().context("no daemon")?);
+        Ok(faults)
+    }
+
+    fn filter<T: Send>(
+        calls: &[i64],
+        start: impl FnOnce(&DiskFaults) -> anyhow::Result<T> + Send,
+    ) -> anyhow::Result<(DiskFaults, T)> {
         let injection = Arc::default();
         let (shared, (hand_over, handed)) = (Arc::clone(&injection), std::sync::mpsc::channel());
         thread::spawn(move || handed.recv().map(|listener| serve(&listener, &shared)));
+        let faults = DiskFaults {
+            daemon: None,
+            injection,
+        };
         // A filter stays with its thread, and with all that this thread starts.
-        thread::scope(|scope| {
+        let started = thread::scope(|scope| {
             let starting = scope.spawn(|| {
                 hand_over
                     .send(Listener::filter_thread(calls).context("install a seccomp filter")?)?;
-                lab.start_daemon(server)
+                start(&faults)
             });
             starting.join().expect("a start does not panic")
         })?;
-        let daemon = lab.server(server)?.daemon_pid().context("no daemon")?;
-        Ok(DiskFaults { daemon, injection })
+        Ok((faults, started))
     }
 
     /// Begins the fault. `below` is a path as the server sees it.

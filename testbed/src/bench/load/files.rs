@@ -6,12 +6,14 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use std::fs::{self, File, OpenOptions};
+use std::io::Write as _;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// The file that is overwritten and read. It fits into every cache, because the benches measure the path and not the disk.
 const FILE_BYTES: u64 = 64 << 20;
+const LARGE_FILE_BYTES: u64 = 256 << 20;
 /// O_DIRECT wants memory and offsets on such a boundary.
 const ALIGNMENT: usize = 4096;
 /// Files in one directory before a new one is begun.
@@ -250,4 +252,58 @@ pub(super) fn create(options: &FileOptions) -> anyhow::Result<Measurement> {
         Marker::create(&options.dir)?;
     }
     result
+}
+
+pub(super) fn append(options: &FileOptions) -> anyhow::Result<Measurement> {
+    let path = options.dir.join("appended");
+    let measured = threads(options, |_, end| {
+        let mut file = File::options().append(true).create(true).open(&path)?;
+        let block = vec![0x5a; options.size];
+        timed(end, || Ok(file.write_all(&block)?))
+    })?;
+    fs::remove_file(&path)?;
+    Marker::create(&options.dir)?;
+    Ok(measured)
+}
+
+pub(super) fn large_file(options: &FileOptions) -> anyhow::Result<Measurement> {
+    let (path, block) = (options.dir.join("large"), vec![0x5a; options.size]);
+    let (mut latencies, began) = (Latencies::new(), Instant::now());
+    let mut file = File::create_new(&path)?;
+    for _ in (0..LARGE_FILE_BYTES).step_by(block.len()) {
+        let asked = Instant::now();
+        file.write_all(&block)?;
+        latencies.push(nanoseconds(asked.elapsed()));
+    }
+    file.sync_all()?;
+    let measured = measurement(latencies, began.elapsed(), block.len());
+    // Frees the blocks now. After a removal alone, that would slow down the next measurement.
+    file.set_len(0)?;
+    file.sync_all()?;
+    fs::remove_file(&path)?;
+    Ok(measured)
+}
+
+pub(super) fn reopen(options: &FileOptions) -> anyhow::Result<Measurement> {
+    let path = options.dir.join("reopened");
+    fs::write(&path, vec![0x5a; options.size])?;
+    fs::read(&path)?;
+    let others = (0..options.writers)
+        .map(|number| File::create(options.dir.join(format!("synced-{number}"))));
+    let others = others.collect::<Result<Vec<_>, _>>()?;
+    let end = Instant::now() + options.duration();
+    std::thread::scope(|scope| {
+        let syncing = Vec::from_iter(
+            others
+                .iter()
+                .map(|file| scope.spawn(move || timed(end, || Ok(file.sync_data()?)))),
+        );
+        let began = Instant::now();
+        let latencies = timed(end, || Ok(fs::read(&path).map(drop)?))?;
+        let measured = measurement(latencies, began.elapsed(), options.size);
+        for thread in syncing {
+            thread.join().expect("a sync does not panic")?;
+        }
+        Ok(measured)
+    })
 }

@@ -96,7 +96,8 @@ impl Call {
     }
 
     /// The path of the descriptor in the first argument, or else the path in the second. `None` for a call of another process.
-    pub(super) fn path_in(&self, process: u32) -> Option<PathBuf> {
+    pub(super) fn path_in(&self, process: Option<u32>) -> Option<PathBuf> {
+        let process = process.unwrap_or(self.0.pid);
         let thread = format!("/proc/{process}/task/{}", self.0.pid);
         let [descriptor, address, ..] = self.0.data.args;
         if descriptor as i32 != libc::AT_FDCWD {
