@@ -22,7 +22,7 @@ const FAN_OUT: u64 = 4;
 const LARGE_BYTES: u64 = 5 << 20;
 const SMALL_BYTES: u64 = 20_000;
 /// Places of synced writes. The number of each tells its `Way`.
-const SLOTS: u64 = 16;
+const SLOTS: u64 = 20;
 const WRITERS: u64 = 2;
 /// The large file of which some slots are parts.
 const TABLE: &str = "synced/table";
@@ -38,15 +38,18 @@ enum Way {
     Replaced,
     /// A file with a new name is written and synced, but not its directory.
     Created,
+    /// A write with `O_SYNC` or `O_DSYNC` to a write-only file, which bypasses the page cache. No other sync covers that file.
+    WriteOnly,
 }
 
 impl Way {
     fn of(slot: u64) -> Way {
-        match slot % 4 {
+        match slot % 5 {
             0 => Way::SyncedLater,
             1 => Way::Replaced,
             2 => Way::SyncedAtOnce,
-            _ => Way::Created,
+            3 => Way::Created,
+            _ => Way::WriteOnly,
         }
     }
 }
@@ -84,7 +87,7 @@ impl Synced {
             let (name, offset) = place_of(*slot);
             let found = match Way::of(*slot) {
                 Way::Created => newest_stamp_in(&root.join(&name)),
-                Way::SyncedLater | Way::SyncedAtOnce | Way::Replaced => {
+                Way::SyncedLater | Way::SyncedAtOnce | Way::Replaced | Way::WriteOnly => {
                     read_stamp(&root.join(&name), offset)
                 }
             };
@@ -175,6 +178,9 @@ pub(super) fn fill(root: &Path) -> io::Result<()> {
     for slot in (0..SLOTS).filter(|slot| matches!(Way::of(*slot), Way::Created)) {
         fs::create_dir(root.join(place_of(slot).0))?;
     }
+    for slot in (0..SLOTS).filter(|slot| matches!(Way::of(*slot), Way::WriteOnly)) {
+        File::create(root.join(place_of(slot).0))?;
+    }
     File::create(root.join(TABLE))?.set_len(LARGE_BYTES)
 }
 
@@ -220,7 +226,7 @@ fn is_about_names(error: &io::Error) -> bool {
 fn place_of(slot: u64) -> (String, u64) {
     match Way::of(slot) {
         Way::SyncedLater | Way::SyncedAtOnce => (TABLE.to_owned(), slot * LARGE_BYTES / SLOTS),
-        Way::Replaced | Way::Created => (format!("synced/{slot}"), 0),
+        Way::Replaced | Way::Created | Way::WriteOnly => (format!("synced/{slot}"), 0),
     }
 }
 
@@ -239,12 +245,22 @@ fn write_synced(slot: u64) -> io::Result<()> {
             // With `O_DIRECT` no sync of the kernel follows the write, so the mount has another path for it.
             let direct = if slot < SLOTS / 2 { libc::O_DIRECT } else { 0 };
             let file = File::options()
+                .read(true)
                 .write(true)
                 .custom_flags(libc::O_DSYNC | direct)
                 .open(&name)?;
             let mut page = Page([0; 4096]);
             page.0[..bytes.len()].copy_from_slice(&bytes);
             file.write_all_at(&page.0, offset)?;
+        }
+        Way::WriteOnly => {
+            let flag = if slot < SLOTS / 2 {
+                libc::O_SYNC
+            } else {
+                libc::O_DSYNC
+            };
+            let file = File::options().write(true).custom_flags(flag).open(&name)?;
+            file.write_all_at(&bytes, offset)?;
         }
         Way::Replaced => {
             let file = open("synced/new")?;
