@@ -7,6 +7,7 @@ use crate::fs::shipping::Verdict;
 use crate::fs::*;
 
 mod many;
+mod send_ahead;
 mod syncs;
 
 /// A request nobody waits for.
@@ -33,6 +34,10 @@ impl Shipping<Nobody> for Recorder {
 
     fn binds_on_use(&self) -> bool {
         self.binds_on_use.load(Ordering::Relaxed)
+    }
+
+    fn is_peer_equal(&self, _session: u64) -> bool {
+        self.acknowledges.load(Ordering::Relaxed)
     }
 
     fn reserve(&self, _bytes: usize) {}
@@ -254,7 +259,7 @@ impl Fixture {
             data: data.as_bytes(),
             ..WRITING
         };
-        self.fs.write(handle, writing).unwrap().ticket
+        self.fs.write(handle, writing).unwrap().done().ticket
     }
 
     fn rename(&self, parent: NodeId, name: &str, new_parent: NodeId, new_name: &str) {

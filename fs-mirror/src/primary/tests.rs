@@ -5,6 +5,7 @@ mod damage;
 mod damaged_journals;
 mod former_tenure;
 mod journals;
+mod large_writes;
 mod load;
 mod local_files;
 mod metadata;

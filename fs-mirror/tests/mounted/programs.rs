@@ -190,3 +190,76 @@ else:
 END"#,
     );
 }
+
+#[test]
+fn a_reader_that_follows_a_write_only_appender_sees_only_written_bytes() {
+    passes_as_below(
+        r#"
+import mmap, os
+for name, first, access in ("a", "writer", os.O_RDONLY), ("b", "writer", os.O_RDWR), ("c", "reader", os.O_RDONLY):
+    if first == "reader": reader = os.open(name, access | os.O_CREAT)
+    writer = os.open(name, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+    if first == "writer": reader = os.open(name, access)
+    if os.fork() == 0:
+        for _ in range(2000): os.write(writer, b"x" * 10)
+        os._exit(0)
+    end = 0
+    while end < 20000:
+        start = max(0, end - 10)
+        data = os.pread(reader, 4096, start)
+        assert 0 not in data, (name, end)
+        end = start + len(data)
+    os.wait()
+    view = mmap.mmap(reader, end, prot=mmap.PROT_READ)
+    assert view[:1] == b"x"
+    os.write(os.open(name, os.O_WRONLY), b"y")
+    assert view[:1] == b"y"
+"#,
+    );
+}
+
+#[test]
+fn a_write_only_append_clears_setuid_and_capabilities() {
+    passes_as_below(
+        r#"
+import os, struct
+os.mknod("f"); os.chmod("f", 0o6777)
+os.setxattr("f", "security.capability", struct.pack("<5I", 0x2000000, 1, 0, 0, 0))
+os.setuid(100)
+os.write(os.open("f", os.O_WRONLY | os.O_APPEND), b"x")
+assert os.stat("f").st_mode & 0o7777 == 0o777
+assert "security.capability" not in os.listxattr("f")
+"#,
+    );
+}
+
+/// Fails with `FUSE_ATOMIC_O_TRUNC`, because the kernel then truncates without the inode lock.
+#[test]
+fn truncating_a_busy_log_leaves_no_hole() {
+    passes_as_below(
+        r#"
+import os
+log = os.open("log", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+if os.fork() == 0:
+    for _ in range(3000): os.write(log, b"x" * 100)
+    os._exit(0)
+while os.waitpid(-1, os.WNOHANG)[0] == 0:
+    os.close(os.open("log", os.O_WRONLY | os.O_TRUNC))
+    assert 0 not in open("log", "rb").read(4096)
+"#,
+    );
+}
+
+/// Fails with `FUSE_ATOMIC_O_TRUNC`, because the kernel then checks after the truncation.
+#[test]
+fn a_refused_open_does_not_truncate_a_running_program() {
+    passes_as_below(
+        r#"
+import contextlib, os, shutil, subprocess
+shutil.copy("/bin/cat", "cat")
+with subprocess.Popen("./cat", stdin=subprocess.PIPE), contextlib.suppress(OSError):
+    os.open("cat", os.O_RDONLY | os.O_TRUNC)
+assert os.stat("cat").st_size > 0
+"#,
+    );
+}

@@ -4,7 +4,7 @@ use crate::fs::tests::*;
 
 impl Fixture {
     /// The secondary follows an empty root, and acknowledges everything at once.
-    fn following(cache: CacheMode) -> Fixture {
+    pub(super) fn following(cache: CacheMode) -> Fixture {
         let mut fixture = Fixture::new(MountAccess::ReadWrite);
         fixture.fs.cache = cache;
         fixture.begin(true);

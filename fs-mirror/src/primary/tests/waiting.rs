@@ -180,3 +180,21 @@ fn by_default_a_write_waits_and_so_does_a_synchronous_one() {
     stalled.play(|| open(&f, 0), write_synced);
     stalled.finish_equal();
 }
+
+/// The syncs queue up on the secondary, which merges them.
+#[test]
+fn concurrent_synchronous_writes_all_wait_and_are_all_acknowledged() {
+    let stalled = Stalled::new(CacheMode::WriteThrough);
+    let file = &open(&stalled.path("f"), libc::O_DIRECT | libc::O_DSYNC);
+    stalled.play(
+        || (),
+        |()| {
+            thread::scope(|scope| {
+                for byte in 0..8 {
+                    scope
+                        .spawn(move || (0..8).for_each(|_| file.write_all_at(&[byte], 0).unwrap()));
+                }
+            })
+        },
+    );
+}

@@ -325,7 +325,7 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
-    use crate::secondary::session::tree::ObjectTree;
+    use crate::secondary::session::tree::{NameInDirectory, ObjectTree};
     use crate::testing::{PATIENCE, TestCopy};
 
     /// Ends one job for each turn that it gets.
@@ -371,6 +371,39 @@ mod tests {
         assert_eq!(numbers(&kept), [0, 2, 5, 6, 7]);
         assert_eq!(numbers(&kept[1].merged), [1]);
         assert_eq!(numbers(&kept[3].merged), [4, 3]);
+    }
+
+    /// Blocks syncs while it is locked.
+    impl JobHandler for Mutex<()> {
+        fn perform(&self, _: &Arc<Object>, job: Job) {
+            if job.is_sync() {
+                drop(self.lock());
+            }
+        }
+
+        fn flush(&self) {}
+    }
+
+    #[test]
+    fn regression_slow_syncs_do_not_delay_the_changes_of_other_files() {
+        let copy = TestCopy::in_memory();
+        let root = copy.copy.root().try_clone_to_owned().unwrap();
+        let mut tree = ObjectTree::new(root, None, Arc::clone(&copy.copy)).unwrap();
+        let (disk, owed) = (Arc::new(Mutex::new(())), Owed::Acknowledgement { seq: 1 });
+        let mut pool = Pool::start(2, Arc::clone(&disk)).unwrap();
+        let _stall = disk.lock();
+        for file in (2..10).map(FileId) {
+            let name = file.0.to_string();
+            std::fs::write(copy.path().join(&name), "").unwrap();
+            let (parent, name) = (FileId::ROOT, name.as_bytes());
+            tree.bind(NameInDirectory { parent, name }, file).unwrap();
+            pool.submit(tree.object(file).unwrap(), job(owed, Syncs::Data));
+        }
+        pool.submit(
+            tree.object(FileId::ROOT).unwrap(),
+            job(owed, Syncs::Nothing),
+        );
+        crate::testing::eventually("the change is applied", || !pool.is_busy(FileId::ROOT));
     }
 
     #[test]
