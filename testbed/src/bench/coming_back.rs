@@ -1,6 +1,7 @@
 //! What it costs to bring a copy up to date: seconds from the command or the start of the daemon until both copies count, and bytes on
 //! the network cards of the primary. The trees are compared after each case.
 
+mod journal;
 mod pair;
 
 use super::Options;
@@ -37,6 +38,7 @@ pub(super) fn measure(
     if is_wanted("coming back: scattered blocks") {
         lines.extend(scattered_blocks(options.scattered_blocks)?);
     }
+    lines.extend(journal::measure(options, is_wanted)?);
     Ok(lines)
 }
 

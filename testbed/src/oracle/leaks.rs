@@ -97,7 +97,7 @@ pub fn take_peak_kib(pid: u32) -> std::io::Result<u64> {
     Ok(peak)
 }
 
-fn status_kib(pid: u32, field: &str) -> u64 {
+pub(crate) fn status_kib(pid: u32, field: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     status
         .lines()

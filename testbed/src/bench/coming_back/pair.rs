@@ -21,7 +21,11 @@ pub(super) struct ReturningPair(pub(super) Cluster);
 
 impl ReturningPair {
     pub(super) fn new() -> anyhow::Result<ReturningPair> {
-        let pair = ReturningPair(Cluster::form(Lab::up(Topology::mirror())?)?);
+        ReturningPair::running(&crate::lab::program("sknode")?)
+    }
+
+    pub(super) fn running(sknode: &std::path::Path) -> anyhow::Result<ReturningPair> {
+        let pair = ReturningPair(Cluster::form_running(Lab::up(Topology::mirror())?, sknode)?);
         for server in ["s1", "s2"] {
             fs::create_dir_all(pair.below(server))?;
         }
@@ -29,15 +33,24 @@ impl ReturningPair {
     }
 
     pub(super) fn start(&self) -> anyhow::Result<()> {
-        let package = crate::cluster::package::write_bare(self.0.lab())?
-            .display()
-            .to_string();
+        self.start_with("")?;
+        self.wait_in_sync("s1")?;
+        self.0.wait_mirrored(DEADLINE).map(drop)
+    }
+
+    /// Starts the module with these attributes of `<rfs>`, and does not wait.
+    pub(super) fn start_with(&self, attributes: &str) -> anyhow::Result<()> {
+        let package = crate::cluster::package::write_bare(self.0.lab())?;
+        let file = package.join("conf/userconfig.xml");
+        fs::write(
+            &file,
+            fs::read_to_string(&file)?.replace("<rfs ", &format!("<rfs {attributes} ")),
+        )?;
+        let package = package.display().to_string();
         let skcli = self.0.skcli("s1")?;
         skcli.run(&["module", "install", &package, "-m", MODULE])?;
         skcli.run(&["module", "prim", MODULE, "--server", "s1"])?;
-        self.order("second")?;
-        self.wait_in_sync("s1")?;
-        self.0.wait_mirrored(DEADLINE).map(drop)
+        self.order("second")
     }
 
     pub(super) fn below(&self, server: &str) -> PathBuf {
@@ -108,7 +121,7 @@ impl ReturningPair {
     }
 
     /// Asks for the state only after a new event, because each such question makes the servers shake hands over the measured wire.
-    fn wait_in_sync(&self, primary: &str) -> anyhow::Result<()> {
+    pub(super) fn wait_in_sync(&self, primary: &str) -> anyhow::Result<()> {
         let mut seen = None;
         let mut look = || {
             let newest = self.0.events_of(primary)?.last().map(|event| event.id);
