@@ -11,6 +11,7 @@ pub(crate) mod proc_path;
 
 mod adoption;
 mod calls;
+mod change_watch;
 mod custody;
 mod disk;
 mod doubt;
@@ -45,6 +46,7 @@ use crate::{Epoch, Tuning};
 pub use adoption::Manifest;
 pub use calls::DiskCall;
 pub(crate) use calls::DiskCalls;
+pub(crate) use change_watch::ChangeWatch;
 pub(crate) use custody::{Custody, Foreign, MovedIn, now_past};
 use disk::Disk;
 pub use epoch_file::EpochError;
@@ -202,6 +204,7 @@ pub struct Copy {
     pub(crate) unmarked: Arc<Unmarked>,
     pub(crate) calls: Arc<DiskCalls>,
     mounted_note: PathBuf,
+    pub(crate) watch: Mutex<Option<ChangeWatch>>,
     /// Advances when a use begins or ends, and is locked meanwhile.
     current_use: Mutex<UseId>,
     is_beside_state: bool,
@@ -270,6 +273,7 @@ impl Copy {
             journal,
             calls: Arc::default(),
             mounted_note,
+            watch: Mutex::default(),
             current_use: Mutex::default(),
             is_beside_state,
             epoch: Mutex::new(epoch),
@@ -399,12 +403,7 @@ impl Copy {
         if leads {
             self.aside.saver.on_promoted();
         }
-        let (cover, note) = (
-            mount_table::cover_id(&self.directory),
-            self.mounted_note.with_extension("cover"),
-        );
-        self.custody
-            .begin_below(cover, &note, leads, &mut self.unmarked.unexamined.lock());
+        self.close_gap(leads);
         self.journal.begin_use(self.tuning.get().zone_bytes);
         opened::set_mounted(&self.mounted_note, true);
         *current

@@ -13,7 +13,8 @@
 //!   everything is foreign   replication wrote   what changes is foreign
 //! ```
 
-mod gaps;
+mod covered;
+mod examined;
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;

@@ -86,6 +86,12 @@ impl Copy {
                 .check(&self.journal, Some(&[]), &fstat(self.root())?)?;
             if !self.unmarked.is_found.load(Ordering::Acquire) && were_covered {
                 gaps = Foreign::default();
+            } else if !gaps.is_nothing() {
+                tracing::info!(
+                    module = self.module,
+                    "searching {} for offline changes before the resync",
+                    self.directory.display()
+                );
             }
             self.search_for(&gaps, is_over)?;
         }

@@ -66,6 +66,19 @@ impl FileHandle {
         })
     }
 
+    /// Reads a `struct file_handle`.
+    pub(crate) fn parse(raw: &[u8]) -> Option<FileHandle> {
+        let (length, rest) = raw.split_first_chunk()?;
+        let (kind, rest) = rest.split_first_chunk()?;
+        let bytes = rest
+            .get(..u32::from_ne_bytes(*length) as usize)
+            .filter(|it| it.len() <= HANDLE_BYTES_MAX)?;
+        Some(FileHandle {
+            kind: i32::from_ne_bytes(*kind),
+            bytes: bytes.into(),
+        })
+    }
+
     /// Opens the object again. `mount` is any real descriptor (not `O_PATH`) on its file system.
     ///
     /// # Errors

@@ -27,8 +27,10 @@ impl CopyGroup {
         // The first directory opens last, so that its note "was open" speaks for the group.
         for (number, config) in configs.into_iter().enumerate().rev() {
             let state_dir = config.state_dir.clone();
-            let covered = open_below_cover(&config)?;
+            let mut watch = None;
+            let covered = open_below_cover(&config, &mut watch)?;
             let copy = Copy::open_at(config, covered)?;
+            *copy.watch.lock() = watch;
             if number > 0 {
                 sync_name(&state_dir)?;
             }
@@ -99,6 +101,11 @@ impl CopyGroup {
     /// True when [`Copy::was_equal`] holds for every directory.
     pub fn was_equal(&self) -> bool {
         self.copies.iter().all(|copy| copy.was_equal())
+    }
+
+    /// True when [`Copy::is_untouched`] holds for every directory.
+    pub fn is_untouched(&self) -> bool {
+        self.copies.iter().all(|copy| copy.is_untouched())
     }
 
     /// True when any of the disks has failed (R11).

@@ -93,8 +93,10 @@ pub fn uncover(directory: &Path) -> io::Result<()> {
 
 /// Returns the canonical path and a descriptor of the directory below the cover that an earlier process has left. `None`: there is no
 /// such cover.
+/// `watch` is set if the cover had to be replaced.
 pub(crate) fn open_below_cover(
     config: &CopyConfig,
+    watch: &mut Option<copy::ChangeWatch>,
 ) -> Result<Option<(PathBuf, OwnedFd)>, OpenError> {
     // Without a trailing slash, which would make the C library query the dead mount.
     let path: PathBuf = config.directory.components().collect();
@@ -106,7 +108,7 @@ pub(crate) fn open_below_cover(
         return Ok(None);
     };
     copy::note_dead_mount(config);
-    match open_below(&directory) {
+    match open_below(&directory, watch) {
         Ok(root) => Ok(Some((directory, root))),
         Err(source) => Err(OpenError::Io {
             action: "open the directory below the cover on",
@@ -116,7 +118,7 @@ pub(crate) fn open_below_cover(
     }
 }
 
-fn open_below(directory: &Path) -> io::Result<OwnedFd> {
+fn open_below(directory: &Path, watch: &mut Option<copy::ChangeWatch>) -> io::Result<OwnedFd> {
     while unused_layers(directory) > 1 {
         mount_table::detach(directory)?;
     }
@@ -129,6 +131,7 @@ fn open_below(directory: &Path) -> io::Result<OwnedFd> {
     }
     // Linux offers no way into a mount below another one, nor into a covered directory without file handles. A write between these
     // calls counts as an offline change.
+    *watch = copy::ChangeWatch::start_below_cover(directory).ok();
     uncover(directory)?;
     let root = open(directory, PATH_ONLY, Mode::empty())?;
     cover(directory).map_err(io::Error::other)?;

@@ -2,6 +2,7 @@
 
 mod backups;
 mod health;
+mod journals;
 mod protect;
 mod sabotage;
 

@@ -15,4 +15,5 @@ mod identity;
 mod life;
 mod long;
 mod maintenance;
+mod resync;
 mod scenarios;

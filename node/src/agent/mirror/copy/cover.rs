@@ -89,6 +89,9 @@ impl Cover {
         let (copy, list) = (Arc::clone(&self.copy), self.list.clone());
         blocking(move || {
             for copy in copy.copies() {
+                if why == Uncovered::ForScript {
+                    copy.watch_changes();
+                }
                 uncover(copy.directory());
             }
             if why == Uncovered::Stopped {

@@ -17,7 +17,7 @@ use crate::shell::blocking::blocking;
 /// Files get the time of the last tick of the kernel's clock, at most so long ago.
 const CLOCK_TICK: Duration = Duration::from_millis(10);
 
-/// The look at the copy before `prestart`. It reads the whole tree, so only a secondary takes the time.
+/// The look at the copy before `prestart`. It may read the whole tree, so only a secondary takes the time.
 #[derive(Default)]
 pub(super) enum PrestartLook {
     #[default]
@@ -64,7 +64,11 @@ impl PrestartLook {
                 let began = SystemTime::now() - CLOCK_TICK;
                 let look = tokio::spawn(async move {
                     let is_free = matches!(holder_of(&directories).await, Occupancy::Free);
-                    let looked = blocking(move || copy.aside().foreign_exists()).await;
+                    let looked = blocking(move || match copy.is_untouched() {
+                        true => Ok(false),
+                        false => copy.aside().foreign_exists(),
+                    })
+                    .await;
                     is_free && matches!(looked, Ok(false))
                 });
                 *self = PrestartLook::UnderWay { began, look };
@@ -93,8 +97,7 @@ impl PrestartLook {
         };
         let copy = Arc::clone(&installed.copy);
         let excused = blocking(move || {
-            let is_missed = copy.aside().is_modified_between(began, ended)?;
-            if !is_missed {
+            if !copy.is_untouched() && !copy.aside().is_modified_between(began, ended)? {
                 copy.excuse_changes();
             }
             Ok::<(), std::io::Error>(())

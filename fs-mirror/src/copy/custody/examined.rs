@@ -1,10 +1,6 @@
-//! What is known about the gaps of a copy: during which the cover stayed on, and which a resync has dealt with.
-//!
-//! Both notes only save work. One that is missing or damaged counts as empty.
+//! Which gaps of a copy a resync has dealt with. The note only saves work: if it is missing or damaged, they are searched again.
 
-use std::path::Path;
-
-use super::{Custody, Foreign, Gap, limit};
+use super::{Custody, Foreign, Gap};
 use crate::copy::sealed;
 
 const EXAMINED: &str = "examined";
@@ -59,39 +55,6 @@ impl Custody {
         {
             tracing::debug!(%error, "the next daemon will search for offline changes again");
         }
-    }
-
-    /// Begins a use, and adds the gap that it closes to `unexamined`. That gap was covered if the previous use had the same `cover`.
-    /// `note` is a file in the run directory, so this waits for no disk.
-    pub(in crate::copy) fn begin_below(
-        &self,
-        cover: Option<u32>,
-        note: &Path,
-        leads: bool,
-        unexamined: &mut Foreign,
-    ) {
-        let gap = self.begin(leads);
-        unexamined.gaps.extend(gap);
-        limit(&mut unexamined.gaps);
-        let stored = std::fs::read(note).unwrap_or_default();
-        let (previous, mut covered): (Option<u32>, Vec<Gap>) =
-            postcard::from_bytes(&stored).unwrap_or_default();
-        let is_plain = |gap: &Gap| i64::MIN < gap.from && gap.from <= gap.to;
-        covered.extend(gap.filter(|gap| cover.is_some() && cover == previous && is_plain(gap)));
-        let past = self.past_gaps();
-        covered.retain(|gap| past.gaps.contains(gap) || unexamined.gaps.contains(gap));
-        if let Ok(content) = postcard::to_stdvec(&(cover, &covered))
-            && let Err(error) = std::fs::write(note, content)
-        {
-            tracing::debug!(%error, "could not write {}", note.display());
-        }
-        self.0.state.lock().covered = covered;
-    }
-
-    /// True when nobody could reach the directory by its path during any of these gaps.
-    pub(in crate::copy) fn were_covered(&self, foreign: &Foreign) -> bool {
-        let state = self.0.state.lock();
-        foreign.gaps.iter().all(|gap| state.covered.contains(gap))
     }
 }
 

@@ -1,0 +1,189 @@
+//! Stands in for the cover while the daemon itself has removed it: fanotify shows whether anything in the copy has changed meanwhile.
+#![expect(
+    unsafe_code,
+    reason = "rustix lacks fanotify(7), and unshare(2) has no safe form"
+)]
+
+use std::collections::HashSet;
+use std::io;
+use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Mode, OFlags, openat};
+use rustix::io::Errno;
+use rustix::mount::{MountPropagationFlags, mount_change};
+use rustix::thread::UnshareFlags;
+
+use super::mount_table;
+use crate::fs::file_handle::FileHandle;
+
+/// A write through a mapping shows only as `FAN_CLOSE_WRITE`.
+const CHANGES: u64 = libc::FAN_MODIFY
+    | libc::FAN_CLOSE_WRITE
+    | libc::FAN_ATTRIB
+    | libc::FAN_CREATE
+    | libc::FAN_DELETE
+    | libc::FAN_MOVE
+    | libc::FAN_ONDIR;
+/// Where the `struct file_handle` begins in an event.
+const HANDLE_OFFSET: usize =
+    size_of::<libc::fanotify_event_metadata>() + size_of::<libc::fanotify_event_info_fid>();
+/// Enough to empty the kernel's queue. Others may keep filling it.
+const READS_MAX: usize = 64;
+
+/// Watches the whole file system, because fanotify cannot watch a subtree. An overflow of its queue counts as a change.
+#[derive(Debug)]
+pub(crate) struct ChangeWatch {
+    events: OwnedFd,
+    /// The id of the cover that was on when the watch began; `None` after a change.
+    cover: Option<u32>,
+}
+
+impl ChangeWatch {
+    /// Call it while `directory` is still covered. `root` is the real directory.
+    pub(crate) fn start(directory: &Path, root: BorrowedFd<'_>) -> io::Result<ChangeWatch> {
+        let flags = libc::FAN_CLOEXEC | libc::FAN_NONBLOCK | libc::FAN_REPORT_DIR_FID;
+        // SAFETY: takes two integers.
+        let events = match unsafe { libc::fanotify_init(flags, libc::O_RDONLY as _) } {
+            ..0 => return Err(io::Error::last_os_error()),
+            // SAFETY: nothing else owns the new descriptor.
+            events => unsafe { OwnedFd::from_raw_fd(events) },
+        };
+        let flags = libc::FAN_MARK_ADD | libc::FAN_MARK_FILESYSTEM;
+        // SAFETY: both descriptors are open, and the path is a C string.
+        if unsafe {
+            libc::fanotify_mark(
+                events.as_raw_fd(),
+                flags,
+                CHANGES,
+                root.as_raw_fd(),
+                c".".as_ptr(),
+            )
+        } < 0
+        {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(ChangeWatch {
+            events,
+            cover: mount_table::cover_id(directory),
+        })
+    }
+
+    /// The same without a descriptor. A thread reaches the real directory by unmounting the cover in a private mount namespace.
+    pub(crate) fn start_below_cover(directory: &Path) -> io::Result<ChangeWatch> {
+        let open_below = || -> io::Result<OwnedFd> {
+            // SAFETY: the table of descriptors stays shared.
+            unsafe { rustix::thread::unshare_unsafe(UnshareFlags::NEWNS) }?;
+            mount_change(
+                "/",
+                MountPropagationFlags::PRIVATE | MountPropagationFlags::REC,
+            )?;
+            mount_table::detach(directory)?;
+            Ok(rustix::fs::open(
+                directory,
+                OFlags::PATH | OFlags::CLOEXEC,
+                Mode::empty(),
+            )?)
+        };
+        let root = std::thread::scope(|scope| {
+            std::thread::Builder::new()
+                .spawn_scoped(scope, open_below)?
+                .join()
+                .unwrap_or(Err(io::ErrorKind::Other.into()))
+        })?;
+        ChangeWatch::start(directory, std::os::fd::AsFd::as_fd(&root))
+    }
+
+    /// The id of the removed cover, if nothing below `root` has changed since.
+    pub(super) fn cover(&mut self, root: BorrowedFd<'_>) -> Option<u32> {
+        self.cover = self
+            .cover
+            .filter(|_| matches!(self.has_change(root), Ok(false)));
+        self.cover
+    }
+
+    fn has_change(&self, root: BorrowedFd<'_>) -> io::Result<bool> {
+        let root = openat(root, c".", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?;
+        let top = path_of(&root)?;
+        for handle in self.changed_directories()? {
+            let handle = FileHandle::parse(&handle).ok_or(io::ErrorKind::InvalidData)?;
+            match handle.open(&root, OFlags::PATH) {
+                Ok(directory) if path_of(&directory)?.starts_with(&top) => return Ok(true),
+                // The parent of a removed directory has its own event.
+                Ok(_) | Err(Errno::STALE) => {}
+                Err(errno) => return Err(errno.into()),
+            }
+        }
+        Ok(false)
+    }
+
+    fn changed_directories(&self) -> io::Result<HashSet<Vec<u8>>> {
+        let (mut handles, mut buffer) = (HashSet::new(), vec![0; 64 << 10]);
+        for _ in 0..READS_MAX {
+            let mut events = match rustix::io::read(&self.events, &mut buffer[..]) {
+                Err(Errno::AGAIN) => return Ok(handles),
+                length => &buffer[..length?],
+            };
+            while let Some(length) = events
+                .first_chunk()
+                .map(|it| u32::from_ne_bytes(*it) as usize)
+            {
+                // The event that reports an overflow has no handle.
+                handles.insert(
+                    events
+                        .get(HANDLE_OFFSET..length)
+                        .ok_or(Errno::OVERFLOW)?
+                        .to_vec(),
+                );
+                events = &events[length..];
+            }
+        }
+        Err(Errno::OVERFLOW.into())
+    }
+}
+
+fn path_of(directory: &OwnedFd) -> io::Result<PathBuf> {
+    std::fs::read_link(format!("/proc/self/fd/{}", directory.as_raw_fd()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::AsFd as _;
+
+    use super::*;
+    use crate::testing::small::SmallDisk;
+
+    #[test]
+    fn only_changes_within_the_directory_count() {
+        for (script, is_change) in [
+            (
+                "cat copy/d/f; ls -R; mkdir -p copy/d copy2/d; echo 1 >copy2/d/f; rm -r copy2/d",
+                false,
+            ),
+            ("echo 2 >>copy/d/f", true),
+            ("true <>copy/d/f", true),
+            ("chmod 600 copy/d/f", true),
+            ("chmod 700 copy", true),
+            ("ln -s f copy/d/link", true),
+            ("mv copy/d away", true),
+            ("rm -r copy/d", true),
+        ] {
+            let disk = SmallDisk::new();
+            let directory = disk.path().join("copy");
+            std::fs::create_dir_all(directory.join("d")).unwrap();
+            std::fs::write(directory.join("d/f"), "1").unwrap();
+            let root = std::fs::File::open(&directory).unwrap();
+            let watch = ChangeWatch::start(&directory, root.as_fd()).unwrap();
+            let shell = std::process::Command::new("sh")
+                .args(["-ec", script])
+                .current_dir(disk.path())
+                .output();
+            assert!(shell.unwrap().status.success());
+            assert_eq!(
+                watch.has_change(root.as_fd()).unwrap(),
+                is_change,
+                "{script}"
+            );
+        }
+    }
+}
