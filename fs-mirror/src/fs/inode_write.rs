@@ -90,7 +90,9 @@ impl<C: Completion> Fs<C> {
             });
             let sent = sent.map(|ticket| match written == Ok(length) {
                 true => ticket,
-                false => self.undo_send_ahead(&handle),
+                false => {
+                    self.undo_send_ahead(&handle, writing.offset + written.unwrap_or(0) as u64)
+                }
             });
             let written = written.inspect_err(|_| self.ship_failure(&handle.inode));
             if let (Err(errno), Some(ticket)) = (written, sent) {

@@ -24,7 +24,7 @@ impl<C: Completion> Fs<C> {
             && data.len() >= WRITE_BYTES_MIN
             && offset < FILE_BYTES_MAX
             && self.shipping.is_peer_equal(self.shipping.session())
-            && fstat(&handle.file).is_ok_and(|stat| stat.st_size as u64 <= offset)
+            && fstat(&handle.file).is_ok_and(|stat| stat.st_size as u64 == offset)
             && fstatvfs(&handle.file)
                 .is_ok_and(|disk| disk.f_bavail * disk.f_frsize >= FREE_BYTES_MIN);
         qualifies.then(|| {
@@ -34,14 +34,10 @@ impl<C: Completion> Fs<C> {
         })
     }
 
-    /// Truncates the secondary's file to the local size after a short or failed write. Call it under the same order lock.
-    pub(super) fn undo_send_ahead(&self, handle: &OpenFile) -> Ticket {
-        let Ok(stat) = self.checked("stat", fstat(&handle.file)) else {
-            self.abandon(self.shipping.session(), "a failed write cannot be undone");
-            return Ticket::NotShipped;
-        };
+    /// Truncates the secondary's file where a short or failed local write has ended. Call it under the same order lock.
+    pub(super) fn undo_send_ahead(&self, handle: &OpenFile, end: u64) -> Ticket {
         let change = AttributeChange {
-            size: Some(stat.st_size as u64),
+            size: Some(end),
             ..AttributeChange::default()
         };
         self.ship_for(&handle.inode, |file| Change::SetAttributes { file, change })

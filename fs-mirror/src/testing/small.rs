@@ -37,7 +37,7 @@ impl SmallDisk {
         SmallDisk::made_by("mkfs.ext4 -q -b 4096")
     }
 
-    fn made_by(mkfs: &str) -> SmallDisk {
+    pub(crate) fn made_by(mkfs: &str) -> SmallDisk {
         needs::root();
         let (image, mounted) = (
             tempfile::NamedTempFile::new_in("/dev/shm").unwrap(),

@@ -34,3 +34,27 @@ fn appends_that_fill_the_disk_do_not_drop_an_equal_secondary() {
     pair.assert_equal();
     assert_eq!(pair.primary().replicator.session(), pair.session);
 }
+
+/// Without extents and with blocks of 1 KiB, ext4 limits a file to about 16 GiB. The secondary's tmpfs accepts more.
+#[test]
+fn a_short_or_failed_append_is_undone_on_the_secondary() {
+    use std::os::unix::fs::FileExt as _;
+    const LIMIT: u64 = (12 + 256 + 256 * 256 + 256 * 256 * 256) << 10;
+    let disk = SmallDisk::made_by("mkfs.ext4 -q -b 1024 -m 0 -N 99 -O ^extent,^64bit");
+    let pair = Pair::in_sync_on(disk.copy(), TestCopy::in_memory(), "");
+    let file = std::fs::File::create(pair.ours.path().join("f")).unwrap();
+    let data = vec![7; 128 << 10];
+    let size_on_secondary = || {
+        std::fs::metadata(format!("{}/f", pair.below_secondary()))
+            .unwrap()
+            .len()
+    };
+    file.set_len(LIMIT - 4096).unwrap();
+    assert_eq!(file.write_at(&data, LIMIT - 4096).unwrap(), 4096);
+    assert_eq!(size_on_secondary(), LIMIT);
+    assert_eq!(
+        file.write_at(&data, LIMIT).unwrap_err().raw_os_error(),
+        Some(libc::EFBIG)
+    );
+    assert_eq!(size_on_secondary(), LIMIT);
+}
