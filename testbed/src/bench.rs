@@ -132,7 +132,7 @@ impl TableLine {
     }
 }
 
-const CREATE: &str = "create + 4 KiB + close";
+const CREATE: &str = "create + 4 KiB + close, write-only";
 const APPEND: &str = "append 5,000 bytes";
 const LARGE_FILE: &str = "new file of 256 MiB + fsync";
 
@@ -188,6 +188,13 @@ const LINES: &[TableLine] = &[
     },
     TableLine {
         name: CREATE,
+        arguments: &["create", "--write-only"],
+        figure: Figure::RateShare(40),
+        is_goal: false,
+        writebehind: Some(Figure::RateShare(60)),
+    },
+    TableLine {
+        name: "create + 4 KiB + close",
         arguments: &["create"],
         figure: Figure::RateShare(40),
         is_goal: true,

@@ -37,6 +37,9 @@ pub struct FileOptions {
     /// O_DIRECT
     #[arg(long)]
     direct: bool,
+    /// Create files with O_WRONLY instead of O_RDWR
+    #[arg(long)]
+    write_only: bool,
     /// fdatasync after each write
     #[arg(long)]
     synced: bool,

@@ -241,7 +241,11 @@ pub(super) fn create(options: &FileOptions) -> anyhow::Result<Measurement> {
                 fs::create_dir_all(&directory)?;
             }
             count += 1;
-            let file = File::create_new(directory.join(count.to_string()))?;
+            let file = File::options()
+                .read(!options.write_only)
+                .write(true)
+                .create_new(true)
+                .open(directory.join(count.to_string()))?;
             file.write_all_at(&block, 0)?;
             Ok(())
         })
@@ -269,7 +273,7 @@ pub(super) fn append(options: &FileOptions) -> anyhow::Result<Measurement> {
 pub(super) fn large_file(options: &FileOptions) -> anyhow::Result<Measurement> {
     let (path, block) = (options.dir.join("large"), vec![0x5a; options.size]);
     let (mut latencies, began) = (Latencies::new(), Instant::now());
-    let mut file = File::create_new(&path)?;
+    let mut file = File::create(&path)?;
     for _ in (0..LARGE_FILE_BYTES).step_by(block.len()) {
         let asked = Instant::now();
         file.write_all(&block)?;
