@@ -1,4 +1,4 @@
-//! Large appends: early writeback, and a disk that fills up.
+//! Large appends: early writeback, and local writes that fail.
 
 use super::*;
 use crate::testing::PATIENCE;
@@ -26,35 +26,43 @@ fn both_copies_start_writeback_of_a_growing_file() {
     pair.finish_equal();
 }
 
-#[test]
-fn appends_that_fill_the_disk_do_not_drop_an_equal_secondary() {
-    let (ours, theirs) = (SmallDisk::new(), SmallDisk::new());
-    let pair = Pair::in_sync_on(ours.copy(), theirs.copy(), "");
-    pair.sh("if dd if=/dev/zero of=f bs=900k count=100; then false; fi");
-    pair.assert_equal();
+/// Without extents and with blocks of 1 KiB, ext4 limits a file to this size.
+const SIZE_LIMIT: u64 = (12 + 256 + 256 * 256 + 256 * 256 * 256) << 10;
+
+fn disk_with_size_limit() -> SmallDisk {
+    SmallDisk::made_by("mkfs.ext4 -q -b 1024 -m 0 -N 999 -O ^extent,^64bit")
+}
+
+/// Makes a short append and a failed one. After each, the secondary must have the size of the primary.
+fn append_beyond_the_limit(pair: &Pair) {
+    let file = std::fs::File::create(pair.ours.path().join("f")).unwrap();
+    file.set_len(SIZE_LIMIT - 4096).unwrap();
+    for (offset, expected) in [
+        (SIZE_LIMIT - 4096, Ok(4096)),
+        (SIZE_LIMIT, Err(rustix::io::Errno::FBIG)),
+    ] {
+        assert_eq!(
+            rustix::io::pwrite(&file, &vec![7; 128 << 10], offset),
+            expected
+        );
+        let theirs = std::fs::metadata(format!("{}/f", pair.below_secondary()));
+        assert_eq!(theirs.unwrap().len(), SIZE_LIMIT);
+    }
+    pair.primary().drain(PATIENCE).unwrap();
     assert_eq!(pair.primary().replicator.session(), pair.session);
 }
 
-/// Without extents and with blocks of 1 KiB, ext4 limits a file to about 16 GiB. The secondary's tmpfs accepts more.
 #[test]
 fn a_short_or_failed_append_is_undone_on_the_secondary() {
-    use std::os::unix::fs::FileExt as _;
-    const LIMIT: u64 = (12 + 256 + 256 * 256 + 256 * 256 * 256) << 10;
-    let disk = SmallDisk::made_by("mkfs.ext4 -q -b 1024 -m 0 -N 99 -O ^extent,^64bit");
-    let pair = Pair::in_sync_on(disk.copy(), TestCopy::in_memory(), "");
-    let file = std::fs::File::create(pair.ours.path().join("f")).unwrap();
-    let data = vec![7; 128 << 10];
-    let size_on_secondary = || {
-        std::fs::metadata(format!("{}/f", pair.below_secondary()))
-            .unwrap()
-            .len()
-    };
-    file.set_len(LIMIT - 4096).unwrap();
-    assert_eq!(file.write_at(&data, LIMIT - 4096).unwrap(), 4096);
-    assert_eq!(size_on_secondary(), LIMIT);
-    assert_eq!(
-        file.write_at(&data, LIMIT).unwrap_err().raw_os_error(),
-        Some(libc::EFBIG)
-    );
-    assert_eq!(size_on_secondary(), LIMIT);
+    let disk = disk_with_size_limit();
+    let mut pair = Pair::of(disk.copy(), TestCopy::in_memory(), true, "");
+    pair.attach(true);
+    append_beyond_the_limit(&pair);
+}
+
+#[test]
+fn with_little_free_space_a_failing_append_does_not_reach_the_secondary() {
+    let disk = disk_with_size_limit();
+    std::fs::write(disk.path().join("filler"), vec![0; 64 << 20]).unwrap();
+    append_beyond_the_limit(&Pair::in_sync_on(disk.copy(), disk.copy(), ""));
 }
