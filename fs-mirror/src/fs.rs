@@ -42,6 +42,7 @@ pub(crate) mod page_cache;
 mod rename;
 pub(crate) mod room;
 mod send_ahead;
+mod stale_pages;
 mod times;
 mod unbinding;
 pub(crate) mod unnamed;

@@ -82,6 +82,8 @@ impl<C: Completion> Fs<C> {
                 self.clear_privileges(&handle.inode, &mut order)?;
             }
             order.version += 1;
+            let data = &*self.without_stale_bytes(&handle, writing)?;
+            let writing = Writing { data, ..writing };
             let sent = self.send_ahead(&handle, writing);
             let written = self.on_disk("write", || {
                 let write = || write_full(&handle.file, writing.offset, writing.data);

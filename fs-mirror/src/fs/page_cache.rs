@@ -9,6 +9,8 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 use rustix::fs::OFlags;
 
+use crate::fs::stale_pages::UnloadedBytes;
+
 /// The kernel reports a close in the background, so the next open can overtake it.
 const RELEASE_WAIT: Duration = Duration::from_millis(1);
 
@@ -25,6 +27,7 @@ struct HandleCounts {
     uncached_writers: u32,
     /// A reader has already waited for these writers in vain.
     has_waited: bool,
+    unloaded: Option<Box<UnloadedBytes>>,
 }
 
 impl CacheUsers {
@@ -46,12 +49,22 @@ impl CacheUsers {
         is_uncached
     }
 
+    /// Calls `access` if the file has an uncached writer.
+    pub(super) fn with_unloaded<T>(
+        &self,
+        access: impl FnOnce(&mut UnloadedBytes) -> T,
+    ) -> Option<T> {
+        let mut counts = self.counts.lock();
+        (counts.uncached_writers > 0).then(|| access(counts.unloaded.get_or_insert_default()))
+    }
+
     pub(super) fn release(&self, is_uncached_writer: bool) {
         let mut counts = self.counts.lock();
         counts.open -= 1;
         counts.uncached_writers -= u32::from(is_uncached_writer);
         if counts.uncached_writers == 0 {
             counts.has_waited = false;
+            counts.unloaded = None;
             self.released.notify_all();
         }
     }

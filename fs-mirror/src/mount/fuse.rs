@@ -338,10 +338,12 @@ impl Filesystem for Frontend {
         offset: u64,
         size: u32,
         _flags: OpenFlags,
-        _lock_owner: Option<LockOwner>,
+        lock_owner: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        self.read_and_reply(HandleId(fh.0), offset, size as usize, reply);
+        // The kernel names an owner only for reads that bypass its cache.
+        let is_cached = lock_owner.is_none();
+        self.read_and_reply(HandleId(fh.0), offset, size as usize, is_cached, reply);
     }
 
     fn write(

@@ -263,3 +263,30 @@ assert os.stat("cat").st_size > 0
 "#,
     );
 }
+
+#[test]
+fn a_shared_mapping_and_a_write_only_writer_keep_each_others_bytes() {
+    passes_as_below(
+        r#"
+import mmap, os
+for name, size in ("overwritten", 4096), ("appended", 2):
+    writer = os.open(name, os.O_WRONLY | os.O_CREAT)
+    os.write(writer, bytes(size))
+    file = os.open(name, os.O_RDWR)
+    view = mmap.mmap(file, size)
+    if os.fork() == 0:
+        try:
+            for offset in range(2, 2002): os.pwrite(writer, b"x", offset)
+        finally: os._exit(0)
+    count = 0
+    while os.waitpid(-1, os.WNOHANG)[0] == 0:
+        assert view[0] == count, name
+        view[0] = count = (count + 1) % 256
+    assert os.pread(file, 2000, 2).count(b"x") == 2000, name
+    os.pwrite(writer, b"w", 1)
+    view[1:2] = b"m"
+    view.flush()
+    assert os.pread(file, 1, 1) == b"m", name
+"#,
+    );
+}

@@ -22,6 +22,7 @@ impl Frontend {
         handle: HandleId,
         offset: u64,
         size: usize,
+        is_cached: bool,
         reply: ReplyData,
     ) {
         let fs = Arc::clone(&self.fs);
@@ -30,7 +31,11 @@ impl Frontend {
                 if buffer.len() < size {
                     buffer.resize(size, 0);
                 }
-                match fs.read(handle, offset, &mut buffer[..size]) {
+                let read = match is_cached {
+                    true => fs.load_pages(handle, offset, &mut buffer[..size]),
+                    false => fs.read(handle, offset, &mut buffer[..size]),
+                };
+                match read {
                     Ok(length) => reply.data(&buffer[..length]),
                     Err(e) => reply.error(errno(e)),
                 }
