@@ -45,10 +45,10 @@ fn append_beyond_the_limit(pair: &Pair) {
             rustix::io::pwrite(&file, &vec![7; 128 << 10], offset),
             expected
         );
+        pair.primary().drain(PATIENCE).unwrap();
         let theirs = std::fs::metadata(format!("{}/f", pair.below_secondary()));
         assert_eq!(theirs.unwrap().len(), SIZE_LIMIT);
     }
-    pair.primary().drain(PATIENCE).unwrap();
     assert_eq!(pair.primary().replicator.session(), pair.session);
 }
 
