@@ -4,7 +4,9 @@ use crate::fs::shipping::Shipping;
 use crate::primary::replicator::{AttachError, Replicator};
 use crate::secondary::*;
 use crate::stream::change::{Attributes, Change, FileId, Kind, Time};
+use crate::testing::ops::{Op, ops};
 use crate::testing::primary::Answers;
+use crate::testing::small::SmallDisk;
 use crate::testing::{PATIENCE, Request, TestCopy, eventually, hello, links};
 
 struct Fixture {
@@ -255,10 +257,49 @@ fn regression_no_session_begins_while_a_former_write_hangs() {
     fixture.greet(&primary(1), &hello(1, 2)).unwrap();
 }
 
-/// The primary applies a random operation whenever the snapshot asks whether it is cancelled, which it does for each object.
+/// The primary applies two operations whenever the snapshot asks whether it is cancelled, which it does for each object.
+fn assert_snapshot_of_one_moment(disk: &SmallDisk, before: &[Op], during: &[Op]) {
+    use crate::testing::{compare::describe, primary::Primary};
+    let (fixture, source) = (
+        Fixture::on(disk.copy()),
+        tempfile::tempdir_in(disk.path()).unwrap(),
+    );
+    let (replicator, mut model) = (
+        Arc::new(primary(1)),
+        Primary::alone(source.path().to_owned()),
+    );
+    fixture.greet(&replicator, &hello(1, 1)).unwrap();
+    model.attach(Arc::clone(&replicator));
+    let copy = format!(
+        "/proc/self/fd/{}/",
+        std::os::fd::AsRawFd::as_raw_fd(&fixture.copy.copy.root())
+    );
+    let mut apply = |ops| {
+        model.apply(ops);
+        replicator.wait_idle(PATIENCE).unwrap();
+        describe(copy.as_ref())
+    };
+    let (mut moments, mut pending) = (vec![apply(before)], during.chunks(2));
+    let step = std::cell::RefCell::new(|| moments.extend(pending.next().map(&mut apply)));
+    let backup = BackupSource::of(std::slice::from_ref(&fixture.secondary)).unwrap();
+    let frozen = backup
+        .snapshot(&|| {
+            step.borrow_mut()();
+            false
+        })
+        .unwrap();
+    let snapshot = describe(
+        format!(
+            "/proc/self/fd/{}/",
+            std::os::fd::AsRawFd::as_raw_fd(&frozen.directories[0].1)
+        )
+        .as_ref(),
+    );
+    assert!(moments.contains(&snapshot), "{:?}", snapshot.keys());
+}
+
 #[test]
 fn a_snapshot_under_random_changes_is_the_tree_of_one_moment() {
-    use crate::testing::{compare::describe, ops::ops, primary::Primary, small::SmallDisk};
     use proptest::test_runner::{Config, TestRunner};
     let disk = SmallDisk::with_reflinks();
     let mut runner = TestRunner::new(Config {
@@ -269,43 +310,29 @@ fn a_snapshot_under_random_changes_is_the_tree_of_one_moment() {
     });
     runner
         .run(&(ops(60..100), ops(20..60)), |(before, during)| {
-            let (fixture, source) = (
-                Fixture::on(disk.copy()),
-                tempfile::tempdir_in(disk.path()).unwrap(),
-            );
-            let (replicator, mut model) = (
-                Arc::new(primary(1)),
-                Primary::alone(source.path().to_owned()),
-            );
-            fixture.greet(&replicator, &hello(1, 1)).unwrap();
-            model.attach(Arc::clone(&replicator));
-            let copy = format!(
-                "/proc/self/fd/{}/",
-                std::os::fd::AsRawFd::as_raw_fd(&fixture.copy.copy.root())
-            );
-            let mut apply = |ops| {
-                model.apply(ops);
-                replicator.wait_idle(PATIENCE).unwrap();
-                describe(copy.as_ref())
-            };
-            let (mut moments, mut pending) = (vec![apply(&before)], during.chunks(2));
-            let step = std::cell::RefCell::new(|| moments.extend(pending.next().map(&mut apply)));
-            let backup = BackupSource::of(std::slice::from_ref(&fixture.secondary)).unwrap();
-            let frozen = backup
-                .snapshot(&|| {
-                    step.borrow_mut()();
-                    false
-                })
-                .unwrap();
-            let snapshot = describe(
-                format!(
-                    "/proc/self/fd/{}/",
-                    std::os::fd::AsRawFd::as_raw_fd(&frozen.directories[0].1)
-                )
-                .as_ref(),
-            );
-            assert!(moments.contains(&snapshot), "{:?}", snapshot.keys());
+            assert_snapshot_of_one_moment(&disk, &before, &during);
             Ok(())
         })
         .unwrap();
+}
+
+#[test]
+fn regression_a_snapshot_has_the_time_of_an_exchanged_directory() {
+    let disk = SmallDisk::with_reflinks();
+    let mkdir = |parent, name| Op::Make {
+        parent,
+        name,
+        kind: 2,
+        mode: 0o755,
+    };
+    for steps in 0..5 {
+        let mut during = vec![Op::Sync { object: 0 }; 2 * steps];
+        during.push(Op::Rename {
+            object: 3,
+            parent: 0,
+            name: 1,
+            flags: 2,
+        });
+        assert_snapshot_of_one_moment(&disk, &[mkdir(0, 0), mkdir(1, 2), mkdir(0, 1)], &during);
+    }
 }

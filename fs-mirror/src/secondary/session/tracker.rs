@@ -39,7 +39,7 @@ struct State {
 pub(crate) struct Applying {
     tracker: Arc<Tracker>,
     /// `None` for a change of a resync, which may affect any object.
-    objects: Option<[Option<Arc<Object>>; 2]>,
+    objects: Option<[Option<Arc<Object>>; 4]>,
     bytes: Range<u64>,
 }
 
@@ -50,7 +50,7 @@ impl Tracker {
         tree: &ObjectTree,
         change: &Change<'_>,
     ) -> Option<Applying> {
-        let one = |id| Some([tree.find(id).cloned(), None]);
+        let one = |id| Some([tree.find(id).cloned(), None, None, None]);
         let span = |offset: u64, length| offset..offset.saturating_add(length);
         let (objects, bytes) = match *change {
             Change::Sync { .. }
@@ -82,11 +82,28 @@ impl Tracker {
             | Change::Rmdir { parent, .. }
             | Change::Absent { parent, .. } => (one(parent), 0..0),
             Change::Rename {
-                parent, new_parent, ..
-            } => (
-                Some([parent, new_parent].map(|it| tree.find(it).cloned())),
-                0..0,
-            ),
+                parent,
+                name,
+                new_parent,
+                new_name,
+                flags,
+            } => {
+                // XFS updates the time of a directory that an exchange gives another parent.
+                let exchanged = |parent, name| match flags & libc::RENAME_EXCHANGE {
+                    0 => None,
+                    _ => tree
+                        .named(super::tree::NameInDirectory { parent, name })
+                        .ok()
+                        .flatten(),
+                };
+                let objects = [
+                    tree.find(parent),
+                    tree.find(new_parent),
+                    exchanged(parent, name),
+                    exchanged(new_parent, new_name),
+                ];
+                (Some(objects.map(|it| it.cloned())), 0..0)
+            }
             Change::DirectoryBegin { .. }
             | Change::DirectoryEnd { .. }
             | Change::Entry { .. }
