@@ -96,7 +96,7 @@ impl OpenTree {
             checksum: 0,
         };
         let mut checksum = 0;
-        for record in database.iter() {
+        for record in evicting(&database, database.iter()) {
             match record? {
                 (key, value) if key == HEADER_KEY => header = postcard::from_bytes(&value)?,
                 (key, value) => checksum ^= digest(&key, &value),
@@ -117,7 +117,7 @@ impl OpenTree {
 
     fn scan(&self, keys: Range<Vec<u8>>) -> Fallible<(Vec<Record>, bool)> {
         let (mut records, mut bytes) = (Vec::new(), 0);
-        for record in self.database.range(keys) {
+        for record in evicting(&self.database, self.database.range(keys)) {
             if bytes >= SCAN_BYTES_MAX {
                 return Ok((records, true));
             }
@@ -152,6 +152,15 @@ impl OpenTree {
             .wait_durable(self.durability.ticket(), || self.database.flush())?;
         Ok(self.header.version)
     }
+}
+
+/// sled evicts pages only after about 16,000 accesses, and an iterator accesses each page once, so a scan would cache the whole tree.
+/// A lookup of each record makes it evict about ten times earlier.
+fn evicting(
+    tree: &sled::Tree,
+    records: sled::Iter,
+) -> impl Iterator<Item = sled::Result<(sled::IVec, sled::IVec)>> {
+    records.map(|record| record.and_then(|record| tree.contains_key(&record.0).map(|_| record)))
 }
 
 fn digest(key: &[u8], value: &[u8]) -> u128 {
