@@ -50,7 +50,7 @@ pub struct Options {
     /// Blocks of 4 KiB that change in "coming back: scattered blocks"; a million take 8 GB of disk
     #[arg(long, default_value_t = 300_000, value_parser = clap::value_parser!(u32).range(1..))]
     scattered_blocks: u32,
-    /// Marks in "coming back: many marks". The bytes of a save are measured after a fifth of them
+    /// Marks in "coming back: many marks". "coming back: small save" has a fifth of them
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(10_000..100_000_000))]
     marks: u64,
     /// When writes of the mirror are answered

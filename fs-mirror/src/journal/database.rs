@@ -27,6 +27,8 @@ const UPDATE_BYTES_MAX: usize = 32 << 10;
 /// The prefix of the renames, which are keyed by their index.
 const RENAMES: u64 = 0;
 const MERGED_BATCHES_MIN: usize = 4;
+/// About 100,000 scattered blocks.
+const SMALL_BYTES_MAX: usize = 256 << 10;
 
 /// An open database. Only the holder of `Journal::saving` writes to it.
 #[derive(Debug)]
@@ -79,6 +81,11 @@ impl Database {
             *tree = IsolatedTree::open(&path_of(&self.state_dir, self.id), *synced)?;
         }
         Ok(())
+    }
+
+    /// Each start of the process verifies all records, and sled overwrites all its free segments.
+    pub(super) fn is_cheap_to_open(&self) -> bool {
+        self.batches.lock().values().sum::<usize>() <= SMALL_BYTES_MAX
     }
 
     pub(super) fn sync(&self) -> io::Result<TreeVersion> {
@@ -276,7 +283,8 @@ pub(super) fn check_space(state_dir: &Path, bytes: u64) -> io::Result<()> {
     if disk.f_blocks > 0
         && disk.f_bavail.saturating_mul(disk.f_frsize) < needed.saturating_add(SPARE_BYTES)
     {
-        return Err(io::ErrorKind::StorageFull.into());
+        let message = format!("the disk of {} is nearly full", state_dir.display());
+        return Err(io::Error::new(io::ErrorKind::StorageFull, message));
     }
     Ok(())
 }

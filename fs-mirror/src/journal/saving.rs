@@ -88,10 +88,12 @@ impl Journal {
         }
     }
 
-    /// Stops the database process unless a save or a resync uses it, because even an empty sled takes about 25 MiB.
+    /// Stops the process of a small database unless a save or a resync uses it, so that many modules need little memory.
     pub(crate) fn close_if_idle(&self) {
         if let Some(mut open) = self.saving.try_lock() {
-            open.take_if(|database| Arc::strong_count(database) == 1);
+            open.take_if(|database| {
+                Arc::strong_count(database) == 1 && database.is_cheap_to_open()
+            });
         }
     }
 

@@ -335,6 +335,23 @@ fn process_of(journal: &Journal) -> PathBuf {
 }
 
 #[test]
+fn only_a_large_database_stays_open_between_saves() {
+    let (_directory, journal) = started();
+    write(&journal, 0);
+    assert!(journal.save());
+    let small = process_of(&journal);
+    journal.close_if_idle();
+    assert!(!small.exists());
+
+    let _pages = save_many(&journal);
+    let large = process_of(&journal);
+    journal.close_if_idle();
+    assert!(large.exists());
+    checkpoint(&journal, 2);
+    assert!(!large.exists());
+}
+
+#[test]
 fn a_killed_database_process_costs_only_the_current_read() {
     let (_directory, journal) = started();
     let pages = save_many(&journal);

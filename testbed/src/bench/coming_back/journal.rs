@@ -63,8 +63,8 @@ pub(super) fn measure(
                 .map(|it| of_earlier("s", it)),
         );
     }
-    if is_wanted("coming back: many marks") {
-        let (all, old) = (options.marks, options.marks / 5);
+    let (all, old) = (options.marks, options.marks / 5);
+    if is_wanted("coming back: small save") {
         let before = earlier
             .map(|it| MarkedPair::new(it, all)?.kib_of_save(old))
             .transpose()?;
@@ -77,11 +77,14 @@ pub(super) fn measure(
             before.map(|it| it / 10.0),
         ));
         lines.extend(before.map(|it| of_earlier("KiB written", it)));
+    }
+    if is_wanted("coming back: many marks") {
+        let pair = MarkedPair::new(&sknode, all)?;
         let case = format!("{all} scattered marks and their resync");
         lines.push(CostLine::new(
             &case,
             "peak MiB with the journal process",
-            pair.peak_mib(old..all)?,
+            pair.peak_mib()?,
             100.0,
         ));
         let compared = pair.pair.resync_bytes()?.1 as f64;
@@ -193,7 +196,7 @@ impl MarkedPair {
         Ok(())
     }
 
-    /// Waits until a save has replaced the activity log, and its process has exited.
+    /// Waits until a save has replaced the activity log, and a merge of batches after it has ended.
     fn wait_for_save(&self) -> anyhow::Result<()> {
         let log = self
             .pair
@@ -203,21 +206,32 @@ impl MarkedPair {
             .join(format!("var/lib/sidekick/modules/{MODULE}/journal"));
         let before = File::open(log)?;
         Ok(wait::until("a save", Duration::from_secs(120), || {
-            let is_saved = before.metadata().is_ok_and(|it| it.nlink() == 0)
-                && children(self.daemon).is_empty();
-            is_saved.then_some(()).ok_or_else(|| "none yet".to_owned())
+            let by_children = || {
+                Vec::from_iter(
+                    children(self.daemon)
+                        .into_iter()
+                        .map(|it| bytes_written(it).ok()),
+                )
+            };
+            let (is_saved, written) = (
+                before.metadata().is_ok_and(|it| it.nlink() == 0),
+                by_children(),
+            );
+            std::thread::sleep(Duration::from_secs(1));
+            (is_saved && written == by_children())
+                .then_some(())
+                .ok_or_else(|| "none yet".to_owned())
         })?)
     }
 
     /// What the daemon and its children write to the disk in the minute that ends with the save.
     fn kib_of_save(&self, old: u64) -> anyhow::Result<f64> {
         let written = || -> anyhow::Result<f64> {
-            let io = fs::read_to_string(format!("/proc/{}/io", self.daemon))?;
-            Ok(io
-                .lines()
-                .find_map(|it| it.strip_prefix("write_bytes: "))
-                .context("no I/O counts")?
-                .parse()?)
+            children(self.daemon)
+                .into_iter()
+                .chain([self.daemon])
+                .map(bytes_written)
+                .sum()
         };
         self.mark(0..old)?;
         self.wait_for_save()?;
@@ -228,11 +242,11 @@ impl MarkedPair {
     }
 
     /// The peak of the daemon, plus the private memory of its journal process. They share the pages of the executable.
-    fn peak_mib(&self, numbers: Range<u64>) -> anyhow::Result<f64> {
+    fn peak_mib(&self) -> anyhow::Result<f64> {
         let mut child_kib = 0;
         std::thread::scope(|scope| {
             let work = scope.spawn(|| {
-                self.mark(numbers)?;
+                self.mark(0..self.marks)?;
                 self.pair.order("start")?;
                 self.pair.wait_in_sync("s1")
             });
@@ -250,6 +264,16 @@ impl MarkedPair {
         eprintln!("the journal process took {child_kib} KiB");
         Ok(self.pair.take_peak_mib()? + (child_kib << 10) as f64 / MIB)
     }
+}
+
+/// Includes the children that have exited.
+fn bytes_written(process: u32) -> anyhow::Result<f64> {
+    let io = fs::read_to_string(format!("/proc/{process}/io"))?;
+    Ok(io
+        .lines()
+        .find_map(|it| it.strip_prefix("write_bytes: "))
+        .context("no I/O counts")?
+        .parse()?)
 }
 
 fn children(parent: u32) -> Vec<u32> {
