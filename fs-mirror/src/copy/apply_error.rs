@@ -9,7 +9,7 @@ use crate::stream::change::FileId;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ApplyError {
     /// The local file system failed, or differs from the primary's.
-    #[error("{operation}: {errno}")]
+    #[error("{operation}: {errno}{}", remedy(*.errno))]
     System {
         /// The operation that failed.
         operation: &'static str,
@@ -46,6 +46,15 @@ pub enum ApplyError {
     /// An entry without the listing of its directory, or one listing within another.
     #[error("directory {} is not being listed", .0.0)]
     NotListed(FileId),
+}
+
+fn remedy(errno: Errno) -> &'static str {
+    match errno {
+        Errno::MFILE => {
+            "; raise LimitNOFILE with `systemctl edit sidekick`, and in a container also its own limit"
+        }
+        _ => "",
+    }
 }
 
 impl ApplyError {

@@ -226,7 +226,7 @@ impl Volume {
             Ok(_) => Some(mount),
             Err(errno) => {
                 let files_max = descriptors.shared_max();
-                tracing::info!(%errno, files_max, "this file system has no file handles: at most files_max files can be in use at once");
+                tracing::info!(%errno, files_max, "this file system or container has no file handles: at most files_max files can be in use at once");
                 None
             }
         };
@@ -235,6 +235,14 @@ impl Volume {
             mount,
             is_only_read: AtomicBool::new(false),
         }))
+    }
+
+    /// How many objects one part of a resync may retain, given that each keeps its descriptor on a volume without file handles.
+    pub(crate) fn retained_max(&self) -> usize {
+        match self.mount {
+            Some(_) => usize::MAX,
+            None => (self.descriptors.shared_max() / 8).max(1),
+        }
     }
 
     pub(crate) fn set_only_read(&self) {

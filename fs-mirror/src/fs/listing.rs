@@ -131,7 +131,11 @@ impl<C: Completion> Fs<C> {
     }
 
     /// Gives back the reference of something found.
-    pub(crate) fn release_found(&self, inode: &Inode) {
+    pub(crate) fn release_found(&self, inode: &Arc<Inode>) {
+        // A pending time would keep the file and its descriptor until the next sweep.
+        if !inode.is_directory() {
+            self.ship_times(inode);
+        }
         self.release_node(inode.node, 1);
     }
 

@@ -18,9 +18,14 @@ impl<C: Completion> Fs<C> {
         }
     }
 
+    /// See [`super::descriptors::Volume::retained_max`]. The secondary is assumed to have the same limit.
+    pub(crate) fn retained_max(&self) -> usize {
+        self.inodes.retained_max()
+    }
+
     /// Call it now and then, with no lock held.
     pub(crate) fn limit_bindings(&self) {
-        if self.inodes.newly_parked() > PARKED_MAX {
+        if self.inodes.newly_parked() > PARKED_MAX.min(self.retained_max()) {
             self.unbind_parked();
         }
     }

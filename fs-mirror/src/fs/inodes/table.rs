@@ -76,6 +76,10 @@ impl InodeTable {
         self.volume.descriptors()
     }
 
+    pub(crate) fn retained_max(&self) -> usize {
+        self.volume.retained_max()
+    }
+
     /// See [`Descriptors::close_those_of_readers`].
     pub(crate) fn set_only_read(&self) {
         self.volume.set_only_read();

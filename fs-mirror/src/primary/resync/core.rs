@@ -11,7 +11,7 @@ use std::ops::Range;
 
 use crate::stream::change::FileId;
 
-/// Files that may be known and not compared yet before listing waits: each holds a descriptor.
+/// Files that may be known and not complete yet before listing waits: each holds a descriptor.
 pub(crate) const FILES_HELD_MAX: usize = 100_000;
 /// Digests under way.
 pub(crate) const DIGESTS_OUT_MAX: usize = 64;
@@ -101,6 +101,7 @@ pub(crate) struct Bytes {
 pub(crate) struct Plan {
     directories: Vec<FileId>,
     files: VecDeque<FileReading>,
+    files_max: usize,
     block_bytes: u64,
     /// Pieces to compare, of blocks that differ.
     pieces: VecDeque<BlockRange>,
@@ -124,7 +125,16 @@ impl Plan {
         Plan {
             block_bytes,
             credit: CREDIT_MAX,
+            files_max: FILES_HELD_MAX,
             ..Plan::default()
+        }
+    }
+
+    /// Lowers the number of incomplete files at which listing pauses.
+    pub(crate) fn limited_to(self, files: usize) -> Plan {
+        Plan {
+            files_max: self.files_max.min(files),
+            ..self
         }
     }
 
@@ -157,7 +167,7 @@ impl Plan {
         if let Some(block) = self.next_wanted() {
             return ResyncStep::Send(block);
         }
-        if self.files.len() < FILES_HELD_MAX
+        if self.files.len() + self.states.len() < self.files_max
             && let Some(directory) = self.directories.pop()
         {
             return ResyncStep::List(directory);

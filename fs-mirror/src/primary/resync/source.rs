@@ -154,7 +154,8 @@ impl<C: Completion> ResyncSource<C> {
             journaling,
             resume_points: ResumePoints::default(),
             snapshot,
-            plan: Plan::new(self.copy.tuning().get().block_bytes),
+            plan: Plan::new(self.copy.tuning().get().block_bytes)
+                .limited_to(self.fs.retained_max()),
             held: HashMap::new(),
             buffer: Vec::new(),
             unsent: 0,

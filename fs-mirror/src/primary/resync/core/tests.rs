@@ -264,6 +264,7 @@ fn listing_waits_while_too_many_files_are_held() {
         panic!("lists with every place taken")
     };
     plan.on_compared(block, 1);
+    plan.on_acknowledged(1);
     assert_eq!(plan.next(), ResyncStep::List(FileId(2)));
 }
 
