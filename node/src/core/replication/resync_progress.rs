@@ -59,6 +59,9 @@ impl Reintegration {
     /// The session has ended with these figures.
     pub fn on_lost(&mut self, last: Progress) {
         self.look(last, false);
+        // The figures of a complete resync would describe a copy that is now falling behind.
+        self.shown
+            .take_if(|shown| shown.reached.phase == ResyncPhase::Done);
         if let Some(shown) = self.shown.as_mut().filter(|shown| shown.has_stream) {
             shown.interruptions += 1;
             (shown.has_stream, shown.time_left, shown.limit) = (false, None, None);
@@ -220,6 +223,15 @@ mod tests {
         };
         assert_eq!(seconds_left(&[0, 10, 20, 30, 31, 32, 42]), 95);
         assert_eq!(seconds_left(&[0, 10, 10, 20, 20, 30, 30, 40]), 144);
+    }
+
+    #[test]
+    fn regression_a_disconnected_copy_is_not_shown_as_complete() {
+        let (mut meter, done) = (Reintegration::default(), at(9, ResyncPhase::Done, 1000));
+        meter.on_attached();
+        assert_eq!(meter.look(done, true).unwrap().percent, Some(100));
+        meter.on_lost(done);
+        assert_eq!(meter.look(done, false), None);
     }
 
     #[test]
