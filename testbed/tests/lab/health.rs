@@ -169,6 +169,8 @@ fn a_hung_application_is_reported_then_restarted_then_failed_over() {
         site.wait_served_by(next);
     }
     site.wait_event("the service was interrupted on s1", DEADLINE);
+    let steps = serde_json::from_str(&site.run("module explain web --json")).unwrap();
+    testbed::oracle::explanation::verify("", &steps).unwrap();
 }
 
 #[test]

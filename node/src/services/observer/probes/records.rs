@@ -25,6 +25,7 @@ use crate::services::rpc::lookup::newest_mirror;
 use crate::services::rpc::refusal::Refusal;
 
 const WHAT: &str = "the result is not recorded";
+const INTERRUPTED: &str = "service_interrupted";
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// While the cluster takes no record, the oldest interruptions beyond this number are dropped.
 const UNRECORDED_MAX: usize = 100;
@@ -127,7 +128,7 @@ impl Unrecorded {
                 module,
                 &author(),
                 &|_| {},
-                Some(Note::new("service_interrupted", &fields, text)),
+                Some(Note::new(INTERRUPTED, &fields, text)),
             )
             .await?;
             self.outages.pop_front();
@@ -148,8 +149,14 @@ pub(in crate::services) async fn record(
     let before = test_results_of(&state, mirror.installation);
     let mut results = before.clone();
     edit(&mut results);
+    let evidence = match &note {
+        Some(note) if note.kind == INTERRUPTED => {
+            "the application was restarted, had failed, or was unreachable for its clients"
+        }
+        Some(_) | None => "",
+    };
     let mut change = VerbChange::new(member, WHAT, author, false)
-        .because("")
+        .because(evidence)
         .awaited();
     // Only a state with a document takes notes.
     if results != before || note.is_some() && state.documents.is_empty() {
