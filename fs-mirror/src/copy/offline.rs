@@ -174,7 +174,17 @@ impl Copy {
             Ok(flow) if flow.is_break() && marks.len() <= limit => Err(Errno::CANCELED.into()),
             Ok(_) if marks.is_empty() => Ok(()),
             Ok(_) if marks.len() <= limit => {
-                tracing::info!(module = self.module, count = marks.len(), first = %marks[0].path.escape_ascii(), "{CHANGED_BY_HAND}: the resync compares them");
+                let first = format!(
+                    "{}/{}",
+                    self.directory.display(),
+                    marks[0].path.escape_ascii()
+                );
+                tracing::info!(
+                    module = self.module,
+                    count = marks.len(),
+                    first,
+                    "{CHANGED_BY_HAND}: the resync compares them"
+                );
                 self.unmarked.found(|| self.journal.mark_all(marks))
             }
             Err(errno) if marks.is_empty() => {

@@ -136,7 +136,7 @@ pub(super) fn addition_open_over_restart(arena: &mut Arena) -> anyhow::Result<Fi
 /// Goal: an addition whose note cannot be written keeps no writer waiting. Method: a directory has the name of the note's file.
 /// The peer returns, and loses power again after the primary has tried.
 pub(super) fn addition_cannot_be_noted(arena: &mut Arena) -> anyhow::Result<Figures> {
-    const SAID: &str = "failed to note the addition";
+    const SAID: &str = "cannot write to its state directory";
     let mut figures = Figures::default();
     let primary = arena.ready()?;
     let secondary = arena.cluster().other(&primary)?;

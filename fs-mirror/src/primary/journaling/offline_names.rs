@@ -25,7 +25,7 @@ impl<C: Completion> Journaling<C> {
                 differing(&marks, directory, &ours, &self.their_names(directory)?)
             else {
                 return journal
-                    .give_up("a directory may have been replaced while the copy was not mounted");
+                    .give_up(format!("{}/{} and one of its subdirectories were both changed while a copy was not mounted", self.copy.directory().display(), directory.escape_ascii()));
             };
             if directory.is_empty() && !self.has_equal_root()? {
                 // Only a complete listing carries the attributes of the root.

@@ -397,7 +397,7 @@ impl PeerSync {
         if let Err(error) = noted {
             // No proposal was made and no note is open, so no record would ever release the held writes.
             self.primary.abandon_addition(hold);
-            tracing::error!(module = %self.module, %error, "failed to note the addition; not proposed");
+            tracing::error!(module = %self.module, %error, "the resync cannot complete, because this server cannot write to its state directory; check that disk with `skcli cluster check`");
             self.wait_for_news(record).await;
             return false;
         }
