@@ -34,10 +34,13 @@ struct Opening {
 }
 
 /// Opens the database in `directory`; waits `LOCK_PATIENCE` for one that is just being closed.
-pub(crate) fn open_database(directory: &Path, cache_bytes: u64) -> Result<sled::Db, OpenError> {
+pub(crate) fn open_database(
+    directory: &Path,
+    configure: fn(sled::Config) -> sled::Config,
+) -> Result<sled::Db, OpenError> {
     let deadline = Instant::now() + LOCK_PATIENCE;
     loop {
-        match try_open_database(directory, cache_bytes) {
+        match try_open_database(directory, configure) {
             Err(OpenError::InUse(_)) if Instant::now() < deadline => std::thread::sleep(LOCK_RETRY),
             outcome => return outcome,
         }
@@ -72,7 +75,10 @@ impl Drop for CloseBarrier {
 
 /// Release builds abort on panic, so the panic hook does the quarantine: the next start finds no store and refuses to vote
 /// with an empty one (rule R12). Where panics unwind, the panic becomes [`OpenError::Damaged`].
-fn try_open_database(directory: &Path, cache_bytes: u64) -> Result<sled::Db, OpenError> {
+fn try_open_database(
+    directory: &Path,
+    configure: fn(sled::Config) -> sled::Config,
+) -> Result<sled::Db, OpenError> {
     let io_error = |source| OpenError::Io {
         directory: directory.to_owned(),
         source,
@@ -84,9 +90,7 @@ fn try_open_database(directory: &Path, cache_bytes: u64) -> Result<sled::Db, Ope
         directory: directory.to_owned(),
         quarantined: None,
     }));
-    let config = sled::Config::new()
-        .path(directory)
-        .cache_capacity(cache_bytes);
+    let config = configure(sled::Config::new().path(directory));
     let outcome = panic::catch_unwind(AssertUnwindSafe(|| config.open()));
     let quarantined = OPENING.take().and_then(|opening| opening.quarantined);
     match outcome {

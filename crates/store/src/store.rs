@@ -37,7 +37,9 @@ impl Store {
     /// # Errors
     /// [`OpenError`]; a damaged store has been set aside by then.
     pub fn open(directory: &Path) -> Result<Store, OpenError> {
-        let database = open_database(directory, crate::open::CACHE_BYTES)?;
+        let database = open_database(directory, |config| {
+            config.cache_capacity(crate::open::CACHE_BYTES)
+        })?;
         let io_error = |source| OpenError::Io {
             directory: directory.to_owned(),
             source,

@@ -84,7 +84,10 @@ fn respond<T: Serialize>(socket: &UnixStream, result: Fallible<T>) -> io::Result
 impl OpenTree {
     fn open(directory: &Path, synced: TreeVersion) -> Fallible<OpenTree> {
         const DAMAGED: &str = "its files are damaged or outdated";
-        let database = match open_database(directory, CACHE_BYTES) {
+        // sled's periodic flush keeps moving the pages of an idle tree: tens of MiB a minute. Updates reclaim space without it.
+        let configure =
+            |config: sled::Config| config.cache_capacity(CACHE_BYTES).flush_every_ms(None);
+        let database = match open_database(directory, configure) {
             Err(crate::OpenError::Damaged { .. }) => return Err(DAMAGED.into()),
             opened => ManuallyDrop::new(opened?),
         };
