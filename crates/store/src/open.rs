@@ -33,14 +33,14 @@ struct Opening {
     quarantined: Option<io::Result<PathBuf>>,
 }
 
-/// Opens the database in `directory`; waits `LOCK_PATIENCE` for one that is just being closed.
+/// Opens the database in `directory`, which is the path of `config`; waits `LOCK_PATIENCE` for one that is just being closed.
 pub(crate) fn open_database(
     directory: &Path,
-    configure: fn(sled::Config) -> sled::Config,
+    config: &sled::Config,
 ) -> Result<sled::Db, OpenError> {
     let deadline = Instant::now() + LOCK_PATIENCE;
     loop {
-        match try_open_database(directory, configure) {
+        match try_open_database(directory, config) {
             Err(OpenError::InUse(_)) if Instant::now() < deadline => std::thread::sleep(LOCK_RETRY),
             outcome => return outcome,
         }
@@ -75,10 +75,7 @@ impl Drop for CloseBarrier {
 
 /// Release builds abort on panic, so the panic hook does the quarantine: the next start finds no store and refuses to vote
 /// with an empty one (rule R12). Where panics unwind, the panic becomes [`OpenError::Damaged`].
-fn try_open_database(
-    directory: &Path,
-    configure: fn(sled::Config) -> sled::Config,
-) -> Result<sled::Db, OpenError> {
+fn try_open_database(directory: &Path, config: &sled::Config) -> Result<sled::Db, OpenError> {
     let io_error = |source| OpenError::Io {
         directory: directory.to_owned(),
         source,
@@ -90,7 +87,6 @@ fn try_open_database(
         directory: directory.to_owned(),
         quarantined: None,
     }));
-    let config = configure(sled::Config::new().path(directory));
     let outcome = panic::catch_unwind(AssertUnwindSafe(|| config.open()));
     let quarantined = OPENING.take().and_then(|opening| opening.quarantined);
     match outcome {

@@ -37,9 +37,10 @@ impl Store {
     /// # Errors
     /// [`OpenError`]; a damaged store has been set aside by then.
     pub fn open(directory: &Path) -> Result<Store, OpenError> {
-        let database = open_database(directory, |config| {
-            config.cache_capacity(crate::open::CACHE_BYTES)
-        })?;
+        let config = sled::Config::new()
+            .path(directory)
+            .cache_capacity(crate::open::CACHE_BYTES);
+        let database = open_database(directory, &config)?;
         let io_error = |source| OpenError::Io {
             directory: directory.to_owned(),
             source,

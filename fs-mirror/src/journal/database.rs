@@ -288,3 +288,6 @@ pub(super) fn check_space(state_dir: &Path, bytes: u64) -> io::Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,6 +8,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
@@ -22,6 +23,10 @@ const SCAN_BYTES_MAX: usize = 32 << 10;
 /// sled allocates whatever a damaged length field says.
 const MEMORY_BYTES_MAX: u64 = 1 << 30;
 const HEADER_KEY: &[u8] = b"";
+const CHECK_INTERVAL: Timespec = Timespec {
+    tv_sec: 1,
+    tv_nsec: 0,
+};
 
 type Fallible<T> = Result<T, Box<dyn Error>>;
 
@@ -43,7 +48,13 @@ struct OpenTree {
 pub(super) fn serve(directory: &Path) -> io::Result<()> {
     confine();
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let mut tree = match OpenTree::open(directory, receive(&socket)?) {
+    // sled's periodic flush keeps moving the pages of an idle tree: tens of MiB a minute. Updates reclaim space without it.
+    let config = sled::Config::new()
+        .path(directory)
+        .cache_capacity(CACHE_BYTES)
+        .flush_every_ms(None);
+    exit_on_failure(socket.try_clone()?, config.clone())?;
+    let mut tree = match OpenTree::open(directory, &config, receive(&socket)?) {
         Ok(tree) => tree,
         Err(error) => return respond::<()>(&socket, Err(error)),
     };
@@ -55,6 +66,17 @@ pub(super) fn serve(directory: &Path) -> io::Result<()> {
             Request::Sync => respond(&socket, tree.sync())?,
         }
     }
+}
+
+/// Exits when the daemon is gone or sled has failed, even if the main thread is blocked. sled does not wake its waiters after every
+/// failed background write.
+fn exit_on_failure(socket: UnixStream, config: sled::Config) -> io::Result<()> {
+    let watch = move || {
+        let mut hangup = [PollFd::new(&socket, PollFlags::HUP)];
+        while config.global_error().is_ok() && poll(&mut hangup, Some(&CHECK_INTERVAL)) != Ok(1) {}
+        std::process::exit(1)
+    };
+    std::thread::Builder::new().spawn(watch).map(drop)
 }
 
 /// The tree works without any of these settings.
@@ -82,12 +104,9 @@ fn respond<T: Serialize>(socket: &UnixStream, result: Fallible<T>) -> io::Result
 }
 
 impl OpenTree {
-    fn open(directory: &Path, synced: TreeVersion) -> Fallible<OpenTree> {
+    fn open(directory: &Path, config: &sled::Config, synced: TreeVersion) -> Fallible<OpenTree> {
         const DAMAGED: &str = "its files are damaged or outdated";
-        // sled's periodic flush keeps moving the pages of an idle tree: tens of MiB a minute. Updates reclaim space without it.
-        let configure =
-            |config: sled::Config| config.cache_capacity(CACHE_BYTES).flush_every_ms(None);
-        let database = match open_database(directory, configure) {
+        let database = match open_database(directory, config) {
             Err(crate::OpenError::Damaged { .. }) => return Err(DAMAGED.into()),
             opened => ManuallyDrop::new(opened?),
         };
