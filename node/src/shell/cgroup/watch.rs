@@ -97,7 +97,10 @@ fn is_ending(process: i32) -> bool {
     fs::read_link(format!("/proc/{process}/exe")).is_err()
 }
 
+/// Also true without an input, because `cat` and `tee` close theirs before they exit.
 fn reads_pipe(process: i32) -> bool {
-    let input = fs::metadata(format!("/proc/{process}/fd/0"));
-    input.is_ok_and(|input| input.file_type().is_fifo())
+    match fs::metadata(format!("/proc/{process}/fd/0")) {
+        Ok(input) => input.file_type().is_fifo(),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
 }

@@ -153,6 +153,11 @@ async fn a_start_that_leaves_nothing_running_is_not_taken_for_dead() {
         "exit 0",
         "mkfifo $SAFE/f; sh -c 'read line; >$SAFE/reads; cat' <$SAFE/f >/dev/null &
          exec >$SAFE/f; echo started; until [ -e $SAFE/reads ]; do sleep 0.01; done",
+        // A reader between closing its input and exiting.
+        "sh -c 'exec <&-; kill -STOP $$' & reader=$!
+         until grep -q stopped /proc/$reader/status; do sleep 0.01; done
+         mkfifo $SAFE/f; sh -c \"read line; sleep 0.1; kill -CONT $reader\" <$SAFE/f & exec >$SAFE/f
+         until [ -p /proc/$!/fd/0 ]; do sleep 0.01; done",
     ] {
         let (_module, mut application) = application(start, "");
         application.start(ScriptState::Prim);
