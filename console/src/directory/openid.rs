@@ -1,5 +1,6 @@
 //! OpenID Connect: the code flow with PKCE. The browser keeps the verifier, so the console stores nothing between the two steps.
 
+mod es512;
 mod freshness;
 mod id_token;
 pub(super) mod trial;
@@ -30,6 +31,8 @@ pub(super) const NAME: &str = "openid";
 const CLOCK_TOLERANCE_S: u64 = 60;
 const NAME_CHARS_MAX: usize = 48;
 const SUBJECT_DIGITS: usize = 8;
+/// Lists the claims that the provider has left out of a token.
+const OMITTED_CLAIMS: &str = "_claim_names";
 
 /// The discovery document.
 #[derive(Deserialize)]
@@ -173,7 +176,7 @@ impl Provider {
             "Bearer {}",
             tokens["access_token"].as_str().unwrap_or_default()
         );
-        let more = ask(
+        let mut more = ask(
             settings,
             Request::get(endpoint)
                 .header(AUTHORIZATION, bearer)
@@ -184,6 +187,7 @@ impl Provider {
             more["sub"] == claims["sub"],
             "the provider describes another person than the ID token does"
         );
+        more[OMITTED_CLAIMS] = claims[OMITTED_CLAIMS].clone();
         guest_of(&more, settings)
     }
 
@@ -250,10 +254,14 @@ fn guest_of(claims: &Value, settings: &OpenId) -> anyhow::Result<Guest> {
         .iter()
         .find_map(|claim| claims[claim].as_str())
         .context("the provider names nobody")?;
-    let groups = groups_in(claims, &settings.groups_claim)
+    let groups: Vec<String> = groups_in(claims, &settings.groups_claim)
         .into_iter()
         .map(str::to_owned)
         .collect();
+    ensure!(
+        !groups.is_empty() || claims[OMITTED_CLAIMS][&settings.groups_claim].is_null(),
+        "the provider omitted this user's groups, as Entra ID does above 200. An administrator must limit the claim to \"Groups assigned to the application\", or use app roles"
+    );
     Ok(Guest {
         directory: NAME.to_owned(),
         // People may choose their names there; only the subject is unique.
@@ -306,6 +314,27 @@ mod tests {
         assert!(guest_of(&claims(false), &settings).is_err());
         let as_text = json!({"sub": "7", "email": "ann@example.com", "email_verified": "false"});
         assert!(guest_of(&as_text, &settings).is_err());
+    }
+
+    #[test]
+    fn omitted_groups_are_reported_unless_roles_are_used() {
+        let claims = json!({"sub": "7", "_claim_names": {"groups": "src1"}, "roles": ["admin"]});
+        let guest = |claim: &str| {
+            guest_of(
+                &claims,
+                &OpenId {
+                    groups_claim: claim.to_owned(),
+                    ..OpenId::default()
+                },
+            )
+        };
+        assert!(
+            guest("groups")
+                .unwrap_err()
+                .to_string()
+                .contains("above 200")
+        );
+        assert_eq!(guest("roles").unwrap().groups, ["admin"]);
     }
 
     #[test]

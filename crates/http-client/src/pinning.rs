@@ -62,21 +62,23 @@ impl ConsoleTrust {
         let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(io::Error::other)?;
-        let builder = match self {
-            ConsoleTrust::Authorities(pem) => builder.with_root_certificates(roots(pem)),
+        let verifier = match self {
+            ConsoleTrust::Authorities(pem) => crate::tls::verifier(roots(pem)),
             ConsoleTrust::Fingerprint(digits) => {
                 let digits = digits.clone();
                 // The names and dates of the certificate do not count.
-                let pinned = pinned_verifier(move |certificate, _, _| {
+                pinned_verifier(move |certificate, _, _| {
                     if hex::encode(digest(&SHA256, certificate.as_ref())) != digits {
                         return Err(CertificateError::ApplicationVerificationFailure.into());
                     }
                     Ok(())
-                });
-                builder.dangerous().with_custom_certificate_verifier(pinned)
+                })
             }
         };
-        let mut config = builder.with_no_client_auth();
+        let mut config = builder
+            .dangerous()
+            .with_custom_certificate_verifier(verifier)
+            .with_no_client_auth();
         config.alpn_protocols = vec![b"h2".to_vec()];
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         stream.set_nodelay(true)?;

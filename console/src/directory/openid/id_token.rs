@@ -7,8 +7,10 @@ use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation, decode, decode_header};
 use serde_json::Value;
 
-use super::CLOCK_TOLERANCE_S;
 use super::freshness::Vendor;
+use super::{CLOCK_TOLERANCE_S, es512};
+
+const NOT_SIGNED: &str = "no key of the provider has signed the ID token";
 
 /// What a token must fit.
 pub(super) struct Expected<'a> {
@@ -22,7 +24,14 @@ pub(super) struct Expected<'a> {
 /// The keys of a JWK set. One of an unknown kind does not spoil the others.
 pub(super) fn keys_in(set: &Value) -> Vec<Jwk> {
     let all = set["keys"].as_array().into_iter().flatten();
-    all.filter_map(|key| serde_json::from_value(key.clone()).ok())
+    all.cloned()
+        .filter_map(|mut key| {
+            // `jsonwebtoken` rejects a key that names this algorithm.
+            if key["alg"] == es512::NAME {
+                key["alg"].take();
+            }
+            serde_json::from_value(key).ok()
+        })
         .collect()
 }
 
@@ -37,8 +46,7 @@ pub(super) fn is_symmetric(algorithm: Algorithm) -> bool {
 impl Expected<'_> {
     /// The claims of a token that fits.
     pub(super) fn claims_of(&self, token: &str) -> anyhow::Result<Value> {
-        let header = decode_header(token).context("read the header of the ID token")?;
-        let claims = self.verified(token, &header)?;
+        let claims = self.verified(token)?;
         let client = self.settings.client_id.as_str();
         ensure!(
             claims.get("azp").is_none_or(|party| party == client),
@@ -51,8 +59,8 @@ impl Expected<'_> {
         Ok(claims)
     }
 
-    fn verified(&self, token: &str, header: &Header) -> anyhow::Result<Value> {
-        let mut validation = Validation::new(header.alg);
+    fn verified(&self, token: &str) -> anyhow::Result<Value> {
+        let mut validation = Validation::default();
         validation.leeway = CLOCK_TOLERANCE_S;
         validation.set_required_spec_claims(&["iss", "sub", "aud", "exp"]);
         validation.set_audience(&[self.settings.client_id.as_str()]);
@@ -62,14 +70,22 @@ impl Expected<'_> {
             issuers.push(self.issuer.trim_start_matches("https://"));
         }
         validation.set_issuer(&issuers);
-        for key in self.keys_for(header) {
+        if es512::is_algorithm_of(token) {
+            let verified = es512::verify(token, self.keys).context(NOT_SIGNED)?;
+            validation.insecure_disable_signature_validation();
+            let decoded = decode(&verified, &DecodingKey::from_secret(&[]), &validation);
+            return Ok(decoded.map_err(|error| explained(&error))?.claims);
+        }
+        let header = decode_header(token).context("read the header of the ID token")?;
+        validation.algorithms = vec![header.alg];
+        for key in self.keys_for(&header) {
             match decode::<Value>(token, &key, &validation) {
                 Ok(data) => return Ok(data.claims),
                 Err(error) if is_other_key(&error) => {}
                 Err(error) => return Err(explained(&error)),
             }
         }
-        bail!("no key of the provider has signed the ID token")
+        bail!(NOT_SIGNED)
     }
 
     /// The token names its algorithm, so a public key must never serve as a shared secret, nor must an empty one.
@@ -164,6 +180,25 @@ mod tests {
             let mut claims = good();
             claims[claim] = wrong;
             assert!(!is_taken(&signed(&claims), &keys, ""), "{claims}");
+        }
+    }
+
+    /// The sample was signed with `crypto.sign` of Node.js. The leading zero of its key's `x` is omitted.
+    #[test]
+    fn an_es512_token_gets_the_same_checks() {
+        let sample: Value =
+            serde_json::from_str(include_str!("../../../testdata/es512.json")).unwrap();
+        let keys = keys_in(&sample);
+        let accepts = |name: &str| is_taken(sample[name].as_str().unwrap(), &keys, "");
+        assert!(accepts("valid"));
+        for name in [
+            "expired",
+            "other_client",
+            "other_issuer",
+            "other_key",
+            "unsigned",
+        ] {
+            assert!(!accepts(name), "{name}");
         }
     }
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::freshness::Freshness;
 use super::id_token::is_symmetric;
-use super::{Provider, texts};
+use super::{Provider, es512, texts};
 
 #[derive(Debug, Default)]
 pub(in crate::directory) struct Findings {
@@ -34,13 +34,10 @@ fn judge(document: &Value, has_keys: bool, settings: &OpenId) -> anyhow::Result<
     let algorithms = texts(&document["id_token_signing_alg_values_supported"]);
     let can_verify = algorithms
         .iter()
-        .filter_map(|name| name.parse::<Algorithm>().ok())
-        .any(|algorithm| {
-            if is_symmetric(algorithm) {
-                has_secret
-            } else {
-                has_keys
-            }
+        .any(|&name| match name.parse::<Algorithm>() {
+            Ok(algorithm) if is_symmetric(algorithm) => has_secret,
+            Ok(_) => has_keys,
+            Err(_) => name == es512::NAME && has_keys,
         });
     let mut findings = Findings::default();
     for (is_lacking, what) in [
@@ -113,7 +110,7 @@ mod tests {
     fn each_thing_that_a_provider_lacks_is_named() {
         for (list, offered, said) in [
             ("response_types_supported", "token", "the code flow"),
-            ("id_token_signing_alg_values_supported", "ES512", "a key"),
+            ("id_token_signing_alg_values_supported", "ES256K", "a key"),
             (
                 "token_endpoint_auth_methods_supported",
                 "none",
