@@ -71,7 +71,7 @@ pub enum Error {
         cause: io::Error,
     },
     #[error(
-        "no TLS with {host}: {cause}; check that it speaks https under this name, and that this server trusts its authority (update-ca-certificates); a self-signed certificate needs basicConstraints=CA:FALSE"
+        "no TLS with {host}: {cause}; check that it speaks https under this name, and that this server trusts its authority or its self-signed certificate (update-ca-certificates; update-ca-trust on RHEL); the name must be in subjectAltName"
     )]
     Tls { host: String, cause: io::Error },
     #[error("the bucket or container of {place} does not exist: create it, or correct its name")]
@@ -82,6 +82,12 @@ pub enum Error {
         file: PathBuf,
         code: String,
     },
+    #[error("{place} does not accept the key in {}, or the address of this server (AuthorizationFailure): check the key, and the firewall of the storage account", .file.display())]
+    KeyOrFirewall { place: String, file: PathBuf },
+    #[error(
+        "could not get credentials from the metadata service at {endpoint}: {cause}; attach a role or managed identity to this server, or put a key into the secret file"
+    )]
+    NoCredentials { endpoint: String, cause: io::Error },
     #[error("{place} denies access to the key in {} ({code}): allow it to list the bucket, and to read, write and delete below the prefix", .file.display())]
     Denied {
         place: String,

@@ -26,6 +26,7 @@ pub struct Client {
     agents: Arc<switch::Agents>,
     trust: Arc<store::Trust>,
     addresses: store::Addresses,
+    roles: store::InstanceRoles,
     proxies: Arc<Proxies>,
 }
 

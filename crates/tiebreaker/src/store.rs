@@ -8,6 +8,7 @@
 
 mod blob;
 mod bucket;
+mod instance_role;
 mod share;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use crate::secret::SecretFile;
 use crate::settings::is_plain;
 use crate::threads::{Lane, within};
 use crate::{Client, Error, Place, Store};
+pub(crate) use instance_role::InstanceRoles;
 pub(crate) use web::{Addresses, Trust};
 
 /// For one request. A store that answers after 5 s is slow, but usable.

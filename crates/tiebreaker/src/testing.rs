@@ -46,6 +46,18 @@ impl Site {
         run(&format!("cd {}; {script}", self.directory.path().display()));
     }
 
+    /// Empties the system's trust store for this site.
+    pub(crate) fn distrust_all(&self) {
+        let mut chosen = ["SSL_CERT_FILE", "SSL_CERT_DIR"]
+            .into_iter()
+            .filter_map(std::env::var_os);
+        needs::that(
+            chosen.all(|path| PathBuf::from(path).starts_with("/etc/ssl/certs")),
+            "SSL_CERT_FILE and SSL_CERT_DIR unset, or in /etc/ssl/certs",
+        );
+        self.run("mount -t tmpfs roots /etc/ssl/certs");
+    }
+
     /// Writes a file that only root can read, or run.
     pub(crate) fn private(&self, name: &str, text: &str) -> PathBuf {
         let path = self.path(name);

@@ -1,19 +1,39 @@
-//! Requests to Azure Blob Storage, with a shared access signature (SAS).
+//! Requests to Azure Blob Storage, with a shared access signature (SAS) or a managed identity.
 
 use chrono::{DateTime, NaiveDate, NaiveTime, Utc};
 use http::Method;
 
+use super::instance_role::{Cloud, InstanceRoles};
 use super::web::Draft;
 use crate::Error;
 use crate::secret::{SecretFile, assignment, unquoted};
 
-pub(super) fn sign(draft: &mut Draft, secret: &SecretFile) -> Result<(), Error> {
-    let token = secret.lines().find_map(|(_, line)| token(line)).ok_or_else(|| {
-        secret.error(
-            "holds no SAS token: write that of the container into it (sp=...&sig=...); a store that speaks S3 is given as s3://BUCKET/PREFIX with --endpoint",
-        )
-    })?;
-    draft.target = format!("{}?{token}", draft.target);
+pub(super) fn sign(
+    draft: &mut Draft,
+    is_tls: bool,
+    secret: &SecretFile,
+    roles: &InstanceRoles,
+    now: DateTime<Utc>,
+) -> Result<(), Error> {
+    if let Some(token) = secret.lines().find_map(|(_, line)| token(line)) {
+        draft.target = format!("{}?{token}", draft.target);
+    } else if let Some(identity) = roles.credentials(Cloud::Azure, secret, now)? {
+        if !is_tls {
+            return Err(Error::invalid(
+                "the token of a managed identity is not sent without TLS",
+                "give the container as https://...",
+            ));
+        }
+        draft.headers.extend([
+            ("authorization", format!("Bearer {}", identity.token)),
+            ("x-ms-date", now.format("%a, %d %b %Y %T GMT").to_string()),
+            ("x-ms-version", "2020-04-08".to_owned()),
+        ]);
+    } else {
+        return Err(secret.error(
+            "holds no SAS token: write that of the container into it (sp=...&sig=...), or credential_source=ManagedIdentity; a store that speaks S3 is given as s3://BUCKET/PREFIX with --endpoint",
+        ));
+    }
     if draft.method == Method::PUT {
         draft
             .headers

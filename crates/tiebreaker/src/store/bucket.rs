@@ -6,6 +6,7 @@
 use chrono::{DateTime, Utc};
 use ring::{digest, hmac};
 
+use super::instance_role::{Cloud, InstanceRoles};
 use super::web::Draft;
 use crate::Error;
 use crate::secret::SecretFile;
@@ -26,15 +27,23 @@ pub(super) fn sign(
     draft: &mut Draft,
     region: &str,
     secret: &SecretFile,
+    roles: &InstanceRoles,
     now: DateTime<Utc>,
 ) -> Result<(), Error> {
-    let (Some(id), Some(key)) = (
-        secret.value("access_key_id")?,
-        secret.value("secret_access_key")?,
-    ) else {
-        return Err(secret.error(
-            "holds no key: write the lines access_key_id=... and secret_access_key=... into it",
-        ));
+    let role;
+    let (id, key, token) = match secret
+        .value("access_key_id")?
+        .zip(secret.value("secret_access_key")?)
+    {
+        Some((id, key)) => (id, key, secret.value("session_token")?),
+        None => {
+            role = roles.credentials(Cloud::Aws, secret, now)?.ok_or_else(|| {
+                secret.error(
+                    "holds no key: write the lines access_key_id=... and secret_access_key=... into it, or credential_source=Ec2InstanceMetadata",
+                )
+            })?;
+            (&*role.key_id, &*role.key, Some(&*role.token))
+        }
     };
     let day = now.format("%Y%m%d").to_string();
     let moment = now.format("%Y%m%dT%H%M%SZ").to_string();
@@ -42,7 +51,7 @@ pub(super) fn sign(
     let headers = &mut draft.headers;
     headers.insert("x-amz-content-sha256", content.clone());
     headers.insert("x-amz-date", moment.clone());
-    if let Some(token) = secret.value("session_token")? {
+    if let Some(token) = token {
         headers.insert("x-amz-security-token", token.to_owned());
     }
 

@@ -2,6 +2,7 @@
 
 mod blob;
 mod bucket;
+mod instance_role;
 mod share;
 
 use futures_util::future::join_all;

@@ -88,9 +88,10 @@ impl Call {
         let host = url.authority().map(ToString::to_string).unwrap_or_default();
         let secret = SecretFile::read(secret_file)?;
         let mut draft = Draft::new(request, &host, url.path());
+        let is_tls = url.scheme_str() == Some("https");
         match region {
-            Some(region) => bucket::sign(&mut draft, region, &secret, now)?,
-            None => blob::sign(&mut draft, &secret)?,
+            Some(region) => bucket::sign(&mut draft, region, &secret, &client.roles, now)?,
+            None => blob::sign(&mut draft, is_tls, &secret, &client.roles, now)?,
         }
         let proxy = proxy_for(place, &client.proxies);
         if proxy.is_some() && draft.method == Method::GET {

@@ -15,14 +15,14 @@ use crate::testing::{Site, refusal, succeeds, until};
 use crate::{Client, Place, Proxies};
 
 const KEY: &str = "access_key_id=sidekick\nsecret_access_key=hush/hush+1\n";
-const PLAIN: &str = "http://127.0.0.1:9000";
+pub(super) const PLAIN: &str = "http://127.0.0.1:9000";
 const SHOP: &str = "s3://shops/north/shop-17";
 
-fn site() -> Site {
+pub(super) fn site() -> Site {
     Site::new(&["minio", "curl"])
 }
 
-fn start(site: &mut Site, endpoint: &str) -> Place {
+pub(super) fn start(site: &mut Site, endpoint: &str) -> Place {
     site.run("mkdir data; mount -t tmpfs -o size=64m data data; mkdir data/shops");
     site.start(
         Command::new("minio")
@@ -133,16 +133,10 @@ async fn each_trouble_of_a_bucket_has_its_own_sentence() {
 #[tokio::test]
 async fn an_authority_counts_from_when_the_system_trusts_it() {
     let mut site = site();
-    let mut chosen = ["SSL_CERT_FILE", "SSL_CERT_DIR"]
-        .into_iter()
-        .filter_map(std::env::var_os);
-    needs::that(
-        chosen.all(|path| Path::new(&path).starts_with("/etc/ssl/certs")),
-        "SSL_CERT_FILE and SSL_CERT_DIR unset, or in /etc/ssl/certs",
-    );
+    site.distrust_all();
     let names = ["localhost", "store.invalid"].map(str::to_owned);
     let own = rcgen::generate_simple_self_signed(names).unwrap();
-    site.run("mkdir certs; mount -t tmpfs roots /etc/ssl/certs");
+    site.run("mkdir certs");
     site.private("certs/public.crt", &own.cert.pem());
     site.private("certs/private.key", &own.signing_key.serialize_pem());
     let (client, shop) = (

@@ -57,10 +57,10 @@ impl Reply {
                 | "ExpiredToken"
                 | "InvalidToken"
                 | "InvalidTokenId"
-                | "AuthenticationFailed"
-                | "AuthorizationFailure",
+                | "AuthenticationFailed",
                 _,
             ) => Error::WrongKey { place, file, code },
+            (_, "AuthorizationFailure", _) => Error::KeyOrFirewall { place, file },
             (507, _, _) => Error::Full { place },
             (_, code, _) if code.ends_with("QuotaExceeded") => Error::Full { place },
             (401 | 403, _, _) => Error::Denied { place, file, code },
