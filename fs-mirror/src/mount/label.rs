@@ -8,6 +8,10 @@ use crate::fs::{Fs, NodeId};
 /// Exists while SELinux has a policy. Otherwise the kernel refuses the option, although files may have labels.
 const SWITCH: &str = "/sys/fs/selinux/enforce";
 
+/// The types of a directory that nobody has labelled for an application. Containers and virtual machines may not write to these,
+/// whereas the policy can let them write to `fusefs_t`.
+const GENERIC_TYPES: [&str; 4] = ["default_t", "mnt_t", "unlabeled_t", "var_t"];
+
 /// The mount option that gives every file the label of the real directory.
 pub(super) fn option_for(fs: &Fs<Answer>) -> Option<String> {
     if !Path::new(SWITCH).exists() {
@@ -22,8 +26,8 @@ fn option_of(attribute: &[u8]) -> Option<String> {
     let label = std::str::from_utf8(attribute.strip_suffix(b"\0").unwrap_or(attribute)).ok()?;
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'"';
     let kind = label.split(':').nth(2)?;
-    // No policy allows more on a file without a label than on FUSE.
-    (label.bytes().all(is_plain) && kind != "unlabeled_t").then(|| format!("context=\"{label}\""))
+    (label.bytes().all(is_plain) && !GENERIC_TYPES.contains(&kind))
+        .then(|| format!("context=\"{label}\""))
 }
 
 #[cfg(test)]
@@ -32,7 +36,7 @@ mod tests {
 
     #[test]
     fn a_label_becomes_one_option_or_none() {
-        let cases: [(&[u8], Option<&str>); 6] = [
+        let cases: [(&[u8], Option<&str>); 7] = [
             (
                 b"system_u:object_r:mysqld_db_t:s0\0",
                 Some(r#"context="system_u:object_r:mysqld_db_t:s0""#),
@@ -44,6 +48,7 @@ mod tests {
             (b"system_u:object_r:unlabeled_t:s0\0", None),
             (b"u:r:t:s0\",user_id=7", None),
             (b"u:r:t\0s0", None),
+            (b"unconfined_u:object_r:var_t:s0\0", None),
             (b"unlabeled", None),
         ];
         for (attribute, expected) in cases {
