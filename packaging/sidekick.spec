@@ -15,6 +15,7 @@ License: MIT OR Apache-2.0
 Group: System/Daemons
 Packager: The Sidekick maintainers
 Requires: /usr/bin/mount
+Requires(pre): coreutils, grep
 Requires(post): /usr/sbin/useradd, /usr/sbin/groupadd, coreutils, systemd
 Requires(preun): systemd
 Recommends: ca-certificates
@@ -29,6 +30,8 @@ A web console shows the cluster, moves its modules and sends notifications.
 
 %install
 cp -a "%{sidekick_tree}/." "%{buildroot}"
+
+%pre -f %{sidekick_packaging}/before-install
 
 %post -f %{sidekick_packaging}/after-install
 
