@@ -138,6 +138,22 @@ fn because(state: &ClusterState, event: &Event) -> Vec<String> {
             .cause
             .filter(|_| !matches!(found.kind, EventKind::ServerDown { .. }));
     }
+    // A takeover that had to wait has the return of the successor as its cause.
+    if let EventKind::FailedOver { from, .. } = &event.kind {
+        let loss = state.events.iter().rev().find(|other| {
+            other.id < event.id && matches!(&other.kind, EventKind::ServerDown { server, .. } if server.id == from.id)
+        });
+        match loss {
+            Some(loss) if told.contains(&loss.id) => {}
+            Some(loss) => {
+                lines.push(format!("{} (entry {})", headline(loss), loss.entry));
+                lines.extend(seen(loss));
+            }
+            None => lines.push(format!(
+                "the event that declared {from} down is not kept any more"
+            )),
+        }
+    }
     lines
 }
 
@@ -204,7 +220,9 @@ mod tests {
     use super::*;
     use crate::core::troubles::past::Past;
     use crate::services::story::{S1, S2, Story};
-    use consensus::state::command::{AddSecondary, ApplicationStarted, Declare, Switchover};
+    use consensus::state::command::{
+        AddSecondary, ApplicationStarted, Declare, Switchover, Withdraw,
+    };
     use consensus::state::{Command, Incarnation, Round, ServerId};
 
     const W: ServerId = ServerId(3);
@@ -266,6 +284,41 @@ mod tests {
         assert_eq!(last.cost[0], started);
         // A lease and its grace before the first voice, and the start.
         assert!(last.service_gap_ms >= 1815, "{}", last.service_gap_ms);
+    }
+
+    #[test]
+    fn a_delayed_takeover_shows_how_the_primary_was_lost() {
+        let mut story = Story::mirrored();
+        // s1 stays in sync after the first takeover, because s2 may have writes only in memory.
+        let record = story.state.modules.values_mut().next().unwrap();
+        record.received_only.insert(S2);
+        story.apply(declare(W, "w"));
+        story.apply(declare(S2, "s2"));
+        let incarnation = Incarnation(1);
+        let round = Round {
+            incarnation,
+            number: 1,
+        };
+        for voter in [W, S1] {
+            story.apply(Command::Declare(Declare {
+                voter,
+                round,
+                server: S2,
+                incarnation,
+                evidence: "s2 not heard".to_owned(),
+            }));
+        }
+        story.apply(Command::Withdraw(Withdraw {
+            voter: W,
+            round,
+            server: S1,
+        }));
+        let last = steps(&story.state, &story.record().name).pop().unwrap();
+        assert!(last.what.starts_with("s1 took over"), "{last:?}");
+        assert!(
+            last.because.iter().any(|it| it == "s2 not heard"),
+            "{last:?}"
+        );
     }
 
     /// Gives the declaration of s2 this evidence, and that of the witness none, as after its start.
