@@ -17,6 +17,7 @@ use crate::connection::DaemonClient;
 use crate::failure::{Failure, UNREACHABLE, USAGE};
 use crate::output::Output;
 use api::v1::Explained;
+use module::template::Family;
 use module::template::Filling;
 use perform::Mode;
 use plan::{Goal, Plan, Step};
@@ -93,7 +94,7 @@ pub(super) async fn install(
         next: "skcli module new --help".to_owned(),
     })?;
     if !wish.units.is_empty() || !wish.directories.is_empty() {
-        let preparation = new.filling.preparation();
+        let preparation = new.filling.preparation(Family::local());
         say(output, &format!("each server needs: {preparation}"))?;
     }
     if daemon.console().is_some() {

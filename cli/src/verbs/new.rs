@@ -8,7 +8,7 @@ use crate::output::Output;
 use crate::render::{json, template as text};
 use crate::safekit::typed;
 use api::plan::{Line, Plan};
-use module::template::{ALL, Filling, Template, TemplateError};
+use module::template::{ALL, Family, Filling, Template, TemplateError};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -53,7 +53,10 @@ pub(super) async fn new(args: &New, daemon: &DaemonClient, output: &Output) -> R
         };
         return apply::install(new, daemon, output).await;
     }
-    let next = [filling.preparation(), install(filling.module, directory)];
+    let next = [
+        filling.preparation(Family::local()),
+        install(filling.module, directory),
+    ];
     output.answer(
         || json::made(directory, &names, &next),
         || text::made(directory, &names, &next),

@@ -12,7 +12,7 @@ use api::v1::InstallRequest;
 use axum::Json;
 use bytes::Bytes;
 use http::Uri;
-use module::template::{ALL, Filling, Template, TemplateError, Word};
+use module::template::{ALL, Family, Filling, Template, TemplateError, Word};
 use module::{Package, shell_words};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ async fn templates() -> Json<Vec<TemplateView>> {
         name: template.name,
         mode: template.mode().word(),
         about: template.about(),
-        preparation: template.preparation(|word| format!("%{}%", word.name)),
+        preparation: template.preparation(Family::local(), |word| format!("%{}%", word.name)),
         words: template.words().iter().map(word).collect(),
     });
     Json(views.collect())

@@ -3,7 +3,8 @@
 //! A template is a module. Its words are the macros of its configuration, one a line:
 //! `<macro name="WORD" value="DEFAULT"/> <!-- MEANING -->`. A word without a default is needed, and its meaning ends with
 //! `such as EXAMPLE`. In a default, `@NAME@` is the name of the module. The first comment says what the template is for, and behind
-//! `On each server:` what to type there first. `ADDRESS=none` leaves `<vip>` out, and `DIR=none` the `<rfs>` of the template `mirror`; each of
+//! `On each server:` what to type there first; other commands may follow `On the RHEL family:`.
+//! `ADDRESS=none` leaves `<vip>` out, and `DIR=none` the `<rfs>` of the template `mirror`; each of
 //! these elements must have its lines to itself.
 
 mod filling;
@@ -15,6 +16,27 @@ use crate::Mode;
 use crate::package::CONFIGURATION;
 
 const PREPARATION: &str = "On each server:";
+const RHEL_PREPARATION: &str = "On the RHEL family:";
+
+/// Distributions that share the names of their packages and units.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Family {
+    /// Debian and Ubuntu.
+    Debian,
+    /// RHEL, its rebuilds, and Fedora.
+    Rhel,
+}
+
+impl Family {
+    /// That of this machine, by the same test as in the scripts of the templates.
+    pub fn local() -> Family {
+        if std::path::Path::new("/etc/debian_version").exists() {
+            Family::Debian
+        } else {
+            Family::Rhel
+        }
+    }
+}
 
 /// A module whose words are still to be filled in.
 pub struct Template {
@@ -112,11 +134,18 @@ impl Template {
     }
 
     /// The commands to type on both servers before the module is installed. `value` returns that of a word, ready for a shell.
-    pub fn preparation(&self, value: impl Fn(&Word) -> String) -> String {
-        let words = self.words();
-        words.iter().fold(self.header().1, |text, word| {
-            text.replace(&format!("%{}%", word.name), &value(word))
-        })
+    pub fn preparation(&self, family: Family, value: impl Fn(&Word) -> String) -> String {
+        let (_, all) = self.header();
+        let (debian, rhel) = all.split_once(RHEL_PREPARATION).unwrap_or((&all, &all));
+        let commands = match family {
+            Family::Debian => debian,
+            Family::Rhel => rhel,
+        };
+        self.words()
+            .iter()
+            .fold(commands.trim().to_owned(), |text, word| {
+                text.replace(&format!("%{}%", word.name), &value(word))
+            })
     }
 
     /// The files of a module. `value` returns that of a word.

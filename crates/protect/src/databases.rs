@@ -7,6 +7,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use module::template::Family;
 use serde::{Deserialize, Serialize};
 
 use crate::processes::{self, Process};
@@ -19,8 +20,8 @@ const EMPTY_SNAPSHOT_BYTES_MAX: u64 = 512;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Database {
-    /// Its unit in Debian.
-    unit: &'static str,
+    /// Its unit in Debian and in the RHEL family.
+    units: [&'static str; 2],
     /// The names of its processes, whose working directory is the data directory.
     programs: &'static [&'static str],
     /// Where the distributions keep its data. `*` is any name.
@@ -33,7 +34,7 @@ pub(crate) struct Database {
 
 const KNOWN: [Database; 4] = [
     Database {
-        unit: "postgresql",
+        units: ["postgresql"; 2],
         programs: &["postgres", "postmaster"],
         places: &[
             "var/lib/postgresql/*/*",
@@ -44,23 +45,23 @@ const KNOWN: [Database; 4] = [
         syncs: true,
     },
     Database {
-        unit: "mariadb",
+        units: ["mariadb"; 2],
         programs: &["mariadbd", "mysqld"],
         places: &["var/lib/mysql", "var/lib/mariadb"],
         protocol: "mysql",
         syncs: true,
     },
     Database {
-        unit: "redis-server",
+        units: ["redis-server", "redis"],
         programs: &["redis-server", "valkey-server"],
         places: &["var/lib/redis"],
         protocol: "redis",
         syncs: false,
     },
     Database {
-        unit: "firebird3.0",
+        units: ["firebird3.0", "firebird"],
         programs: &[],
-        places: &["var/lib/firebird/*/data"],
+        places: &["var/lib/firebird/*/data", "var/lib/firebird/data"],
         protocol: "firebird",
         syncs: false,
     },
@@ -176,7 +177,7 @@ pub(crate) fn redis_risk(process: &Process) -> Result<Option<String>> {
 pub fn require_unused(root: &Path, units: &[String]) -> Result<()> {
     for database in KNOWN
         .iter()
-        .filter(|it| units.iter().any(|unit| unit == it.unit))
+        .filter(|it| units.iter().any(|unit| it.units.contains(&unit.as_str())))
     {
         // A daemon below another root does not own the machine.
         let mut running = if root == Path::new("/") {
@@ -185,7 +186,7 @@ pub fn require_unused(root: &Path, units: &[String]) -> Result<()> {
             Vec::new()
         };
         running.retain(|it| {
-            of(it).is_some_and(|it| it.unit == database.unit)
+            of(it).is_some_and(|it| it.units == database.units)
                 && !it.unit.is_empty()
                 && !module::is_system_unit(&it.unit)
         });
@@ -203,7 +204,7 @@ pub fn require_unused(root: &Path, units: &[String]) -> Result<()> {
                 .then(|| "memory".to_owned())
         };
         if let Some(place) = found.or_else(in_memory) {
-            let unit = database.unit;
+            let unit = database.units[usize::from(Family::local() == Family::Rhel)];
             return Err(Error::new(
                 format!("{unit} has data in {place}, which a template would not serve"),
                 format!("skcli protect {unit} --address ADDRESS"),

@@ -1,5 +1,6 @@
 <!-- An Apache web server on all servers behind one address; conf/site.conf of the module configures the site.
-     On each server: apt-get install apache2; systemctl stop apache2; systemctl disable apache2; mkdir -p %DIR% -->
+     On each server: apt-get install apache2; systemctl stop apache2; systemctl disable apache2; mkdir -p %DIR%
+     On the RHEL family: dnf install httpd; systemctl stop httpd; systemctl disable httpd; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that all servers share, such as 10.0.0.100 -->
   <macro name="PORT" value="80"/> <!-- port for clients -->

@@ -1,5 +1,6 @@
 <!-- Containers of Docker or Podman, as DIR/compose.yaml describes them. Their data belongs below DIR. For Podman, install podman-compose instead of Docker.
-     On each server: apt-get install docker.io docker-compose; mkdir -p %DIR% -->
+     On each server: apt-get install docker.io docker-compose; mkdir -p %DIR%
+     On the RHEL family: dnf install podman podman-compose; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with compose.yaml and the data -->

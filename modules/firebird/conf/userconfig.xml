@@ -1,5 +1,6 @@
 <!-- A Firebird server with its databases and users in DIR/data. The user SYSDBA has the password in DIR/password.
-     On each server: apt-get install firebird3.0-server; systemctl stop firebird3.0; systemctl disable firebird3.0; mkdir -p %DIR% -->
+     On each server: apt-get install firebird3.0-server; systemctl stop firebird3.0; systemctl disable firebird3.0; mkdir -p %DIR%
+     On the RHEL family: dnf install firebird; systemctl stop firebird; systemctl disable firebird; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with the databases -->

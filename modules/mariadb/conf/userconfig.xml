@@ -1,6 +1,7 @@
 <!-- A MariaDB database with the settings of DIR/my.cnf. The user admin has the password in DIR/password.
      On each server: apt-get install mariadb-server; systemctl stop mariadb.socket mariadb;
-     systemctl disable mariadb.socket mariadb; mkdir -p %DIR% -->
+     systemctl disable mariadb.socket mariadb; mkdir -p %DIR%
+     On the RHEL family: dnf install mariadb-server; systemctl stop mariadb.socket mariadb; systemctl disable mariadb.socket mariadb; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with the database -->

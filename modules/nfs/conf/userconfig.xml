@@ -1,5 +1,6 @@
 <!-- An NFS 4 server with the same file handles on both servers: clients mount ADDRESS:/files.
-     On each server: apt-get install nfs-ganesha nfs-ganesha-vfs; systemctl stop nfs-ganesha; systemctl disable nfs-ganesha; mkdir -p %DIR% -->
+     On each server: apt-get install nfs-ganesha nfs-ganesha-vfs; systemctl stop nfs-ganesha; systemctl disable nfs-ganesha; mkdir -p %DIR%
+     On the RHEL family: dnf install nfs-ganesha nfs-ganesha-vfs; systemctl stop nfs-ganesha; systemctl disable nfs-ganesha; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="CLIENTS" value=""/> <!-- network whose machines may read and write, such as 10.0.0.0/24 -->

@@ -1,5 +1,6 @@
 <!-- An nginx web server for the files in DIR/www, with its configuration DIR/nginx.conf.
-     On each server: apt-get install nginx-light; systemctl stop nginx; systemctl disable nginx; mkdir -p %DIR% -->
+     On each server: apt-get install nginx-light; systemctl stop nginx; systemctl disable nginx; mkdir -p %DIR%
+     On the RHEL family: dnf install nginx; systemctl stop nginx; systemctl disable nginx; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with the pages -->

@@ -1,5 +1,6 @@
 <!-- Any OCF resource agent, as Pacemaker runs them: it starts, stops and monitors the application, whose data belongs below DIR.
-     On each server: apt-get install resource-agents; mkdir -p %DIR% -->
+     On each server: apt-get install resource-agents; mkdir -p %DIR%
+     On the RHEL family: dnf install resource-agents; mkdir -p %DIR% -->
 <safe>
   <macro name="AGENT" value=""/> <!-- resource agent as ocf:PROVIDER:NAME, such as ocf:heartbeat:nginx -->
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->

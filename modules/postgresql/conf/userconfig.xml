@@ -1,5 +1,6 @@
 <!-- A PostgreSQL database. The user postgres has the password in DIR/password.
-     On each server: apt-get install postgresql; systemctl stop postgresql; systemctl disable postgresql; mkdir -p %DIR% -->
+     On each server: apt-get install postgresql; systemctl stop postgresql; systemctl disable postgresql; mkdir -p %DIR%
+     On the RHEL family: dnf install postgresql-server; systemctl stop postgresql; systemctl disable postgresql; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with the database -->

@@ -1,5 +1,6 @@
 <!-- A Redis store that keeps every write on disk. Its password is in DIR/password.
-     On each server: apt-get install redis-server; systemctl stop redis-server; systemctl disable redis-server; mkdir -p %DIR% -->
+     On each server: apt-get install redis-server; systemctl stop redis-server; systemctl disable redis-server; mkdir -p %DIR%
+     On the RHEL family: dnf install redis; systemctl stop redis; systemctl disable redis; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with the data -->

@@ -1,5 +1,6 @@
 <!-- A Samba file server: the share files holds DIR/files. The user share has the password in DIR/password.
-     On each server: apt-get install samba; systemctl stop smbd nmbd; systemctl disable smbd nmbd; mkdir -p %DIR% -->
+     On each server: apt-get install samba; systemctl stop smbd nmbd; systemctl disable smbd nmbd; mkdir -p %DIR%
+     On the RHEL family: dnf install samba; systemctl stop smb nmb; systemctl disable smb nmb; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with the files -->

@@ -1,5 +1,6 @@
 <!-- Microsoft SQL Server, with all of /var/opt/mssql replicated; run mssql-conf setup on the first server before. Not tried with the application.
-     On each server: apt-get install mssql-server; systemctl stop mssql-server; systemctl disable mssql-server -->
+     On each server: apt-get install mssql-server; systemctl stop mssql-server; systemctl disable mssql-server
+     On the RHEL family: dnf install mssql-server; systemctl stop mssql-server; systemctl disable mssql-server -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="PORT" value="1433"/> <!-- port for clients -->

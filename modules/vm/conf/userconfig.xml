@@ -1,5 +1,6 @@
 <!-- A virtual machine: QEMU boots DIR/disk.img, or libvirt starts DIR/domain.xml if that exists.
-     On each server: apt-get install qemu-system-x86; mkdir -p %DIR% -->
+     On each server: apt-get install qemu-system-x86; mkdir -p %DIR%
+     On the RHEL family: dnf install qemu-kvm; mkdir -p %DIR% -->
 <safe>
   <macro name="BRIDGE" value=""/> <!-- bridge of both servers for the network card of the machine, or none, such as br0 -->
   <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with the disk of the machine -->

@@ -31,6 +31,7 @@ const ROUNDS_S: &[(&str, u64)] = &[
     ("templates", 170),
     ("templates_further", 150),
     ("templates_large", 175),
+    ("templates_rhel", 160),
     ("tiebreaker_changes", 40),
     ("ups_shutdown", 45),
     ("virtual_machine_by_virsh", 50),

@@ -347,6 +347,13 @@ pub(super) const ALL: &[Scenario] = &[
         round: |arena| templates::templates(arena, Applications::Further),
     },
     Scenario {
+        name: "templates_rhel",
+        about: "the same for postgresql, nginx and samba, with the accounts and paths of RHEL",
+        start: Start::FormedFor(Applications::Rhel),
+        bounds: &[],
+        round: |arena| templates::templates(arena, Applications::Rhel),
+    },
+    Scenario {
         name: "virtual_machine_with_uefi",
         about: "the template vm with OVMF and swtpm: a variable and the TPM outlast a power cut",
         start: Start::FormedWith(Starter::Qemu),

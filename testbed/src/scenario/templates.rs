@@ -26,6 +26,19 @@ const PATH: &str =
 /// Gives a server an `/etc` of its own.
 const OWN_ETC: &str = "E=$DIR.etc; mkdir -p $E && mount -t tmpfs none $E && mkdir $E/upper $E/work && mount -t overlay -o lowerdir=/etc,upperdir=$E/upper,workdir=$E/work none /etc";
 
+/// The accounts and paths of RHEL 9, by its spec files. PostgreSQL is in `/usr/bin` on s1, and where postgresql.org's rpms put it on s2.
+const RHEL_LAYOUT: &str = r#"set -e
+    [ -e /etc/debian_version ] || exit 0
+    U=$DIR.usr; mkdir -p $U; mount -t tmpfs none $U
+    for top in etc usr; do mkdir $U/$top{,.work}; mount -t overlay -o lowerdir=/$top,upperdir=$U/$top,workdir=$U/$top.work none /$top; done
+    rm /etc/debian_version
+    sed -i 's/^www-data:/nginx:/; s/^nogroup:/nobody:/' /etc/passwd /etc/group
+    debian=$(ls -dv /usr/lib/postgresql/* | tail -n 1)
+    rhel=/usr/pgsql-${debian##*/}
+    [ $HOSTNAME != s1 ] || { rhel=/usr/libexec/pgsql; ln -s $rhel/bin/{postgres,pg_ctl,initdb} /usr/bin; }
+    mkdir -p $rhel/bin; ln -s $debian/lib $rhel; mv $debian/bin/{postgres,pg_ctl,initdb} $rhel/bin
+    rm -f /usr/lib/postgresql/*/bin/postgres"#;
+
 /// Gives a server a Podman of its own, with an image of BusyBox. Its containers outlast a power cut, as on a real disk.
 const OWN_PODMAN: &str = r#"set -e
     for run in /run/{containers,libpod,netns,runc} /var/lib/cni; do mkdir -p $run; mount -t tmpfs none $run; done
@@ -38,6 +51,7 @@ const OWN_PODMAN: &str = r#"set -e
     podman image exists busybox || tar -chC / bin/busybox $(ldd /bin/busybox | grep -o '/[^ ]*') | podman import - localhost/busybox"#;
 
 /// How somebody uses the application. The commands see `$ADDRESS`, `$DIR` and `$PASSWORD`.
+#[derive(Clone, Copy)]
 struct Story {
     template: &'static str,
     among: Applications,
@@ -66,11 +80,23 @@ pub enum Applications {
     Large,
     /// Firebird, resource agents and Podman, which it installs too.
     Further,
+    /// PostgreSQL, nginx and Samba, with the accounts and paths of RHEL.
+    Rhel,
 }
 
 impl Applications {
-    fn stories(self) -> impl Iterator<Item = &'static Story> {
-        STORIES.iter().filter(move |story| story.among == self)
+    fn stories(self) -> impl Iterator<Item = Story> {
+        STORIES.iter().filter_map(move |&story| {
+            if self == Applications::Rhel {
+                let differs = ["postgresql", "nginx", "samba"].contains(&story.template);
+                differs.then_some(Story {
+                    boot: &[RHEL_LAYOUT],
+                    ..story
+                })
+            } else {
+                (story.among == self).then_some(story)
+            }
+        })
     }
 
     /// Why this machine cannot play them all.
@@ -228,9 +254,10 @@ pub(super) fn templates(arena: &mut Arena, applications: Applications) -> anyhow
     let mut played = 0.0;
     for story in applications.stories() {
         for server in arena.cluster().server_names() {
-            boot(arena, story, &server)?;
+            boot(arena, &story, &server)?;
         }
-        play(arena, story, &mut figures).with_context(|| format!("template {}", story.template))?;
+        play(arena, &story, &mut figures)
+            .with_context(|| format!("template {}", story.template))?;
         played += 1.0;
     }
     figures.set("templates", played);

@@ -3,7 +3,7 @@
 use super::file::{Description, Module};
 use crate::failure::Failure;
 use crate::package;
-use module::template::{Filling, Template};
+use module::template::{Family, Filling, Template};
 use module::{Connection, Mode, Package};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -109,7 +109,7 @@ impl Wish {
             .collect();
         let bytes = Package::pack_files(&files).map_err(|error| error.to_string())?;
         let mut wish = Wish::of_package(filling.module, bytes, servers)?;
-        let preparation = filling.preparation();
+        let preparation = filling.preparation(Family::local());
         wish.units = arguments(&preparation, "systemctl disable ");
         if !wish.has_copies {
             let made = arguments(&preparation, "mkdir ");

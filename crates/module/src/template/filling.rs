@@ -1,6 +1,6 @@
 //! A template with the values that a person gave, and the checks of those.
 
-use super::{CONFIGURATION, Template, Word, left_out};
+use super::{CONFIGURATION, Family, Template, Word, left_out};
 use crate::{ConfigErrors, Configuration, shell_words};
 
 /// The values for the words of a template.
@@ -70,12 +70,12 @@ impl Filling<'_> {
     }
 
     /// The commands to type on each server before the module is installed.
-    pub fn preparation(&self) -> String {
+    pub fn preparation(&self, family: Family) -> String {
         if self.is_without_files() {
             return "install your application".to_owned();
         }
         self.template
-            .preparation(|word| shell_words(&[self.value(word)]))
+            .preparation(family, |word| shell_words(&[self.value(word)]))
     }
 
     /// The words behind `skcli` that make this module, with an example for each missing word.

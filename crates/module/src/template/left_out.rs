@@ -108,7 +108,11 @@ mod tests {
         assert_eq!(configuration.addresses().len(), 1);
         assert_eq!(notices.len(), 1);
         assert!(notices[0].text.contains("nothing is replicated"));
-        assert!(!mirror.preparation().contains("mkdir"));
+        assert!(
+            !mirror
+                .preparation(crate::template::Family::Debian)
+                .contains("mkdir")
+        );
         let database = filling(Template::named("postgresql").unwrap(), DIR);
         assert!(database.files().is_err());
     }

@@ -63,7 +63,19 @@ fn every_template_says_what_it_is_for_and_what_its_words_mean() {
             "{name}: {}",
             template.about()
         );
-        let preparation = template.preparation(sample);
+        let preparation = template.preparation(Family::Debian, sample);
+        let rhel = template.preparation(Family::Rhel, sample);
+        assert!(
+            !rhel.contains("apt-get") && !preparation.contains("dnf"),
+            "{name}"
+        );
+        for step in ["install", "systemctl disable", "mkdir -p /srv/app", "%"] {
+            assert_eq!(
+                rhel.contains(step),
+                preparation.contains(step),
+                "{name}: {step}"
+            );
+        }
         let has_directory = template.words().iter().any(|word| word.name == "DIR");
         assert!(!preparation.is_empty(), "{name}");
         assert_eq!(
@@ -104,4 +116,14 @@ fn values_with_special_characters_arrive() {
         .unwrap();
     let (configuration, _) = crate::Configuration::read(text.as_bytes()).unwrap();
     assert_eq!(configuration.rfs.directories[0].to_str(), Some(odd));
+}
+
+/// In the coreutils of Ubuntu 26.04, `sync FILE` is a global sync, which does not reach a FUSE mount.
+#[test]
+fn scripts_sync_files_with_an_option() {
+    for template in ALL {
+        for (path, text) in template.files {
+            assert!(!text.contains("sync \""), "{}/{path}", template.name);
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! The scripts of the templates, run on this machine with programs that only say how they were called.
 
+mod rhel;
 mod stand_ins;
 
 use super::sample;

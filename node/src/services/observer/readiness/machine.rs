@@ -27,8 +27,8 @@ use crate::shell::scripts::ScriptEnvironment;
 /// The disks, the directory of users and systemd may take this long together, besides the walk.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 const TOO_SLOW: &str = "a disk, getent, systemctl or the program of a database does not answer";
-/// These may not read the files of a version with other first two numbers. Nothing else is run to learn its version.
-const DATABASES: [&str; 2] = ["mariadbd", "redis-server"];
+/// These may not read the files of another release series. Nothing else is run to learn its version.
+const DATABASES: [&str; 3] = ["mariadbd", "postgres", "redis-server"];
 /// By `f_type`. ext2 and ext3 have the number of ext4.
 const FILE_SYSTEMS: &[(u32, &str)] = &[
     (0xef53, "ext4"),
@@ -148,18 +148,17 @@ fn read_files(
     for program in needs.programs.iter().take(NAMES_MAX) {
         let places = Vec::from_iter(program.split('|').flat_map(places_of));
         let name = program.rsplit('/').next().unwrap_or(program).to_owned();
-        match (places.first(), program.split_once("/*/")) {
-            (None, _) => survey.missing.push(program.clone()),
-            (Some(_), Some((top, _))) => {
-                let below = places.iter().filter_map(|it| it.strip_prefix(top).ok());
-                let versions = below.filter_map(|it| it.iter().next()?.to_str());
+        match places.first() {
+            None => survey.missing.push(program.clone()),
+            Some((_, Some(_))) => {
+                let versions = places.iter().filter_map(|(_, version)| version.as_deref());
                 let versions = Vec::from_iter(BTreeSet::from_iter(versions));
                 survey.versions.insert(name, versions.join("+"));
             }
-            (Some(path), None) if DATABASES.contains(&name.as_str()) => {
+            Some((path, None)) if DATABASES.contains(&name.as_str()) => {
                 databases.push((name, path.clone()));
             }
-            (Some(_), None) => {}
+            Some((_, None)) => {}
         }
     }
     let mut numbers = BTreeSet::new();
@@ -190,24 +189,29 @@ fn read_files(
     Some((survey, numbers, databases))
 }
 
-/// Looks where a script would. One `*` stands for the directory of any version.
-fn places_of(program: &str) -> Vec<PathBuf> {
-    let mut places: Vec<PathBuf> = match program.split_once("/*/") {
-        Some((top, rest)) => {
+/// Looks where a script would. One `*` at the end of a directory's name stands for any version, which is returned with the path.
+fn places_of(program: &str) -> Vec<(PathBuf, Option<String>)> {
+    let mut places: Vec<_> = match program.split_once("*/") {
+        Some((before, rest)) => {
+            let (top, prefix) = before.rsplit_once('/').unwrap_or_default();
             let entries = fs::read_dir(top).into_iter().flatten().flatten();
-            entries.map(|entry| entry.path().join(rest)).collect()
+            let versioned = |entry: fs::DirEntry| {
+                let version = entry.file_name().to_str()?.strip_prefix(prefix)?.to_owned();
+                Some((entry.path().join(rest), Some(version)))
+            };
+            entries.filter_map(versioned).collect()
         }
         None => std::env::split_paths(ScriptEnvironment::SYSTEM_PATH)
             .chain([crate::paths::programs()])
-            .map(|directory| directory.join(program))
+            .map(|directory| (directory.join(program), None))
             .collect(),
     };
     let is_program = |file: fs::Metadata| file.is_file() && file.permissions().mode() & 0o111 != 0;
-    places.retain(|place| fs::metadata(place).is_ok_and(is_program));
+    places.retain(|(place, _)| fs::metadata(place).is_ok_and(is_program));
     places
 }
 
-/// The first two numbers of the first version in the answer to `--version`.
+/// The first two numbers of the first version in the answer to `--version`. A series of PostgreSQL has one number.
 fn series(answer: &[u8]) -> Option<String> {
     let answer = String::from_utf8_lossy(answer);
     // MariaDB begins with its own path.
@@ -215,7 +219,12 @@ fn series(answer: &[u8]) -> Option<String> {
     let mut words = answer.split(|sign: char| !sign.is_ascii_digit() && sign != '.');
     words.find_map(|word| {
         let mut numbers = word.split('.').filter(|number| !number.is_empty());
-        Some(format!("{}.{}", numbers.next()?, numbers.next()?))
+        let (major, minor) = (numbers.next()?, numbers.next()?);
+        Some(if answer.starts_with("(PostgreSQL)") {
+            major.to_owned()
+        } else {
+            format!("{major}.{minor}")
+        })
     })
 }
 
