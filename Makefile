@@ -34,6 +34,7 @@ test: setup
 test-long:
 	@tools/setup test
 	@tools/setup templates
+	@tools/setup guests
 	tools/build-release 0a1e0b1
 	tools/build-release 6e1c99f6
 	$(CARGO) build --locked --release --workspace --bins
@@ -46,6 +47,7 @@ test-templates:
 	$(BIN)/testbed scenario run templates
 	$(BIN)/testbed scenario run templates_large
 	$(BIN)/testbed scenario run templates_further
+	$(BIN)/testbed scenario run templates_rhel
 	$(BIN)/testbed scenario run farm_of_apache
 	$(BIN)/testbed scenario run virtual_machine_with_uefi
 

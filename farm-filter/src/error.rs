@@ -42,7 +42,7 @@ pub enum AttachError {
     AddressPresent(IpAddr),
     /// The kernel did not load the programs.
     #[error(
-        "the kernel refuses the farm filter, which needs root and Linux 6.1 or later with eBPF"
+        "the kernel refuses the farm filter, which needs root and Linux 5.10 or later with eBPF"
     )]
     Refused(#[source] Box<dyn Error + Send + Sync>),
     /// A step failed.

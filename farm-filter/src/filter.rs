@@ -89,6 +89,11 @@ impl Filter {
 
     fn try_xdp(&mut self, index: u32) {
         let loaded = self.programs.load_early();
+        let reason = if loaded.is_ok() {
+            WhyTc::XdpRefused
+        } else {
+            WhyTc::XdpUnsupported
+        };
         if let Err(error) =
             loaded.and_then(|early| early.attach_to_if_index(index, XdpMode::Driver))
         {
@@ -97,7 +102,7 @@ impl Filter {
                 ?error,
                 "the farm filter runs without XDP"
             );
-            self.hook = Hook::Tc(WhyTc::XdpRefused);
+            self.hook = Hook::Tc(reason);
         }
     }
 

@@ -27,6 +27,8 @@ pub enum WhyTc {
     XdpTaken,
     /// The driver has no XDP, or not with its present settings.
     XdpRefused,
+    /// The kernel cannot load a program that accepts fragmented frames.
+    XdpUnsupported,
 }
 
 /// Which hook the caller wants.
@@ -63,6 +65,9 @@ impl fmt::Display for Hook {
             Hook::Tc(WhyTc::VirtualDevice) => "tc, because the interface is not a network card",
             Hook::Tc(WhyTc::XdpTaken) => "tc, because the interface runs another XDP program",
             Hook::Tc(WhyTc::XdpRefused) => "tc, because the driver refuses XDP",
+            Hook::Tc(WhyTc::XdpUnsupported) => {
+                "tc, because the kernel rejects the XDP program, which needs Linux 5.18"
+            }
         })
     }
 }

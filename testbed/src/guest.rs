@@ -8,6 +8,7 @@ pub mod command_line;
 mod disk;
 mod evidence;
 mod image;
+mod kernel;
 mod ledger;
 mod machine;
 mod mirror;

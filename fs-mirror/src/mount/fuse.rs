@@ -40,15 +40,13 @@ const KEPT: Duration = Duration::from_secs(3600);
 const GENERATION: Generation = Generation(0);
 
 /// Features that the kernel must support; without them the mount would not be a faithful file system.
-const NEEDED: [InitFlags; 3] = [
-    InitFlags::FUSE_POSIX_ACL,
-    InitFlags::FUSE_DONT_MASK,
-    InitFlags::FUSE_HANDLE_KILLPRIV_V2,
-];
+const NEEDED: [InitFlags; 2] = [InitFlags::FUSE_POSIX_ACL, InitFlags::FUSE_DONT_MASK];
 
 /// Features that make the mount faster, and one that makes it give out no file handles, which would be stale as soon as the kernel has
 /// dropped the inode.
-const WELCOME: [InitFlags; 6] = [
+const WELCOME: [InitFlags; 7] = [
+    // Before Linux 5.11 the kernel clears setuid bits itself, with additional requests.
+    InitFlags::FUSE_HANDLE_KILLPRIV_V2,
     InitFlags::FUSE_NO_EXPORT_SUPPORT,
     InitFlags::FUSE_DO_READDIRPLUS,
     InitFlags::FUSE_READDIRPLUS_AUTO,

@@ -1,5 +1,6 @@
 //! `testbed guests ...`, and what `testbed lab` does with `--on qemu` and `--on nspawn`.
 
+use super::disk::FileSystem;
 use super::image::{self, Kernel};
 use super::machine::Fault;
 use super::provision::provision;
@@ -26,6 +27,9 @@ pub struct GuestOptions {
     /// The release of Debian whose kernel the guests boot [default: 12]
     #[arg(long, value_enum)]
     kernel: Option<Kernel>,
+    /// The file system of their data disks [default: ext4]
+    #[arg(long, value_enum)]
+    file_system: Option<FileSystem>,
     /// The system that containers boot [default: 13]
     #[arg(long, value_enum)]
     image: Option<super::Image>,
@@ -44,6 +48,10 @@ impl GuestOptions {
         ensure!(
             self.kernel.is_none() || on == Platform::Qemu,
             "--kernel is for guests with a kernel of their own: use --on qemu"
+        );
+        ensure!(
+            self.file_system.is_none() || on == Platform::Qemu,
+            "--file-system is for guests with disks of their own: use --on qemu"
         );
         ensure!(
             self.profile.is_none() || on != Platform::Namespaces,
@@ -91,7 +99,7 @@ struct RunOptions {
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     slow: Option<u64>,
     /// Use this lab, which has the guests s1, s2 and w, and leave it up
-    #[arg(long, conflicts_with_all = ["kernel", "profile"])]
+    #[arg(long, conflicts_with_all = ["kernel", "file_system", "profile"])]
     lab: Option<String>,
     #[command(flatten)]
     guests: GuestOptions,
@@ -202,6 +210,9 @@ pub(crate) fn up(
     } else {
         Guests::boot_containers(topology, options.image.unwrap_or_default())?
     };
+    if let Some(file_system) = options.file_system {
+        guests.on_all(|guest| file_system.create(guest))?;
+    }
     if !is_bare {
         let usual = if guests.qemu().is_some_and(|qemu| !qemu.has_kvm) {
             Profile::Wide

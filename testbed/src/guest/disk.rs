@@ -17,6 +17,27 @@ const SETTINGS: [&str; 3] = [
     "fuamode=discard",
 ];
 
+/// A replacement for ext4 on the data disk.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub(super) enum FileSystem {
+    Xfs,
+    Btrfs,
+}
+
+impl FileSystem {
+    pub(super) fn create(self, guest: Guest<'_>) -> anyhow::Result<()> {
+        let name = match self {
+            FileSystem::Xfs => "xfs",
+            FileSystem::Btrfs => "btrfs",
+        };
+        guest
+            .run(&format!(
+                "umount /srv; mkfs.{name} -q -f -K /dev/vdb; mount /srv; sync"
+            ))
+            .map(drop)
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct Disk<'a> {
     guest: Guest<'a>,

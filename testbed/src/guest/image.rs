@@ -29,6 +29,9 @@ pub(super) const PACKAGE_DISK: &str = "package.img";
 /// The release of Debian whose kernel the guests boot.
 #[derive(Debug, Clone, Copy, Default, clap::ValueEnum)]
 pub(super) enum Kernel {
+    /// Linux 5.10
+    #[value(name = "11")]
+    Debian11,
     /// Linux 6.1
     #[default]
     #[value(name = "12")]
@@ -41,6 +44,7 @@ pub(super) enum Kernel {
 impl Kernel {
     pub(super) fn part(self) -> &'static str {
         match self {
+            Kernel::Debian11 => "kernel-11",
             Kernel::Debian12 => "kernel-12",
             Kernel::Debian13 => "kernel-13",
         }

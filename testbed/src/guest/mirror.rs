@@ -128,9 +128,13 @@ impl<'a> Mirror<'a> {
     }
 
     pub(super) fn wait_mirrored(&self) -> anyhow::Result<Roles<'a>> {
+        self.wait_mirrored_on(self.guests.named("w")?)
+    }
+
+    pub(super) fn wait_mirrored_on(&self, asked: Guest<'_>) -> anyhow::Result<Roles<'a>> {
         let witness = self.guests.named("w")?;
         until("a primary with its secondary", || {
-            let state = self.state(witness)?;
+            let state = self.state(asked)?;
             Ok(Roles {
                 primary: self.guests.named(state.ready_as("PRIM")?)?,
                 secondary: self.guests.named(state.ready_as("SECOND")?)?,

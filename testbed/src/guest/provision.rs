@@ -40,7 +40,7 @@ pub(super) fn join(member: Guest<'_>, guest: Guest<'_>) -> anyhow::Result<()> {
     step(guest, &words).map(drop)
 }
 
-fn start(guests: &Guests, module: &Module) -> anyhow::Result<()> {
+pub(super) fn start(guests: &Guests, module: &Module) -> anyhow::Result<()> {
     let Module { name, port, .. } = module;
     for server in &module.servers {
         step(guests.named(server)?, &format!("directory {name}"))?;

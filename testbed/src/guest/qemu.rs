@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -94,7 +94,7 @@ impl Hardware for Qemu {
         for disk in Disk::both_of(guest) {
             qemu.arg("-drive").arg(disk.power_on()?);
         }
-        add_devices(guest, &mut qemu);
+        add_devices(guest, &self.kernel, &mut qemu);
         succeed(&mut qemu).map(drop)
     }
 
@@ -130,17 +130,19 @@ impl Hardware for Qemu {
     }
 }
 
-fn add_devices(guest: Guest<'_>, qemu: &mut Command) {
+fn add_devices(guest: Guest<'_>, kernel: &Path, qemu: &mut Command) {
     let console = format!(
         "file,id=console,append=on,path={}",
         guest.file("console").display()
     );
     qemu.args(["-chardev", &console, "-serial", "chardev:console"]);
     let package = guest.lab.directory.join(image::PACKAGE_DISK);
-    qemu.arg("-drive").arg(format!(
-        "file={},format=raw,if=virtio,readonly=on",
-        package.display()
-    ));
+    for disk in [package, kernel.join("modules")] {
+        qemu.arg("-drive").arg(format!(
+            "file={},format=raw,if=virtio,readonly=on",
+            disk.display()
+        ));
+    }
     for lan in LANS {
         let (port, host) = (lab::port(guest.name(), lan), guest.member.host);
         qemu.arg("-netdev").arg(format!(

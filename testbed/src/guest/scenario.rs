@@ -2,7 +2,7 @@
 
 use super::ledger::{self, Ledger};
 use super::mirror::Mirror;
-use super::{Guests, boot, evidence, power, share, upgrade};
+use super::{Guests, boot, evidence, kernel, power, share, upgrade};
 use crate::cluster::package::Mode;
 use anyhow::Context as _;
 use std::io::Write as _;
@@ -122,6 +122,34 @@ pub(super) const ALL: &[Scenario] = &[
         rounds: 1,
         round_s: 200,
         story: Story::Database(share::store_on_samba),
+    },
+    Scenario {
+        name: "store_on_nfs",
+        about: "the NFS store of a pair boots last, hangs, and decides a takeover",
+        rounds: 1,
+        round_s: 300,
+        story: Story::Database(share::store_on_nfs),
+    },
+    Scenario {
+        name: "fencing",
+        about: "the daemon of the primary freezes, and its server is fenced",
+        rounds: 1,
+        round_s: 50,
+        story: Story::Database(kernel::fencing),
+    },
+    Scenario {
+        name: "setuid_cleared",
+        about: "writes clear the setuid bit in both copies",
+        rounds: 1,
+        round_s: 20,
+        story: Story::Database(kernel::setuid_cleared),
+    },
+    Scenario {
+        name: "farm_power_cut",
+        about: "a farm beside PostgreSQL loses a server",
+        rounds: 1,
+        round_s: 100,
+        story: Story::Database(kernel::farm_power_cut),
     },
 ];
 

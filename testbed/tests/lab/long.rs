@@ -121,6 +121,7 @@ mod scenarios {
         templates "--light"
         templates_further
         templates_large
+        templates_rhel
         tiebreaker_changes
         trees_pgbench "--app postgresql --seconds 5"
         trees_sqlite
@@ -163,6 +164,27 @@ mod scenarios {
     #[test]
     fn earlier_release_without_newer_words() {
         beside("0a1e0b1", "earlier_release", "");
+    }
+}
+
+mod guests {
+    use super::*;
+
+    /// One round of each scenario, with optimized programs, because emulation is slow.
+    fn play(arguments: &str) {
+        run(Command::new(built("release/testbed"))
+            .args(["guests", "run", "--repeat=1"])
+            .args(arguments.split(' ')));
+    }
+
+    #[test]
+    fn alone_on_linux_5_10_with_xfs() {
+        play("--kernel=11 --file-system=xfs setuid_cleared fencing farm_power_cut blackout");
+    }
+
+    #[test]
+    fn alone_on_btrfs_with_a_store_on_nfs() {
+        play("--file-system=btrfs store_on_nfs");
     }
 }
 
