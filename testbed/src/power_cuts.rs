@@ -103,12 +103,13 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     let seed = options.seed.unwrap_or_else(rand::random);
     let outcome = campaign(&site, options, seed);
     rustix::mount::unmount(&site, UnmountFlags::DETACH)?;
-    std::fs::remove_dir(&site)?;
+    let removed = std::fs::remove_dir(&site);
     let flags = options
         .only_mode()
         .map(|mode| format!(" {mode}"))
         .unwrap_or_default();
     outcome.with_context(|| format!("testbed power-cuts --seed {seed}{flags}"))?;
+    removed.with_context(|| format!("remove {}", site.display()))?;
     Ok(ExitCode::SUCCESS)
 }
 
