@@ -6,7 +6,7 @@ use std::mem::ManuallyDrop;
 use std::ops::Range;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
@@ -47,6 +47,7 @@ struct OpenTree {
 
 pub(super) fn serve(directory: &Path) -> io::Result<()> {
     confine();
+    let directory = &pin_parent(directory)?;
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     // sled's periodic flush keeps moving the pages of an idle tree: tens of MiB a minute. Updates reclaim space without it.
     let config = sled::Config::new()
@@ -66,6 +67,17 @@ pub(super) fn serve(directory: &Path) -> io::Result<()> {
             Request::Sync => respond(&socket, tree.sync())?,
         }
     }
+}
+
+/// Returns a path to `directory` that keeps its present parent. sled creates all missing parents, also of a state directory that has just been
+/// removed or unmounted.
+fn pin_parent(directory: &Path) -> io::Result<PathBuf> {
+    let (parent, name) = directory
+        .parent()
+        .zip(directory.file_name())
+        .ok_or(io::ErrorKind::InvalidInput)?;
+    std::env::set_current_dir(parent)?;
+    Ok(Path::new("/proc/self/cwd").join(name))
 }
 
 /// Exits when the daemon is gone or sled has failed, even if the main thread is blocked. sled does not wake its waiters after every

@@ -60,3 +60,11 @@ fn a_failed_write_is_reported_before_the_response_timeout() {
         );
     }
 }
+
+#[test]
+fn regression_a_late_process_does_not_recreate_the_state_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let removed = directory.path().join("removed");
+    assert!(Database::open(&removed, NEW).is_err());
+    assert!(!removed.exists());
+}
