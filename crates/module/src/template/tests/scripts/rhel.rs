@@ -96,3 +96,17 @@ fn a_machine_starts_with_qemu_kvm() {
     let (is_started, output) = server.run("start_prim", &variables);
     assert!(is_started && output.contains("started"), "{output}");
 }
+
+#[test]
+fn nginx_takes_over_from_a_debian_server() {
+    let server = rhel_server("nginx", &[("nginx", "")]);
+    server.write("etc/debian_version", "");
+    assert!(server.run("start_prim", &[]).0);
+    std::fs::remove_file(server.path("etc/debian_version")).unwrap();
+    assert!(server.run("start_prim", &[]).0);
+    let settings = server.read("data/nginx.conf") + &server.read("data/sidekick-user.conf");
+    assert!(
+        settings.contains("user nginx;") && !settings.contains("www-data"),
+        "{settings}"
+    );
+}
