@@ -6,7 +6,9 @@ use std::fs;
 pub(crate) fn author() -> String {
     let sudo = std::env::var("SUDO_USER").ok().filter(|name| is_name(name));
     sudo.unwrap_or_else(|| {
-        let id = rustix::process::getuid().as_raw();
+        let Some(id) = crate::platform::user_id() else {
+            return std::env::var("USERNAME").unwrap_or_default();
+        };
         let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
         name_of(id, &users).unwrap_or_else(|| format!("uid {id}"))
     })

@@ -1,6 +1,7 @@
 //! Calls to the daemon over its unix socket, or through a console.
 
 use crate::failure::Failure;
+use crate::platform;
 use crate::remote::Console;
 use api::console::v1::access_client::AccessClient;
 use api::console::v1::observer_client::ObserverClient;
@@ -13,7 +14,6 @@ use hyper_util::rt::TokioIo;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::net::UnixStream;
 use tonic::Response;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
@@ -114,13 +114,25 @@ impl DaemonClient {
     }
 }
 
+/// Refuses a command for the local daemon on a system that cannot have one.
+pub(crate) fn require_server() -> Result<(), Failure> {
+    if cfg!(windows) {
+        return Err(crate::remote::usage(
+            "no daemon runs on Windows, so this command needs --host or a context",
+            "skcli context add NAME --host SERVER --ca-file ca.pem --token-file FILE, then skcli context use NAME",
+        ));
+    }
+    Ok(())
+}
+
 async fn connect(socket: &Path) -> Result<Channel, Failure> {
+    require_server()?;
     let unreachable = |source: io::Error| Failure::Unreachable {
         socket: socket.to_owned(),
         source,
     };
     // Connect here first, because an error of the connector would hide the io::Error that says why.
-    let first = UnixStream::connect(socket).await.map_err(unreachable)?;
+    let first = platform::connect(socket).await.map_err(unreachable)?;
     let mut first = Some(first);
     let path: PathBuf = socket.to_owned();
     let connector = service_fn(move |_: Uri| {
@@ -129,7 +141,7 @@ async fn connect(socket: &Path) -> Result<Channel, Failure> {
         async move {
             let stream = match first {
                 Some(stream) => stream,
-                None => UnixStream::connect(path).await?,
+                None => platform::connect(&path).await?,
             };
             Ok::<_, io::Error>(TokioIo::new(stream))
         }

@@ -2,6 +2,7 @@
 //!
 //! It decides nothing: most verbs make one call of the administration API, over the unix socket of the daemon, and print
 //! the reply. Each file imports only from files further up in this list:
+//! * `platform`: what differs between Linux and Windows
 //! * `args`: what an operator can type, with the help texts
 //! * `failure`: each way to fail, with its exit code
 //! * `render`: replies and failures as text and as JSON; pure functions
@@ -16,6 +17,9 @@ mod connection;
 mod failure;
 mod output;
 mod package;
+#[cfg_attr(unix, path = "platform/unix.rs")]
+#[cfg_attr(windows, path = "platform/windows.rs")]
+mod platform;
 mod remote;
 mod render;
 mod safekit;

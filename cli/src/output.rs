@@ -17,7 +17,9 @@ impl Output {
         let is_plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         Output {
             is_json,
-            is_coloured: !is_plain && io::stdout().is_terminal(),
+            is_coloured: !is_plain
+                && io::stdout().is_terminal()
+                && crate::platform::enable_colours(),
         }
     }
 

@@ -78,7 +78,7 @@ pub(crate) fn why_local() -> Option<&'static str> {
         Some("this is a script of a module")
     } else if is_set("SIDEKICK_ROOT") {
         Some("SIDEKICK_ROOT names a daemon")
-    } else if rustix::process::geteuid().is_root() && Path::new("/var/lib/sidekick").exists() {
+    } else if crate::platform::is_root() && Path::new("/var/lib/sidekick").exists() {
         Some("you are root on a machine with a daemon")
     } else {
         None
@@ -195,18 +195,25 @@ fn read(path: &Path) -> Result<String, Failure> {
         let what = "a token is no argument, because other users can see those";
         return Err(usage(what, "put it into a file, or into SIDEKICK_TOKEN"));
     }
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let read = if path == Path::new("-") {
-        io::stdin().take(FILE_BYTES_MAX).read_to_string(&mut text)
+        io::stdin().take(FILE_BYTES_MAX).read_to_end(&mut bytes)
     } else {
-        File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text))
+        File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
     };
     read.map_err(|source| Failure::Io {
         action: "read",
         path: path.to_owned(),
         source,
     })?;
-    Ok(text)
+    // Windows PowerShell redirects output in UTF-16.
+    let text = module::text_of(&bytes).map(String::from);
+    text.ok_or_else(|| {
+        usage(
+            format!("{} is not a text file", path.display()),
+            "skcli --help",
+        )
+    })
 }
 
 #[cfg(test)]

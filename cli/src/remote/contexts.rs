@@ -1,15 +1,15 @@
 //! The file of the named contexts. It holds tokens, so only its owner may read it.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
 use super::{Console, usage};
 use crate::failure::Failure;
+use crate::platform::{self, SETTINGS};
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -33,7 +33,7 @@ impl Contexts {
             source,
         };
         let shown = path.display();
-        if fs::metadata(path).map_err(failed)?.mode() & 0o077 != 0 {
+        if platform::is_open_to_others(&fs::metadata(path).map_err(failed)?) {
             let what = format!("{shown} holds tokens, and other users may open it");
             return Err(usage(what, &format!("chmod 600 {shown}")));
         }
@@ -50,7 +50,12 @@ impl Contexts {
     }
 
     pub(crate) fn save(&self) -> Result<(), Failure> {
-        let no_home = || usage("contexts need a home directory", "set HOME");
+        let no_home = || {
+            usage(
+                "contexts need a home directory",
+                &format!("set {}", SETTINGS.0),
+            )
+        };
         let path = path().ok_or_else(no_home)?;
         self.write(&path).map_err(|source| Failure::Io {
             action: "write",
@@ -62,8 +67,7 @@ impl Contexts {
     /// Replaces the file in one step.
     fn write(&self, path: &Path) -> io::Result<()> {
         if let Some(directory) = path.parent() {
-            let mut builder = DirBuilder::new();
-            builder.recursive(true).mode(0o700).create(directory)?;
+            platform::create_private_directory(directory)?;
         }
         let new = path.with_extension(std::process::id().to_string());
         write_private(&new, &serde_json::to_vec_pretty(self)?)?;
@@ -73,11 +77,7 @@ impl Contexts {
 
 /// Makes a file that only its owner can read. It replaces none, and leaves no half.
 pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
+    let mut file = platform::create_new(path, 0o600)?;
     let written = file.write_all(bytes).and_then(|()| file.sync_all());
     if written.is_err() {
         // The first error is the one to tell.
@@ -91,7 +91,7 @@ fn path() -> Option<PathBuf> {
         let path = std::env::var_os(name).map(PathBuf::from);
         path.filter(|path| path.is_absolute())
     };
-    let home = || directory("HOME").map(|home| home.join(".config"));
+    let home = || directory(SETTINGS.0).map(|home| home.join(SETTINGS.1));
     let settings = directory("XDG_CONFIG_HOME").or_else(home)?;
     Some(settings.join("sidekick/contexts.json"))
 }

@@ -32,7 +32,7 @@ pub(super) async fn import(
         errors,
         check: "skcli cluster import --dry-run",
     })?;
-    let own = host_net::own_addresses().map_err(|source| Failure::Io {
+    let own = crate::platform::own_addresses().map_err(|source| Failure::Io {
         action: "list",
         path: "the network interfaces".into(),
         source,
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn this_machine_has_addresses() {
-        let own = host_net::own_addresses().unwrap();
+        let own = crate::platform::own_addresses().unwrap();
         assert!(!own.is_empty());
     }
 }

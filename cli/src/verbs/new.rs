@@ -9,9 +9,8 @@ use crate::render::{json, template as text};
 use crate::safekit::typed;
 use api::plan::{Line, Plan};
 use module::template::{ALL, Family, Filling, Template, TemplateError};
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 pub(super) async fn new(args: &New, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
@@ -133,7 +132,5 @@ fn write(directory: &Path, files: &[(&str, String)]) -> io::Result<()> {
 fn write_file(path: &Path, text: &str) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     let mode = if text.starts_with("#!") { 0o777 } else { 0o666 };
-    let mut options = OpenOptions::new();
-    let mut file = options.write(true).create_new(true).mode(mode).open(path)?;
-    file.write_all(text.as_bytes())
+    crate::platform::create_new(path, mode)?.write_all(text.as_bytes())
 }

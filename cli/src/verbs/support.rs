@@ -60,6 +60,7 @@ pub(crate) async fn run(
 }
 
 fn make(root: &Path, socket: &Path, hides_names: bool) -> Result<Made, Failure> {
+    crate::connection::require_server()?;
     let beside = std::env::current_exe().map(|own| own.with_file_name("skconsole"));
     let program = beside.ok().filter(|path| path.exists());
     let program = program.unwrap_or_else(|| "skconsole".into());

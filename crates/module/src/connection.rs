@@ -2,7 +2,7 @@
 
 use crate::package::{CONFIGURATION, Package};
 use crate::text::text_of;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// What a client needs. A package never holds the password itself: the first start makes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -43,7 +43,8 @@ impl Connection {
             addresses: Vec::new(),
             port: macro_value(text, "PORT").and_then(|port| port.parse().ok()),
             user: user.map(|(_, name)| name.to_owned()),
-            password_file: directory.map(|directory| Path::new(&directory).join("password")),
+            password_file: directory
+                .map(|directory| format!("{}/password", directory.trim_end_matches('/')).into()),
         }
     }
 }

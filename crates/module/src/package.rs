@@ -7,6 +7,7 @@
 mod archive;
 mod entry;
 mod error;
+#[cfg_attr(windows, path = "package/extract_windows.rs")]
 mod extract;
 mod names;
 mod pack;

@@ -28,9 +28,9 @@ pub enum Family {
 }
 
 impl Family {
-    /// That of this machine, by the same test as in the scripts of the templates.
+    /// That of this machine, by the same test as in the scripts of the templates. A Windows workstation assumes Debian.
     pub fn local() -> Family {
-        if std::path::Path::new("/etc/debian_version").exists() {
+        if cfg!(windows) || std::path::Path::new("/etc/debian_version").exists() {
             Family::Debian
         } else {
             Family::Rhel

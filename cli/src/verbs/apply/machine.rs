@@ -28,7 +28,7 @@ fn resolve(address: &str) -> Vec<SocketAddr> {
 
 /// The name of this machine in the file.
 pub(super) fn identify(description: &Description, given: Option<&str>) -> Result<String, Failure> {
-    let own = host_net::own_addresses().unwrap_or_default();
+    let own = crate::platform::own_addresses().unwrap_or_default();
     let is_this = |machine: &&Machine| match given {
         Some(name) => machine.name == name,
         None => machine.addresses().iter().any(|each| {
@@ -93,11 +93,11 @@ pub(super) fn create_directory(path: &Path) -> Result<(), Failure> {
 
 /// `is_replaced`: the module does not serve the data of this unit, so a database must be unused.
 pub(super) fn disable(name: &str, stops: bool, is_replaced: bool) -> Result<(), Failure> {
-    let unused = protect::databases::require_unused(
-        Path::new("/"),
-        &Vec::from_iter(is_replaced.then(|| name.to_owned())),
-    );
-    unused.map_err(|it| super::stopped(tonic::Code::FailedPrecondition, &it.why, &it.next))?;
+    if is_replaced {
+        #[cfg(unix)]
+        protect::databases::require_unused(Path::new("/"), &[name.to_owned()])
+            .map_err(|it| super::stopped(tonic::Code::FailedPrecondition, &it.why, &it.next))?;
+    }
     let verbs: &[&str] = if stops {
         &["disable", "stop"]
     } else {

@@ -1,7 +1,6 @@
 //! The secret that the machines of a file share. It goes to the daemon of this machine and nowhere else, and has no `Debug`.
 
 use crate::failure::Failure;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 const VARIABLE: &str = "SIDEKICK_SECRET";
@@ -46,7 +45,7 @@ impl Secret {
 fn read(file: &Path) -> Result<String, Failure> {
     let metadata = std::fs::metadata(file)
         .map_err(|error| usage(format!("--secret-file names no file: {error}")))?;
-    if metadata.is_file() && metadata.permissions().mode() & 0o077 != 0 {
+    if metadata.is_file() && crate::platform::is_open_to_others(&metadata) {
         return Err(Failure::Usage {
             what: format!("other users may open {}, the shared secret", file.display()),
             next: format!("chmod 600 {}", file.display()),

@@ -114,7 +114,7 @@ impl Wish {
         if !wish.has_copies {
             let made = arguments(&preparation, "mkdir ");
             let made = made.into_iter().map(PathBuf::from);
-            wish.directories = made.filter(|path| path.is_absolute()).collect();
+            wish.directories = made.filter(|path| path.has_root()).collect();
         }
         Ok(wish)
     }

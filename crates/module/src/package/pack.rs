@@ -4,12 +4,9 @@ use super::PACKAGE_BYTES_MAX;
 use super::entry::check_name;
 use super::error::{EntryProblem, PackageError};
 use super::names::is_left_over;
-use rustix::fs::OFlags;
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Cursor, Read, Write};
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipWriter};
@@ -42,6 +39,7 @@ pub(super) fn pack_files(files: &BTreeMap<&str, &[u8]>) -> Result<Vec<u8>, Packa
         let options = SimpleFileOptions::DEFAULT
             .compression_method(CompressionMethod::Deflated)
             .last_modified_time(DateTime::DEFAULT)
+            .system(zip::System::Unix)
             .unix_permissions(mode);
         writer
             .start_file(name, options)
@@ -86,7 +84,7 @@ fn collect(
         let kind = entry
             .file_type()
             .map_err(|source| failed("look at", &path, source))?;
-        let raw = [prefix.as_bytes(), entry.file_name().as_bytes()].concat();
+        let raw = [prefix.as_bytes(), entry.file_name().as_encoded_bytes()].concat();
         if is_left_over(&raw) {
             continue;
         }
@@ -105,11 +103,17 @@ fn collect(
 }
 
 fn read(path: &Path, left: &mut u64) -> Result<Vec<u8>, PackageError> {
+    let mut options = OpenOptions::new();
     // A link put in place since the walk is not followed.
-    let flags = i32::try_from(OFlags::NOFOLLOW.bits()).unwrap_or(0);
-    let open =
-        || -> io::Result<File> { OpenOptions::new().read(true).custom_flags(flags).open(path) };
-    let file = open().map_err(|source| failed("open", path, source))?;
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::custom_flags(
+        &mut options,
+        rustix::fs::OFlags::NOFOLLOW.bits().cast_signed(),
+    );
+    let file = options
+        .read(true)
+        .open(path)
+        .map_err(|source| failed("open", path, source))?;
     let mut content = Vec::new();
     file.take(*left + 1)
         .read_to_end(&mut content)
