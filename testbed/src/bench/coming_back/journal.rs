@@ -132,23 +132,33 @@ fn interrupted(sknode: &Path) -> anyhow::Result<f64> {
     Ok(100.0 * again as f64 / BYTES as f64)
 }
 
-/// Seconds from the restart of the former primary's daemon until both copies are in sync.
+/// Seconds from the restart of the former primary's daemon until both copies are in sync: the median of five crashes, because
+/// the timers of the reconnection move a single reading by half a second.
 fn after_crash(sknode: &Path, files: u64) -> anyhow::Result<f64> {
     let mut pair = ReturningPair::running(sknode)?;
     make_tree(&pair.below("s1"), files)?;
     pair.start()?;
     // The comparison of the trees leaves time for the first checkpoint.
     pair.cost("s1", || Ok(()))?;
-    pair.0.lab_mut().kill_daemon("s1")?;
-    pair.0.wait_state("s2", &[ModuleState::Alone], DEADLINE)?;
-    pair.on_mount(
-        "s2",
-        "for d in $(seq 0 9); do head -c 128K /dev/urandom >$d/7; done; sync",
-    )?;
-    let began = Instant::now();
-    pair.0.lab_mut().start_program("s1", sknode)?;
-    let starting = began.elapsed().as_secs_f64();
-    Ok(starting + pair.cost("s2", || Ok(()))?.0)
+    let (mut primary, mut secondary, mut seconds) = ("s1", "s2", [0.0; 5]);
+    for reading in &mut seconds {
+        pair.0.lab_mut().kill_daemon(primary)?;
+        (primary, secondary) = (secondary, primary);
+        pair.0
+            .wait_state(primary, &[ModuleState::Alone], DEADLINE)?;
+        pair.on_mount(
+            primary,
+            "for d in $(seq 0 9); do head -c 128K /dev/urandom >$d/7; done; sync",
+        )?;
+        let began = Instant::now();
+        pair.0.lab_mut().start_program(secondary, sknode)?;
+        pair.wait_in_sync(primary)?;
+        *reading = began.elapsed().as_secs_f64();
+    }
+    pair.verify_equal()?;
+    eprintln!("returns among {files} files: {seconds:.2?} s");
+    seconds.sort_by(f64::total_cmp);
+    Ok(seconds[2])
 }
 
 /// A primary without its secondary. Punching holes into a sparse file makes marks that need no disk space.

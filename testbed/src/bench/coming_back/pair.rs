@@ -136,7 +136,7 @@ impl ReturningPair {
         })?)
     }
 
-    fn verify_equal(&self) -> anyhow::Result<()> {
+    pub(super) fn verify_equal(&self) -> anyhow::Result<()> {
         self.0.wait_mirrored(DEADLINE)?;
         let [first, second] = ["s1", "s2"].map(|server| self.below(server));
         tree::wait_equal(&first, &second, Duration::from_secs(20)).map(drop)
