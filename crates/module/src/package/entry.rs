@@ -55,8 +55,11 @@ impl PackageEntry {
     }
 }
 
-/// A script without the byte order mark and the carriage returns that keep the kernel from finding its interpreter.
+/// A script in UTF-8, without the byte order mark and the carriage returns that keep the kernel from finding its interpreter.
 fn runnable(content: &[u8]) -> Cow<'_, [u8]> {
+    if let Some(script) = utf16_text(content).filter(|text| text.starts_with("#!")) {
+        return script.replace("\r\n", "\n").into_bytes().into();
+    }
     let text = content.strip_prefix(BYTE_ORDER_MARK).unwrap_or(content);
     if !text.starts_with(b"#!") {
         return content.into();
@@ -72,6 +75,11 @@ fn runnable(content: &[u8]) -> Cow<'_, [u8]> {
         }
     }
     unix.into()
+}
+
+/// The text of a file in UTF-16, as Windows PowerShell writes it.
+pub(super) fn utf16_text(content: &[u8]) -> Option<Cow<'_, str>> {
+    matches!(content, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]).then(|| crate::text_of(content))?
 }
 
 /// Only the first line decides, because a Unix script may contain carriage returns on purpose further down.
@@ -119,5 +127,21 @@ pub(super) fn check_name(raw: &[u8]) -> Result<&str, EntryProblem> {
         Ok(name)
     } else {
         Err(EntryProblem::OutsideAllowed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::runnable;
+
+    #[test]
+    fn regression_a_script_in_utf16_is_converted_and_data_is_not() {
+        let utf16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        assert_eq!(
+            runnable(&utf16("\u{feff}#!/bin/sh\r\necho é\r\n")),
+            "#!/bin/sh\necho é\n".as_bytes()
+        );
+        let data = utf16("\u{feff}a;b\r\n");
+        assert_eq!(runnable(&data), data);
     }
 }

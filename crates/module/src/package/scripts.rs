@@ -1,6 +1,6 @@
 //! Notices on the files in `bin/`: scripts that this module never runs, and traps for other scripts.
 
-use super::entry::PackageEntry;
+use super::entry::{PackageEntry, utf16_text};
 use super::start::{self, Start};
 use crate::configuration::{Configuration, Mode};
 use crate::notice::Notice;
@@ -29,6 +29,12 @@ pub(super) fn notices(entries: &[PackageEntry], configuration: &Configuration) -
             texts.push(format!(
                 "bin/{name} was saved on Windows: it is unpacked with the line ends of Unix"
             ));
+        }
+        if entry
+            .unpacked()
+            .is_some_and(|content| utf16_text(&content).is_some())
+        {
+            texts.push(format!("bin/{name} is in UTF-16 and does not begin with #!, so it is not converted and no shell can read it; save it as UTF-8"));
         }
         if entry.has_windows_lines() {
             texts.push(format!(
