@@ -185,7 +185,7 @@ impl Line {
 
 /// The command as a shell reads it.
 pub(crate) fn typed(command: &[String]) -> String {
-    format!("skcli {}", module::shell_words(command))
+    format!("skcli {}", crate::platform::shell_words(command))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::path::Path;
 use tokio::net::UnixStream;
 
 pub(crate) use host_net::own_addresses;
+pub(crate) use module::shell_words;
 
 /// The variable with the user's directory, and the place for settings below it.
 pub(crate) const SETTINGS: (&str, &str) = ("HOME", ".config");

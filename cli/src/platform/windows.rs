@@ -13,6 +13,19 @@ pub(crate) fn own_addresses() -> io::Result<Vec<IpAddr>> {
     Ok(Vec::new())
 }
 
+/// cmd.exe knows no single quotes. Backslashes escape only a quote that follows them.
+pub(crate) fn shell_words(words: &[String]) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || r"-_./\:=+".contains(c);
+    let quoted = words.iter().map(|word| {
+        if !word.is_empty() && word.chars().all(is_plain) {
+            return word.clone();
+        }
+        let backslashes = &word[word.trim_end_matches('\\').len()..];
+        format!("\"{}{backslashes}\"", word.replace('"', "\"\""))
+    });
+    Vec::from_iter(quoted).join(" ")
+}
+
 pub(crate) fn user_id() -> Option<u32> {
     None
 }

@@ -79,5 +79,8 @@ pub(crate) fn versions(name: &str, reply: &ConfigurationReply) -> String {
 
 pub(crate) fn exported(name: &str, to: &Path) -> String {
     let to = to.display();
-    format!("the files are in {to}\nnext, after you edit them: skcli module config {name} {to}\n")
+    let quoted = crate::platform::shell_words(&[to.to_string()]);
+    format!(
+        "the files are in {to}\nnext, after you edit them: skcli module config {name} {quoted}\n"
+    )
 }

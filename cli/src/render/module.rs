@@ -191,7 +191,12 @@ pub(crate) fn list(modules: &[ModuleStateReply]) -> String {
     )
 }
 
-pub(crate) fn install(name: &str, is_dry_run: bool, reply: &InstallReply) -> String {
+pub(crate) fn install(
+    name: &str,
+    is_dry_run: bool,
+    is_remote: bool,
+    reply: &InstallReply,
+) -> String {
     let done = if is_dry_run {
         "could be installed, nothing was done"
     } else {
@@ -208,6 +213,10 @@ pub(crate) fn install(name: &str, is_dry_run: bool, reply: &InstallReply) -> Str
         text.push_str(&format!(
             "next: skcli module start {name} --all --wait 60\n"
         ));
+    } else if !is_dry_run && is_remote {
+        text.push_str(&format!(
+            "next: skcli module prim {name} --server SERVER    # the one whose files you want to keep\n\
+             then: skcli module start {name} --all\n"));
     } else if !is_dry_run {
         text.push_str(&format!(
             "next: skcli module prim {name}    # on the server whose files you want to keep\n\

@@ -33,8 +33,13 @@ pub(crate) fn step(directory: &Path, files: &[&str]) -> Line {
 /// A module that was written, and the next two commands.
 pub(crate) fn made(directory: &Path, files: &[&str], next: &[String; 2]) -> String {
     let [prepare, install] = next;
+    let place = if cfg!(windows) {
+        "this computer"
+    } else {
+        "one of them"
+    };
     format!(
-        "{} is a module: {}\nnext, on each server:  {prepare}\nnext, on one of them:  {install}\n",
+        "{} is a module: {}\nnext, on each server:  {prepare}\nnext, on {place}:  {install}\n",
         directory.display(),
         files.join(" ")
     )

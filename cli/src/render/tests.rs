@@ -206,7 +206,7 @@ fn changes_say_what_was_done() {
         both_have_files: false,
     };
     assert_eq!(
-        module::install("pg", false, &reply),
+        module::install("pg", false, false, &reply),
         "module pg is installed\npackage ab12\nnotice: line 1, column 2: x\n\
          next: skcli module prim pg    # on the server whose files you want to keep\n\
          then: skcli module second pg  (on the other one, which gets a copy)\n"
@@ -216,7 +216,7 @@ fn changes_say_what_was_done() {
         ..reply
     };
     let next = "next: skcli module start pg --all --wait 60\n";
-    assert!(module::install("pg", false, &without_files).ends_with(next));
+    assert!(module::install("pg", false, false, &without_files).ends_with(next));
 }
 
 #[test]

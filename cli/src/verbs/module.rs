@@ -82,7 +82,7 @@ async fn install(args: &Install, daemon: &DaemonClient, output: &Output) -> Resu
     let reply = answer(PACKAGE_WAIT_S, daemon.module().await?.install(request)).await?;
     output.answer(
         || json::install(&name, args.dry_run, &reply),
-        || text::install(&name, args.dry_run, &reply),
+        || text::install(&name, args.dry_run, daemon.console().is_some(), &reply),
     )
 }
 
