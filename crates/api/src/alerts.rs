@@ -215,6 +215,9 @@ kinds! {
     FileSystemsDiffer "file_systems_differ" Warning
         en "{module} lies on unlike file systems on {first} and {second}, so one may refuse what the other stores: {names}"
         fr "{module} repose sur des systèmes de fichiers différents sur {first} et {second} ; l'un peut refuser ce que l'autre accepte : {names:en}"
+    LabelsDiffer "labels_differ" Warning
+        en "directories of {module} have different SELinux types on {first} and {second}, so the application may be denied access after a failover: {names}"
+        fr "des répertoires de {module} n'ont pas le même type SELinux sur {first} et {second} ; l'accès peut être refusé à l'application après une bascule : {names:en}"
     VersionsDiffer "versions_differ" Warning
         en "programs of {module} have other versions on {first} than on {second}, so one may not read the files of the other: {names}"
         fr "des programmes de {module} n'ont pas la même version sur {first} et {second} ; l'un peut ne pas lire les fichiers de l'autre : {names:en}"

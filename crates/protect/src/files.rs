@@ -29,6 +29,8 @@ pub struct Entry {
     user: String,
     group: String,
     mode: u32,
+    /// The SELinux label. It is copied with the file, but not compared.
+    label: Option<String>,
     modified_unix_s: i64,
     /// The last change of content or attributes.
     changed_unix_ms: i64,
@@ -74,6 +76,7 @@ impl Entry {
             user: name(Kind::User, metadata.uid()),
             group: name(Kind::Group, metadata.gid()),
             mode: metadata.mode() & 0o7777,
+            label: crate::selinux::label_of(path),
             modified_unix_s: metadata.mtime(),
             changed_unix_ms: metadata.ctime().saturating_mul(1000)
                 + metadata.ctime_nsec() / 1_000_000,

@@ -15,6 +15,7 @@ mod packages;
 pub mod paths;
 mod processes;
 mod program;
+pub mod selinux;
 pub mod standby;
 pub mod systemd;
 pub mod task;

@@ -89,6 +89,9 @@ fn write(path: &Path, entry: &Entry, accounts: &Accounts) -> io::Result<()> {
     let finish = |file: File| {
         fchown(&file, Some(user), Some(group))?;
         file.set_permissions(fs::Permissions::from_mode(entry.mode))?;
+        if let Some(label) = &entry.label {
+            crate::selinux::try_set(&file, label);
+        }
         file.set_modified(
             UNIX_EPOCH + Duration::from_secs(entry.modified_unix_s.try_into().unwrap_or(0)),
         )?;

@@ -259,6 +259,7 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
         findings.extend(owners_differ(module, first, second));
         findings.extend(settings_differ(module, first, second));
         findings.extend(file_systems_differ(module, first, second));
+        findings.extend(labels_differ(module, first, second));
         findings.extend(versions_differ(module, first, second));
         findings.extend(disk_smaller(module, first, second));
         findings.extend(disk_smaller(module, second, first));
@@ -355,6 +356,16 @@ fn file_systems_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) 
         &fields,
         &next,
     ))
+}
+
+fn labels_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Option<Finding> {
+    let names = listed(copies(first, second).filter_map(|(one, other)| {
+        let (ours, theirs) = (one.selinux_type.as_ref()?, other.selinux_type.as_ref()?);
+        (ours != theirs).then(|| format!("{} ({ours}, {theirs})", one.directory))
+    }))?;
+    let fields = of_pair(module, first, second, &names);
+    let next = "semanage fcontext -a -t TYPE 'DIR(/.*)?'; restorecon -RF DIR    # on the server with the wrong type, while the module is stopped there";
+    Some(Finding::new(Kind::LabelsDiffer, module, &fields, next))
 }
 
 fn versions_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Option<Finding> {

@@ -44,6 +44,7 @@ fn disks(scene: &mut Scene, both: [(&str, u64, u64, u64); 2]) {
             size_bytes: size << 30,
             free_bytes: free << 30,
             content_bytes: content << 30,
+            selinux_type: Some("mysqld_db_t".to_owned()),
         }];
     }
 }
@@ -67,7 +68,14 @@ fn console_certificate(scene: &mut Scene, days: u64) {
 
 #[test]
 fn what_would_spoil_a_takeover_is_a_trouble() {
-    let table: [(Change, &str); 15] = [
+    let table: [(Change, &str); 16] = [
+        (
+            |scene| {
+                disks(scene, [("xfs", 9, 8, 1); 2]);
+                survey(scene, S2).copies[0].selinux_type = Some("var_lib_t".to_owned());
+            },
+            "labels_differ:db",
+        ),
         (|scene| remove(scene, W), "single_voter:s1"),
         (|scene| survey(scene, S2).is_unfenced = true, "unfenced:db"),
         (

@@ -184,6 +184,7 @@ fn read_files(
             size_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
             free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
             content_bytes: content.bytes,
+            selinux_type: protect::selinux::type_of(&root),
         });
     }
     Some((survey, numbers, databases))

@@ -1,0 +1,51 @@
+//! SELinux labels. They are not replicated, and a new file inherits that of its directory, which a confined application may be denied.
+
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use rustix::fs::{XattrFlags, fgetxattr, fsetxattr};
+
+const ATTRIBUTE: &str = "security.selinux";
+const LABEL_BYTES_MAX: usize = 1024;
+
+/// Files keep their labels after SELinux is disabled.
+fn is_enabled() -> bool {
+    Path::new("/sys/fs/selinux/enforce").exists()
+}
+
+fn read(get: impl FnOnce(&mut [u8]) -> rustix::io::Result<usize>) -> Option<String> {
+    let mut label = [0; LABEL_BYTES_MAX];
+    let length = is_enabled().then(|| get(&mut label))?.ok()?;
+    Some(
+        str::from_utf8(&label[..length])
+            .ok()?
+            .trim_end_matches('\0')
+            .to_owned(),
+    )
+}
+
+pub(crate) fn label_of(path: &Path) -> Option<String> {
+    read(|label| rustix::fs::lgetxattr(path, ATTRIBUTE, label))
+}
+
+/// The type in the label of an open file, such as `mysqld_db_t`. `None` without SELinux.
+pub fn type_of(file: impl AsFd) -> Option<String> {
+    Some(
+        read(|label| fgetxattr(file, ATTRIBUTE, label))?
+            .split(':')
+            .nth(2)?
+            .to_owned(),
+    )
+}
+
+/// The policy of this server may lack the type. The file then keeps its inherited label.
+pub(crate) fn try_set(file: impl AsFd, label: &str) {
+    if is_enabled() {
+        let _ = fsetxattr(
+            file,
+            ATTRIBUTE,
+            format!("{label}\0").as_bytes(),
+            XattrFlags::empty(),
+        );
+    }
+}
