@@ -12,7 +12,7 @@
       <virtual_addr addr="%ADDRESS%"/>
     </real_interface></interface></interface_list></vip>
     <rfs verifyat="0 3 1 * *"><replicated dir="%DIR%"/></rfs>
-    <user nicestoptimeout="60s"><var name="PORT" value="%PORT%"/><var name="ENGINE" value="%ENGINE%"/></user>
+    <user nicestoptimeout="60s"><var name="PORT" value="%PORT%"/><var name="ENGINE" value="%ENGINE%"/><var name="CHECKED_ADDRESS" value="%ADDRESS%"/></user>
     <check><tcp ident="compose" when="prim" action="restart" protocol="generic"><to addr="%ADDRESS%" port="%PORT%"/></tcp></check>
   </service>
 </safe>

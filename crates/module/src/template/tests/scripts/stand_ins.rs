@@ -210,6 +210,35 @@ fn podman_is_taken_when_it_is_asked_for() {
     was_called(&server, "docker ps");
 }
 
+/// The container exits after two polls, unless its port is open before.
+#[test]
+fn regression_compose_waits_for_the_port_and_keeps_the_last_output() {
+    let docker = r#"case "$*" in
+        *status=running) (($(grep -c status=running "$SAFEUSERVAR/calls") > 2)) || echo c1 ;;
+        ps*--all) echo c1 ;;
+        logs*c1) echo out of memory ;;
+    esac"#;
+    let server = Server::with("compose", &[("docker", docker), ("podman", "")]);
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port().to_string();
+    for (address, polls) in [("127.0.0.1", 0), ("127.0.0.2", 3)] {
+        run(
+            &server,
+            "start_prim",
+            &[
+                ("ENGINE", "docker"),
+                ("CHECKED_ADDRESS", address),
+                ("PORT", &port),
+            ],
+        );
+        assert_eq!(
+            server.read("state/calls").matches("status=running").count(),
+            polls
+        );
+    }
+    assert!(server.run("stop_prim", &[]).1.contains("out of memory"));
+}
+
 /// Goal: a machine gets UEFI and a TPM only when it asks, and its variables are made once.
 #[test]
 fn firmware_and_tpm_keep_their_state_in_the_directory() {
