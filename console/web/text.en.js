@@ -256,6 +256,7 @@ export const texts = {
   macro_DIR: "Directory",
   macro_ENGINE: "Engine",
   macro_FILTER: "Filter",
+  macro_DEVICES: "Devices",
   macro_FIRMWARE: "Firmware",
   macro_FORMAT: "Format",
   macro_GRACE: "Grace period",

@@ -260,6 +260,7 @@ export const texts = {
   macro_DIR: "Répertoire",
   macro_ENGINE: "Moteur",
   macro_FILTER: "Filtre",
+  macro_DEVICES: "Périphériques",
   macro_FIRMWARE: "Micrologiciel",
   macro_FORMAT: "Format",
   macro_GRACE: "Délai de grâce",

@@ -9,6 +9,7 @@
   <macro name="CPUS" value="1"/> <!-- processors of the machine -->
   <macro name="FIRMWARE" value="bios"/> <!-- bios, uefi, or secureboot for UEFI with the keys of Microsoft; the last two need the package ovmf -->
   <macro name="TPM" value="no"/> <!-- yes gives the machine a TPM 2.0, which needs the package swtpm -->
+  <macro name="DEVICES" value="virtio"/> <!-- disk and network card: virtio, or emulated for a system without virtio drivers, such as Windows from Hyper-V -->
   <macro name="GRACE" value="120"/> <!-- seconds that the machine gets to shut down, 280 at most -->
   <service mode="mirror">
     <heart><heartbeat name="default"/></heart>
@@ -16,7 +17,7 @@
     <user>
       <var name="BRIDGE" value="%BRIDGE%"/><var name="FORMAT" value="%FORMAT%"/>
       <var name="MEMORY" value="%MEMORY%"/><var name="CPUS" value="%CPUS%"/><var name="GRACE" value="%GRACE%"/>
-      <var name="FIRMWARE" value="%FIRMWARE%"/><var name="TPM" value="%TPM%"/>
+      <var name="FIRMWARE" value="%FIRMWARE%"/><var name="TPM" value="%TPM%"/><var name="DEVICES" value="%DEVICES%"/>
     </user>
     <check><custom ident="machine" when="prim" exec="check_machine" action="restart"/></check>
   </service>

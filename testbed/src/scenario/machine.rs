@@ -20,7 +20,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const WRITES: usize = 5;
 
 /// Counts in the first byte of the second sector, and reports each number when the disk has acknowledged it.
-const COUNTER: &[&[u8]] = &[
+pub(crate) const COUNTER: &[&[u8]] = &[
     &[0x31, 0xc0, 0x8e, 0xd8, 0x8e, 0xc0, 0xfb], // ds = es = 0; sti
     &[0xbb, 0x00, 0x80, 0xb9, 0x02, 0x00, 0xb6, 0x00], // buffer 0x8000, sector 2, head 0
     &[0xb8, 0x01, 0x02, 0xcd, 0x13, 0x72, 0xfe], // read; stay here after an error
@@ -35,6 +35,8 @@ const COUNTER: &[&[u8]] = &[
 pub enum Starter {
     /// The module runs QEMU itself.
     Qemu,
+    /// The same, with emulated devices and a disk that is converted from VHDX.
+    QemuFromVhdx,
     /// The module calls `virsh`.
     Libvirt,
 }
@@ -45,6 +47,9 @@ impl Starter {
         let lacks = |program| Command::new(program).arg("--version").output().is_err();
         if lacks("qemu-system-x86_64") {
             return Some("QEMU is not installed: tools/setup test".to_owned());
+        }
+        if self == Starter::QemuFromVhdx && lacks("qemu-img") {
+            return Some("qemu-img is not installed: apt-get install qemu-utils".to_owned());
         }
         (self == Starter::Libvirt && (lacks("libvirtd") || lacks("virsh"))).then(|| {
             "libvirt is not installed: apt-get install libvirt-daemon libvirt-clients".to_owned()
@@ -94,7 +99,7 @@ pub(super) fn virtual_machine(arena: &mut Arena, starter: Starter) -> anyhow::Re
     let (begun, root) = (wait::boot_ns(), arena.lab().root("s2"));
     let pause = match starter {
         Starter::Libvirt => libvirt::PAUSE.to_owned(),
-        Starter::Qemu => format!(
+        Starter::Qemu | Starter::QemuFromVhdx => format!(
             "cd $(find {} -name control.in -printf %h); pid=$(<pid); echo stop >control.in; tail -s 0.1 --pid=$pid -f /dev/null",
             root.display()
         ),
@@ -138,10 +143,24 @@ fn install(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Result<()
         }
     }
     write_machine(arena, starter, reports)?;
+    let mut settings = "";
+    if starter == Starter::QemuFromVhdx {
+        settings = " FORMAT=qcow2 DEVICES=emulated";
+        // The boot sector never flushes, so its disk must have no write cache.
+        shell(
+            arena,
+            "s1",
+            &format!(
+                r"cd {directory}; qemu-img convert -f raw -O vhdx disk.img disk.vhdx
+                qemu-img convert -f vhdx -O qcow2 disk.vhdx disk.img; rm disk.vhdx
+                printf '%s\n' -global ide-hd.write-cache=off >>options"
+            ),
+        )?;
+    }
     let skcli = arena.cluster().skcli("s1")?;
     let run = |command: &str| skcli.run(&command.split(' ').collect::<Vec<_>>());
     run(&format!(
-        "module new vm --template vm -o {package} --set DIR={directory} BRIDGE=br0 MEMORY=16 GRACE=0"
+        "module new vm --template vm -o {package} --set DIR={directory} BRIDGE=br0 MEMORY=16 GRACE=0{settings}"
     ))?;
     let hurry = r#"s|</service>|<failover handle_time="500" period="500"/>&|"#;
     shell(
@@ -169,7 +188,7 @@ fn write_machine(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Res
             "domain.xml",
             libvirt::domain(&arena.lab().data_path().join("vm/disk.img"), reports),
         ),
-        Starter::Qemu => (
+        Starter::Qemu | Starter::QemuFromVhdx => (
             "options",
             format!(
                 "-chardev\nfile,id=reports,append=on,path={}\n-device\nisa-debugcon,chardev=reports\n",

@@ -382,6 +382,13 @@ pub(super) const ALL: &[Scenario] = &[
         round: |arena| machine::virtual_machine(arena, Starter::Libvirt),
     },
     Scenario {
+        name: "virtual_machine_from_vhdx",
+        about: "the same with a disk from Hyper-V and emulated devices",
+        start: Start::FormedWith(Starter::QemuFromVhdx),
+        bounds: &[],
+        round: |arena| machine::virtual_machine(arena, Starter::QemuFromVhdx),
+    },
+    Scenario {
         name: "default_primary",
         about: "the server that defaultprim names is lost and returns: it leads again, once in ten minutes",
         start: Start::Mirrored,
