@@ -35,6 +35,9 @@ test-long:
 	@tools/setup test
 	@tools/setup templates
 	@tools/setup guests
+	@tools/setup cross
+	tools/cross-build arm64
+	tools/cross-build windows
 	tools/build-release 0a1e0b1
 	tools/build-release 6e1c99f6
 	$(CARGO) build --locked --release --workspace --bins
@@ -63,11 +66,17 @@ deb: setup
 	packaging/check-deb "$$(packaging/deb $(FAST) dist)"
 
 # The deb, the rpm and the tar of the release build with SHA256SUMS, checked, in dist/. It refuses programs that RHEL 9 cannot run.
+# Those for arm64 go to dist/arm64, and skcli.exe to dist/windows.
 dist:
 	@tools/setup dist
 	$(CARGO) build --locked --release --workspace --bin sknode --bin skcli --bin skconsole
 	packaging/dist $(FAST) dist
 	packaging/check-dist dist
+	@tools/setup cross
+	programs="$$(tools/cross-build arm64)" && packaging/dist "$$programs" dist/arm64
+	packaging/check-dist dist/arm64
+	programs="$$(tools/cross-build windows)" && install -D -s --strip-program=x86_64-w64-mingw32-strip -t dist/windows "$$programs/skcli.exe"
+	cd dist/windows && sha256sum skcli.exe | tee SHA256SUMS
 
 lint:
 	@tools/setup lint

@@ -7,6 +7,7 @@ mod addresses;
 mod alone;
 mod application;
 mod arena;
+mod arm64;
 mod as_in_safekit;
 mod bad_input;
 mod blackout;
@@ -29,7 +30,7 @@ mod helpers;
 mod homecoming;
 mod inner_mounts;
 mod links;
-mod machine;
+pub(crate) mod machine;
 mod membership;
 mod names;
 mod of_mirrors;
@@ -262,6 +263,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         .chain(without::SCENARIOS)
         .chain(topologies::SCENARIOS)
         .chain(upgrade::SCENARIOS)
+        .chain(arm64::SCENARIOS)
         .chain(upgrade::by_command::SCENARIOS)
         .chain(topologies::upgrades::SCENARIOS)
 }
