@@ -19,6 +19,7 @@ mod qemu;
 mod room;
 mod scenario;
 mod share;
+mod system;
 mod upgrade;
 
 pub use machine::{Fault, Guest};
@@ -45,7 +46,7 @@ const DESCRIPTION: &str = "guests.json";
 const DEADLINE: Duration = Duration::from_secs(180);
 /// A longer wait is told, so that a slow round says where it has stalled.
 const LONG_WAIT: Duration = Duration::from_secs(45);
-/// Time between two looks into a guest, because each one takes from its processor.
+/// Time between two looks into a guest, because each one takes from its processor. It grows during a long wait.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the guests of a lab run on.
@@ -80,11 +81,15 @@ impl Guests {
         Guests::boot(topology, Platform::Nspawn(Nspawn::new(image)?))
     }
 
-    fn boot_machines(topology: Topology, kernel: Kernel) -> anyhow::Result<(Lab, Guests)> {
+    fn boot_machines(
+        topology: Topology,
+        kernel: Kernel,
+        has_selinux: bool,
+    ) -> anyhow::Result<(Lab, Guests)> {
         let labs = lab::files::base();
         std::fs::create_dir_all(&labs)?;
         room::Room::free(&labs)?.admit(topology.members.len())?;
-        Guests::boot(topology, Platform::Qemu(Qemu::new(kernel)?))
+        Guests::boot(topology, Platform::Qemu(Qemu::new(kernel, has_selinux)?))
     }
 
     /// Boots a guest for each member. They live as long as the lab does.
@@ -257,7 +262,7 @@ fn until<T>(what: &str, mut look: impl FnMut() -> anyhow::Result<T>) -> anyhow::
         look().map_err(|error| {
             last = format!("{error:#}");
             tracing::debug!("{what}: {last}");
-            std::thread::sleep(LOOK_INTERVAL);
+            std::thread::sleep((begun.elapsed() / 3).clamp(LOOK_INTERVAL, 4 * LOOK_INTERVAL));
             last.clone()
         })
     })?;

@@ -30,6 +30,9 @@ pub struct GuestOptions {
     /// The file system of their data disks [default: ext4]
     #[arg(long, value_enum)]
     file_system: Option<FileSystem>,
+    /// Boot with SELinux enforcing instead of AppArmor
+    #[arg(long)]
+    selinux: bool,
     /// The system that containers boot [default: 13]
     #[arg(long, value_enum)]
     image: Option<super::Image>,
@@ -46,8 +49,8 @@ impl GuestOptions {
             "--image is for containers: use --on nspawn"
         );
         ensure!(
-            self.kernel.is_none() || on == Platform::Qemu,
-            "--kernel is for guests with a kernel of their own: use --on qemu"
+            (self.kernel.is_none() && !self.selinux) || on == Platform::Qemu,
+            "--kernel or --selinux is for guests with a kernel of their own: use --on qemu"
         );
         ensure!(
             self.file_system.is_none() || on == Platform::Qemu,
@@ -88,7 +91,7 @@ enum Verb {
 
 #[derive(Debug, Args)]
 struct RunOptions {
-    /// Names of scenarios [default: all]
+    /// Names of scenarios [default: all that can share a lab]
     names: Vec<String>,
     /// Rounds of each scenario [default: as the list says]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
@@ -99,7 +102,7 @@ struct RunOptions {
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     slow: Option<u64>,
     /// Use this lab, which has the guests s1, s2 and w, and leave it up
-    #[arg(long, conflicts_with_all = ["kernel", "file_system", "profile"])]
+    #[arg(long, conflicts_with_all = ["kernel", "file_system", "profile", "selinux"])]
     lab: Option<String>,
     #[command(flatten)]
     guests: GuestOptions,
@@ -135,13 +138,23 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
 }
 
 fn chosen(options: &RunOptions) -> anyhow::Result<Vec<Scenario>> {
-    let mut chosen = match options.names.as_slice() {
-        [] => scenario::ALL.to_vec(),
+    let mut chosen: Vec<Scenario> = match options.names.as_slice() {
+        [] => scenario::ALL
+            .iter()
+            .filter(|it| !it.changes_system())
+            .copied()
+            .collect(),
         names => names
             .iter()
             .map(|name| Scenario::named(name))
             .collect::<anyhow::Result<_>>()?,
     };
+    if let Some(Scenario { name, .. }) = chosen.iter().find(|it| it.changes_system()) {
+        ensure!(
+            chosen.len() == 1 && options.mode == Mode::default(),
+            "{name} reconfigures its guests and installs its own module, so it takes no other scenario, --ack or --cache: testbed guests run {name}"
+        );
+    }
     for scenario in &mut chosen {
         scenario.rounds = options.repeat.unwrap_or(scenario.rounds);
     }
@@ -168,7 +181,16 @@ fn play(options: &RunOptions) -> anyhow::Result<ExitCode> {
             modules: Vec::new(),
             ..Topology::load("mirror")?
         };
-        let lab = up(topology, Platform::Qemu, options.guests, false)?;
+        let selinux = options.guests.selinux || chosen.iter().any(Scenario::needs_selinux);
+        let lab = up(
+            topology,
+            Platform::Qemu,
+            GuestOptions {
+                selinux,
+                ..options.guests
+            },
+            false,
+        )?;
         let guests = Guests::open(lab.site().directory())?;
         (Some(lab), guests)
     };
@@ -206,7 +228,11 @@ pub(crate) fn up(
     }
     eprintln!("preparing the image; its first use takes up to two minutes and a download");
     let (lab, guests) = if is_qemu {
-        Guests::boot_machines(topology, options.kernel.unwrap_or_default())?
+        Guests::boot_machines(
+            topology,
+            options.kernel.unwrap_or_default(),
+            options.selinux,
+        )?
     } else {
         Guests::boot_containers(topology, options.image.unwrap_or_default())?
     };

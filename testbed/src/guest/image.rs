@@ -10,7 +10,8 @@ use std::time::Duration;
 
 const MAKE_DEADLINE: Duration = Duration::from_secs(3600);
 pub(super) const NSPAWN_TOOLS: [&str; 4] = ["systemd-nspawn", "mmdebstrap", "bindfs", "curl"];
-const QEMU_TOOLS: [&str; 9] = [
+const QEMU_TOOLS: [&str; 10] = [
+    "setfattr",
     "qemu-system-x86_64",
     "nbdkit",
     "mmdebstrap",

@@ -4,7 +4,7 @@ use super::ledger::Ledger;
 use super::machine::{Fault, Guest};
 use super::mirror::{Mirror, Roles};
 use super::{provision, until};
-use crate::topology::{Kind, Topology};
+use crate::topology::{Kind, Module, Topology};
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeSet;
 
@@ -56,19 +56,8 @@ pub(super) fn farm_power_cut(
     let Roles {
         primary, secondary, ..
     } = roles;
-    let mut modules = Topology::load("farm-mirror")?.modules.into_iter();
-    let farm = modules
-        .find(|it| it.kind == Kind::Farm)
-        .context("the topology has no farm")?;
-    let wait_served_by = |servers: &[Guest<'_>]| {
-        let expected = BTreeSet::from_iter(servers.iter().map(|it| farm.page(it.name())));
-        until("the farm's pages", || {
-            let pages = (0..REQUESTS).map(|_| Ok(mirror.guests.fetch(&farm.url())? + "\n"));
-            let pages = pages.collect::<anyhow::Result<BTreeSet<_>>>()?;
-            ensure!(pages == expected, "{pages:?}");
-            Ok(())
-        })
-    };
+    let farm = farm()?;
+    let wait_served_by = |servers: &[Guest<'_>]| wait_served_by(&farm, servers);
     provision::start(mirror.guests, &farm)?;
     wait_served_by(&[primary, secondary])?;
     primary.suffer(Fault::PowerCut)?;
@@ -79,4 +68,21 @@ pub(super) fn farm_power_cut(
     secondary
         .run(&format!("skcli module stop {} --all --wait 120", farm.name))
         .map(drop)
+}
+
+pub(super) fn farm() -> anyhow::Result<Module> {
+    let mut modules = Topology::load("farm-mirror")?.modules.into_iter();
+    modules
+        .find(|it| it.kind == Kind::Farm)
+        .context("the topology has no farm")
+}
+
+pub(super) fn wait_served_by(farm: &Module, servers: &[Guest<'_>]) -> anyhow::Result<()> {
+    let expected = BTreeSet::from_iter(servers.iter().map(|it| farm.page(it.name())));
+    until("the farm's pages", || {
+        let pages = (0..REQUESTS).map(|_| Ok(servers[0].lab.fetch(&farm.url())? + "\n"));
+        let pages = pages.collect::<anyhow::Result<BTreeSet<_>>>()?;
+        ensure!(pages == expected, "{pages:?}");
+        Ok(())
+    })
 }

@@ -71,7 +71,7 @@ pub(super) struct Recipe {
 pub(super) struct Mirror<'a> {
     pub(super) guests: &'a Guests,
     pub(super) mode: Mode,
-    name: &'static str,
+    pub(super) name: &'static str,
 }
 
 impl<'a> Mirror<'a> {

@@ -10,7 +10,11 @@ use rand::seq::SliceRandom as _;
 pub(super) type Story = fn(&Mirror<'_>, Roles<'_>, &Ledger) -> anyhow::Result<()>;
 
 /// Plays a story under load, and audits rows and copies. Returns a line about it.
-pub(super) fn round(story: Story, mirror: &Mirror<'_>, ledger: &Ledger) -> anyhow::Result<String> {
+pub(super) fn round(
+    story: impl FnOnce(&Mirror<'_>, Roles<'_>, &Ledger) -> anyhow::Result<()>,
+    mirror: &Mirror<'_>,
+    ledger: &Ledger,
+) -> anyhow::Result<String> {
     let before = mirror.wait_mirrored()?;
     // The control: a file that nobody syncs shows whether the fault has cost the page cache.
     let control = format!("/srv/unsynced-{}", crate::wait::boot_ns());

@@ -22,21 +22,25 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 const OUTPUT_BYTES_MAX: u64 = 64 << 20;
 /// A panic reboots. The rest saves time under emulation, and lets a guest stay frozen for long.
 const KERNEL_OPTIONS: &str = "console=ttyS0 quiet panic=1 net.ifnames=0 mitigations=off cryptomgr.notests no_timer_check \
-    tsc=reliable init_on_alloc=0 norandmaps nowatchdog audit=0 systemd.service_watchdogs=0";
+    tsc=reliable init_on_alloc=0 norandmaps nowatchdog systemd.service_watchdogs=0";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Qemu {
     disks: PathBuf,
     kernel: PathBuf,
     pub(super) has_kvm: bool,
+    /// Otherwise the kernel uses AppArmor.
+    #[serde(default)]
+    has_selinux: bool,
 }
 
 impl Qemu {
-    pub(super) fn new(kernel: Kernel) -> anyhow::Result<Qemu> {
+    pub(super) fn new(kernel: Kernel, has_selinux: bool) -> anyhow::Result<Qemu> {
         Ok(Qemu {
             disks: image::cached("root")?,
             kernel: image::cached(kernel.part())?,
             has_kvm: has_kvm(),
+            has_selinux,
         })
     }
 }
@@ -88,8 +92,13 @@ impl Hardware for Qemu {
         qemu.arg("-kernel").arg(self.kernel.join("kernel"));
         qemu.arg("-initrd").arg(self.kernel.join("initrd"));
         let (name, lan1, lan2) = (guest.name(), guest.address(1), guest.address(2));
+        let security = if self.has_selinux {
+            "security=selinux enforcing=1"
+        } else {
+            "selinux=0"
+        };
         qemu.arg("-append").arg(format!(
-            "{KERNEL_OPTIONS} systemd.hostname={name} lan1={lan1} lan2={lan2}"
+            "{KERNEL_OPTIONS} {security} systemd.hostname={name} lan1={lan1} lan2={lan2}"
         ));
         for disk in Disk::both_of(guest) {
             qemu.arg("-drive").arg(disk.power_on()?);

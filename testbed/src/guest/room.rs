@@ -4,11 +4,11 @@ use anyhow::{Context as _, ensure};
 use std::path::{Path, PathBuf};
 
 /// The memory that a guest sees.
-pub(super) const GUEST_MEMORY_MIB: u64 = 512;
+pub(super) const GUEST_MEMORY_MIB: u64 = 768;
 /// QEMU's cache of translated code.
 pub(super) const TRANSLATIONS_MIB: u64 = 512;
 /// The disks of a guest and their caches after a long scenario, with a margin.
-const GUEST_DISK_MIB: u64 = 2048;
+const GUEST_DISK_MIB: u64 = 3072;
 
 /// What is free.
 pub(super) struct Room {
@@ -68,12 +68,12 @@ mod tests {
             .admit(3)
             .map_err(|error| error.to_string())
         };
-        assert_eq!(admit(3072, 6144), Ok(()));
+        assert_eq!(admit(3840, 9216), Ok(()));
         assert!(
-            admit(3071, 6144)
+            admit(3839, 9216)
                 .unwrap_err()
-                .contains("3072 MiB of memory")
+                .contains("3840 MiB of memory")
         );
-        assert!(admit(3072, 6143).unwrap_err().contains("6144 MiB in /labs"));
+        assert!(admit(3840, 9215).unwrap_err().contains("9216 MiB in /labs"));
     }
 }

@@ -2,6 +2,7 @@
 
 use super::ledger::{self, Ledger};
 use super::mirror::Mirror;
+use super::system::{System, Workload};
 use super::{Guests, boot, evidence, kernel, power, share, upgrade};
 use crate::cluster::package::Mode;
 use anyhow::Context as _;
@@ -12,6 +13,8 @@ use std::time::{Duration, Instant};
 enum Story {
     Database(power::Story),
     Unit(boot::Story),
+    /// The script of the same name in `testbed/guest/systems` configures the servers.
+    System(Workload),
 }
 
 #[derive(Clone, Copy)]
@@ -151,9 +154,57 @@ pub(super) const ALL: &[Scenario] = &[
         round_s: 100,
         story: Story::Database(kernel::farm_power_cut),
     },
+    Scenario::on_system(
+        "docker",
+        "PostgreSQL in Docker, with a restart policy and AppArmor",
+        Workload::Database,
+    ),
+    Scenario::on_system(
+        "libvirt",
+        "a virtual machine of libvirt, with AppArmor",
+        Workload::Machine,
+    ),
+    Scenario::on_system(
+        "firewalld",
+        "PostgreSQL and a farm under firewalld and NetworkManager",
+        Workload::DatabaseAndFarm,
+    ),
+    Scenario::on_system(
+        "ufw",
+        "PostgreSQL with an AppArmor profile, and a farm, under ufw",
+        Workload::DatabaseAndFarm,
+    ),
+    Scenario::on_system(
+        "selinux_protect",
+        "the distribution's PostgreSQL, confined by SELinux",
+        Workload::Database,
+    ),
+    Scenario::on_system(
+        "selinux_docker",
+        "PostgreSQL in a container that SELinux confines",
+        Workload::Database,
+    ),
 ];
 
 impl Scenario {
+    const fn on_system(name: &'static str, about: &'static str, workload: Workload) -> Scenario {
+        Scenario {
+            name,
+            about,
+            rounds: 1,
+            round_s: 400,
+            story: Story::System(workload),
+        }
+    }
+
+    pub(super) fn changes_system(&self) -> bool {
+        matches!(self.story, Story::System(_))
+    }
+
+    pub(super) fn needs_selinux(&self) -> bool {
+        self.name.starts_with("selinux_")
+    }
+
     pub(super) fn named(name: &str) -> anyhow::Result<Scenario> {
         let found = ALL.iter().find(|scenario| scenario.name == name);
         found
@@ -174,11 +225,11 @@ impl Scenario {
             guests.named("s1")?.run("uname -r")?,
             self.about
         );
-        let recipe = match self.story {
-            Story::Database(_) => ledger::recipe(),
-            Story::Unit(_) => boot::recipe(),
+        let mirror = match self.story {
+            Story::Database(_) => Mirror::start(guests, &ledger::recipe(), mode)?,
+            Story::Unit(_) => Mirror::start(guests, &boot::recipe(), mode)?,
+            Story::System(workload) => System { name, workload }.install(guests)?,
         };
-        let mirror = Mirror::start(guests, &recipe, mode)?;
         let ledger = Ledger::default();
         for round in 1..=rounds {
             let begun = Instant::now();
@@ -186,6 +237,7 @@ impl Scenario {
             let outcome = evidence::when_late(guests, late, || match self.story {
                 Story::Database(story) => power::round(story, &mirror, &ledger),
                 Story::Unit(story) => boot::round(story, &mirror),
+                Story::System(workload) => System { name, workload }.round(&mirror, &ledger),
             });
             let line = outcome.with_context(|| {
                 format!("{name} failed in round {round}; replay: testbed guests run {name} {mode}")

@@ -135,10 +135,18 @@ mod scenarios {
         upgrade_power_cuts
         verified_and_scheduled
         virtual_machine_by_virsh
+        virtual_machine_from_vhdx
         virtual_machine_hangs
         virtual_machine_with_uefi
         watch_words
         watchdog_silent "--light"
+    }
+
+    #[test]
+    fn arm64_witness() {
+        needs::programs(&["qemu-aarch64"]);
+        let sknode = built("cross/aarch64-unknown-linux-gnu/release/sknode");
+        run(scenario("arm64_witness", "--repeat 2").env("SIDEKICK_ARM64_SKNODE", sknode));
     }
 
     fn beside(release: &str, name: &str, options: &str) {
@@ -185,6 +193,36 @@ mod guests {
     #[test]
     fn alone_on_btrfs_with_a_store_on_nfs() {
         play("--file-system=btrfs store_on_nfs");
+    }
+
+    #[test]
+    fn alone_with_docker() {
+        play("docker");
+    }
+
+    #[test]
+    fn alone_with_libvirt() {
+        play("libvirt");
+    }
+
+    #[test]
+    fn alone_with_firewalld() {
+        play("firewalld");
+    }
+
+    #[test]
+    fn alone_with_ufw() {
+        play("ufw");
+    }
+
+    #[test]
+    fn alone_with_selinux_protect() {
+        play("selinux_protect");
+    }
+
+    #[test]
+    fn alone_with_selinux_docker() {
+        play("selinux_docker");
     }
 }
 
@@ -240,6 +278,16 @@ mod console {
         rest_flood
         rest_stopped
         storm
+    }
+
+    #[test]
+    fn windows() {
+        needs::programs(&["wine", "x86_64-w64-mingw32-gcc"]);
+        let file = crate::console::path_of("long/windows");
+        let skcli = built("cross/x86_64-pc-windows-gnu/release/skcli.exe");
+        run(Command::new(env!("CARGO_BIN_EXE_testbed"))
+            .args(["console", "--", "node", &file])
+            .arg(skcli));
     }
 
     /// It measures memory and processor time.

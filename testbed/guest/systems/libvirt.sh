@@ -1,0 +1,47 @@
+# shellcheck shell=bash
+# Debian's libvirt with its defaults: QEMU has its own account, control group, mount namespace and AppArmor profile.
+
+prepare() {
+    systemctl enable --now apparmor libvirtd virtlogd.socket libvirt-guests
+    virsh capabilities >/dev/null
+    mkdir -p /srv/ledger
+}
+
+prepare_witness() {
+    touch /run/reports
+    systemd-run busybox nc -ll -p 7001 -e sh -c 'cat >>/run/reports'
+}
+
+install_module() {
+    cd /srv/ledger || return
+    cp /run/boot-sector disk.img
+    truncate -s 510 disk.img
+    printf '\x55\xaa' >>disk.img
+    truncate -s 4M disk.img
+    cat >domain.xml <<XML
+<domain type='qemu'>
+  <name>ledger</name>
+  <memory unit='MiB'>16</memory>
+  <os><type arch='x86_64'>hvm</type></os>
+  <features><tcg><tb-cache unit='MiB'>16</tb-cache></tcg></features>
+  <devices>
+    <disk type='file'><driver name='qemu' type='raw' cache='none'/><source file='$PWD/disk.img'/><target dev='vda' bus='virtio'/></disk>
+    <serial type='tcp'>
+      <source mode='connect' host='10.77.1.3' service='7001'/>
+      <target type='isa-debug'><model name='isa-debugcon'/></target>
+      <address type='isa' iobase='0xe9'/>
+    </serial>
+  </devices>
+</domain>
+XML
+    start_template vm BRIDGE=none GRACE=0
+}
+
+maintain() {
+    systemctl restart libvirtd
+}
+
+verify_primary() {
+    has_label qemu-system-x86 'libvirt-.*enforce'
+    pgrep -u libvirt-qemu
+}

@@ -1,0 +1,162 @@
+//! One sequence of faults on servers with a container engine, a hypervisor, a firewall or a security module.
+
+use super::ledger::Ledger;
+use super::machine::{Fault, Guest};
+use super::mirror::Mirror;
+use super::{Guests, boot, image, kernel, power, provision, until};
+use crate::cluster::package::Mode;
+use crate::scenario::machine::COUNTER;
+use anyhow::ensure;
+use std::fs;
+
+/// So many new reports show that the virtual machine runs.
+const REPORTS: usize = 20;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Workload {
+    Database,
+    DatabaseAndFarm,
+    /// A virtual machine that counts on its disk, and reports each acknowledged number to the witness.
+    Machine,
+}
+
+/// A script in `testbed/guest/systems`. `common.sh` describes its functions.
+#[derive(Clone, Copy)]
+pub(super) struct System {
+    pub(super) name: &'static str,
+    pub(super) workload: Workload,
+}
+
+impl System {
+    /// Does nothing in a lab that has the module already.
+    pub(super) fn install(self, guests: &Guests) -> anyhow::Result<Mirror<'_>> {
+        let first = guests.named("s1")?;
+        if first.run("skcli module config ledger").is_err() {
+            if self.workload == Workload::Machine {
+                let code = COUNTER
+                    .concat()
+                    .into_iter()
+                    .map(|byte| format!(r"\x{byte:02x}"));
+                first.run(&format!(
+                    "printf '{}' >/run/boot-sector",
+                    code.collect::<String>()
+                ))?;
+            }
+            guests.on_all(|guest| {
+                self.call(
+                    guest,
+                    if guest.member.witness {
+                        "prepare_witness"
+                    } else {
+                        "prepare; sync"
+                    },
+                )
+            })?;
+            self.call(first, "install_module")?;
+            if self.workload == Workload::DatabaseAndFarm {
+                provision::start(guests, &kernel::farm()?)?;
+            }
+        }
+        Ok(Mirror {
+            guests,
+            mode: Mode::default(),
+            name: "ledger",
+        })
+    }
+
+    pub(super) fn round(self, mirror: &Mirror<'_>, ledger: &Ledger) -> anyhow::Result<String> {
+        if self.workload != Workload::Machine {
+            return power::round(
+                |_, _, _| self.faults(mirror, || ledger.wait_commits()),
+                mirror,
+                ledger,
+            );
+        }
+        let reports = || anyhow::Ok(mirror.guests.named("w")?.exec("cat /run/reports")?.1);
+        self.faults(mirror, || {
+            let before = reports()?.len();
+            until("writes of the machine", || {
+                ensure!(reports()?.len() >= before + REPORTS, "too few reports");
+                Ok(())
+            })
+        })?;
+        // A power cut loses the reports in transit. A lost write would repeat a number.
+        let numbers = reports()?;
+        let step_back = numbers
+            .windows(2)
+            .find(|it| !(1..=32).contains(&it[1].wrapping_sub(it[0])));
+        ensure!(
+            step_back.is_none(),
+            "the machine lost writes: it counted {step_back:?}"
+        );
+        Ok(format!(
+            "all {} acknowledged writes were kept",
+            numbers.len()
+        ))
+    }
+
+    fn faults(
+        self,
+        mirror: &Mirror<'_>,
+        wait_writes: impl Fn() -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let wait_served_by = |servers: &[Guest<'_>]| {
+            if self.workload == Workload::DatabaseAndFarm {
+                kernel::wait_served_by(&kernel::farm()?, servers)?;
+            }
+            wait_writes()
+        };
+        let recover = |after: &str| {
+            let roles = mirror.wait_mirrored()?;
+            wait_served_by(&[roles.primary, roles.secondary])?;
+            self.call(roles.primary, "verify_primary")?;
+            self.call(roles.secondary, "verify_secondary")?;
+            eprintln!("  {} is primary after {after}", roles.primary.name());
+            anyhow::Ok(roles)
+        };
+
+        let roles = recover("the installation")?;
+        self.call(roles.primary, "maintain")?;
+
+        let roles = recover("the maintenance")?;
+        roles
+            .primary
+            .run("systemctl kill --kill-who=main -s STOP sidekick")?;
+        mirror.wait_leading(roles.secondary)?;
+        wait_writes()?;
+        roles
+            .primary
+            .run("systemctl kill --kill-who=main -s CONT sidekick")?;
+
+        let roles = recover("the fencing")?;
+        // The engine must remember its container, or no restart policy applies at the boot.
+        roles.primary.run("sync -f /")?;
+        roles.primary.suffer(Fault::PowerCut)?;
+        wait_served_by(&[roles.secondary])?;
+        roles.primary.power_on()?;
+
+        let roles = recover("the power cut")?;
+        boot::verify_handover(mirror, roles, Fault::Reboot)?;
+        recover("the reboot").map(drop)
+    }
+
+    fn call(self, guest: Guest<'_>, function: &str) -> anyhow::Result<()> {
+        let read = |name: &str| {
+            anyhow::Ok(fs::read_to_string(image::source(&format!(
+                "testbed/guest/systems/{name}.sh"
+            ))?)?)
+        };
+        let (status, output) = guest.exec(&format!(
+            "{}{}set -exo pipefail; {function}",
+            read("common")?,
+            read(self.name)?
+        ))?;
+        ensure!(
+            status == 0,
+            "{function} failed on {}:\n{}",
+            guest.name(),
+            String::from_utf8_lossy(&output)
+        );
+        Ok(())
+    }
+}
