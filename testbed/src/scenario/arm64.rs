@@ -28,6 +28,12 @@ fn arm64_witness(arena: &mut Arena) -> anyhow::Result<Figures> {
     )?;
     fs::set_permissions(&emulated, fs::Permissions::from_mode(0o755))?;
 
+    // A daemon that leaves executes itself again, which qemu-user cannot do without binfmt_misc. So the native one leaves, and
+    // from the second round on opens what the emulated one has stored.
+    arena.lab_mut().terminate_daemon("w", CONVERGE_DEADLINE)?;
+    arena.lab_mut().start_daemon("w")?;
+    arena.cluster().wait_answers("w")?;
+    arena.ready()?;
     ask(arena, "w", &["cluster", "leave", "--yes"])?;
     wait_fresh(arena, "w")?;
     arena.lab_mut().terminate_daemon("w", CONVERGE_DEADLINE)?;
