@@ -1,9 +1,9 @@
 //! SELinux labels. They are not replicated, and a new file inherits that of its directory, which a confined application may be denied.
 
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd as _};
 use std::path::Path;
 
-use rustix::fs::{XattrFlags, fgetxattr, fsetxattr};
+use rustix::fs::{XattrFlags, fsetxattr, getxattr};
 
 const ATTRIBUTE: &str = "security.selinux";
 const LABEL_BYTES_MAX: usize = 1024;
@@ -30,8 +30,10 @@ pub(crate) fn label_of(path: &Path) -> Option<String> {
 
 /// The type in the label of an open file, such as `mysqld_db_t`. `None` without SELinux.
 pub fn type_of(file: impl AsFd) -> Option<String> {
+    // fgetxattr refuses a descriptor that was opened with O_PATH.
+    let path = format!("/proc/self/fd/{}", file.as_fd().as_raw_fd());
     Some(
-        read(|label| fgetxattr(file, ATTRIBUTE, label))?
+        read(|label| getxattr(path, ATTRIBUTE, label))?
             .split(':')
             .nth(2)?
             .to_owned(),
