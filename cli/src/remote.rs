@@ -201,19 +201,14 @@ fn read(path: &Path) -> Result<String, Failure> {
     } else {
         File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
     };
-    read.map_err(|source| Failure::Io {
-        action: "read",
-        path: path.to_owned(),
-        source,
-    })?;
     // Windows PowerShell redirects output in UTF-16.
     let text = module::text_of(&bytes).map(String::from);
-    text.ok_or_else(|| {
-        usage(
-            format!("{} is not a text file", path.display()),
-            "skcli --help",
-        )
-    })
+    read.and(text.ok_or_else(|| io::Error::other("it is neither UTF-8 nor UTF-16")))
+        .map_err(|source| Failure::Io {
+            action: "read",
+            path: path.to_owned(),
+            source,
+        })
 }
 
 #[cfg(test)]
