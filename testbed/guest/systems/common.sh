@@ -4,7 +4,7 @@
 #   prepare            on both servers, once; prepare_witness on the witness
 #   install_module     on s1: starts the module `ledger`, with its data below /srv/ledger
 #   maintain           on the primary: what an administrator or a package upgrade does to this system
-#   verify_primary     after each fault: the system is in force, and the application runs under it
+#   verify_primary     after each fault: the system is active, and the application runs under it
 #   verify_secondary   after each fault: the application does not run
 
 address=10.77.1.100
