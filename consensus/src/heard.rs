@@ -129,6 +129,17 @@ impl Heard {
         Some(clock::since(last))
     }
 
+    /// Time since the last contact with `server`, or with a member that reported contact with it and can relay proposals.
+    pub(crate) fn age_with_relays(&self, server: ServerId) -> Option<Duration> {
+        let reports = self.reports.lock();
+        let relays = reports.iter().filter(|(_, hears)| hears.contains(&server));
+        relays
+            .map(|(relay, _)| *relay)
+            .chain([server])
+            .filter_map(|member| self.age_any(member))
+            .min()
+    }
+
     /// Time since `server` was last heard on any LAN.
     pub(crate) fn age_any(&self, server: ServerId) -> Option<Duration> {
         let last = self.last.lock();

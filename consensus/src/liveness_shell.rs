@@ -166,6 +166,8 @@ impl Liveness {
         let now = clock::now();
         // Publish here as well: a sole voter grants itself, and a new record or configuration can begin or end a lease without any answer.
         cores.publish_lease(&state, now);
+        let age_ns = |voter| u64::try_from(self.heard.age_with_relays(voter)?.as_nanos()).ok();
+        cores.watcher.check_quorum(&state, age_ns, now);
         let actions = cores.watcher.on_tick(now);
         (actions, Duration::from_nanos(cores.watcher.look_ns()))
     }

@@ -116,7 +116,7 @@ impl LeaseHolder {
 }
 
 /// The latest time that a majority of `voters` allows.
-fn majority_of(
+pub(super) fn majority_of(
     voters: &BTreeSet<ServerId>,
     allowed: impl Fn(&ServerId) -> Option<BootTime>,
 ) -> Option<BootTime> {

@@ -8,6 +8,7 @@ use crate::state::{ClusterState, Command, Incarnation, MemberName, Round, Server
 
 use super::clones::{RunTime, Sighting};
 use super::heartbeat::{Heartbeat, HeartbeatVerdict, NoGrant};
+use super::lease::majority_of;
 use super::settling::Settling;
 use super::time::{BootTime, Timing};
 
@@ -269,6 +270,31 @@ impl Watcher {
             return HeartbeatVerdict::NoGrant(NoGrant::OwnStartNotApplied);
         }
         watched.answer(heartbeat, now)
+    }
+
+    /// Restarts the wait for each member while this voter has no quorum. Call this before every [`Self::on_tick`].
+    ///
+    /// An isolated voter cannot tell whose network has failed, and its declarations would be committed just when they become false.
+    /// `age_ns` returns the time since the last contact with a voter. The limit is one lease, which is reached before any declaration is due.
+    pub fn check_quorum(
+        &mut self,
+        state: &ClusterState,
+        age_ns: impl Fn(ServerId) -> Option<u64>,
+        now: BootTime,
+    ) {
+        let voters = state.voters();
+        let contact = |voter: &ServerId| {
+            // A server of a pair waits for its peer while it asks the tie-breaker, not afterwards.
+            let is_local = [self.me, THIRD_VOTER].contains(voter);
+            let age = if is_local { 0 } else { age_ns(*voter)? };
+            Some(BootTime(now.0.saturating_sub(age)))
+        };
+        let last_quorum = majority_of(&voters, contact);
+        for watched in self.watched.values_mut() {
+            if last_quorum.is_none_or(|at| now.ns_since(at) > watched.timing.lease_ns) {
+                watched.since = now;
+            }
+        }
     }
 
     /// Checks which members are silent. Call this at least once per heartbeat interval.

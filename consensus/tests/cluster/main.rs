@@ -192,6 +192,30 @@ async fn server_cut_from_the_majority_loses_its_lease_before_it_is_declared() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn regression_an_outage_of_the_whole_network_moves_no_role() {
+    let cluster = Cluster::start(2, true).await;
+    let module = cluster.install("db", 1).await;
+    let lease = cluster.node(1).on().lease();
+    eventually("it has a lease", || lease.valid_until() > boot_time()).await;
+    for (a, b) in [(1, 2), (1, 3), (2, 3)] {
+        cluster.wires.cut(a, b, BOTH);
+    }
+    tokio::time::sleep(TAKEOVER_MAX).await;
+    cluster.wires.heal();
+    eventually("it has a lease again", || lease.valid_until() > boot_time()).await;
+    let barrier = CreateToken {
+        token: [1; 32],
+        witness: false,
+        expires_at_unix_s: u64::MAX,
+    };
+    cluster.propose(1, Command::CreateToken(barrier)).await;
+    let state = cluster.node(1).state();
+    assert_eq!(state.modules[&module].primary, Some(ServerId(1)));
+    assert_eq!(state.declarations, [].into());
+    assert_eq!(state.withdrawals, [].into());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_that_misses_a_voter_hands_over() {
     let cluster = Cluster::start(2, true).await;
     let leader = cluster.leader().await;

@@ -400,6 +400,11 @@ impl Member {
             let deadline = now.plus_ns(START_DEADLINE);
             daemon.proposals.begin(Purpose::Start, start, deadline);
         }
+        let age_ns = |voter| {
+            let place = (0..PLACES_MAX).find(|place| id(*place) == voter)?;
+            Some(now.ns_since(*daemon.heard[place].iter().flatten().max()?))
+        };
+        daemon.watcher.check_quorum(&daemon.state, age_ns, now);
         for action in daemon.watcher.on_tick(now) {
             let (command, evidence) = action.into_command(me);
             let about = match &command {

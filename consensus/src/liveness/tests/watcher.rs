@@ -381,3 +381,34 @@ fn what_is_proposed_is_accepted() {
     assert_eq!(stage.script.state.declarations.len(), 2);
     assert_eq!(stage.watcher.heard(S1).count(), 0);
 }
+
+/// When the witness first declares s1, which fails at 1 s, if s2 is unreachable during `outage`.
+fn first_declaration(outage: std::ops::Range<u64>) -> Option<u64> {
+    let mut stage = Stage::new();
+    stage.pass(1000, &[S1, S2]);
+    let mut contact = 1000;
+    (1100..20_000).step_by(100).find(|now| {
+        stage.now = *now;
+        if !outage.contains(now) {
+            contact = *now;
+            stage.hear(S2, 1);
+        }
+        let age_ns = |voter| Some(ms(*now).ns_since(ms(if voter == S2 { contact } else { 1000 })));
+        stage
+            .watcher
+            .check_quorum(&stage.script.state, age_ns, ms(*now));
+        !stage.watcher.on_tick(ms(*now)).is_empty()
+    })
+}
+
+#[test]
+fn only_the_time_with_a_quorum_counts_against_a_member() {
+    assert_eq!(first_declaration(0..0), Some(2900));
+    assert_eq!(
+        first_declaration(1100..2400),
+        Some(2900),
+        "shorter than a lease"
+    );
+    assert_eq!(first_declaration(1200..10_000), Some(11_800));
+    assert_eq!(first_declaration(1100..20_000), None);
+}
