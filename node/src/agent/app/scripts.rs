@@ -1,6 +1,7 @@
 //! Runs the application of a module and the scripts that belong to its states, beside the agent. The module's cgroup ends them.
 
 mod asking;
+mod forced_stop;
 mod helpers;
 mod life;
 mod runner;
@@ -17,7 +18,6 @@ use std::time::{Duration, Instant};
 
 use consensus::state::ModuleName;
 use module::{Configuration, User};
-use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use crate::core::app::script_order::{ScriptState, StopAction};
@@ -26,9 +26,7 @@ use crate::member::Member;
 use crate::modules::units::Units;
 use crate::paths;
 use crate::shell::cgroup::{Cgroup, CgroupError};
-use crate::shell::scripts::{
-    Run, ScriptEnvironment, ScriptError, ScriptOutcome, Scripts, write_wrappers,
-};
+use crate::shell::scripts::{ScriptEnvironment, ScriptOutcome, Scripts, write_wrappers};
 pub(crate) use asking::{ask_script, end_asked_scripts};
 use life::{Elsewhere, Life, Watched};
 use runner::{Runner, left_running};
@@ -37,12 +35,6 @@ use updates::Updates;
 
 /// How long killed processes may take to go.
 const KILL_DEADLINE: Duration = Duration::from_secs(10);
-/// How long a stop script may run when this server has already lost the right to serve.
-const FENCED_STOP_DEADLINE: Duration = Duration::from_secs(3);
-/// How long that stop script may take in all, including its start on a disk that may hang and its end by force.
-const FENCED_STOP_MAX: Duration = Duration::from_secs(5);
-/// The arguments of that stop script.
-const FENCED_STOP_ARGUMENTS: [&str; 4] = ["force", "PRIM", "STOP", "stop"];
 /// How long each stop script of a secondary may run when it takes over, because nobody is served meanwhile.
 const TAKEOVER_STOP_DEADLINE: Duration = Duration::from_secs(10);
 /// How long each stop script may run for an application that does not respond, and so would not shut down either.
@@ -111,18 +103,6 @@ pub(crate) fn environment_of(
         environment,
         logging.map_or(0, |user| user.log_kib_max * 1024),
     )
-}
-
-/// Judges a run of `stop_prim force`.
-fn has_succeeded(run: Result<Run, ScriptError>) -> bool {
-    match run {
-        Ok(run) => run.outcome.is_success(),
-        Err(error) => {
-            let error = format!("{:#}", anyhow::Error::new(error));
-            tracing::warn!(error, "stop_prim force");
-            false
-        }
-    }
 }
 
 /// The application of one module on this server.
@@ -256,48 +236,6 @@ impl Application {
                 .optional("deconfig", ScriptState::Stop, ScriptState::Stop)
                 .await;
             self.runner.kill().await;
-        }
-    }
-
-    /// Kills processes that an earlier daemon left running. They serve nobody, because their mount is dead. In a mirror without
-    /// files the stop script then ends what runs outside the cgroup, within the module's own time limit.
-    ///
-    /// # Errors
-    /// A process survives.
-    pub(crate) async fn end_leftovers(&self) -> Result<(), CgroupError> {
-        let killed = self.kill_rest(KILL_DEADLINE).await;
-        self.runner.units.settle().await;
-        if killed.is_ok() {
-            self.runner.units.forget();
-        }
-        if !self.is_stop_due() {
-            return killed;
-        }
-        let mut has_stopped = true;
-        if let Some(user) = &self.runner.user {
-            let (scripts, limit) = (&self.runner.scripts, user.force_stop_timeout);
-            let run = scripts
-                .run("stop_prim", &FENCED_STOP_ARGUMENTS, limit)
-                .await;
-            has_stopped = has_succeeded(run);
-        }
-        self.settle_mark(has_stopped);
-        self.kill_rest(KILL_DEADLINE).await
-    }
-
-    /// True when [`Application::end_leftovers`] will run the stop script, which may take minutes.
-    pub(crate) fn is_stop_due(&self) -> bool {
-        self.mark.is_set()
-    }
-
-    /// After `stop_prim force`. Unless that has succeeded, the mark stays for the next daemon.
-    fn settle_mark(&self, has_stopped: bool) {
-        if has_stopped {
-            self.mark.clear();
-        } else if self.mark.is_set() {
-            let said = "stop_prim force has failed or was cut off: a unit or a container of the application may still run on this server; stop it by hand";
-            tracing::error!(module = %self.runner.scripts.module(), "{said}");
-            self.note(&format!("error: {said}"));
         }
     }
 
@@ -569,45 +507,6 @@ impl Application {
     /// Puts a line into the module's log. `warning: ` or `error: ` at its beginning is its level.
     pub(crate) fn note(&self, text: &str) {
         self.runner.note(text);
-    }
-
-    /// Ends the application now, whatever scripts run. Then the stop script gets a moment, for processes outside the cgroup.
-    pub(crate) async fn kill(&mut self) {
-        self.abandon();
-        self.state = ScriptState::Wait;
-        self.renew_helpers();
-        self.runner.kill_application().await;
-        // `kill_rest` waits for the processes, and reports those that survive.
-        let _ = self.runner.units.kill(Duration::ZERO).await;
-        self.runner.units.settle().await;
-        let has_stopped = self.runner.user.is_none() || self.stop_fenced().await;
-        self.settle_mark(has_stopped);
-    }
-
-    /// Runs the stop script on a thread of its own, because a disk that hangs may keep the script from starting. The agent then leaves the
-    /// thread behind and takes the next steps. True when the script has succeeded.
-    async fn stop_fenced(&self) -> bool {
-        let (scripts, runtime) = (Arc::clone(&self.runner.scripts), Handle::current());
-        let forced = tokio::task::spawn_blocking(move || {
-            runtime.block_on(scripts.run("stop_prim", &FENCED_STOP_ARGUMENTS, FENCED_STOP_DEADLINE))
-        });
-        match tokio::time::timeout(FENCED_STOP_MAX, forced).await {
-            Ok(Ok(run)) => return has_succeeded(run),
-            Ok(Err(error)) => tracing::error!(%error, "stop_prim force"),
-            Err(_elapsed) => {
-                tracing::warn!("stop_prim force neither starts nor ends: killing what is left")
-            }
-        }
-        false
-    }
-
-    /// Kills the remaining processes, without the stop script, and waits for their end.
-    pub(crate) async fn kill_rest(&self, deadline: Duration) -> Result<(), CgroupError> {
-        let (scripts, units) = tokio::join!(
-            self.runner.scripts.cgroup().kill(deadline),
-            self.runner.units.kill(deadline)
-        );
-        scripts.and(units)
     }
 
     /// Returns when the scripts under way end, or else the application; never returns when there is neither.

@@ -29,7 +29,7 @@ pub(super) async fn fence(
     tracing::warn!(module = %cx.module, "fencing: this server may not act as primary any more");
     primary.fence();
     primary.drop_addresses();
-    installed.application.kill().await;
+    let has_stop_timed_out = installed.application.kill().await;
     let killed = installed.application.kill_rest(KILL_DEADLINE).await;
     end_asked_scripts(&cx.member, &cx.module).await;
     installed.checks.end_role();
@@ -48,6 +48,9 @@ pub(super) async fn fence(
             disarm_watchdog(cx).await;
         }
         FencingOutcome::Reset(why) => reset(cx, why).await,
+    }
+    if has_stop_timed_out {
+        installed.application.repeat_stop();
     }
     aborted
 }

@@ -395,13 +395,25 @@ async fn regression_the_next_daemon_stops_what_the_last_one_has_not() {
     }
 }
 
+#[tokio::test]
+async fn regression_a_stop_that_outlasts_the_fencing_is_completed() {
+    let (module, mut application) = application("exit 0", "sleep 4; touch $SAFE/stopped");
+    assert!(application.kill().await);
+    application.kill_rest(LONG).await.unwrap();
+    assert!(!module.folder().join("stopped").exists());
+    application.repeat_stop();
+    assert_eq!(application.scripts_under_way(), ScriptActivity::Stopping);
+    assert_eq!(end_of(&mut application).await, ScriptEnd::Changed);
+    assert!(module.folder().join("stopped").exists());
+}
+
 /// Goal: a stop that was cut off or has failed is still due, and the next daemon gives it the module's own time.
 #[tokio::test]
 async fn regression_a_stop_that_has_not_succeeded_is_still_due() {
     let (module, mut last) = application("exit 0", "exit 1");
     last.mark = StartedMark(Some(module.folder().join("started")));
     last.mark.set();
-    last.kill().await;
+    assert!(!last.kill().await);
     assert!(last.mark.is_set());
 
     // Longer than a fenced server allows.
