@@ -104,9 +104,9 @@ impl Package {
     #[must_use]
     pub fn declared(&self, key: &str) -> Vec<String> {
         let script = self
-            .files()
-            .find(|(name, _)| *name == "bin/start_prim")
-            .map(|it| String::from_utf8_lossy(it.1))
+            .script_texts()
+            .find(|(name, _)| *name == "start_prim")
+            .map(|(_, text)| text)
             .unwrap_or_default();
         let lines = script
             .lines()
@@ -132,6 +132,26 @@ impl Package {
         files
             .filter_map(|entry| entry.name.strip_prefix("bin/"))
             .filter(|name| !name.contains('/'))
+    }
+
+    /// The files in `bin/` as they are unpacked, by their paths within it.
+    pub fn script_texts(&self) -> impl Iterator<Item = (&str, String)> {
+        self.entries.iter().filter_map(|entry| {
+            let name = entry.name.strip_prefix("bin/")?;
+            Some((
+                name,
+                String::from_utf8_lossy(&entry.unpacked()?).into_owned(),
+            ))
+        })
+    }
+
+    /// The path of the first script that runs only after its conversion from UTF-16.
+    #[must_use]
+    pub fn utf16_script(&self) -> Option<&str> {
+        let mut converted = self.entries.iter().filter(|entry| entry.is_made_runnable());
+        let found =
+            converted.find(|entry| entry.content().and_then(entry::utf16_text).is_some())?;
+        Some(&found.name)
     }
 
     /// All files, in order: their names and contents.

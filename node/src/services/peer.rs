@@ -352,7 +352,7 @@ async fn require_features(
         // A package that was lost with its servers must not prevent their replacement.
         if let Ok(package) = config::read_package(member, what, &module.package).await {
             let supports = |feature| request.supports(feature);
-            preflight::require_words(what, &request.server, package.configuration(), supports)
+            preflight::require_words(what, &request.server, &package, supports)
                 .map_err(|it| it.also(&format!("see module {}", module.name)).next(NEXT))?;
         }
     }

@@ -491,3 +491,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn regression_a_script_in_utf16_is_examined_as_it_will_run() {
+    let script = "\u{feff}#!/bin/sh\r\n# needs: psql\r\n".encode_utf16();
+    let script = Vec::from_iter(script.flat_map(u16::to_le_bytes));
+    let files = [
+        ("conf/userconfig.xml", CONFIGURATION.as_bytes()),
+        ("bin/start_prim", &script),
+        ("bin/stop_prim", b"#!/bin/sh\n"),
+    ];
+    let package = Package::read(&Package::pack_files(&files.into()).unwrap()).unwrap();
+    assert_eq!(package.declared("needs"), ["psql"]);
+    assert_eq!(package.utf16_script(), Some("bin/start_prim"));
+    let utf8 = archive(&[("bin/check", options(), b"#!/bin/sh\r\n")]);
+    assert_eq!(Package::read(&utf8).unwrap().utf16_script(), None);
+}

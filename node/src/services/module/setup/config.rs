@@ -179,9 +179,7 @@ pub(crate) async fn change(
         lines.extend(left_to_do(&record.name, &old, &new).map(|it| Line::advice(it + place)));
     }
     for name in &absent {
-        lines.extend(
-            risk_of_release(name, old.configuration(), new.configuration()).map(Line::risk),
-        );
+        lines.extend(risk_of_release(name, &old, &new).map(Line::risk));
     }
     lines.extend(
         absent
@@ -192,9 +190,11 @@ pub(crate) async fn change(
 }
 
 /// The server `name` is down, so nobody could ask it whether it reads the words that `new` adds.
-fn risk_of_release(name: &str, old: &Configuration, new: &Configuration) -> Option<String> {
+fn risk_of_release(name: &str, old: &Package, new: &Package) -> Option<String> {
     let [old, new] = [old, new].map(preflight::needed_features);
-    let (_, word, _) = new.first().filter(|_| old.is_empty())?;
+    let (_, word, _) = new
+        .iter()
+        .find(|it| old.iter().all(|known| known.0 != it.0))?;
     Some(format!(
         "if {name} runs an earlier release, it cannot read {word}, and the module does not start there until you upgrade {name}"
     ))
@@ -450,7 +450,7 @@ async fn prepare(
             ));
         }
         let name = state.name_of(server);
-        preflight::require_words(what, &name, new.configuration(), |it| reply.supports(it))?;
+        preflight::require_words(what, &name, new, |it| reply.supports(it))?;
         notices.extend(reply.notices);
     }
     let absent = absent.into_iter().map(|server| state.name_of(server));
@@ -559,9 +559,7 @@ mod tests {
 
     #[test]
     fn regression_a_newer_word_is_a_risk_for_a_server_that_is_down() {
-        let risk = |old: &Package, new: &Package| {
-            risk_of_release("s2", old.configuration(), new.configuration())
-        };
+        let risk = |old: &Package, new: &Package| risk_of_release("s2", old, new);
         let plain = package(&[], &[]);
         let checker = r#"<check><ip ident="a"><to addr="shop"/></ip>"#;
         let named = package(&[("<check>", checker)], &[]);
@@ -569,6 +567,7 @@ mod tests {
         assert!(risk(&plain, &named).unwrap().contains("the name shop"));
         assert!(risk(&plain, &queued).unwrap().contains("writebehind"));
         assert_eq!(risk(&named, &named), None);
+        assert!(risk(&named, &queued).unwrap().contains("writebehind"));
         assert_eq!(risk(&plain, &package(&[("10.0.0.100", "db")], &[])), None);
     }
 

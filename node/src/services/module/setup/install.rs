@@ -59,8 +59,7 @@ pub(crate) async fn install(
         both_have_files = planned::check(&member, WHAT, &needs, &servers).await?;
         needs.directories.clear();
     }
-    let in_use =
-        preflight::check_everywhere(&member, WHAT, configuration, &needs, &servers).await?;
+    let in_use = preflight::check_everywhere(&member, WHAT, &package, &needs, &servers).await?;
     let findings = readiness::notices(&member, &request.module, &package, &servers).await;
     let notices = package.notices().iter().map(ToString::to_string);
     let notices = notices

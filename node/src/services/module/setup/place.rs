@@ -69,7 +69,7 @@ async fn add_to_farm(
         has_addresses: true,
         ..preflight::request_of(package.configuration())
     };
-    preflight::check_everywhere(member, WHAT, package.configuration(), &needs, &[server]).await?;
+    preflight::check_everywhere(member, WHAT, &package, &needs, &[server]).await?;
     let mut change = VerbChange::new(member, WHAT, &request.author, request.dry_run).awaited();
     change
         .make(commands::add_server(&state, farm, &package, server))
@@ -143,14 +143,13 @@ async fn check_release(
     let Ok(package) = config::read_package(member, WHAT, &record.package).await else {
         return Ok(());
     };
-    let configuration = package.configuration();
-    if server == member.id() || preflight::needed_features(configuration).is_empty() {
+    if server == member.id() || preflight::needed_features(&package).is_empty() {
         return Ok(());
     }
     let Ok(reply) = preflight::ask_release(member, WHAT, server).await else {
         return Ok(());
     };
-    preflight::require_words(WHAT, &member.name_of(server), configuration, |it| {
+    preflight::require_words(WHAT, &member.name_of(server), &package, |it| {
         reply.supports(it)
     })
 }

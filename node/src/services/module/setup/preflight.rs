@@ -13,7 +13,7 @@ use api::peer::v1::relay_request::Call;
 use api::peer::v1::{CheckModuleReply, CheckModuleRequest, CheckedAddress};
 use consensus::state::{MemberName, ServerId};
 use fs_mirror::copy::MountInside;
-use module::{Configuration, Mode};
+use module::{Configuration, Mode, Package};
 
 use crate::member::Member;
 use crate::services::rpc::arguments::parse;
@@ -30,7 +30,7 @@ use crate::shell::addresses::{
 pub(super) async fn check_everywhere(
     member: &Arc<Member>,
     what: &str,
-    configuration: &Configuration,
+    package: &Package,
     request: &CheckModuleRequest,
     servers: &[ServerId],
 ) -> Result<BTreeSet<String>, Refusal> {
@@ -41,7 +41,7 @@ pub(super) async fn check_everywhere(
     for server in servers.iter().filter(|server| **server != member.id()) {
         let reply = check_there(member, what, request, *server).await?;
         let name = member.name_of(*server);
-        require_words(what, &name, configuration, |it| reply.supports(it))?;
+        require_words(what, &name, package, |it| reply.supports(it))?;
         if !reply.supports(Feature::Reconfiguration) {
             notices.insert(format!("{name} runs the first release, which may not know every word of this package; if `skcli module state` says so, the module does not start there until you update {name}"));
         }
@@ -50,10 +50,16 @@ pub(super) async fn check_everywhere(
     Ok(notices)
 }
 
-/// The features that `configuration` needs, each with the setting that needs it and the alternative.
-pub(super) fn needed_features(
-    configuration: &Configuration,
-) -> Vec<(Feature, String, &'static str)> {
+/// The features that `package` needs, each with the setting that needs it and the alternative.
+pub(super) fn needed_features(package: &Package) -> Vec<(Feature, String, &'static str)> {
+    let configuration = package.configuration();
+    let script = package.utf16_script().map(|path| {
+        (
+            Feature::Utf16Scripts,
+            format!("{path} in UTF-16"),
+            "it can read UTF-8",
+        )
+    });
     let host = configuration.names.of_an_address().map(|host| {
         let setting = format!("the name {host} as an address");
         (Feature::Names, setting, "it can read an IP address")
@@ -100,17 +106,18 @@ pub(super) fn needed_features(
         .chain(host)
         .chain(word)
         .chain(probes)
+        .chain(script)
         .collect()
 }
 
-/// Refuses a configuration that the server `name` could not read, because the module would not start there.
+/// Refuses a package that the server `name` could not read, because the module would not start there.
 pub(crate) fn require_words(
     what: &str,
     name: &str,
-    configuration: &Configuration,
+    package: &Package,
     supports: impl Fn(Feature) -> bool,
 ) -> Result<(), Refusal> {
-    for (feature, setting, alternative) in needed_features(configuration) {
+    for (feature, setting, alternative) in needed_features(package) {
         if !supports(feature) {
             return Err(too_old(
                 what,
@@ -403,7 +410,7 @@ mod tests {
         ] {
             let package = package(&[edit], &[]);
             let is_refused = |request: &EnrolRequest| {
-                require_words("", "s3", package.configuration(), |it| request.supports(it)).is_err()
+                require_words("", "s3", &package, |it| request.supports(it)).is_err()
             };
             assert_eq!(
                 [&of_0_1, &of_0_2].map(is_refused),

@@ -28,15 +28,9 @@ pub(super) fn of(package: &Package) -> Needs {
             named.units.insert(name.clone());
         }
     }
-    for (name, content) in package.files() {
-        let is_run = |script: &&str| {
-            configuration.user.is_some() || watching.programs().any(|(each, _)| each == *script)
-        };
-        if let Some(script) = name.strip_prefix("bin/").filter(is_run) {
-            named.read(
-                &String::from_utf8_lossy(content),
-                script.starts_with("start_"),
-            );
+    for (script, text) in package.script_texts() {
+        if configuration.user.is_some() || watching.programs().any(|(each, _)| each == script) {
+            named.read(&text, script.starts_with("start_"));
         }
     }
     let directories = &configuration.rfs.directories;
