@@ -42,6 +42,7 @@ test-long:
 	tools/build-release 6e1c99f6
 	$(CARGO) build --locked --release --workspace --bins
 	@tools/test --long $(if $(RESUME),--resume)
+	packaging/check-cargo-install
 
 # The templates with the applications that they start, also the large ones that `make test` leaves out. One that is missing fails.
 test-templates:
