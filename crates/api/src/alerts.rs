@@ -218,6 +218,9 @@ kinds! {
     LabelsDiffer "labels_differ" Warning
         en "directories of {module} have different SELinux types on {first} and {second}, so the application may be denied access after a failover: {names}"
         fr "des répertoires de {module} n'ont pas le même type SELinux sur {first} et {second} ; l'accès peut être refusé à l'application après une bascule : {names:en}"
+    SelinuxDiffers "selinux_differs" Warning
+        en "SELinux is enforcing on {first} but not on {second}, so it may deny {module} what works on {second}"
+        fr "SELinux est en mode enforcing sur {first} mais pas sur {second} ; il peut refuser à {module} ce qui fonctionne sur {second}"
     VersionsDiffer "versions_differ" Warning
         en "programs of {module} have other versions on {first} than on {second}, so one may not read the files of the other: {names}"
         fr "des programmes de {module} n'ont pas la même version sur {first} et {second} ; l'un peut ne pas lire les fichiers de l'autre : {names:en}"

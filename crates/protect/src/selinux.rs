@@ -6,11 +6,18 @@ use std::path::Path;
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
 
 const ATTRIBUTE: &str = "security.selinux";
+const MODE_FILE: &str = "/sys/fs/selinux/enforce";
 const LABEL_BYTES_MAX: usize = 1024;
 
 /// Files keep their labels after SELinux is disabled.
 fn is_enabled() -> bool {
-    Path::new("/sys/fs/selinux/enforce").exists()
+    Path::new(MODE_FILE).exists()
+}
+
+/// False if SELinux is permissive or disabled.
+#[must_use]
+pub fn is_enforcing() -> bool {
+    std::fs::read(MODE_FILE).is_ok_and(|mode| mode.starts_with(b"1"))
 }
 
 fn read(get: impl FnOnce(&mut [u8]) -> rustix::io::Result<usize>) -> Option<String> {

@@ -20,11 +20,15 @@ install_module() {
     skcli protect "postgresql@$version-main" --name ledger --address "${address:?}" --yes
 }
 
-# A wrong label below the mount is a finding, until it is corrected.
+# A wrong mode, or a wrong label below the mount, is a finding, until it is corrected.
 maintain() {
     restorecon -R /srv /var/lib/sidekick
     [[ "$(findings_with_label var_t)" = *labels_differ:ledger* ]]
     [[ "$(findings_with_label postgresql_db_t)" != *labels_differ* ]]
+    setenforce 0
+    [[ "$(skcli --json cluster check)" = *selinux_differs:ledger* ]]
+    setenforce 1
+    [[ "$(skcli --json cluster check)" != *selinux_differs* ]]
 }
 
 findings_with_label() { # TYPE

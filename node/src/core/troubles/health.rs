@@ -26,8 +26,8 @@ fn condition_of(kind: Kind) -> Option<Condition> {
         CutOff | ClientsBlocked | PortClosed | NfsExport => Condition::Clients,
         DataOutside | LinkOutside => Condition::Data,
         StandbyUnwritable | PortTaken | PortWasClosed | DrillFailed | ProgramMissing
-        | OwnersDiffer | SettingsDiffer | UnitUnguarded | LabelsDiffer | VersionsDiffer
-        | DiskSmaller | Unchecked => Condition::Standby,
+        | OwnersDiffer | SettingsDiffer | UnitUnguarded | LabelsDiffer | SelinuxDiffers
+        | VersionsDiffer | DiskSmaller | Unchecked => Condition::Standby,
         CopiesDiffer | ReplicationSlow | OneCopy | DiskFailed | FileSystemsDiffer => {
             Condition::Copies
         }

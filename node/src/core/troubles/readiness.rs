@@ -260,6 +260,7 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
         findings.extend(settings_differ(module, first, second));
         findings.extend(file_systems_differ(module, first, second));
         findings.extend(labels_differ(module, first, second));
+        findings.extend(selinux_differs(module, first, second));
         findings.extend(versions_differ(module, first, second));
         findings.extend(disk_smaller(module, first, second));
         findings.extend(disk_smaller(module, second, first));
@@ -366,6 +367,17 @@ fn labels_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Opt
     let fields = of_pair(module, first, second, &names);
     let next = "semanage fcontext -a -t TYPE 'DIR(/.*)?'; restorecon -RF DIR    # on the server with the wrong type, while the module is stopped there";
     Some(Finding::new(Kind::LabelsDiffer, module, &fields, next))
+}
+
+fn selinux_differs(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Option<Finding> {
+    let (enforcing, other) = match (first.1.enforces_selinux?, second.1.enforces_selinux?) {
+        (true, false) => (first.0, second.0),
+        (false, true) => (second.0, first.0),
+        _ => return None,
+    };
+    let fields = [("module", module), ("first", enforcing), ("second", other)];
+    let next = "getenforce    # on both servers; set the same mode with setenforce and in /etc/selinux/config";
+    Some(Finding::new(Kind::SelinuxDiffers, module, &fields, next))
 }
 
 fn versions_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Option<Finding> {

@@ -68,7 +68,14 @@ fn console_certificate(scene: &mut Scene, days: u64) {
 
 #[test]
 fn what_would_spoil_a_takeover_is_a_trouble() {
-    let table: [(Change, &str); 16] = [
+    let table: [(Change, &str); 17] = [
+        (
+            |scene| {
+                survey(scene, S1).enforces_selinux = Some(false);
+                survey(scene, S2).enforces_selinux = Some(true);
+            },
+            "selinux_differs:db",
+        ),
         (
             |scene| {
                 disks(scene, [("xfs", 9, 8, 1); 2]);

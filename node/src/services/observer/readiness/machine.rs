@@ -142,6 +142,7 @@ fn read_files(
     let share = walk_max / u32::try_from(roots.len().max(1)).ok()?;
     let mut survey = ModuleSurvey {
         exported: exports::of(&needs.directories),
+        enforces_selinux: Some(protect::selinux::is_enforcing()),
         ..ModuleSurvey::default()
     };
     let mut databases = Vec::new();
