@@ -100,13 +100,22 @@ impl Application {
     /// Runs the stop script again after the fencing, which cannot wait for a slow container engine. This must precede the next mount, in
     /// which the script could read the PID files of the other server.
     pub(crate) fn repeat_stop(&mut self) {
+        let user = self.runner.user.as_ref();
+        let limit = user
+            .map_or(Duration::ZERO, |user| user.force_stop_timeout)
+            .min(REPEATED_STOP_DEADLINE);
+        if limit <= FENCED_STOP_DEADLINE {
+            // The first run had all the time that the module allows.
+            self.runner.report_failed_stop();
+            return;
+        }
+
         let (runner, mark) = (self.runner.clone(), self.mark.clone());
         runner.note("warning: stop_prim force timed out during fencing; running it again");
         self.begin(Work::Stop, async move {
-            let run =
-                runner
-                    .scripts
-                    .run("stop_prim", &FENCED_STOP_ARGUMENTS, REPEATED_STOP_DEADLINE);
+            let run = runner
+                .scripts
+                .run("stop_prim", &FENCED_STOP_ARGUMENTS, limit);
             if has_succeeded(run.await) {
                 mark.clear();
             } else {
