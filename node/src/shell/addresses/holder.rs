@@ -372,7 +372,9 @@ impl AddressHolding {
             return;
         }
         let trouble = self.trouble(state);
-        if trouble != state.told {
+        // A response that is merely late makes the address look free for a moment.
+        let is_settled = state.keeper.is_some() || trouble.is_some();
+        if is_settled && trouble != state.told {
             match &trouble {
                 None => {
                     info!(address = %self.ip(), "the problem with the virtual address is over")
@@ -384,7 +386,6 @@ impl AddressHolding {
             }
             state.told.clone_from(&trouble);
         }
-        let is_settled = state.keeper.is_some() || trouble.is_some();
         self.settled
             .send_if_modified(|known| std::mem::replace(known, is_settled) != is_settled);
     }
