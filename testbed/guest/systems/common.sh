@@ -11,6 +11,8 @@ address=10.77.1.100
 
 prepare_witness() { :; }
 
+edit_module() { :; }
+
 install_module() {
     copy_database
     start_template postgresql "ADDRESS=$address"
@@ -29,6 +31,7 @@ copy_database() {
 start_template() { # TEMPLATE SETTING...
     cd "$(mktemp -d)" || return
     skcli module new ledger --template "$1" --set "${@:2}"
+    edit_module
     skcli module install ledger --servers s1,s2
     skcli module prim ledger --wait 170
     skcli module start ledger --all

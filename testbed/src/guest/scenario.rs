@@ -180,6 +180,11 @@ pub(super) const ALL: &[Scenario] = &[
         Workload::Database,
     ),
     Scenario::on_system(
+        "selinux_template",
+        "the template postgresql under SELinux, with the rule that the manual recommends",
+        Workload::Database,
+    ),
+    Scenario::on_system(
         "selinux_docker",
         "PostgreSQL in a container that SELinux confines",
         Workload::Database,

@@ -221,6 +221,11 @@ mod guests {
     }
 
     #[test]
+    fn alone_with_selinux_template() {
+        play("selinux_template");
+    }
+
+    #[test]
     fn alone_with_selinux_docker() {
         play("selinux_docker");
     }

@@ -30,6 +30,8 @@ use crate::member::Member;
 /// Starts that may fail before the module stops on this server.
 const START_FAILURES_MAX: u32 = 3;
 const ENDED: &str = "the application has ended by itself";
+/// A confined program may be denied even its output, so that the log shows no cause.
+const SELINUX_HINT: &str = "warning: SELinux is enforcing and may have denied access; see `journalctl --grep avc:`, and the section SELinux in /usr/share/doc/sidekick/docs/guide/requirements.md";
 
 /// What an agent remembers of the failures of its application.
 pub(crate) struct Supervisor {
@@ -135,6 +137,9 @@ impl Supervision<'_> {
         tracing::error!(module = %self.kept.module, failures = self.kept.start_failures, "{script} failed: {why}");
         self.application
             .note(&format!("error: {script} failed: {why}"));
+        if protect::selinux::is_enforcing() {
+            self.application.note(SELINUX_HINT);
+        }
         self.say_of_application(Some(format!("{script} failed: {why}")));
         self.answer_restart(Err(RestartRefused::Failed));
         self.application.stop();
