@@ -164,6 +164,9 @@ kinds! {
     PortTaken "port_taken" Warning
         en "{module} could not start on {member}, where another program listens on {detail}"
         fr "{module} ne pourrait pas démarrer sur {member}, où un autre programme écoute sur {detail:en}"
+    StopFailed "stop_failed" Warning
+        en "the application of {module} may still be running on {member}, because its stop script failed"
+        fr "l'application de {module} tourne peut-être encore sur {member}, car son script d'arrêt a échoué"
     DataOutside "data_outside" Warning
         en "{module} writes data that is not replicated, in {detail}"
         fr "{module} écrit des données non répliquées, dans {detail:en}"

@@ -75,6 +75,8 @@ pub struct Report {
     pub is_script_running: bool,
     /// `start_prim` has succeeded, and left no process in the control group.
     pub has_left_nothing: bool,
+    /// The application may still run here, because `stop_prim force` has failed.
+    pub has_stop_failed: bool,
     /// The trouble with an address that this server should have, or have alone.
     pub address_trouble: Option<AddressTrouble>,
     /// A warning about a start script that does not end.
@@ -152,6 +154,7 @@ impl Default for Report {
             wanted: Wanted::Stopped,
             is_script_running: false,
             has_left_nothing: false,
+            has_stop_failed: false,
             address_trouble: None,
             slow_start: None,
             waits: None,

@@ -41,6 +41,12 @@ impl Site {
 
     /// The module `web` runs on s1.
     pub(crate) fn with(service: &str, checkers: &str, start: &str) -> Site {
+        // Like most stop scripts, it waits for ever for a frozen process.
+        let stop = "#!/bin/sh\ncd \"$SK_DIRECTORY/..\"\n[ \"$1\" = force ] || while kill \"$(cat pid)\"; do sleep 0.1; done\n";
+        Site::with_scripts(service, checkers, start, stop)
+    }
+
+    fn with_scripts(service: &str, checkers: &str, start: &str, stop: &str) -> Site {
         let site = Site::empty();
         let lab = site.arena.lab();
         let (package, data) = (lab.site().directory().join("web"), lab.data_path());
@@ -52,8 +58,6 @@ impl Site {
             topology::virtual_v4(),
             topology::virtual_v6(),
         );
-        // Like most stop scripts, it waits for ever for a frozen process.
-        let stop = "#!/bin/sh\ncd \"$SK_DIRECTORY/..\"\n[ \"$1\" = force ] || while kill \"$(cat pid)\"; do sleep 0.1; done\n";
         for (name, text) in [
             ("conf/userconfig.xml", configuration.as_str()),
             ("bin/start_prim", start),
@@ -304,6 +308,40 @@ fn a_drill_returns_from_a_standby_with_other_settings() {
         module["primary"] == "s1" && module["servers"][1]["served_unix_ms"].is_u64(),
         "{module}"
     );
+}
+
+/// Goal: the status reports an application that survives on the standby, and the command that it suggests stops it. Method: the file
+/// `container` stands for the application, and `stop_prim` cannot remove it while `engine-down` exists.
+#[test]
+fn regression_a_failed_stop_is_an_alert_until_the_script_succeeds() {
+    let start = "#!/bin/sh\ntouch \"${SK_DIRECTORY%/*}/container\"\n";
+    let stop = "#!/bin/sh -e\ncd \"${SK_DIRECTORY%/*}\"\n[ ! -e engine-down ]\nrm -f container\n";
+    let mut site = Site::with_scripts("", "", start, stop);
+    site.shell("s1", "touch engine-down");
+    site.arena.lab().isolate("s1").unwrap();
+    site.wait_until("the failover", |status, _| {
+        status["modules"][0]["primary"] == "s2"
+    });
+    site.arena.mend().unwrap();
+    site.wait_for(&["stop_failed:web:s1"]);
+
+    let status: Value =
+        serde_json::from_str(&site.skcli.try_run(&["status", "--json"]).unwrap().stdout).unwrap();
+    let mut alerts = status["troubles"].as_array().unwrap().iter();
+    let alert = alerts.find(|it| it["kind"] == "stop_failed").unwrap();
+    let next = alert["next_command"].as_str().unwrap();
+    site.shell("s1", &format!("rm engine-down; test -e container; {next}"));
+    site.wait_for(&[]);
+    site.shell("s1", "test ! -e container");
+
+    // Without a `prestart`, only the next daemon stops what a killed one has left.
+    site.arena.lab_mut().kill_daemon("s2").unwrap();
+    site.arena.lab_mut().start_daemon("s2").unwrap();
+    let primary = site.wait_for(&[])["primary"].clone();
+    for server in ["s1", "s2"] {
+        let found = site.shell(server, "find . -maxdepth 1 -name container");
+        assert_eq!(!found.is_empty(), primary == server, "{server}");
+    }
 }
 
 pub(crate) fn scheduled_drill() {

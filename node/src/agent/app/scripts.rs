@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use consensus::state::ModuleName;
-use module::{Configuration, User};
+use module::{Configuration, Mode, User};
 use tokio::task::JoinHandle;
 
 use crate::core::app::script_order::{ScriptState, StopAction};
@@ -28,6 +28,7 @@ use crate::paths;
 use crate::shell::cgroup::{Cgroup, CgroupError};
 use crate::shell::scripts::{ScriptEnvironment, ScriptOutcome, Scripts, write_wrappers};
 pub(crate) use asking::{ask_script, end_asked_scripts};
+use forced_stop::REPEATED_STOP_DEADLINE;
 use life::{Elsewhere, Life, Watched};
 use runner::{Runner, left_running};
 use started::StartedMark;
@@ -162,7 +163,7 @@ impl Application {
             module.as_ref(),
             configuration.units.clone(),
         );
-        if configuration.rfs.is_left_out {
+        if configuration.mode == Mode::Mirror {
             let path = member.paths.run().join(format!("started-{module}"));
             application.mark = StartedMark(Some(path));
         }
@@ -231,6 +232,7 @@ impl Application {
 
     /// Runs `deconfig`, because the module was uninstalled.
     pub(crate) async fn deconfigure(&self) {
+        self.mark.clear();
         if self.runner.present.contains("deconfig") {
             self.runner
                 .optional("deconfig", ScriptState::Stop, ScriptState::Stop)
@@ -315,9 +317,13 @@ impl Application {
         self.runner.units.permit();
         self.stop_limit = None;
         let (runner, had_died) = (self.runner.clone(), self.has_died);
-        let elsewhere = self.elsewhere();
+        let (elsewhere, mark) = (self.elsewhere(), self.mark.clone());
         self.begin(Work::Start, async move {
             let (end, watch) = runner.start(state).await;
+            if watch.is_some() && !elsewhere.directories.is_empty() {
+                // Fencing can stop this application without its script.
+                mark.clear();
+            }
             if !had_died || watch.is_some() || end != ScriptEnd::Started {
                 return (end, watch.into());
             }
@@ -344,8 +350,10 @@ impl Application {
         let (mark, limit) = (self.mark.clone(), self.stop_limit);
         self.state = ScriptState::Wait;
         self.begin(Work::Stop, async move {
-            runner.leave(from, ScriptState::Wait, limit).await;
-            mark.clear();
+            let has_stopped = runner.leave(from, ScriptState::Wait, limit).await;
+            if matches!(from, ScriptState::Alone | ScriptState::Prim) {
+                runner.record_stop(&mark, has_stopped);
+            }
             runner.kill_role().await;
             (ScriptEnd::Stopped, Life::Unwatched)
         });
@@ -384,7 +392,9 @@ impl Application {
     fn change(&mut self, work: Work, to: ScriptState, limit: Option<Duration>) -> bool {
         let from = std::mem::replace(&mut self.state, to);
         // The former configuration may have left processes running for which the new one has no script.
-        let has_work = self.runner.has_scripts_between(from, to)
+        let is_stop_due = from == ScriptState::Stop && self.is_stop_due();
+        let has_work = is_stop_due
+            || self.runner.has_scripts_between(from, to)
             || self.runner.has_processes()
             || from == ScriptState::Stop && self.runner.units.is_used();
         if to == ScriptState::Stop {
@@ -393,8 +403,11 @@ impl Application {
         if !self.is_busy() && !has_work {
             return false;
         }
-        let runner = self.runner.clone();
+        let (runner, mark) = (self.runner.clone(), self.mark.clone());
         self.begin(work, async move {
+            if is_stop_due {
+                runner.force_stop(&mark, REPEATED_STOP_DEADLINE).await;
+            }
             runner.leave(from, to, limit).await;
             if to == ScriptState::Stop {
                 runner.kill().await;

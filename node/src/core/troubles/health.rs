@@ -8,7 +8,7 @@ use api::alerts::Kind;
 use api::console::v1::EvidenceView;
 use api::health::{Condition, State};
 use api::peer::v1::{ModuleProbes, ProbeOutcome, ProbeResult};
-use consensus::state::{MirrorRecord, Outline, ServerId, THIRD_VOTER};
+use consensus::state::{MirrorRecord, Outline, ServerId, THIRD_VOTER, Wanted};
 
 use super::readiness::{acceptances, offer_acceptance};
 use super::test_results::test_results_of;
@@ -27,7 +27,7 @@ fn condition_of(kind: Kind) -> Option<Condition> {
         DataOutside | LinkOutside => Condition::Data,
         StandbyUnwritable | PortTaken | PortWasClosed | DrillFailed | ProgramMissing
         | OwnersDiffer | SettingsDiffer | UnitUnguarded | LabelsDiffer | SelinuxDiffers
-        | VersionsDiffer | DiskSmaller | Unchecked => Condition::Standby,
+        | VersionsDiffer | DiskSmaller | StopFailed | Unchecked => Condition::Standby,
         CopiesDiffer | ReplicationSlow | OneCopy | DiskFailed | FileSystemsDiffer => {
             Condition::Copies
         }
@@ -58,6 +58,7 @@ pub(super) fn judge(input: &HealthInput<'_>, record: &Outline, found: &mut Findi
     let mirror = input.state.modules.get(&record.name);
     if let Some(mirror) = mirror {
         module.test_results(mirror);
+        module.failed_stops();
     }
     if sign == Sign::Off {
         return;
@@ -182,6 +183,19 @@ impl<'a> Assessment<'a> {
                     "ss -ltnp    # on {member}; then stop that program and keep it from starting"
                 ),
             ),
+            Kind::StopFailed => {
+                let start = format!("skcli module start {module} --server {member}");
+                let command = match server.map(|it| self.record.wanted_on(it)) {
+                    Some(Wanted::Started) => {
+                        format!("skcli module stop {module} --server {member} --wait 60 && {start}")
+                    }
+                    Some(Wanted::Stopped) | None => start,
+                };
+                let hint = format!(
+                    "runs the script again; `skcli module log {module}` on {member} shows why it failed"
+                );
+                (true, CONFIRMED_MS, format!("{command}    # {hint}"))
+            }
             Kind::DataOutside => (
                 false,
                 0,
@@ -414,6 +428,14 @@ impl<'a> Assessment<'a> {
         for server in mirror.hosts() {
             if let Some(detail) = results.drill_failures.get(&server.0) {
                 self.raise(Kind::DrillFailed, Some(server), &[("detail", detail)]);
+            }
+        }
+    }
+
+    fn failed_stops(&mut self) {
+        for server in self.record.hosts() {
+            if self.probes(server).is_some_and(|it| it.has_stop_failed) {
+                self.raise(Kind::StopFailed, Some(server), &[]);
             }
         }
     }

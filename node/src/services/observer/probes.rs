@@ -192,6 +192,7 @@ pub(super) fn current(member: &Member, module: &ModuleName, report: &Report) -> 
             (_, None) => Confirmed.with("it can write and sync on its data disk"),
         }),
         is_secondary_slow: report.is_peer_slow,
+        has_stop_failed: report.has_stop_failed,
         differences: report
             .peer_commands
             .as_ref()

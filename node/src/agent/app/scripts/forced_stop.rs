@@ -7,8 +7,10 @@ use tokio::runtime::Handle;
 
 use super::life::Life;
 use super::runner::Runner;
+use super::started::StartedMark;
 use super::{Application, KILL_DEADLINE, ScriptEnd, Work};
 use crate::core::app::script_order::ScriptState;
+use crate::core::mirror::planner::ScriptActivity;
 use crate::shell::cgroup::CgroupError;
 use crate::shell::scripts::{Run, ScriptError, ScriptOutcome};
 
@@ -18,8 +20,8 @@ const FENCED_STOP_DEADLINE: Duration = Duration::from_secs(3);
 const FENCED_STOP_MAX: Duration = Duration::from_secs(5);
 /// The arguments of that stop script.
 const FENCED_STOP_ARGUMENTS: [&str; 4] = ["force", "PRIM", "STOP", "stop"];
-/// The limit of its second run. The next role waits for that, and Docker allows a container 10 s to stop.
-const REPEATED_STOP_DEADLINE: Duration = Duration::from_secs(15);
+/// The limit of a later run. The next role waits for that, and Docker allows a container 10 s to stop.
+pub(super) const REPEATED_STOP_DEADLINE: Duration = Duration::from_secs(15);
 
 /// Judges a run of `stop_prim force`.
 fn has_succeeded(run: Result<Run, ScriptError>) -> bool {
@@ -34,8 +36,8 @@ fn has_succeeded(run: Result<Run, ScriptError>) -> bool {
 }
 
 impl Application {
-    /// Kills processes that an earlier daemon left running. They serve nobody, because their mount is dead. In a mirror without
-    /// files the stop script then ends what runs outside the cgroup, within the module's own time limit.
+    /// Kills processes that an earlier daemon left running. They serve nobody, because their mount is dead. The stop script then stops
+    /// what runs outside the cgroup. In a mirror without files that may still serve, so the script gets the module's own time limit.
     ///
     /// # Errors
     /// A process survives.
@@ -48,15 +50,11 @@ impl Application {
         if !self.is_stop_due() {
             return killed;
         }
-        let mut has_stopped = true;
-        if let Some(user) = &self.runner.user {
-            let (scripts, limit) = (&self.runner.scripts, user.force_stop_timeout);
-            let run = scripts
-                .run("stop_prim", &FENCED_STOP_ARGUMENTS, limit)
-                .await;
-            has_stopped = has_succeeded(run);
-        }
-        self.settle_mark(has_stopped);
+        let limit = match self.directories.is_empty() {
+            true => Duration::MAX,
+            false => REPEATED_STOP_DEADLINE,
+        };
+        self.runner.force_stop(&self.mark, limit).await;
         self.kill_rest(KILL_DEADLINE).await
     }
 
@@ -65,17 +63,15 @@ impl Application {
         self.mark.is_set()
     }
 
-    /// After `stop_prim force`. Unless that has succeeded, the mark stays for the next daemon.
-    fn settle_mark(&self, has_stopped: bool) {
-        if has_stopped {
-            self.mark.clear();
-        } else if self.mark.is_set() {
-            self.runner.report_failed_stop();
-        }
+    /// True when the application should not run on this server, but may, because its stop script has failed.
+    pub(crate) fn has_stop_failed(&self) -> bool {
+        !matches!(self.state, ScriptState::Alone | ScriptState::Prim)
+            && self.scripts_under_way() != ScriptActivity::Stopping
+            && self.mark.is_set()
     }
 
     /// Ends the application now, whatever scripts run. Then the stop script gets a moment, for processes outside the cgroup.
-    /// True if the script timed out, so that [`Application::repeat_stop`] is due.
+    /// True if [`Application::repeat_stop`] is due.
     pub(crate) async fn kill(&mut self) -> bool {
         self.abandon();
         self.state = ScriptState::Wait;
@@ -84,43 +80,28 @@ impl Application {
         // `kill_rest` waits for the processes, and reports those that survive.
         let _ = self.runner.units.kill(Duration::ZERO).await;
         self.runner.units.settle().await;
-        if self.runner.user.is_none() {
+        let Some(user) = &self.runner.user else {
             self.mark.clear();
             return false;
-        }
+        };
         let run = self.stop_fenced().await;
         let has_timed_out =
             matches!(&run, Some(Ok(run)) if matches!(run.outcome, ScriptOutcome::TimedOut));
-        if !has_timed_out {
-            self.settle_mark(run.is_some_and(has_succeeded));
+        if has_timed_out && user.force_stop_timeout > FENCED_STOP_DEADLINE {
+            return true;
         }
-        has_timed_out
+        self.runner
+            .record_stop(&self.mark, run.is_some_and(has_succeeded));
+        false
     }
 
     /// Runs the stop script again after the fencing, which cannot wait for a slow container engine. This must precede the next mount, in
     /// which the script could read the PID files of the other server.
     pub(crate) fn repeat_stop(&mut self) {
-        let user = self.runner.user.as_ref();
-        let limit = user
-            .map_or(Duration::ZERO, |user| user.force_stop_timeout)
-            .min(REPEATED_STOP_DEADLINE);
-        if limit <= FENCED_STOP_DEADLINE {
-            // The first run had all the time that the module allows.
-            self.runner.report_failed_stop();
-            return;
-        }
-
         let (runner, mark) = (self.runner.clone(), self.mark.clone());
         runner.note("warning: stop_prim force timed out during fencing; running it again");
         self.begin(Work::Stop, async move {
-            let run = runner
-                .scripts
-                .run("stop_prim", &FENCED_STOP_ARGUMENTS, limit);
-            if has_succeeded(run.await) {
-                mark.clear();
-            } else {
-                runner.report_failed_stop();
-            }
+            runner.force_stop(&mark, REPEATED_STOP_DEADLINE).await;
             runner.kill().await;
             (ScriptEnd::Changed, Life::Unwatched)
         });
@@ -154,9 +135,24 @@ impl Application {
 }
 
 impl Runner {
-    fn report_failed_stop(&self) {
-        let message = "stop_prim force failed or timed out: a unit or a container of the application may still run on this server; stop it manually";
-        tracing::error!(module = %self.scripts.module(), "{message}");
-        self.note(&format!("error: {message}"));
+    /// Runs `stop_prim force` for `forcestoptimeout`, but no longer than `limit`.
+    pub(super) async fn force_stop(&self, mark: &StartedMark, limit: Duration) {
+        let Some(user) = &self.user else {
+            return mark.clear();
+        };
+        let limit = limit.min(user.force_stop_timeout);
+        let run = self.scripts.run("stop_prim", &FENCED_STOP_ARGUMENTS, limit);
+        self.record_stop(mark, has_succeeded(run.await));
+    }
+
+    /// Only a stop that has succeeded clears the mark.
+    pub(super) fn record_stop(&self, mark: &StartedMark, has_stopped: bool) {
+        if has_stopped {
+            mark.clear();
+        } else if mark.is_set() {
+            let message = "stop_prim force failed or timed out: a unit or a container of the application may still run on this server; stop it manually";
+            tracing::error!(module = %self.scripts.module(), "{message}");
+            self.note(&format!("error: {message}"));
+        }
     }
 }

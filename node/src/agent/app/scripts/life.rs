@@ -151,6 +151,7 @@ impl Application {
             None => format!("{} (process {})", holder.name, holder.process),
         };
         self.watched.life = place.watch(holder);
+        self.mark.set();
         ScriptEnd::Elsewhere(format!(
             "what start_prim left running has ended, but {name} writes to the directory: the application runs there, and counts as dead when it has ended"
         ))

@@ -127,8 +127,13 @@ impl Runner {
     }
 
     /// Runs the scripts that precede a change, and the stop scripts of the state that the module leaves, each within `limit` if there is
-    /// one.
-    pub(super) async fn leave(&self, from: ScriptState, to: ScriptState, limit: Option<Duration>) {
+    /// one. Returns false if the stop script of the application failed even with `force`.
+    pub(super) async fn leave(
+        &self,
+        from: ScriptState,
+        to: ScriptState,
+        limit: Option<Duration>,
+    ) -> bool {
         if from == ScriptState::Stop {
             self.guard_units().await;
         }
@@ -140,7 +145,7 @@ impl Runner {
         }
 
         let Some(user) = &self.user else {
-            return;
+            return true;
         };
         if from == ScriptState::Stop {
             *self.helpers.lock() = Helpers::None;
@@ -150,12 +155,13 @@ impl Runner {
         }
         self.optional("transition", from, to).await;
         let within = |timeout: Duration| limit.map_or(timeout, |limit| timeout.min(limit));
+        let mut has_stopped = true;
         for pair in left(from, to).filter(|pair| self.present.contains(pair.stop)) {
             let limits = [
                 within(user.nice_stop_timeout),
                 within(user.force_stop_timeout),
             ];
-            self.stop(pair, from, to, limits).await;
+            has_stopped &= self.stop(pair, from, to, limits).await || pair != from.application().0;
         }
         if matches!(to, ScriptState::Alone | ScriptState::Prim) {
             // The application goes on, so only the processes of the former state must end.
@@ -166,6 +172,7 @@ impl Runner {
             self.release_helpers();
             self.optional("poststop", from, to).await;
         }
+        has_stopped
     }
 
     /// Runs `config` and `postconfig` until both have succeeded once with this package. After a failure they wait for the next start of the
@@ -223,7 +230,13 @@ impl Runner {
         false
     }
 
-    async fn stop(&self, pair: Pair, from: ScriptState, to: ScriptState, limits: [Duration; 2]) {
+    async fn stop(
+        &self,
+        pair: Pair,
+        from: ScriptState,
+        to: ScriptState,
+        limits: [Duration; 2],
+    ) -> bool {
         let name = pair.stop;
         let (application, shown) = from.application();
         let arguments = if pair == application {
@@ -239,7 +252,7 @@ impl Runner {
         let [nice, force] = limits;
         let gentle = self.scripts.run(name, &arguments[1..], nice).await;
         if gentle.as_ref().is_ok_and(|run| run.outcome.is_success()) {
-            return;
+            return true;
         }
         // Many stop scripts succeed although their last command, a test, fails.
         if let Ok(Run {
@@ -251,12 +264,12 @@ impl Runner {
             tracing::info!(
                 "{name} ended with {status}, but no process is left: it counts as successful"
             );
-            return;
+            return true;
         }
         tracing::warn!("{name} failed: running it again with force");
         self.note(&format!("warning: {name} failed: it runs again with force"));
         match self.scripts.run(name, &arguments, force).await {
-            Ok(run) if run.outcome.is_success() => {}
+            Ok(run) if run.outcome.is_success() => return true,
             Ok(run) => {
                 tracing::warn!(outcome = ?run.outcome, "{name} force failed: killing what is left")
             }
@@ -264,6 +277,7 @@ impl Runner {
                 tracing::warn!(%error, "{name} force could not run: killing what is left")
             }
         }
+        false
     }
 
     /// True when every process that `start` left running has ended. Allows a moment for those that were just asked to end.

@@ -1,7 +1,7 @@
-//! Tells the next daemon that this one has started the application and not stopped it.
+//! Records that the application may run outside the module's cgroup, and that no stop script has succeeded since its start.
 //!
-//! The next daemon kills the module's cgroup, but only the stop script ends a unit of systemd or a container. Such an application of a
-//! mirror without files loses no mount with its daemon, so it would go on beside the new primary.
+//! Only the stop script stops a unit of systemd or a container. While the mark is set on a server that is not primary, the script is
+//! run again at each opportunity, and the status has the alert `stop_failed`. The mark outlasts the daemon, but not a reboot.
 
 use std::fs;
 use std::io;
