@@ -334,6 +334,14 @@ fn regression_a_failed_stop_is_an_alert_until_the_script_succeeds() {
     site.wait_for(&[]);
     site.shell("s1", "test ! -e container");
 
+    site.shell("s2", "touch engine-down");
+    site.run("module swap web --wait 50");
+    site.wait_for(&["stop_failed:web:s2"]);
+    site.shell("s2", "rm engine-down");
+    site.run("module swap web --wait 50");
+    site.wait_for(&[]);
+    site.shell("s1", "test ! -e container");
+
     // Without a `prestart`, only the next daemon stops what a killed one has left.
     site.arena.lab_mut().kill_daemon("s2").unwrap();
     site.arena.lab_mut().start_daemon("s2").unwrap();

@@ -186,6 +186,7 @@ impl Application {
                 helpers: Arc::default(),
                 has_tried_preparing: Arc::default(),
                 action: StopAction::Stop,
+                is_application_outside: false,
             },
             state: ScriptState::Stop,
             under_way: None,
@@ -346,7 +347,8 @@ impl Application {
     /// Runs the stop scripts beside the agent: gently, then with force. Then kills the remaining processes. A start that is under way is
     /// abandoned.
     pub(crate) fn stop(&mut self) {
-        let (runner, from) = (self.runner.clone(), self.state);
+        let (mut runner, from) = (self.runner.clone(), self.state);
+        runner.is_application_outside = self.has_left_nothing;
         let (mark, limit) = (self.mark.clone(), self.stop_limit);
         self.state = ScriptState::Wait;
         self.begin(Work::Stop, async move {

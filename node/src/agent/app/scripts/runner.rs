@@ -38,6 +38,8 @@ pub(super) struct Runner {
     pub(super) has_tried_preparing: Arc<AtomicBool>,
     /// Why the next stop scripts run.
     pub(super) action: StopAction,
+    /// The application runs outside the cgroup, so only the exit status of its stop script shows that it has stopped.
+    pub(super) is_application_outside: bool,
 }
 
 impl Runner {
@@ -259,6 +261,7 @@ impl Runner {
             outcome: ScriptOutcome::Exited { status },
             ..
         }) = gentle
+            && !(pair == application && self.is_application_outside)
             && self.are_gone_soon(pair.start).await
         {
             tracing::info!(
