@@ -134,10 +134,18 @@ impl Site {
     /// Waits until `cluster check` lists these alerts, or passes if there is none. Returns the module.
     pub(crate) fn wait_for(&self, ids: &[&str]) -> Value {
         self.wait_until(&format!("the alerts {ids:?}"), |status, has_passed| {
-            let listed = status["troubles"].as_array().unwrap();
-            has_passed == ids.is_empty()
-                && ids.iter().all(|id| listed.iter().any(|it| it["id"] == *id))
+            // A daemon that is still starting gives an error instead of a status.
+            status["troubles"].as_array().is_some_and(|listed| {
+                has_passed == ids.is_empty()
+                    && ids.iter().all(|id| listed.iter().any(|it| it["id"] == *id))
+            })
         })
+    }
+
+    fn wait_primary(&self, server: &str) {
+        self.wait_until(&format!("the promotion of {server}"), |status, _| {
+            status["modules"][0]["primary"] == server
+        });
     }
 
     pub(crate) fn wait_served_by(&self, server: &str) {
@@ -319,9 +327,7 @@ fn regression_a_failed_stop_is_an_alert_until_the_script_succeeds() {
     let mut site = Site::with_scripts("", "", start, stop);
     site.shell("s1", "touch engine-down");
     site.arena.lab().isolate("s1").unwrap();
-    site.wait_until("the failover", |status, _| {
-        status["modules"][0]["primary"] == "s2"
-    });
+    site.wait_primary("s2");
     site.arena.mend().unwrap();
     site.wait_for(&["stop_failed:web:s1"]);
 
@@ -343,13 +349,37 @@ fn regression_a_failed_stop_is_an_alert_until_the_script_succeeds() {
     site.shell("s1", "test ! -e container");
 
     // Without a `prestart`, only the next daemon stops what a killed one has left.
-    site.arena.lab_mut().kill_daemon("s2").unwrap();
-    site.arena.lab_mut().start_daemon("s2").unwrap();
-    let primary = site.wait_for(&[])["primary"].clone();
-    for server in ["s1", "s2"] {
-        let found = site.shell(server, "find . -maxdepth 1 -name container");
-        assert_eq!(!found.is_empty(), primary == server, "{server}");
-    }
+    site.run("module swap web --wait 50");
+    site.wait_for(&[]);
+    site.arena.lab_mut().kill_daemon("s1").unwrap();
+    site.wait_primary("s2");
+    site.shell("s1", "test -e container");
+    site.arena.lab_mut().start_daemon("s1").unwrap();
+    site.wait_for(&[]);
+    site.shell("s1", "test ! -e container");
+}
+
+/// Goal: a container is accounted for although `start_prim` also leaves a process, and although its restart policy brings it back after
+/// a power cut. Method: as above, with a stand-in for the command `docker`.
+#[test]
+fn regression_a_container_beside_a_process_is_stopped_after_a_reboot() {
+    let start = "#!/bin/sh\ncd \"${SK_DIRECTORY%/*}\"\ndocker() { touch container; sync; }\ndocker start web\nsleep 600 &\necho $! >pid\n";
+    let stop = "#!/bin/sh -e\ncd \"${SK_DIRECTORY%/*}\"\n[ $1 = force ] || kill $(cat pid)\n[ ! -e engine-down ]\nrm -f container\n";
+    let mut site = Site::with_scripts("", "", start, stop);
+    site.shell("s1", "touch engine-down");
+    site.run("module swap web --wait 50");
+    site.wait_for(&["stop_failed:web:s1"]);
+    site.shell("s1", "rm engine-down");
+    site.run("module swap web --wait 50");
+    site.wait_for(&[]);
+
+    site.arena.lab_mut().power_cut("s1").unwrap();
+    site.wait_primary("s2");
+    site.arena.lab_mut().power_on("s1").unwrap();
+    site.shell("s1", "test -e container");
+    site.arena.lab_mut().start_daemon("s1").unwrap();
+    site.wait_for(&[]);
+    site.shell("s1", "test ! -e container");
 }
 
 pub(crate) fn scheduled_drill() {
