@@ -44,7 +44,7 @@ pub use fstab::missing_disk;
 pub use notice::Notice;
 pub use package::{
     ASKED_SCRIPTS, CONFIGURATION, EntryProblem, PACKAGE_BYTES_MAX, Package, PackageError,
-    REPLICATION_SCRIPTS, Start,
+    REPLICATION_SCRIPTS, Start, start_of,
 };
 pub use position::Position;
 pub use redacted::Redacted;

@@ -16,7 +16,7 @@ mod start;
 
 pub use error::{EntryProblem, PackageError};
 pub use scripts::{ASKED_SCRIPTS, REPLICATION_SCRIPTS};
-pub use start::Start;
+pub use start::{Start, start_of};
 
 use crate::configuration::{Configuration, Mode};
 use crate::hosts;

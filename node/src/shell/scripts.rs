@@ -206,6 +206,13 @@ impl Scripts {
             .collect()
     }
 
+    /// The text of `bin/<name>`. It is empty if the file is unreadable, which its run reports.
+    #[must_use]
+    pub fn text_of(&self, name: &str) -> String {
+        let content = std::fs::read(self.environment.bin().join(name)).unwrap_or_default();
+        String::from_utf8_lossy(&content).into_owned()
+    }
+
     /// Runs `bin/<name>` with `arguments`. After `deadline`, which includes the start, it is killed with everything that *this run*
     /// started; processes of earlier runs go on. Returns when the script itself has ended, without waiting for processes it left behind.
     ///

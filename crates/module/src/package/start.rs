@@ -29,7 +29,9 @@ pub(super) fn of(entries: &[PackageEntry], configuration: &Configuration) -> Sta
     }
 }
 
-fn start_of(script: &str) -> Start {
+/// Classifies the text of a start script.
+#[must_use]
+pub fn start_of(script: &str) -> Start {
     let script = script.replace("\\\n", " ");
     let lines = script.lines().map(str::trim);
     let commands = Vec::from_iter(

@@ -164,8 +164,8 @@ impl Application {
             configuration.units.clone(),
         );
         if configuration.mode == Mode::Mirror {
-            let path = member.paths.run().join(format!("started-{module}"));
-            application.mark = StartedMark(Some(path));
+            let (run, state) = (member.paths.run(), member.paths.module(module));
+            application.mark = StartedMark::new(&run, &state, module.as_ref());
         }
         Ok(application)
     }
@@ -175,6 +175,8 @@ impl Application {
             Some(_) => scripts.present(),
             None => BTreeSet::new(),
         };
+        let uses_manager = present.contains("start_prim")
+            && module::start_of(&scripts.text_of("start_prim")) == module::Start::Outside;
         Self {
             directories: scripts.directories().to_vec(),
             runner: Runner {
@@ -186,6 +188,7 @@ impl Application {
                 helpers: Arc::default(),
                 has_tried_preparing: Arc::default(),
                 action: StopAction::Stop,
+                uses_manager,
                 is_application_outside: false,
             },
             state: ScriptState::Stop,
@@ -320,8 +323,11 @@ impl Application {
         let (runner, had_died) = (self.runner.clone(), self.has_died);
         let (elsewhere, mark) = (self.elsewhere(), self.mark.clone());
         self.begin(Work::Start, async move {
+            if runner.uses_manager {
+                mark.set_across_reboot().await;
+            }
             let (end, watch) = runner.start(state).await;
-            if watch.is_some() && !elsewhere.directories.is_empty() {
+            if watch.is_some() && !elsewhere.directories.is_empty() && !runner.uses_manager {
                 // Fencing can stop this application without its script.
                 mark.clear();
             }
@@ -348,7 +354,7 @@ impl Application {
     /// abandoned.
     pub(crate) fn stop(&mut self) {
         let (mut runner, from) = (self.runner.clone(), self.state);
-        runner.is_application_outside = self.has_left_nothing;
+        runner.is_application_outside = self.has_left_nothing || runner.uses_manager;
         let (mark, limit) = (self.mark.clone(), self.stop_limit);
         self.state = ScriptState::Wait;
         self.begin(Work::Stop, async move {

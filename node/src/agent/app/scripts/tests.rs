@@ -378,7 +378,7 @@ async fn regression_what_an_earlier_program_started_stays_watched() {
 async fn regression_the_next_daemon_stops_what_the_last_one_has_not() {
     let (module, mut last) = application("exit 0", "");
     let mut next = Application::with(Arc::clone(&module.scripts), Some(user()));
-    last.mark = StartedMark(Some(module.folder().join("started")));
+    last.mark = StartedMark::new(module.folder(), module.folder(), "db");
     next.mark = last.mark.clone();
     let stops = || fs::read_to_string(module.folder().join("stops")).unwrap_or_default();
     last.start(ScriptState::Prim);
@@ -411,7 +411,7 @@ async fn regression_a_stop_that_outlasts_the_fencing_is_completed() {
 #[tokio::test]
 async fn regression_a_stop_that_has_not_succeeded_is_still_due() {
     let (module, mut last) = application("exit 0", "exit 1");
-    last.mark = StartedMark(Some(module.folder().join("started")));
+    last.mark = StartedMark::new(module.folder(), module.folder(), "db");
     last.mark.set();
     assert!(!last.kill().await);
     assert!(last.mark.is_set());
