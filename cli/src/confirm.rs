@@ -15,7 +15,7 @@ pub(crate) fn confirm(plan: &[String], sure: &Sure) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::Usage {
             what: format!(
-                "this cannot be undone, and there is no terminal to ask on: {}",
+                "this cannot be undone, and there is no terminal for the confirmation: {}",
                 plan.join("; ")
             ),
             next: "repeat the command with --yes".to_owned(),
@@ -23,7 +23,7 @@ pub(crate) fn confirm(plan: &[String], sure: &Sure) -> Result<(), Failure> {
     }
     require_yes(
         plan,
-        &format!("this cannot be undone; type {WORD} to go on: "),
+        &format!("this cannot be undone; type {WORD} to continue: "),
     )
 }
 
@@ -31,7 +31,8 @@ pub(crate) fn confirm(plan: &[String], sure: &Sure) -> Result<(), Failure> {
 pub(crate) fn approve() -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::Usage {
-            what: "nothing was changed, because there is no terminal to ask on".to_owned(),
+            what: "nothing was changed, because there is no terminal for the confirmation"
+                .to_owned(),
             next: "repeat the command with --yes".to_owned(),
         });
     }
@@ -40,7 +41,7 @@ pub(crate) fn approve() -> Result<(), Failure> {
 
 fn require_yes(plan: &[String], question: &str) -> Result<(), Failure> {
     let typed = ask(plan, question).map_err(|source| Failure::Io {
-        action: "ask on",
+        action: "prompt on",
         path: "the terminal".into(),
         source,
     })?;

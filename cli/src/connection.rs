@@ -40,8 +40,8 @@ impl Interceptor for Bearer {
     fn call(&mut self, mut call: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
         if let Some(token) = &self.0 {
             let value = format!("Bearer {token}").parse::<AsciiMetadataValue>();
-            let value =
-                value.map_err(|_| tonic::Status::invalid_argument("the token is no text"))?;
+            let value = value
+                .map_err(|_| tonic::Status::invalid_argument("the token is not valid text"))?;
             call.metadata_mut().insert("authorization", value);
         }
         Ok(call)

@@ -62,10 +62,10 @@ pub(crate) enum Failure {
         why: String,
         next: &'static str,
     },
-    #[error("the daemon did not answer within {} s", after.as_secs())]
+    #[error("the daemon did not respond within {} s", after.as_secs())]
     Silent { after: Duration },
     /// The connection ended during the call.
-    #[error("the connection to the daemon broke before it answered")]
+    #[error("the connection to the daemon was lost before it responded")]
     Broken,
     /// The daemon answered with an error.
     #[error("{}", explained.what)]
@@ -93,8 +93,8 @@ impl Failure {
             None if status.code() == Code::Unimplemented => Failure::Refused {
                 code: status.code(),
                 explained: Box::new(Explained {
-                    what: "the daemon on this server does not know this command".to_owned(),
-                    why: "it has not been restarted since the update, so it still runs the earlier release; a restart hands its modules over".to_owned(),
+                    what: "the daemon on this server does not support this command".to_owned(),
+                    why: "it has not been restarted since the update, so it still runs the earlier release; a restart moves its modules to another server".to_owned(),
                     next_command: "systemctl restart sidekick".to_owned(),
                     ..Explained::default()
                 }),
@@ -149,12 +149,12 @@ impl Failure {
                     "the daemon is not running".to_owned()
                 }
                 io::ErrorKind::PermissionDenied => {
-                    "only root and the group sidekick may talk to it".to_owned()
+                    "only root and the group sidekick may connect to it".to_owned()
                 }
                 _ => source.to_string(),
             },
             Failure::Silent { .. } | Failure::Broken => {
-                "the daemon may still do what you asked for".to_owned()
+                "the daemon may still complete the command".to_owned()
             }
             Failure::Untranslated { why, .. } | Failure::NoConsole { why, .. } => why.clone(),
             Failure::Refused { explained, .. } => explained.why.clone(),

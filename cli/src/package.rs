@@ -60,7 +60,7 @@ pub(crate) fn module_name_of(file: &Path) -> Result<String, Failure> {
         .unwrap_or_default()
         .to_owned();
     values::module_name(&name).map_err(|expected| Failure::Usage {
-        what: format!("\"{name}\" cannot be the name of a module: {expected}"),
+        what: format!("\"{name}\" is not a valid module name: {expected}"),
         next: "repeat the command with -m NAME".to_owned(),
     })
 }

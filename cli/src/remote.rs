@@ -75,7 +75,7 @@ pub(crate) fn choose(
 pub(crate) fn why_local() -> Option<&'static str> {
     let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     if is_set("SK_MODULE") {
-        Some("this is a script of a module")
+        Some("this command runs in a module script")
     } else if is_set("SIDEKICK_ROOT") {
         Some("SIDEKICK_ROOT names a daemon")
     } else if crate::platform::is_root() && Path::new("/var/lib/sidekick").exists() {
@@ -111,8 +111,8 @@ impl Console {
         let token = token.trim_start_matches('\u{feff}').trim();
         if !token.starts_with(TOKEN_PREFIX) || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(usage(
-                format!("--host needs a token of the console, which begins with {TOKEN_PREFIX}"),
-                "make one in the console, and give it by --token-file or SIDEKICK_TOKEN",
+                format!("--host needs a console token, which starts with {TOKEN_PREFIX}"),
+                "create one in the console, and pass it with --token-file or SIDEKICK_TOKEN",
             ));
         }
         Ok(Console {
@@ -192,8 +192,8 @@ fn host_and_port(url: &str) -> Result<(String, u16), Failure> {
 /// `-` is standard input.
 fn read(path: &Path) -> Result<String, Failure> {
     if path.to_string_lossy().starts_with(TOKEN_PREFIX) && !path.exists() {
-        let what = "a token is no argument, because other users can see those";
-        return Err(usage(what, "put it into a file, or into SIDEKICK_TOKEN"));
+        let what = "a token cannot be passed as an argument, because other users can see arguments";
+        return Err(usage(what, "put it in a file, or in SIDEKICK_TOKEN"));
     }
     let mut bytes = Vec::new();
     let read = if path == Path::new("-") {

@@ -34,12 +34,12 @@ impl Contexts {
         };
         let shown = path.display();
         if platform::is_open_to_others(&fs::metadata(path).map_err(failed)?) {
-            let what = format!("{shown} holds tokens, and other users may open it");
+            let what = format!("{shown} contains tokens and is accessible to other users");
             return Err(usage(what, &format!("chmod 600 {shown}")));
         }
         // The text of the error could quote a token.
         serde_json::from_slice(&fs::read(path).map_err(failed)?).map_err(|error| {
-            let what = format!("{shown}:{}: this is no file of contexts", error.line());
+            let what = format!("{shown}:{}: not a valid contexts file", error.line());
             usage(what, "correct the file, or remove it")
         })
     }

@@ -6,11 +6,11 @@ use super::usage;
 use crate::failure::Failure;
 
 pub(super) const GET_CERTIFICATE: &str =
-    "skcli console certificate > ca.pem    # on a server; then give that file as --ca-file";
+    "skcli console certificate > ca.pem    # on a server; then pass that file as --ca-file";
 
 pub(super) fn authorities(pem: String) -> Result<Trust, Failure> {
     Trust::authorities(pem)
-        .ok_or_else(|| usage("--ca-file has no certificate in PEM", GET_CERTIFICATE))
+        .ok_or_else(|| usage("--ca-file contains no PEM certificate", GET_CERTIFICATE))
 }
 
 pub(super) fn fingerprint(text: &str) -> Result<Trust, Failure> {

@@ -27,7 +27,7 @@ pub(crate) struct Packed<'a> {
 
 pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
     let configuration = &checked.configuration;
-    let mut text = format!("{} is good\n", file.display());
+    let mut text = format!("{} is valid\n", file.display());
     let mut line = |name: &str, value: String| text.push_str(&format!("  {name:<13}{value}\n"));
     line("mode", configuration.mode.word().to_owned());
     for directory in &configuration.rfs.directories {
@@ -45,26 +45,27 @@ pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
     }
     if let Some(server) = &configuration.service.default_primary {
         line(
-            "leads",
+            "primary",
             format!("{server}, whenever its copy is in sync (defaultprim)"),
         );
     }
     if configuration.service.last_primary_returns {
         line(
-            "leads",
-            "a primary that was stopped or lost, once it is in sync again (defaultprim)".to_owned(),
+            "primary",
+            "the former one after a stop or failure, once it is in sync again (defaultprim)"
+                .to_owned(),
         );
     }
     if let Some(group) = &configuration.service.exclusive {
         line(
             "exclusive",
-            format!("a server runs one module of the group {group} at most"),
+            format!("a server runs at most one module of the group {group}"),
         );
     }
     if configuration.service.reboots {
         line(
             "reboots",
-            "the server, when a rule says stopstart (automatic_reboot)".to_owned(),
+            "the server, when a rule triggers stopstart (automatic_reboot)".to_owned(),
         );
     }
     for (class, resources) in &configuration.watching.classes {
@@ -100,7 +101,7 @@ pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
                 line("scripts", scripts.join(" "));
             }
             line(
-                "deadlines",
+                "timeouts",
                 format!(
                     "start {}, stop {}, forced stop {}",
                     seconds(user.start_timeout),
@@ -144,19 +145,21 @@ fn weights(group: &Group) -> String {
 
 fn acknowledgement(rfs: &Replication) -> Vec<(&'static str, &'static str)> {
     let when = match rfs.ack {
-        AckMode::Disk => "after the disk of both servers (async=\"none\")",
+        AckMode::Disk => "when it is on the disks of both servers (async=\"none\")",
         AckMode::Receipt => "when the secondary has received it (async=\"second\")",
-        AckMode::Semisync => "when the secondary has received it, a sync too (async=\"semisync\")",
+        AckMode::Semisync => {
+            "when the secondary has received it, even for a sync (async=\"semisync\")"
+        }
     };
     let mut lines = vec![("acknowledges", when)];
     if rfs.tuning.queues_changes {
-        lines.push(("  except", "changes that nobody has synced: a failover may lose the last 0.2 s of them (cache=\"writebehind\")"));
+        lines.push(("  except", "changes that are not synced: a failover may lose the last 0.2 s of them (cache=\"writebehind\")"));
     }
     if rfs.tuning.gathers_writes {
         lines.push(("  except", "writes to a file that is neither synced nor closed: a failover may lose them (cache=\"writeback\")"));
     }
     if rfs.ack == AckMode::Receipt {
-        lines.push(("  faster", "a sync still waits for both disks; with async=\"semisync\" it waits for the primary's alone, as in SafeKit"));
+        lines.push(("  faster", "a sync still waits for both disks; with async=\"semisync\" it waits only for the primary's, as in SafeKit"));
     }
     lines
 }

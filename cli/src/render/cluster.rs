@@ -21,7 +21,7 @@ pub(crate) fn changed(lines: &[String]) -> String {
 
 pub(crate) fn init(request: &InitRequest, reply: &InitReply) -> String {
     format!(
-        "cluster {} exists; this server is {} (id {})\n\
+        "cluster {} created; this server is {} (id {})\n\
          fingerprint of its certificate authority: {}\n\
          next: skcli cluster token    # once for each server that will join\n",
         request.cluster, request.server, reply.server_id, reply.ca_fingerprint
@@ -31,13 +31,13 @@ pub(crate) fn init(request: &InitRequest, reply: &InitReply) -> String {
 /// A line for the plan of a token.
 pub(crate) fn good_until(reply: &CreateTokenReply) -> String {
     let until = moment(reply.expires_at_unix_s.saturating_mul(1000));
-    Line::step(format!("a token, good once, until {until}")).to_string()
+    Line::step(format!("a single-use token, valid until {until}")).to_string()
 }
 
 pub(crate) fn token(reply: &CreateTokenReply, witness: bool) -> String {
     let who = if witness { "witness" } else { "new server" };
     format!(
-        "{}\ngood once, until {}\nnext, on the {who}: skcli cluster join ADDRESS TOKEN --address HOST:PORT\n",
+        "{}\nsingle use, valid until {}\nnext, on the {who}: skcli cluster join ADDRESS TOKEN --address HOST:PORT\n",
         reply.token,
         moment(reply.expires_at_unix_s.saturating_mul(1000))
     )
@@ -70,15 +70,14 @@ fn name_of(reply: &ClusterStateReply, id: u64) -> String {
 pub(crate) fn state(reply: &ClusterStateReply) -> String {
     let quorum = if reply.has_quorum {
         format!(
-            "yes, lease for another {}",
+            "yes, lease valid for another {}",
             duration(reply.lease_remaining_ms)
         )
     } else {
-        "NO: this server does not hear a majority; it starts nothing and cannot change anything"
-            .to_owned()
+        "NO: this server has no quorum; it cannot start or change anything".to_owned()
     };
     format!(
-        "cluster {}, as {} sees it ({})\nleader   {} (term {}, entry {})\nmajority {quorum}\n{}\n{}",
+        "cluster {}, as {} sees it ({})\nleader   {} (term {}, entry {})\nquorum   {quorum}\n{}\n{}",
         reply.cluster,
         name_of(reply, reply.answered_by),
         old(reply.applied_age_ms),
@@ -97,7 +96,7 @@ fn notices(reply: &ClusterStateReply) -> String {
 }
 
 fn members(reply: &ClusterStateReply) -> String {
-    let mut header = vec!["MEMBER", "ROLE", "STATE", "LAN", "ADDRESS", "HEARD"];
+    let mut header = vec!["MEMBER", "ROLE", "STATE", "LAN", "ADDRESS", "HEARTBEAT"];
     // The daemon of an earlier release tells no versions.
     let has_versions = reply.members.iter().any(|each| each.version.is_some());
     header.extend(has_versions.then_some("VERSION"));
@@ -139,7 +138,7 @@ fn member_rows(member: &MemberReply, me: u64) -> Vec<Vec<String>> {
     let mut rows: Vec<Vec<String>> = Vec::new();
     for (index, lan) in member.lans.iter().enumerate() {
         let heard = if member.id == me {
-            "itself".to_owned()
+            "local".to_owned()
         } else {
             age(lan.heard_age_ms)
         };

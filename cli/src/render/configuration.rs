@@ -60,10 +60,10 @@ pub(crate) fn versions(name: &str, reply: &ConfigurationReply) -> String {
         .enumerate()
         .map(|(position, version)| {
             let since = match version.at_unix_ms {
-                0 => "not known".to_owned(),
+                0 => "unknown".to_owned(),
                 at => moment(at),
             };
-            let state = if position == 0 { "in force" } else { "" };
+            let state = if position == 0 { "active" } else { "" };
             let package = version.package_hash.chars().take(12).collect();
             vec![
                 label(version),
@@ -74,7 +74,7 @@ pub(crate) fn versions(name: &str, reply: &ConfigurationReply) -> String {
             ]
         });
     table(&["VERSION", "SINCE", "BY", "PACKAGE", ""], rows.collect())
-        + &format!("to go back: skcli module config {name} --restore VERSION\n")
+        + &format!("to roll back: skcli module config {name} --restore VERSION\n")
 }
 
 pub(crate) fn exported(name: &str, to: &Path) -> String {

@@ -27,7 +27,7 @@ fn links(reply: &LinkReply, port: u16) -> Vec<String> {
 
 pub(crate) fn link(reply: &LinkReply, port: u16) -> String {
     format!(
-        "Open this in a browser. It works once, for 15 minutes:\n\n    {}\n\nIf the browser warns of the certificate, compare its SHA-256 fingerprint:\n\n    {}\n\nIf nothing answers: systemctl status sidekick-console\n",
+        "Open this in a browser. It works once, for 15 minutes:\n\n    {}\n\nIf the browser warns about the certificate, compare its SHA-256 fingerprint:\n\n    {}\n\nIf the page does not load: systemctl status sidekick-console\n",
         links(reply, port).join("\n or "),
         reply.fingerprint
     )

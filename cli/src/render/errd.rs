@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 pub(crate) fn classes(classes: &[ClassReply]) -> String {
     if classes.is_empty() {
-        return "no class of your own; skcli module resources shows all that is watched\n"
+        return "no custom class is defined; skcli module resources shows everything that is watched\n"
             .to_owned();
     }
     let line = |class: &ClassReply| {

@@ -10,7 +10,7 @@ const BUCKETS: u32 = 1024;
 
 pub(crate) fn states(farms: &[FarmReply]) -> String {
     if farms.is_empty() {
-        return "no farm module is installed; to make one: skcli module new --list\n".to_owned();
+        return "no farm module is installed; to create one: skcli module new --list\n".to_owned();
     }
     farms.iter().map(state).collect::<Vec<_>>().join("\n")
 }

@@ -23,7 +23,7 @@ pub(crate) fn text(view: &ModuleView) -> String {
     if view.mode == "mirror" {
         let servers = view.servers.iter().map(|it| match it.served_unix_ms {
             Some(at) => format!("{} {:.16}Z", it.name, moment(at)),
-            None => format!("{} not on record", it.name),
+            None => format!("{} not recorded", it.name),
         });
         text += &format!("last served: {}\n", Vec::from_iter(servers).join(", "));
     }

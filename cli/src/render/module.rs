@@ -113,7 +113,7 @@ fn second_module(server: &ServerModuleReply) -> Option<String> {
         )),
         (None, []) => None,
         (None, others) => Some(format!(
-            "{name} would take this module beside {}\n",
+            "{name} would run this module in addition to {}\n",
             others.join(", ")
         )),
     }
@@ -121,8 +121,10 @@ fn second_module(server: &ServerModuleReply) -> Option<String> {
 
 fn acknowledgement(reply: &ModuleStateReply) -> &str {
     match reply.ack.as_str() {
-        "disk" => "the disk",
-        "receipt" if super::writes::async_word(reply) == Some("semisync") => "receipt, a sync too",
+        "disk" => "the disk write",
+        "receipt" if super::writes::async_word(reply) == Some("semisync") => {
+            "receipt, even for a sync"
+        }
         "receipt" => "receipt",
         other => other,
     }
@@ -257,7 +259,7 @@ pub(crate) fn diverged(name: &str, reply: &DivergedReply) -> String {
         text.push_str(&diverged_server(name, server));
     }
     if text.is_empty() {
-        return format!("nothing is set aside for module {name}\n");
+        return format!("module {name} has no diverged files\n");
     }
     text
 }
@@ -266,18 +268,18 @@ fn diverged_server(name: &str, server: &DivergedServer) -> String {
     let mut text = String::new();
     if server.copy_is_closed {
         text.push_str(&format!(
-            "{}: its copy is not open, so its sets are unknown; skcli module state {name} says why\n",
+            "{}: its copy is not open, so its diverged files are unknown; skcli module state {name} shows why\n",
             server.server
         ));
     } else if !server.answers {
         text.push_str(&format!(
-            "{} does not answer, so its sets are unknown\n",
+            "{} does not respond, so its diverged files are unknown\n",
             server.server
         ));
     }
     if server.pending != 0 {
         text.push_str(&format!(
-            "{}: its copy has not been brought up to date since the forced promotion; that will set aside the files that differ\n",
+            "{}: its copy has not been resynced since the forced promotion; the resync will save the files that differ\n",
             server.server
         ));
     }
@@ -309,16 +311,13 @@ fn diverged_set(name: &str, server: &str, set: &DivergedSet) -> String {
             moment(file.kept_at_unix_ms),
         ]
     });
-    text.push_str(&table(
-        &["FILE", "WAS", "SIZE", "SET ASIDE"],
-        rows.collect(),
-    ));
+    text.push_str(&table(&["FILE", "WAS", "SIZE", "SAVED"], rows.collect()));
     let shown = set.files.len() as u64;
     if shown < set.files_total {
         text.push_str(&format!("and {} more\n", set.files_total - shown));
     }
     text.push_str(&format!(
-        "to remove this set for good: skcli module diverged -m {name} --server {server} --discard {}\n",
+        "to remove this set permanently: skcli module diverged -m {name} --server {server} --discard {}\n",
         set.id
     ));
     text
@@ -331,7 +330,7 @@ pub(crate) fn explain(name: &str, reply: &ExplainReply) -> String {
         .map(|line| format!("\n! {}\n", line.replace('\n', " ")))
         .collect();
     let steps = match reply.steps.is_empty() {
-        true => format!("module {name} has had no change of roles yet\n"),
+        true => format!("module {name} has had no role change yet\n"),
         false => reply.steps.iter().map(step).collect::<Vec<_>>().join("\n"),
     };
     steps + &notes(&reply.notes) + &now
@@ -344,7 +343,7 @@ fn notes(notes: &[LogLine]) -> String {
     }
     let line = |note: &LogLine| format!("{}  {}\n", moment(note.at_unix_ms), note.text);
     let lines: String = notes.iter().map(line).collect();
-    format!("\nbesides, on this server:\n{lines}")
+    format!("\nother events on this server:\n{lines}")
 }
 
 fn step(step: &ExplainStep) -> String {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 pub(crate) fn text(plan: &ClusterPlanReply) -> String {
     let header = ["MODULE", "MODE", "SERVERS", "RUNS ON", "HOME", "EXCLUSIVE"];
-    let mut text = format!("plan of the cluster ({})\n\n", old(plan.applied_age_ms));
+    let mut text = format!("cluster plan ({})\n\n", old(plan.applied_age_ms));
     text += &table(&header, plan.modules.iter().map(module_row).collect());
     text.extend(plan.now.iter().chain(&plan.losses).map(forecast));
     text
@@ -37,7 +37,7 @@ fn forecast(forecast: &Forecast) -> String {
         Some(lost) => format!("\nafter the loss of {lost}\n"),
         None => "\nnow\n".to_owned(),
     };
-    let header = ["SERVER", "MEMORY", "PROCESSORS", "DISK", "CARRIES"];
+    let header = ["SERVER", "MEMORY", "PROCESSORS", "DISK", "MODULES"];
     text += &table(&header, forecast.servers.iter().map(server_row).collect());
     text.extend(forecast.servers.iter().flat_map(shortages));
     text.extend(forecast.outages.iter().map(|outage| {
@@ -68,7 +68,7 @@ fn server_row(server: &ServerForecast) -> Vec<String> {
 fn cell(need: Option<Need>, show: fn(u64) -> String) -> String {
     match need.filter(|need| need.suffices.is_some()) {
         Some(need) => format!("{} of {}", show(need.needed()), show(need.capacity())),
-        None => "not known".to_owned(),
+        None => "unknown".to_owned(),
     }
 }
 
@@ -76,7 +76,7 @@ fn shortages(server: &ServerForecast) -> impl Iterator<Item = String> {
     let disks = server
         .disks
         .iter()
-        .map(|disk| (format!("room on the disk of {}", disk.directory), disk.need));
+        .map(|disk| (format!("free disk space for {}", disk.directory), disk.need));
     [
         ("memory".to_owned(), server.memory),
         ("processor time".to_owned(), server.processor),

@@ -13,11 +13,11 @@ pub(super) fn line(server: &ServerModuleReply) -> Option<String> {
     let (done, total) = (progress.files_done, progress.files_total);
     let mut parts = vec![match progress.phase.as_str() {
         "done" => return None,
-        "examining" => "looking for changes by hand".to_owned(),
+        "examining" => "checking for manual changes".to_owned(),
         // Empty files and directories have no content to compare.
         "listing" if total == 0 => format!("listing, {} names so far", progress.names_listed),
         "listing" => format!("listing, {done} of at least {total} files"),
-        "syncing" => "last sync to its disk".to_owned(),
+        "syncing" => "final sync to disk".to_owned(),
         other => format!("{other}, {done} of {total} files"),
     }];
     parts.extend(
@@ -27,7 +27,7 @@ pub(super) fn line(server: &ServerModuleReply) -> Option<String> {
     );
     match progress.limited_by.as_str() {
         "" => {}
-        "no_stream" => parts.push("waits for the stream".to_owned()),
+        "no_stream" => parts.push("waiting for the stream".to_owned()),
         "peer" => parts.push(format!("limited by the network or {}", server.server)),
         "reading" => parts.push("limited by reading on the primary".to_owned()),
         other => parts.push(format!("limited by {other}")),
@@ -37,11 +37,11 @@ pub(super) fn line(server: &ServerModuleReply) -> Option<String> {
     }
     let scope = match progress.from_journals {
         Some(true) => " from the journals",
-        Some(false) => " by a whole comparison",
+        Some(false) => " by full comparison",
         None => "",
     };
     Some(format!(
-        "reintegration of {}{scope}: {}\n",
+        "resync of {}{scope}: {}\n",
         server.server,
         parts.join(", ")
     ))

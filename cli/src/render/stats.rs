@@ -18,11 +18,11 @@ pub(crate) fn text(module: &str, graphs: &Graphs) -> String {
             milliseconds(point.sync_wait_ms),
         );
     } else if graphs.mode == "mirror" {
-        text += "replicated: not measured, because no server that answers has been primary for a whole step\n";
+        text += "replicated: not measured, because no reachable server has been primary for a full interval\n";
     }
     text += &table(&HEADER, graphs.servers.iter().map(row).collect());
     for silent in graphs.servers.iter().filter(|each| !each.answers) {
-        text += &format!("{} does not tell its figures\n", silent.server);
+        text += &format!("{} reports no metrics\n", silent.server);
     }
     text
 }
@@ -103,7 +103,7 @@ mod tests {
              SERVER  ROUND TRIP  FREE     FULL ON     CONNECTIONS\n\
              s1      0.25 ms     2.0 KiB  1970-01-02  -\n\
              s2      -           -        -           -\n\
-             s2 does not tell its figures\n"
+             s2 reports no metrics\n"
         );
         let json = json("db", &graphs);
         assert_eq!(json["replication"]["bytes_per_s"], 1536.0);

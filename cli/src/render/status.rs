@@ -33,7 +33,7 @@ pub(crate) fn text(overview: &Overview) -> String {
     }
     if !overview.modules.is_empty() {
         parts.push(table(
-            &["MODULE", "SIGN", "SERVERS"],
+            &["MODULE", "HEALTH", "SERVERS"],
             overview.modules.iter().map(module).collect(),
         ));
     }

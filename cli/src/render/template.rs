@@ -13,12 +13,12 @@ pub(crate) fn list(templates: &[Template]) -> String {
             text.push_str(&line(&word));
         }
     }
-    text + "\nskcli module new NAME --template TEMPLATE --set WORD=VALUE WORD=VALUE\n"
+    text + "\nskcli module new NAME --template TEMPLATE --set KEY=VALUE KEY=VALUE\n"
 }
 
 fn line(word: &Word) -> String {
     let default = if word.is_needed() {
-        "needed".to_owned()
+        "required".to_owned()
     } else {
         word.shown_default()
     };

@@ -51,11 +51,11 @@ fn the_cluster_at_a_glance() {
     let expected = "\
 cluster demo, as s1 sees it (0.1 s old)
 leader   s2 (term 3, entry 120)
-majority yes, lease for another 1.4 s
+quorum   yes, lease valid for another 1.4 s
 
-MEMBER  ROLE            STATE  LAN  ADDRESS        HEARD
-s1      server, voter   up     1    10.0.0.1:9453  itself
-                               2    10.1.0.1:9453  itself
+MEMBER  ROLE            STATE  LAN  ADDRESS        HEARTBEAT
+s1      server, voter   up     1    10.0.0.1:9453  local
+                               2    10.1.0.1:9453  local
 s2      server, voter   up     1    10.0.0.2:9453  0.0 s ago
                                2    10.1.0.2:9453  0.0 s ago
 w       witness, voter  DOWN   1    10.0.0.3:9453  never
@@ -77,7 +77,7 @@ fn a_server_without_majority_says_so() {
         "{text}"
     );
     assert!(
-        text.contains("majority NO: this server does not hear a majority"),
+        text.contains("quorum   NO: this server has no quorum"),
         "{text}"
     );
 }
@@ -129,7 +129,7 @@ fn module_reply() -> ModuleStateReply {
 fn a_module_at_a_glance() {
     let expected = "\
 module pg, mirror, epoch 7 (0.0 s old)
-primary s1, in sync: s1, acknowledges after the disk
+primary s1, in sync: s1, acknowledges after the disk write
 last change: s2 was dropped by s1
 
 SERVER  STATE               WANTED   DETAIL              COPIED                              REPORTED
@@ -299,13 +299,13 @@ fn events_logs_and_explanations() {
         ),
         "2026-03-01 11:59:59.250Z  entry 57  s2 became primary\n    because s1 was declared down by s2 and w\n    \
          cost    about 2.1 s without service in all\n    by      server s2, event #42\n\n\
-         besides, on this server:\n\
+         other events on this server:\n\
          2026-03-01 11:59:59.250Z  the application has ended by itself: it is started again\n\n\
          ! s2: runs without its address\n"
     );
     assert_eq!(
         module::explain("pg", &ExplainReply::default()),
-        "module pg has had no change of roles yet\n"
+        "module pg has had no role change yet\n"
     );
 }
 

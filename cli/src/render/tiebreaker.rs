@@ -6,12 +6,12 @@ use serde_json::Value;
 
 /// For a pair in which nothing breaks ties.
 pub(crate) const CHOICES: &str = "\
-when these two servers miss each other, one of these decides which goes on:
-  witness  a small third machine; survives the most: skcli cluster token --witness
+if these two servers lose contact, one of the following decides which one continues:
+  witness  a small third machine; survives the most failures: skcli cluster token --witness
   store    a file share or an S3 bucket; never two primaries: skcli cluster tiebreaker set /mnt/SHARE/sidekick
-  switch   each switches the other off; slower: skcli cluster tiebreaker set --switch AGENT --options SERVER=FILE,SERVER=FILE
+  switch   each can power off the other; slower: skcli cluster tiebreaker set --switch AGENT --options SERVER=FILE,SERVER=FILE
   router   a ping; both may serve: skcli cluster tiebreaker set --router ADDRESS --accept-split-brain
-  none     after the loss of the first server the second waits for you: skcli cluster takeover --reason TEXT
+  none     if the first server is lost, the second needs a manual takeover: skcli cluster takeover --reason TEXT
 ";
 
 /// The same as in the overview.
@@ -21,7 +21,7 @@ pub(crate) fn json(view: &TiebreakerView) -> Value {
 
 pub(crate) fn text(view: &TiebreakerView) -> String {
     let ready = if view.is_ready {
-        "yes: either server can go on without the other"
+        "yes: either server can continue without the other"
     } else {
         "NO: the loss of a server may stop the other"
     };
@@ -59,7 +59,7 @@ pub(crate) fn brief(view: Option<&TiebreakerView>) -> Option<String> {
 
 fn summary(view: &TiebreakerView) -> String {
     let mut text = match (view.kind.as_str(), view.name.as_str()) {
-        ("witness", "") => "none needed: the majority of the servers decides".to_owned(),
+        ("witness", "") => "none needed: a quorum of the servers decides".to_owned(),
         (kind, "") => kind.to_owned(),
         (kind, name) => format!("{kind} ({name})"),
     };

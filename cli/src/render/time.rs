@@ -25,7 +25,7 @@ pub(super) fn age(ms: u64) -> String {
 /// "0.3 s old", for the state that a server shows. The largest number means that it never had a majority.
 pub(super) fn old(ms: u64) -> String {
     if ms == u64::MAX {
-        "never in touch with a majority".to_owned()
+        "never had quorum".to_owned()
     } else {
         format!("{} old", duration(ms))
     }

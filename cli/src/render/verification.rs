@@ -42,7 +42,7 @@ fn listed(found: &VerificationReply) -> String {
     }
     if found.links_unchecked > 0 {
         text += &format!(
-            "{} hard links were compared as single files, because there are too many\n",
+            "{} hard links were compared as separate files, because there are too many\n",
             found.links_unchecked
         );
     }
@@ -93,7 +93,7 @@ pub(super) fn in_state(reply: &ModuleStateReply) -> String {
             text.push('\n');
         }
         if let Some(running) = &server.verifying {
-            text += &format!("a verification runs: so far {}\n", summary(running));
+            text += &format!("verification in progress: so far {}\n", summary(running));
         }
     }
     text

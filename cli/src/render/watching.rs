@@ -102,7 +102,7 @@ pub(crate) fn rules(reply: &ModuleStateReply) -> String {
     });
     let header = ["SERVER", "RULE", "HOLDS SINCE", "ACTS AT", "TEXT"];
     let table = table_or(&header, rows.collect(), || {
-        format!("no failover rule is in force for module {}\n", reply.module)
+        format!("no failover rule is active for module {}\n", reply.module)
     });
     table + &switched_off(reply)
 }

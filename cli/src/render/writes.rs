@@ -67,7 +67,7 @@ mod tests {
             age_ms: 12,
         });
         let text = crate::render::module::state(&reply);
-        let expected = "acknowledges after receipt, a sync too\n\
+        let expected = "acknowledges after receipt, even for a sync\n\
                         cache writebehind, async semisync, window 1.5 MiB, 12 ms old\n";
         assert!(text.contains(expected), "{text}");
         let json = crate::render::json::module(&reply);

@@ -44,7 +44,7 @@ pub(crate) async fn apply(
     if let Some(console) = daemon.console() {
         return Err(Failure::Usage {
             what: format!(
-                "apply changes the machine on which it runs, and cannot go through the console at {}",
+                "apply changes the machine on which it runs, and cannot be used through the console at {}",
                 console.url
             ),
             next: "repeat the command as root on each server, without --host and --context"
@@ -215,7 +215,7 @@ impl Run<'_> {
                 }
                 Ok(None) if began.elapsed() >= wait => {
                     let why = format!("still waiting for {}", progress.awaited);
-                    let next = "repeat the command: it goes on from here";
+                    let next = "repeat the command: it continues from here";
                     return Err(stopped(Code::DeadlineExceeded, &why, next));
                 }
                 Ok(None) => failing_since = None,
@@ -258,7 +258,7 @@ impl Run<'_> {
             }
             Step::LeaveTo(names) => {
                 plan.pending.push(format!(
-                    "not every server has joined; next: the same command on {names}; the last server to join does the rest"
+                    "not every server has joined; next: the same command on {names}; the last server to join completes the setup"
                 ));
                 return Ok(Some(plan));
             }
@@ -268,7 +268,7 @@ impl Run<'_> {
                 progress.is_dissolving = true;
                 self.perform(&Step::Dissolve, Mode::Real).await?;
                 say(self.output, &format!("done: {}", Step::Dissolve))?;
-                "the machine that makes the cluster".to_owned()
+                "the machine that creates the cluster".to_owned()
             }
             // This server may not have applied the change yet.
             step if progress.taken.contains(&step) => format!("the effect of: {step}"),
@@ -285,7 +285,7 @@ impl Run<'_> {
                         let (mut why, next) = (explained.why, explained.next_command);
                         if !units.is_empty() {
                             why += &format!(
-                                "; nothing was stopped, so first type on both servers: systemctl disable --now {}",
+                                "; nothing was stopped, so first run on both servers: systemctl disable --now {}",
                                 units.join(" ")
                             );
                         }
@@ -355,7 +355,7 @@ fn stopped(code: Code, why: &str, next: &str) -> Failure {
     Failure::Refused {
         code,
         explained: Box::new(Explained {
-            what: "not everything was done".to_owned(),
+            what: "not all steps were completed".to_owned(),
             why: why.to_owned(),
             next_command: next.to_owned(),
             kind: KIND_STOPPED.to_owned(),

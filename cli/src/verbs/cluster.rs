@@ -231,7 +231,7 @@ fn server_name(given: Option<&str>) -> Result<String, Failure> {
         .to_lowercase();
     let host = host.trim();
     member_name(host.split('.').next().unwrap_or_default()).map_err(|_| Failure::Usage {
-        what: format!("the host name \"{host}\" cannot serve as the name of the server"),
+        what: format!("the host name \"{host}\" is not a valid server name"),
         next: "repeat the command with --server NAME".to_owned(),
     })
 }

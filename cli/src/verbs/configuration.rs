@@ -32,7 +32,8 @@ pub(super) async fn config(
         }
         (Some(_), None) if args.history || args.export.is_some() => {
             return Err(usage(
-                "--history and --export show what is in force, so they take no package".to_owned(),
+                "--history and --export show the installed configuration, so they take no package"
+                    .to_owned(),
             ));
         }
         (Some(_), None) | (None, Some(_)) => {}
@@ -64,7 +65,7 @@ async fn entry_of(name: &str, number: u64, daemon: &DaemonClient) -> Result<u64,
     found
         .map(|each| each.version)
         .ok_or_else(|| Failure::Usage {
-            what: format!("this server knows no version v{number} of the configuration"),
+            what: format!("this server has no version v{number} of the configuration"),
             next: format!("skcli module config {name} --history"),
         })
 }

@@ -19,10 +19,10 @@ pub(crate) fn run(
         ContextVerb::Add { name } => {
             if all.contexts.contains_key(name) {
                 let next = format!("skcli context remove {name}");
-                return Err(usage(format!("the context {name} exists"), &next));
+                return Err(usage(format!("the context {name} already exists"), &next));
             }
             let console = Console::given(wanted)?;
-            let done = format!("the context {name} leads to {}", console.url);
+            let done = format!("the context {name} points to {}", console.url);
             all.contexts.insert(name.clone(), console);
             done
         }
@@ -45,7 +45,7 @@ pub(crate) fn run(
             all.get(name)?;
             all.contexts.remove(name);
             all.current.take_if(|current| current.as_str() == name);
-            format!("the context {name} is forgotten")
+            format!("the context {name} is removed")
         }
     };
     all.save()?;

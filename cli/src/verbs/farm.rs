@@ -50,7 +50,7 @@ async fn traffic(
 ) -> Result<u8, Failure> {
     let module = args.name.module.clone().or_else(calling_module);
     let module = module.ok_or_else(|| Failure::Usage {
-        what: "the name of the module is missing".to_owned(),
+        what: "the module name is missing".to_owned(),
         next: "skcli farm traffic open -m NAME    or    skcli farm traffic close -m NAME"
             .to_owned(),
     })?;

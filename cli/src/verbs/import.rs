@@ -105,7 +105,7 @@ async fn make(name: &str, server: &Server, daemon: &DaemonClient) -> Result<Stri
     };
     let reply = answer(INIT_WAIT_S, daemon.cluster().await?.init(request)).await?;
     Ok(format!(
-        "done: cluster {name} exists; this server is {} (id {}); fingerprint of its certificate authority: {}",
+        "done: cluster {name} created; this server is {} (id {}); fingerprint of its certificate authority: {}",
         server.name, reply.server_id, reply.ca_fingerprint
     ))
 }
@@ -155,7 +155,9 @@ fn steps(name: &str, servers: &[Server], here: Option<usize>, has_cluster: bool)
         lines.push("then break ties with a store, a switch or a router (skcli cluster tiebreaker set --help), or".to_owned());
     }
     if servers.len().is_multiple_of(2) {
-        lines.push("on another machine, with a token of skcli cluster token --witness:".to_owned());
+        lines.push(
+            "on another machine, with a token from skcli cluster token --witness:".to_owned(),
+        );
         lines.push(format!(
             "    skcli cluster join {contact} TOKEN --server witness --address HOST:{PORT}"
         ));
@@ -175,7 +177,7 @@ fn plan(is_first: bool) -> Vec<String> {
     } else {
         [
             Line::info(
-                "nothing would change on this machine: only the first server of the file makes the cluster",
+                "nothing would change on this machine: only the first server in the file creates the cluster",
             ),
             Line::no_risk(),
         ]

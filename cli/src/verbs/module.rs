@@ -256,7 +256,7 @@ async fn verify(args: &Verify, daemon: &DaemonClient, output: &Output) -> Result
     };
     let mut client = daemon.module().await?;
     output.hint(&format!(
-        "comparing; skcli module state -m {module} shows how far it is"
+        "comparing; skcli module state -m {module} shows the progress"
     ));
     let reply = client
         .verify(request)
@@ -312,7 +312,8 @@ async fn require_epoch_check(daemon: &DaemonClient) -> Result<(), Failure> {
             code: Code::Unimplemented,
             mut explained,
         }) => {
-            explained.what = "nothing was done: the daemon does not know --expect-epoch".to_owned();
+            explained.what =
+                "nothing was done: the daemon does not support --expect-epoch".to_owned();
             Err(Failure::Refused {
                 code: Code::FailedPrecondition,
                 explained,

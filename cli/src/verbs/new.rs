@@ -26,7 +26,10 @@ pub(super) async fn new(args: &New, daemon: &DaemonClient, output: &Output) -> R
     let is_written = args.install && holds(directory, &files);
     if !is_written && fs::symlink_metadata(directory).is_ok() {
         return Err(Failure::Usage {
-            what: format!("{} exists, and is left as it is", directory.display()),
+            what: format!(
+                "{} already exists, and was not changed",
+                directory.display()
+            ),
             next: format!("{} -o ANOTHER-DIRECTORY", typed(&filling.command(&[]))),
         });
     }

@@ -36,7 +36,7 @@ pub(crate) async fn run(
         PathBuf::from(format!("sidekick-support-{now}.zip"))
     });
     if path.exists() {
-        let what = format!("{} exists, and stays as it is", path.display());
+        let what = format!("{} already exists, and was not changed", path.display());
         return Err(usage(what, "skcli support NEW_FILE"));
     }
     let (file, missing) = match daemon.console() {
@@ -127,7 +127,7 @@ async fn ask(console: &Console, method: &str, path: &str, body: String) -> Resul
 
 fn not_made(code: Code, why: &str, next: &str) -> Failure {
     let explained = Box::new(api::v1::Explained {
-        what: "no support file was made".to_owned(),
+        what: "no support file was created".to_owned(),
         why: why.to_owned(),
         next_command: next.to_owned(),
         ..api::v1::Explained::default()

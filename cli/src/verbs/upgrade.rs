@@ -71,7 +71,7 @@ async fn show(
     if reply.plan == 0 {
         return output.changed(&reply.lines);
     }
-    output.hint("it goes on without this command; on any member: skcli cluster upgrade --follow");
+    output.hint("the operation continues without this command; on any member: skcli cluster upgrade --follow");
     follow(reply, daemon, output).await
 }
 
@@ -104,7 +104,7 @@ async fn follow(
         tokio::time::sleep(LOOK_EVERY).await;
         match progress(daemon).await {
             Ok(reply) if reply.plan > known.plan => {
-                return Err(unfinished("another one has begun since".to_owned()));
+                return Err(unfinished("another upgrade has started since".to_owned()));
             }
             Ok(reply) => {
                 heard_at = Instant::now();

@@ -184,8 +184,7 @@ pub(super) fn named(name: &Calling) -> Result<String, Failure> {
 
 fn no_module() -> Failure {
     Failure::Usage {
-        what: "the name of the module is missing: -m NAME gives it, and in scripts SK_MODULE does"
-            .to_owned(),
+        what: "the module name is missing: pass -m NAME, or set SK_MODULE in a script".to_owned(),
         next: "skcli module list".to_owned(),
     }
 }

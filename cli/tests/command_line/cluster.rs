@@ -11,7 +11,7 @@ fn a_cluster_is_planned_and_made() {
     let output = skcli(daemon.root(), init);
     assert_eq!(
         stdout(&output),
-        "cluster demo exists; this server is s1 (id 1)\n\
+        "cluster demo created; this server is s1 (id 1)\n\
          fingerprint of its certificate authority: 10.0.0.1:9453 [fd00::1]:9453 lease 0\n\
          next: skcli cluster token    # once for each server that will join\n"
     );
@@ -36,7 +36,7 @@ fn a_server_joins_with_a_token() {
     let output = skcli(daemon.root(), "cluster token --dry-run");
     assert_eq!(
         stdout(&output),
-        "would be: a token, good once, until 1970-01-01 00:16:40.000Z\ntoken dry true\nnothing was done\n"
+        "would be: a single-use token, valid until 1970-01-01 00:16:40.000Z\ntoken dry true\nnothing was done\n"
     );
     let output = skcli(daemon.root(), "--json cluster token --witness --valid 5m");
     assert_eq!(
@@ -117,8 +117,8 @@ fn the_plan_tells_a_shortage_from_what_is_not_known() {
     assert_eq!(
         stdout(&output).rsplit("\n\n").next().unwrap(),
         "after the loss of s1\n\
-         SERVER  MEMORY     PROCESSORS  DISK  CARRIES\n\
-         s2      not known  2.5 of 2.0        db\n\
+         SERVER  MEMORY   PROCESSORS  DISK  MODULES\n\
+         s2      unknown  2.5 of 2.0        db\n\
          WARN s2 has too little processor time\n"
     );
     let plan = json_of(&skcli(daemon.root(), "cluster plan --json"));

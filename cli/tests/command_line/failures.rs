@@ -111,7 +111,7 @@ fn an_expected_epoch_is_not_sent_to_a_daemon_that_would_ignore_it() {
     ] {
         let output = skcli(daemon.root(), command);
         assert_eq!(output.status.code(), Some(4), "{command}");
-        assert!(stderr(&output).contains("does not know --expect-epoch"));
+        assert!(stderr(&output).contains("does not support --expect-epoch"));
     }
 }
 

@@ -22,7 +22,7 @@ const INIT: &str =
 const OTHERS: &str = "on n2, with a token:
     skcli cluster join 127.0.0.1:9453 TOKEN --server n2 --address 198.51.100.2:9453,[fd00:51::2]:9453
 then break ties with a store, a switch or a router (skcli cluster tiebreaker set --help), or
-on another machine, with a token of skcli cluster token --witness:
+on another machine, with a token from skcli cluster token --witness:
     skcli cluster join 127.0.0.1:9453 TOKEN --server witness --address HOST:9453
 ";
 
@@ -31,7 +31,7 @@ fn the_first_server_makes_the_cluster_and_says_what_to_type_elsewhere() {
     let daemon = FakeDaemon::without_cluster();
     let command = import(daemon.root(), HERE_FIRST);
     let made = stdout(&skcli(daemon.root(), &format!("{command} --name demo")));
-    let done = "done: cluster demo exists; this server is n1 (id 1); fingerprint of its certificate authority: 127.0.0.1:9453 [fd00:51::1]:9453 lease 0\n";
+    let done = "done: cluster demo created; this server is n1 (id 1); fingerprint of its certificate authority: 127.0.0.1:9453 [fd00:51::1]:9453 lease 0\n";
     let expected = format!("{done}on n1, this server:\n{TOKEN}{OTHERS}! ");
     assert!(made.starts_with(&expected), "{made}");
     assert!(

@@ -110,13 +110,13 @@ fn files_set_aside_are_listed_and_discarded() {
         "s1: set 5, 2 files, 8.0 KiB, in /srv/.pg.sidekick-diverged/5\n\
          \x20 s2 is primary by force (by ann)\n\
          \x20 complete copy from before the resync: /srv/.pg.sidekick-diverged/5/tree\n\
-         FILE  WAS      SIZE     SET ASIDE\n\
+         FILE  WAS      SIZE     SAVED\n\
          pg/a  removed  2.0 KiB  1970-01-01 00:00:01.000Z\n\
          and 1 more\n\
-         to remove this set for good: skcli module diverged -m pg --server s1 --discard 5\n\
-         s2 does not answer, so its sets are unknown\n\
-         s2: its copy has not been brought up to date since the forced promotion; that will set aside the files that differ\n\
-         s3: its copy is not open, so its sets are unknown; skcli module state pg says why\n"
+         to remove this set permanently: skcli module diverged -m pg --server s1 --discard 5\n\
+         s2 does not respond, so its diverged files are unknown\n\
+         s2: its copy has not been resynced since the forced promotion; the resync will save the files that differ\n\
+         s3: its copy is not open, so its diverged files are unknown; skcli module state pg shows why\n"
     );
     let servers = &json_of(&skcli(daemon.root(), "module diverged pg --json"))["servers"];
     assert_eq!(servers[0]["sets"][0]["files"][0]["path"], "pg/a");

@@ -87,7 +87,7 @@ fn a_configuration_is_shown_exported_changed_and_restored() {
     assert!(shown.contains("conf/userconfig.xml:\n<safe>"), "{shown}");
     assert!(shown.contains("\nbin/start_prim, 10 B\n"), "{shown}");
     let versions = ask("-m pg --history");
-    assert!(versions.contains("in force"), "{versions}");
+    assert!(versions.contains("active"), "{versions}");
     assert!(versions.contains("bob"), "{versions}");
     let edited = daemon.root().join("edited").display().to_string();
     let exported = ask(&format!("pg --export {edited}"));
@@ -170,9 +170,9 @@ fn a_good_configuration_is_explained() {
     let directory = module_directory(place.path(), GOOD);
     let output = skcli(root.path(), &format!("module check {directory}"));
     let expected = format!(
-        "{directory} is good\n  mode         mirror\n  replicated   /srv/a\n  \
-         acknowledges after the disk of both servers (async=\"none\")\n  scripts      start_prim stop_prim\n  \
-         deadlines    start 300 s, stop 300 s, forced stop 300 s\n\
+        "{directory} is valid\n  mode         mirror\n  replicated   /srv/a\n  \
+         acknowledges when it is on the disks of both servers (async=\"none\")\n  scripts      start_prim stop_prim\n  \
+         timeouts     start 300 s, stop 300 s, forced stop 300 s\n\
          notice: {directory}/conf/userconfig.xml:3:6: packetsize of <rfs> has no effect: Sidekick chooses sizes and \
          parallelism itself\n"
     );
@@ -228,5 +228,5 @@ fn a_new_module_asks_for_what_it_needs_and_replaces_nothing() {
     assert!(stdout(&made).contains("next, on each server:  mkdir -p /srv/web\n"));
     let again = new(&good);
     assert_eq!(again.status.code(), Some(2));
-    assert!(stderr(&again).contains("exists, and is left as it is"));
+    assert!(stderr(&again).contains("already exists, and was not changed"));
 }

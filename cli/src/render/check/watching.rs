@@ -42,7 +42,7 @@ fn up(probe: &Probe) -> String {
             protocol: Some(_),
         } => format!("port {port} of {host} responds to a request"),
         Probe::Tcp { host, port, .. } => format!("port {port} of {host} accepts connections"),
-        Probe::Ping { host } => format!("{host} answers a ping"),
+        Probe::Ping { host } => format!("{host} responds to ping"),
         Probe::Interface {
             name: Some(name), ..
         } => format!("{name} has a link"),
@@ -54,14 +54,14 @@ fn up(probe: &Probe) -> String {
         Probe::Address { address } => format!("no other machine has {address}"),
         Probe::OwnAddress { address } => format!("its server has {address}"),
         Probe::Connections { address } => format!("the connections of {address} are counted"),
-        Probe::Mount { path } => format!("{} answers", path.display()),
-        Probe::Path { path } => format!("{} exists at the start", path.display()),
-        Probe::Custom { program, .. } => format!("bin/{program} says up"),
+        Probe::Mount { path } => format!("{} responds", path.display()),
+        Probe::Path { path } => format!("{} exists at startup", path.display()),
+        Probe::Custom { program, .. } => format!("bin/{program} reports up"),
         Probe::Module { name, host, .. } => match host {
             Some(host) => format!("module {name} runs on {host}"),
             None => format!("module {name} runs on this server"),
         },
-        Probe::SplitBrain { hosts } => format!("one of {} answers a ping", hosts.join(", ")),
+        Probe::SplitBrain { hosts } => format!("one of {} responds to ping", hosts.join(", ")),
         Probe::Process(process) => processes(process),
         Probe::Unit { name } => format!("systemd runs {name}"),
     }
@@ -75,11 +75,11 @@ fn processes(probe: &ProcessProbe) -> String {
         (least, Some(most)) => format!("there are {least} to {most} processes"),
     };
     let name = match &probe.name_regex {
-        Some(expression) => format!("like {expression}"),
+        Some(expression) => format!("matching {expression}"),
         None => probe.name.clone(),
     };
     let arguments = match &probe.argument_regex {
-        Some(expression) => format!(" with arguments like {expression}"),
+        Some(expression) => format!(" with arguments matching {expression}"),
         None => String::new(),
     };
     format!("{count} {name}{arguments}")
@@ -143,7 +143,7 @@ fn operand(operand: &Operand) -> String {
 
 fn word(state: ResourceState) -> &'static str {
     match state {
-        ResourceState::Init => "not looked at",
+        ResourceState::Init => "not checked yet",
         ResourceState::Up => "up",
         ResourceState::Down => "down",
         ResourceState::Unknown => "unknown",
@@ -156,9 +156,9 @@ fn consequence(action: &Action) -> String {
         Action::StopStart => {
             "the secondary takes over; without one the application is restarted".to_owned()
         }
-        Action::Wait => "this server does not lead until that ends".to_owned(),
+        Action::Wait => "this server cannot be primary while that lasts".to_owned(),
         Action::Stop => "the module is stopped on this server".to_owned(),
-        Action::Swap => "the servers exchange their roles".to_owned(),
+        Action::Swap => "the module switches over".to_owned(),
         Action::RestartServices(names) => format!("the scripts restart {}", names.join(", ")),
         Action::Handler(program) => format!("bin/{program} is run"),
     }
@@ -182,14 +182,14 @@ mod tests {
         let checkers: Vec<String> = watching.checkers.iter().map(super::checker).collect();
         let expected = [
             "proc.postgres: there is a process postgres; every 10 s on the primary",
-            "ping.gw: 10.0.0.1 answers a ping; every 10 s in all states",
+            "ping.gw: 10.0.0.1 responds to ping; every 10 s in all states",
         ];
         assert_eq!(checkers, expected);
         let rules: Vec<String> = watching.rules.iter().map(super::rule).collect();
         let expected = [
-            "a: when ping.gw of the other server is down and not (any proc is up or ping.gw is not up) for 15 s, the servers exchange their roles",
+            "a: when ping.gw of the other server is down and not (any proc is up or ping.gw is not up) for 15 s, the module switches over",
             "proc_postgres: when proc.postgres is down, the application is restarted on its server",
-            "p_gw: when ping.gw is down for 15 s, this server does not lead until that ends",
+            "p_gw: when ping.gw is down for 15 s, this server cannot be primary while that lasts",
         ];
         assert_eq!(rules, expected);
     }

@@ -99,11 +99,11 @@ fn modules_without_any_say_so() {
     };
     assert_eq!(resources(&none), "nothing is watched for module pg\n");
     assert_eq!(history(&none), "no resource of module pg has changed\n");
-    assert_eq!(rules(&none), "no failover rule is in force for module pg\n");
+    assert_eq!(rules(&none), "no failover rule is active for module pg\n");
     assert_eq!(
         each(&[none.clone(), none], rules),
-        "module pg\nno failover rule is in force for module pg\n\n\
-         module pg\nno failover rule is in force for module pg\n"
+        "module pg\nno failover rule is active for module pg\n\n\
+         module pg\nno failover rule is active for module pg\n"
     );
 }
 

@@ -34,8 +34,9 @@ pub(crate) async fn export(daemon: &DaemonClient, output: &Output) -> Result<u8,
             }
             None => {
                 module.package = Some(name.into());
-                head +=
-                    &format!("# beside this file: skcli module config {name} --export {name}\n");
+                head += &format!(
+                    "# run in the directory of this file: skcli module config {name} --export {name}\n"
+                );
             }
         }
         description.modules.push(module);

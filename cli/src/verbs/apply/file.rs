@@ -95,7 +95,7 @@ pub(super) struct Module {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(
     untagged,
-    expecting = "expected a text or a whole number: put the value in quotes"
+    expecting = "expected a string or an integer: put the value in quotes"
 )]
 pub(super) enum Value {
     Text(String),
@@ -196,7 +196,7 @@ impl Description {
 
     fn check(&self) -> Result<(), Mistake> {
         let bad_name = |name: &str, expected: String| {
-            let why = format!("\"{name}\" cannot be a name: {expected}");
+            let why = format!("\"{name}\" is not a valid name: {expected}");
             (name.to_owned(), why)
         };
         member_name(&self.cluster).map_err(|it| bad_name(&self.cluster, it))?;
@@ -228,7 +228,7 @@ impl Description {
             require(
                 tiebreaker.router.is_empty() || tiebreaker.accept_split_brain,
                 "router",
-                "lets both servers serve when they reach it but not each other: set accept_split_brain to true, or take a store",
+                "lets both servers serve when they reach it but not each other: set accept_split_brain to true, or use a store",
             )?;
         }
         let mut modules = BTreeSet::new();
@@ -242,11 +242,11 @@ impl Description {
             require(
                 is_set_used,
                 name,
-                "has a package, and set is for a template",
+                "has a package, but set applies only to a template",
             )?;
             for server in &module.servers {
                 let is_known = self.servers.iter().any(|it| it.name == *server);
-                require(is_known, server, "is none of the servers")?;
+                require(is_known, server, "is not one of the servers")?;
             }
         }
         Ok(())
@@ -269,7 +269,8 @@ pub(super) fn read(path: &Path) -> Result<Description, Failure> {
         let line = line.map(|line| format!(":{line}")).unwrap_or_default();
         Failure::Usage {
             what: format!("{}{line}: {why}", path.display()),
-            next: "correct the file; `skcli export` shows the one of a running cluster".to_owned(),
+            next: "correct the file; `skcli export` prints the file for a running cluster"
+                .to_owned(),
         }
     })
 }
@@ -279,7 +280,7 @@ fn parse(bytes: &[u8], is_toml: bool) -> Result<Description, (Option<usize>, Str
     let text = module::text_of(bytes).ok_or_else(|| {
         (
             None,
-            "this is too long, or no text in UTF-8 or UTF-16".to_owned(),
+            "the file is too large, or is not UTF-8 or UTF-16 text".to_owned(),
         )
     })?;
     let description: Description = if is_toml {
@@ -297,7 +298,7 @@ fn parse(bytes: &[u8], is_toml: bool) -> Result<Description, (Option<usize>, Str
             match text.lines().position(is_tabbed) {
                 Some(at) => (
                     Some(at + 1),
-                    format!("YAML is indented with blanks, and this line has a tab ({error})"),
+                    format!("YAML must be indented with spaces, but this line has a tab ({error})"),
                 ),
                 None => (error.location().map(|at| at.line()), error.to_string()),
             }

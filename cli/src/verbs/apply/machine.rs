@@ -41,7 +41,7 @@ pub(super) fn identify(description: &Description, given: Option<&str>) -> Result
         ([me], _) => return Ok(me.name.clone()),
         (_, Some(name)) => format!("the file has no machine {name}"),
         ([], None) => "this machine has none of the addresses in the file".to_owned(),
-        (_, None) => "this machine has the addresses of several in the file".to_owned(),
+        (_, None) => "this machine has the addresses of several machines in the file".to_owned(),
     };
     Err(Failure::Usage {
         what,
@@ -108,7 +108,7 @@ pub(super) fn disable(name: &str, stops: bool, is_replaced: bool) -> Result<(), 
         if !ended.status.success() {
             let said = String::from_utf8_lossy(&ended.stderr);
             return Err(Failure::Io {
-                action: "switch off",
+                action: "disable",
                 path: name.into(),
                 source: io::Error::other(said.trim().to_owned()),
             });

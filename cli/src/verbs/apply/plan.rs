@@ -169,7 +169,7 @@ pub(super) enum Step {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Step::MakeDirectory(path) => write!(f, "make the directory {}", path.display()),
+            Step::MakeDirectory(path) => write!(f, "create the directory {}", path.display()),
             Step::Disable { unit, stops } => {
                 let stop = if *stops { "stop and " } else { "" };
                 write!(
@@ -177,10 +177,13 @@ impl fmt::Display for Step {
                     "{stop}disable the unit {unit}, because Sidekick starts the application"
                 )
             }
-            Step::Found => write!(f, "make the cluster, with this server as its first member"),
+            Step::Found => write!(
+                f,
+                "create the cluster, with this server as its first member"
+            ),
             Step::Dissolve => write!(
                 f,
-                "give up the new cluster, because another machine may have made one at the same time"
+                "discard the new cluster, because another machine may have created one at the same time"
             ),
             Step::Join { server, address } => write!(f, "join {server} at {address}"),
             Step::Invite(name) => write!(f, "let {name} join with the shared secret"),
@@ -263,14 +266,14 @@ fn obstacle(goal: &Goal, cluster: &ClusterStateReply) -> Option<Step> {
         let name = name.map_or("a member", String::as_str);
         return Some(Step::Refuse {
             why: format!(
-                "this machine is {name} of cluster {}, and the file makes it {me} of {wanted}",
+                "this machine is {name} of cluster {}, but the file describes it as {me} of {wanted}",
                 cluster.cluster
             ),
             next: "skcli export".to_owned(),
         });
     }
     let is_current = name.is_some() && cluster.has_quorum;
-    (!is_current).then(|| Step::Wait("a majority of the cluster".to_owned()))
+    (!is_current).then(|| Step::Wait("quorum".to_owned()))
 }
 
 fn runs_on(state: &ModuleStateReply, server: &str) -> bool {
@@ -366,11 +369,11 @@ impl Plan {
                 });
             }
             (None, None, None) => {
-                return self.steps.push(Step::Wait("a server to make the cluster".to_owned()));
+                return self.steps.push(Step::Wait("a server to create the cluster".to_owned()));
             }
             (None, None, Some(rank)) => self.found(rank, seen),
             (Some(_), Some((name, _)), _) => self.steps.push(Step::Wait(format!(
-                "{name}, which is in another cluster; if that one has no module, type `skcli cluster leave --alone` there"
+                "{name}, which is in another cluster; if that one has no module, run `skcli cluster leave --alone` there"
             ))),
             (Some(_), None, _) => {}
         }
@@ -406,7 +409,7 @@ impl Plan {
                 names(unsure.map(|(name, _)| name))
             )));
         } else if seen.fresh_for < turn {
-            let what = "the servers before this one in the file, which may be making the cluster";
+            let what = "the servers before this one in the file, which may be creating the cluster";
             self.steps.push(Step::Wait(what.to_owned()));
         }
         self.steps.push(Step::Found);
@@ -418,11 +421,9 @@ impl Plan {
         let note = match (&goal.description.tiebreaker, set.map(Tiebreaker::of)) {
             (Some(wanted), Some(set)) if wanted.is_met_by(&set) => return,
             (Some(_), _) => return self.steps.push(Step::SetTiebreaker),
-            (None, Some(_)) => {
-                "note: the file has no tie-breaker, and the one of the cluster stays"
-            }
+            (None, Some(_)) => "note: the file has no tie-breaker, so the current one is kept",
             (None, None) if goal.description.machines().count() == 2 => {
-                "note: without a tie-breaker or a witness, nothing survives the loss of the server that made the cluster"
+                "note: without a tie-breaker or a witness, nothing survives the loss of the server that created the cluster"
             }
             (None, None) => return,
         };
@@ -439,7 +440,7 @@ impl Plan {
             let name = &member.name;
             let Some(machine) = goal.description.machines().find(|it| it.name == *name) else {
                 self.notes.push(format!(
-                    "note: the member {name} is not in the file, and stays"
+                    "note: the member {name} is not in the file, but is kept"
                 ));
                 continue;
             };
@@ -456,7 +457,7 @@ impl Plan {
         for name in seen.modules.keys() {
             if goal.wishes.iter().all(|wish| wish.name != *name) {
                 self.notes.push(format!(
-                    "note: the module {name} is not in the file, and stays"
+                    "note: the module {name} is not in the file, but is kept"
                 ));
             }
         }
@@ -476,7 +477,7 @@ impl Plan {
             });
         }
         if installed.has_other_directories {
-            self.pending.push(format!("{module} keeps its configuration, because the file has other replicated directories; correct the file, or: skcli module config {module} PACKAGE"));
+            self.pending.push(format!("{module} keeps its configuration, because the file has different replicated directories; correct the file, or: skcli module config {module} PACKAGE"));
         } else if !is_configured {
             let module = module.clone();
             self.steps.push(Step::Configure { module, files });
@@ -484,7 +485,7 @@ impl Plan {
         let hosts: BTreeSet<&String> = state.servers.iter().map(|it| &it.server).collect();
         if hosts != wish.servers.iter().collect::<BTreeSet<_>>() {
             self.pending.push(format!(
-                "{module} stays on {}, and the file says {}: skcli module place --help",
+                "{module} stays on {}, but the file says {}: skcli module place --help",
                 names(hosts.into_iter()),
                 wish.servers.join(", ")
             ));
@@ -533,10 +534,10 @@ impl Plan {
                 )));
             }
             if server.needs_restart {
-                self.pending.push(format!("{module} still runs with its former settings on {name}; next, there: skcli module restart {module}"));
+                self.pending.push(format!("{module} still runs with its previous settings on {name}; next, there: skcli module restart {module}"));
             }
             if server.needs_switchover {
-                self.pending.push(format!("{module} still has its former cache mode on {name}; next: skcli module swap {module}"));
+                self.pending.push(format!("{module} still has its previous cache mode on {name}; next: skcli module swap {module}"));
             }
         }
         !servers.iter().any(|it| it.needs_restart)

@@ -26,7 +26,7 @@ impl Secret {
             .is_some_and(|text| text.chars().count() < CHARACTERS_MIN)
         {
             return Err(usage(format!(
-                "the shared secret needs at least {CHARACTERS_MIN} random characters, because whoever guesses it can join"
+                "the shared secret needs at least {CHARACTERS_MIN} random characters, because anyone who guesses it can join"
             )));
         }
         Ok(Secret(text))
@@ -35,7 +35,7 @@ impl Secret {
     pub(super) fn text(&self) -> Result<String, Failure> {
         self.0.clone().ok_or_else(|| {
             usage(format!(
-                "machines are still to join, and the shared secret is neither in --secret-file nor in {VARIABLE}"
+                "some machines have not joined yet, and the shared secret is neither in --secret-file nor in {VARIABLE}"
             ))
         })
     }
@@ -44,16 +44,19 @@ impl Secret {
 /// No message repeats the path of a file that is missing: it may be the secret itself, given by mistake.
 fn read(file: &Path) -> Result<String, Failure> {
     let metadata = std::fs::metadata(file)
-        .map_err(|error| usage(format!("--secret-file names no file: {error}")))?;
+        .map_err(|error| usage(format!("cannot access --secret-file: {error}")))?;
     if metadata.is_file() && crate::platform::is_open_to_others(&metadata) {
         return Err(Failure::Usage {
-            what: format!("other users may open {}, the shared secret", file.display()),
+            what: format!(
+                "the shared secret in {} is accessible to other users",
+                file.display()
+            ),
             next: format!("chmod 600 {}", file.display()),
         });
     }
     let bytes = crate::package::read_file(file)?;
     let text = module::text_of(&bytes).map(|text| text.into_owned());
-    text.ok_or_else(|| usage(format!("{} is no text", file.display())))
+    text.ok_or_else(|| usage(format!("{} is not a text file", file.display())))
 }
 
 fn usage(what: String) -> Failure {

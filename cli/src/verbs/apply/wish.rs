@@ -141,7 +141,7 @@ impl Wish {
         if is_mirror && servers.len() != 2 {
             let all = servers.join(", ");
             return Err(format!(
-                "a mirror has two servers: name them (here are {all})"
+                "a mirror needs exactly two servers: name them (found {all})"
             ));
         }
         let connection = Connection::of(&package);
