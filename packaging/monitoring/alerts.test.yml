@@ -83,7 +83,7 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: { severity: critical, cluster: lab, member: s1 }
-            exp_annotations: { summary: "s1 hears no majority", next: "skcli cluster state" }
+            exp_annotations: { summary: "s1 has no quorum", next: "skcli cluster state" }
       - alertname: SidekickDiskFailed
         eval_time: 4m
         exp_alerts:
@@ -98,7 +98,7 @@ tests:
         eval_time: 6m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab, member: s1 }
-            exp_annotations: { summary: "s1 is silent", next: "skcli cluster state" }
+            exp_annotations: { summary: "s1 is unreachable", next: "skcli cluster state" }
       - alertname: SidekickTakeFailed
         eval_time: 22m
         exp_alerts:
@@ -123,7 +123,7 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab, member: s1 }
-            exp_annotations: { summary: "a LAN of s1 is silent", next: "skcli cluster state" }
+            exp_annotations: { summary: "a LAN of s1 is unreachable", next: "skcli cluster state" }
       - alertname: SidekickDiskFull
         eval_time: 8m
         exp_alerts:
@@ -153,7 +153,7 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab, module: shop, member: s1 }
-            exp_annotations: { summary: "files of shop wait for you on s1", next: "skcli status" }
+            exp_annotations: { summary: "diverged files of shop are saved on s1", next: "skcli status" }
       - alertname: SidekickNotReady
         eval_time: 11m
         exp_alerts:
@@ -173,12 +173,12 @@ tests:
         eval_time: 14m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab, module: shop, member: s1 }
-            exp_annotations: { summary: "s1 lacks a program or unit of shop", next: "skcli cluster check" }
+            exp_annotations: { summary: "s1 is missing a program or unit of shop", next: "skcli cluster check" }
       - alertname: SidekickOwnersDiffer
         eval_time: 15m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab, module: shop }
-            exp_annotations: { summary: "owners of the files of shop have other numbers on the other server", next: "skcli cluster check" }
+            exp_annotations: { summary: "owners of the files of shop have different user or group IDs on the other server", next: "skcli cluster check" }
       - alertname: SidekickNfsExport
         eval_time: 16m
         exp_alerts:
@@ -188,7 +188,7 @@ tests:
         eval_time: 16m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab, module: shop }
-            exp_annotations: { summary: "shop may run on both servers at once", next: "skcli cluster check" }
+            exp_annotations: { summary: "shop may run on both servers at the same time", next: "skcli cluster check" }
       - alertname: SidekickDiskSmaller
         eval_time: 17m
         exp_alerts:
@@ -198,17 +198,17 @@ tests:
         eval_time: 18m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab, module: shop }
-            exp_annotations: { summary: "shop lies on unlike file systems", next: "skcli cluster check" }
+            exp_annotations: { summary: "shop is on different types of file system", next: "skcli cluster check" }
       - alertname: SidekickVersionsDiffer
         eval_time: 18m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab, module: shop }
-            exp_annotations: { summary: "the database of shop has another version on the other server", next: "skcli cluster check" }
+            exp_annotations: { summary: "the database of shop has a different version on the other server", next: "skcli cluster check" }
       - alertname: SidekickNameChanged
         eval_time: 18m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab, member: s1 }
-            exp_annotations: { summary: "s1 resolves a name to another address than the one in use", next: "skcli cluster check" }
+            exp_annotations: { summary: "s1 resolves a name to an address other than the one in use", next: "skcli cluster check" }
       - alertname: SidekickClockDiffers
         eval_time: 19m
         exp_alerts:
@@ -218,7 +218,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: lab }
-            exp_annotations: { summary: "the certificate of the consoles ends soon", next: "skcli cluster check" }
+            exp_annotations: { summary: "the console certificate expires soon", next: "skcli cluster check" }
       - alertname: SidekickUnchecked
         eval_time: 21m
         exp_alerts:
@@ -255,13 +255,13 @@ tests:
         eval_time: 2m
         exp_alerts:
           - exp_labels: { severity: warning, job: sidekick, instance: s1 }
-            exp_annotations: { summary: "s1 does not answer, or refuses the token", next: "systemctl status sidekick-console" }
+            exp_annotations: { summary: "s1 does not respond, or refuses the token", next: "systemctl status sidekick-console" }
       - { alertname: SidekickDaemonSilent, eval_time: 1m, exp_alerts: [] }
       - alertname: SidekickDaemonSilent
         eval_time: 2m
         exp_alerts:
           - exp_labels: { severity: critical, instance: s2 }
-            exp_annotations: { summary: "the Sidekick daemon on s2 does not answer", next: "systemctl status sidekick" }
+            exp_annotations: { summary: "the Sidekick daemon on s2 does not respond", next: "systemctl status sidekick" }
       - { alertname: SidekickChannelFails, eval_time: 10m, exp_alerts: [] }
       - alertname: SidekickChannelFails
         eval_time: 20m

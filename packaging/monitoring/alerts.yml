@@ -18,7 +18,7 @@ groups:
         expr: max by (cluster, module, member) (sidekick_trouble{kind="no_majority"}) == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.member }} hears no majority"
+          summary: "{{ $labels.member }} has no quorum"
           next: "skcli cluster state"
       - alert: SidekickDiskFailed
         expr: max by (cluster, module, member) (sidekick_trouble{kind="disk_failed"}) == 1
@@ -36,7 +36,7 @@ groups:
         expr: max by (cluster, module, member) (sidekick_trouble{kind="server_down"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.member }} is silent"
+          summary: "{{ $labels.member }} is unreachable"
           next: "skcli cluster state"
       - alert: SidekickTakeFailed
         expr: max by (cluster, module, member) (sidekick_trouble{kind="take_failed"}) == 1
@@ -66,7 +66,7 @@ groups:
         expr: max by (cluster, module, member) (sidekick_trouble{kind="lan_silent"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "a LAN of {{ $labels.member }} is silent"
+          summary: "a LAN of {{ $labels.member }} is unreachable"
           next: "skcli cluster state"
       - alert: SidekickDiskFull
         expr: max by (cluster, module, member) (sidekick_trouble{kind="disk_full"}) == 1
@@ -102,7 +102,7 @@ groups:
         expr: max by (cluster, module, member) (sidekick_trouble{kind="set_aside"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "files of {{ $labels.module }} wait for you on {{ $labels.member }}"
+          summary: "diverged files of {{ $labels.module }} are saved on {{ $labels.member }}"
           next: "skcli status"
       - alert: SidekickNotReady
         expr: max by (cluster, module, member) (sidekick_trouble{kind="not_ready"}) == 1
@@ -126,19 +126,19 @@ groups:
         expr: max by (cluster, module, member) (sidekick_trouble{kind="unfenced"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.module }} may run on both servers at once"
+          summary: "{{ $labels.module }} may run on both servers at the same time"
           next: "skcli cluster check"
       - alert: SidekickProgramMissing
         expr: max by (cluster, module, member) (sidekick_trouble{kind="program_missing"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.member }} lacks a program or unit of {{ $labels.module }}"
+          summary: "{{ $labels.member }} is missing a program or unit of {{ $labels.module }}"
           next: "skcli cluster check"
       - alert: SidekickOwnersDiffer
         expr: max by (cluster, module, member) (sidekick_trouble{kind="owners_differ"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "owners of the files of {{ $labels.module }} have other numbers on the other server"
+          summary: "owners of the files of {{ $labels.module }} have different user or group IDs on the other server"
           next: "skcli cluster check"
       - alert: SidekickNfsExport
         expr: max by (cluster, module, member) (sidekick_trouble{kind="nfs_export"}) == 1
@@ -156,19 +156,19 @@ groups:
         expr: max by (cluster, module, member) (sidekick_trouble{kind="file_systems_differ"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.module }} lies on unlike file systems"
+          summary: "{{ $labels.module }} is on different types of file system"
           next: "skcli cluster check"
       - alert: SidekickVersionsDiffer
         expr: max by (cluster, module, member) (sidekick_trouble{kind="versions_differ"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "the database of {{ $labels.module }} has another version on the other server"
+          summary: "the database of {{ $labels.module }} has a different version on the other server"
           next: "skcli cluster check"
       - alert: SidekickNameChanged
         expr: max by (cluster, module, member) (sidekick_trouble{kind="name_changed"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.member }} resolves a name to another address than the one in use"
+          summary: "{{ $labels.member }} resolves a name to an address other than the one in use"
           next: "skcli cluster check"
       - alert: SidekickClockDiffers
         expr: max by (cluster, module, member) (sidekick_trouble{kind="clock_differs"}) == 1
@@ -180,7 +180,7 @@ groups:
         expr: max by (cluster, module, member) (sidekick_trouble{kind="console_certificate"}) == 1
         labels: { severity: warning }
         annotations:
-          summary: "the certificate of the consoles ends soon"
+          summary: "the console certificate expires soon"
           next: "skcli cluster check"
       - alert: SidekickUnchecked
         expr: max by (cluster, module, member) (sidekick_trouble{kind="unchecked"}) == 1
@@ -200,14 +200,14 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not answer, or refuses the token"
+          summary: "{{ $labels.instance }} does not respond, or refuses the token"
           next: "systemctl status sidekick-console"
       - alert: SidekickDaemonSilent
         expr: sidekick_daemon_up == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "the Sidekick daemon on {{ $labels.instance }} does not answer"
+          summary: "the Sidekick daemon on {{ $labels.instance }} does not respond"
           next: "systemctl status sidekick"
       - alert: SidekickChannelFails
         expr: sum by (cluster, channel) (increase(sidekick_notifications_failed_total[10m])) > 0
