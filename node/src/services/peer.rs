@@ -41,7 +41,7 @@ use crate::security::{JoinToken, Security};
 
 /// Characters that the author of a join may have.
 const AUTHOR_MAX: usize = 200;
-const NOT_ANSWERED: &str = "not answered";
+const NOT_ANSWERED: &str = "the request was not served";
 
 /// The `Peer` service, on the common port.
 #[derive(Clone)]
@@ -103,7 +103,7 @@ impl PeerService {
         let newest = self.member.consensus.read_index(CATCH_UP_MAX).await;
         let newest = newest.map_err(|error| {
             nobody().also(&format!(
-                "this server cannot ask a majority about it: {error}"
+                "this server cannot confirm it with a quorum: {error}"
             ))
         })?;
         match CallerStanding::of(server, &newest) {
@@ -132,7 +132,7 @@ impl PeerService {
             return Err(Refusal::invalid(WHAT, why));
         }
         if request.is_invited && !request.replaces.is_empty() {
-            let why = "a shared secret replaces no member";
+            let why = "a shared secret cannot replace a member";
             return Err(Refusal::forbidden(WHAT, why).next("skcli cluster token    # on a member"));
         }
         let token = if request.is_invited {
@@ -202,7 +202,10 @@ impl PeerService {
         {
             Ok(Accepted::MemberAdded(id)) => id,
             Ok(Accepted::Done | Accepted::Unchanged) => {
-                return Err(Refusal::failed(WHAT, "the cluster gave it no number"));
+                return Err(Refusal::failed(
+                    WHAT,
+                    "the cluster did not assign it a number",
+                ));
             }
             Err(error) => {
                 return Err(not_proposed(WHAT, &error).next("skcli cluster token    # on a member"));
@@ -328,7 +331,7 @@ async fn require_features(
         ),
         (
             Feature::Logins,
-            "a second factor, fresh_login or further names in its certificate",
+            "a second factor, fresh_login or additional names in its certificate",
             !request.witness && super::access::has_newer_logins(member, &state),
         ),
         (
@@ -360,11 +363,11 @@ async fn require_features(
 }
 
 fn nobody() -> Refusal {
-    Refusal::forbidden(NOT_ANSWERED, "the caller shows no certificate of a member")
+    Refusal::forbidden(NOT_ANSWERED, "the caller presented no member certificate")
 }
 
 fn removed(server: ServerId) -> Refusal {
-    let why = format!("server {server} was removed from the cluster for good");
+    let why = format!("server {server} was permanently removed from the cluster");
     Refusal::unknown(NOT_ANSWERED, why)
 }
 
@@ -374,7 +377,7 @@ impl Peer for PeerService {
         let request = request.into_inner();
         if !self.security.can_sign() {
             let why = format!(
-                "{} is a witness and signs no certificates",
+                "{} is a witness and cannot sign certificates",
                 self.member.name()
             );
             return Err(Refusal::not_now("the server was not added", why)
@@ -426,7 +429,7 @@ impl Peer for PeerService {
         let peer = self.require_peer(PeerCaller::of(&request)).await?;
         let state = self.member.state();
         let Some(record) = state.members.get(&peer) else {
-            return Err(Refusal::forbidden(WHAT, "the caller is no member").into());
+            return Err(Refusal::forbidden(WHAT, "the caller is not a member").into());
         };
         let signing_request = self
             .security
@@ -540,7 +543,7 @@ impl Peer for PeerService {
         let usage = super::cluster::plan::here(&self.daemon, &self.member).await;
         let unread = || {
             Refusal::failed(
-                "there are no figures",
+                "there are no metrics",
                 "/proc or the cgroups cannot be read",
             )
         };
@@ -593,11 +596,11 @@ impl Peer for PeerService {
     }
 
     async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayReply>, Status> {
-        const WHAT: &str = "nothing was passed on";
+        const WHAT: &str = "nothing was forwarded";
         let origin = self.require_peer(PeerCaller::of(&request)).await?;
         let RelayRequest { to, call } = request.into_inner();
         let call =
-            call.ok_or_else(|| Refusal::invalid(WHAT, "this version does not know the call"))?;
+            call.ok_or_else(|| Refusal::invalid(WHAT, "this version does not support the call"))?;
         let outcome = forward::directly(&self.member, ServerId(to), call, Some(origin)).await;
         Ok(Response::new(RelayReply {
             outcome: Some(outcome),

@@ -46,7 +46,7 @@ fn check_secret(what: &str, secret: &str) -> Result<(), Refusal> {
     if secret.chars().count() >= SECRET_CHARACTERS_MIN {
         return Ok(());
     }
-    let why = format!("a shared secret has at least {SECRET_CHARACTERS_MIN} characters");
+    let why = format!("a shared secret must have at least {SECRET_CHARACTERS_MIN} characters");
     Err(Refusal::invalid(what, why).next("openssl rand -hex 32"))
 }
 
@@ -55,7 +55,7 @@ pub(super) async fn create(
     daemon: &Daemon,
     request: &CreateTokenRequest,
 ) -> Result<CreateTokenReply, Refusal> {
-    const WHAT: &str = "nobody was invited";
+    const WHAT: &str = "no server was invited";
     let member = require_member(daemon, WHAT)?;
     check_secret(WHAT, &request.shared_secret)?;
     let name: MemberName = parse(WHAT, "server name", &request.invited)?;
@@ -132,7 +132,8 @@ pub(crate) async fn resume(
             witness: first.witness,
             expires_at_unix_s: first.expires_at_unix_s,
         });
-        let mut change = VerbChange::new(member, what, author, false).because("a join was cut off");
+        let mut change =
+            VerbChange::new(member, what, author, false).because("a join was interrupted");
         change.make(command).await?;
     }
     Ok(found)
@@ -180,10 +181,10 @@ pub(super) async fn find(
     let found = candidates(secret, authority, name).find(is_shown);
     found.ok_or_else(|| {
         let why = format!(
-            "the cluster at {address} does not expect {name} with this secret: the secrets differ, the file was not applied there in the last 7 days, or {name} is a member already and this machine was installed anew"
+            "the cluster at {address} does not expect {name} with this secret: the secrets differ, the file was not applied there in the last 7 days, or {name} is already a member and this machine was reinstalled"
         );
         Refusal::not_now(what, why).next(format!(
-            "apply the same file and secret on a member; to replace a member that is lost: skcli cluster join {address} TOKEN --replaces {name}"
+            "apply the same file and secret on a member; to replace a lost member: skcli cluster join {address} TOKEN --replaces {name}"
         ))
     })
 }

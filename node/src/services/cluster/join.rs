@@ -45,11 +45,11 @@ async fn to_the_end<T: Send + 'static>(
         work.await
     })
     .await;
-    ended.map_err(|error| Refusal::failed("this server is no member", chain(error)))?
+    ended.map_err(|error| Refusal::failed("this server is not a member", chain(error)))?
 }
 
 async fn found(daemon: &Arc<Daemon>, mut request: InitRequest) -> Result<InitReply, Refusal> {
-    const WHAT: &str = "no cluster was made";
+    const WHAT: &str = "no cluster was created";
     refuse_if_member(daemon, WHAT)?;
     if daemon.started_as_witness {
         let why = "this daemon was started as a witness";
@@ -65,7 +65,7 @@ async fn found(daemon: &Arc<Daemon>, mut request: InitRequest) -> Result<InitRep
     if request.dry_run {
         if !leave::is_clean(&daemon.paths) {
             doubts.push(format!(
-                "{} has files of a former cluster; restart sknode, which sets them aside",
+                "{} has files of a former cluster; restart sknode, which moves them away and saves them",
                 daemon.paths.state().display()
             ));
         }
@@ -89,7 +89,7 @@ async fn found(daemon: &Arc<Daemon>, mut request: InitRequest) -> Result<InitRep
     let became = daemon.become_member(identity, &author).await;
     let member = became.map_err(|error| {
         Refusal::failed(
-            "the cluster was made, but this server did not start in it",
+            "the cluster was created, but this server did not start in it",
             chain(error),
         )
     })?;
@@ -118,7 +118,7 @@ fn init_plan(daemon: &Daemon, request: &InitRequest, lease_ms: u64, doubts: &[St
             request.addresses.join(", ")
         )),
         Line::risk(
-            "until a second server has joined and the pair has a tie-breaker or a witness, nothing survives the loss of this one",
+            "until a second server has joined and the pair has a tie-breaker or a witness, this server is a single point of failure",
         ),
     ];
     lines
@@ -184,7 +184,7 @@ async fn enter(daemon: &Arc<Daemon>, request: Request<JoinRequest>) -> Result<Jo
     let reply = ask_in(&contact, enrol, &enrolment, is_from_console).await?;
     if request.dry_run {
         let mut plan = Plan::from_iter([format!(
-            "{} answers, belongs to the cluster of the token, and knows the token as unused",
+            "{} responds, belongs to the cluster of the token, and confirms that the token is unused",
             request.address
         )]);
         plan.extend(Plan::received(reply.typed, &reply.plan));
@@ -239,7 +239,7 @@ fn fill_in(what: &str, request: &mut JoinRequest, contact: SocketAddr) -> Result
         let own = address_towards(contact).map_err(|error| {
             Refusal::not_now(
                 what,
-                format!("this machine has no way to {contact}: {error}"),
+                format!("this machine has no route to {contact}: {error}"),
             )
             .next("--address HOST:9453")
         })?;
@@ -325,7 +325,7 @@ async fn ask_in(
 /// The notice for a server that has joined but hears no majority.
 fn not_found(name: &str, addresses: &[String]) -> String {
     format!(
-        "the others do not reach this server yet; they look for it at {}: if that is wrong, type `skcli cluster set {name} --address HOST:PORT` on another member",
+        "the other members cannot reach this server yet; they expect it at {}: if that is wrong, type `skcli cluster set {name} --address HOST:PORT` on another member",
         addresses.join(", ")
     )
 }
@@ -357,7 +357,7 @@ fn look_at(what: &str, addresses: &[SocketAddr]) -> Result<Vec<String>, Refusal>
             Err(error) => doubts.push(format!("this server cannot listen at {address}: {error}")),
             Ok(()) if is_here(*address) => possible += 1,
             Ok(()) => doubts.push(format!(
-                "this machine does not have the address of {address}: the others do not reach it there"
+                "this machine does not have the address of {address}: the other members cannot reach it there"
             )),
         }
     }

@@ -16,9 +16,9 @@ use crate::services::rpc::refusal::Refusal;
 
 /// How long a member that leaves waits until the others no longer need its vote.
 const VOTE_GOES_DEADLINE: Duration = Duration::from_secs(20);
-const SET_ASIDE: &str = "the keys, the log and the module directories of this server are set aside; replicated files stay where they are";
+const SET_ASIDE: &str = "the keys, the log and the module directories of this server are moved away and saved; replicated files stay where they are";
 const STAYS_MEMBER: &str =
-    "the others still count this server as a member, and its vote as missing";
+    "the other members still count this server as a member, and its vote as missing";
 
 pub(super) async fn leave(
     daemon: &Arc<Daemon>,
@@ -44,7 +44,7 @@ pub(super) async fn leave(
     let (name, cluster) = (member.name(), member.identity.cluster.clone());
     let reply = if request.alone {
         let line = format!(
-            "{name} forgets cluster {cluster} without asking anybody; the others count it as a member until somebody types `skcli cluster remove {name}` there"
+            "{name} leaves cluster {cluster} without contacting the other members; they count it as a member until you type `skcli cluster remove {name}` there"
         );
         ChangeReply::new([Line::advice(line)], 0)
     } else if request.dry_run {
@@ -86,11 +86,11 @@ fn alone_plan(member: &Member) -> ChangeReply {
     let (name, cluster) = (member.name(), &member.identity.cluster);
     let mut lines = vec![
         Line::step(format!(
-            "{name} forgets cluster {cluster} without asking anybody"
+            "{name} leaves cluster {cluster} without contacting the other members"
         )),
         Line::step(SET_ASIDE),
         Line::risk(format!(
-            "{STAYS_MEMBER}, until somebody types `skcli cluster remove {name}` there"
+            "{STAYS_MEMBER}, until you type `skcli cluster remove {name}` there"
         )),
     ];
     let state = member.state();
@@ -115,7 +115,7 @@ fn alone_plan(member: &Member) -> ChangeReply {
 
 /// Leaves the cluster without a proposal, because a server that takes part in nothing cannot make one.
 fn forget_unfit(daemon: &Daemon, why: &str, dry_run: bool) -> ChangeReply {
-    let mut lines = Plan::from_iter([format!("this server takes part in nothing: {why}")]);
+    let mut lines = Plan::from_iter([format!("this server is inactive: {why}")]);
     if dry_run {
         lines.push(Line::step(SET_ASIDE));
         lines.push(Line::risk(STAYS_MEMBER));
@@ -133,7 +133,7 @@ async fn wait_vote_gone(member: &Member) {
         .is_err()
     {
         tracing::warn!(
-            "the others did not confirm within {VOTE_GOES_DEADLINE:?} that they no longer need the vote of this server"
+            "the other members did not confirm within {VOTE_GOES_DEADLINE:?} that they no longer need the vote of this server"
         );
     }
 }

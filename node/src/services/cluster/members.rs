@@ -160,10 +160,10 @@ pub(super) async fn renew(
     let name = member.name();
     let lines = if request.dry_run {
         vec![
-            Line::step(format!("{name} has a new certificate, for the key it has")),
+            Line::step(format!("{name} has a new certificate for its existing key")),
             Line::new(
                 Kind::NoRisk,
-                "connections go on, and the former certificate stays valid until it expires",
+                "connections stay open, and the former certificate stays valid until it expires",
             ),
         ]
     } else {
@@ -172,7 +172,7 @@ pub(super) async fn renew(
             .await
             .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
         vec![Line::info(format!(
-            "{name} has a new certificate; existing connections go on"
+            "{name} has a new certificate; existing connections stay open"
         ))]
     };
     Ok(ChangeReply::new(lines, 0))

@@ -56,7 +56,7 @@ impl Resolved {
     }
 
     async fn write(&self, member: &Arc<Member>, author: &str) -> Result<(), Refusal> {
-        const WHAT: &str = "the addresses are in force, but their names were not recorded";
+        const WHAT: &str = "the addresses were applied, but their names were not recorded";
         let state = newest_state(member, WHAT).await?;
         let before = member_names(&state);
         let mut names = before.clone();
@@ -117,7 +117,7 @@ fn choose(name: &str, found: &[IpAddr], own: &[IpAddr]) -> Result<IpAddr, String
         return only_one(own).ok_or_else(|| {
             let own = hosts::listed(own);
             format!(
-                "{name} is {all} here, probably by /etc/hosts, which no other member reaches; it does not say which address of this machine is meant: {own}"
+                "{name} resolves to {all} here, probably through /etc/hosts, which no other member can reach; it is not clear which address of this machine is meant: {own}"
             )
         });
     }

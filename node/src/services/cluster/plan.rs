@@ -114,7 +114,7 @@ async fn usage_of(daemon: &Daemon, member: &Arc<Member>, server: ServerId) -> Op
         member,
         server,
         Call::Usage(UsageRequest {}),
-        "there are no figures",
+        "there are no metrics",
     );
     let Outcome::Usage(usage) = asked.await.ok()? else {
         return None;

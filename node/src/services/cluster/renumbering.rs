@@ -44,9 +44,9 @@ pub(crate) async fn set(
     if !may_be_member || !meet(member, expected, addresses, !request.dry_run).await || has_quorum {
         return Ok(None);
     }
-    let found = format!("{} answers at {}", request.member, listed(addresses));
+    let found = format!("{} responds at {}", request.member, listed(addresses));
     Ok(Some(if request.dry_run {
-        let step = format!("{found}, and this member looks for it there");
+        let step = format!("{found}, and this member contacts it there");
         Plan::from_iter([Line::step(step), Line::no_risk()])
     } else {
         Plan::from_iter([format!(

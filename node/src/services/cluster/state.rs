@@ -42,7 +42,7 @@ pub(super) async fn with_versions(daemon: &Arc<Daemon>) -> Result<ClusterStateRe
         each.version = Some(program.version);
         each.version_on_disk = program.on_disk;
         let name = &each.name;
-        let broken = |why: String| format!("the program on the disk of {name} does not run: {why}");
+        let broken = |why: String| format!("the program installed on {name} does not run: {why}");
         reply.notices.extend(program.failure.map(broken));
     }
     Ok(reply)
@@ -110,7 +110,7 @@ fn notices(member: &Member, status: &consensus::Status, has_quorum: bool) -> Vec
         .over_for(SystemTime::now())
         .is_some()
     {
-        let why = "the certificate of this member has expired, so the others refuse it; compare the clocks; if they agree, type `skcli cluster leave --alone` here and let it join again";
+        let why = "the certificate of this member has expired, so the other members refuse it; compare the clocks; if they agree, type `skcli cluster leave --alone` here and join again";
         notices.push(why.to_owned());
     }
     notices.extend(lost_addresses(member));
@@ -130,19 +130,19 @@ fn notices(member: &Member, status: &consensus::Status, has_quorum: bool) -> Vec
 fn lost_partner(state: &ClusterState, me: ServerId, obstacle: Option<String>) -> Option<String> {
     let other = &partner(state, me)?.name;
     let way_out = format!(
-        "bring {other} back; if it is switched off or lost for good, type `{TAKE_OVER}` here"
+        "bring {other} back; if it is switched off or permanently lost, type `{TAKE_OVER}` here"
     );
     let voters = state.voters();
     if voters.contains(&THIRD_VOTER) {
         let why = obstacle.map(|why| format!(": {why}")).unwrap_or_default();
         return (state.vote_holder() != Some(me)).then(|| {
             format!(
-                "{other} is not heard, and this server has not taken the third vote{why}; {way_out}"
+                "{other} is unreachable, and this server has not taken the third vote{why}; {way_out}"
             )
         });
     }
     (!voters.contains(&me)).then(|| format!(
-        "{other} is the only voter of this pair and is not heard: nothing can be decided without it; {way_out}; a tie-breaker or a witness spares you this (`skcli cluster tiebreaker state`)"
+        "{other} is the only voter of this pair and is unreachable: there is no quorum without it; {way_out}; a tie-breaker or a witness avoids this (`skcli cluster tiebreaker state`)"
     ))
 }
 

@@ -173,7 +173,7 @@ async fn dial(member: &Member, server: ServerId) -> Result<PeerClient<Channel>, 
 }
 
 async fn in_time<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
-    let late = |_| Status::unavailable(format!("no answer within {ANSWER_MAX:?}"));
+    let late = |_| Status::unavailable(format!("no response within {ANSWER_MAX:?}"));
     Ok(timeout(ANSWER_MAX, call).await.map_err(late)??.into_inner())
 }
 

@@ -22,7 +22,7 @@ pub(super) async fn create(
     daemon: &Arc<Daemon>,
     request: CreateTokenRequest,
 ) -> Result<CreateTokenReply, Refusal> {
-    const WHAT: &str = "no token was made";
+    const WHAT: &str = "no token was created";
     if !request.shared_secret.is_empty() {
         return super::invitation::create(daemon, &request).await;
     }

@@ -20,7 +20,7 @@ use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{newest_state, require_member};
 use crate::services::rpc::refusal::{Refusal, chain};
 
-const NOT_BEGUN: &str = "the upgrade has not begun";
+const NOT_BEGUN: &str = "the upgrade was not started";
 const NOT_ABORTED: &str = "nothing was aborted";
 const FOLLOW: &str = "skcli cluster upgrade --follow";
 
@@ -59,11 +59,11 @@ async fn begin(
     let member = require_member(daemon, NOT_BEGUN)?;
     let state = newest_state(&member, NOT_BEGUN).await?;
     if is_running(&state) {
-        return Err(Refusal::not_now(NOT_BEGUN, "another one is under way")
+        return Err(Refusal::not_now(NOT_BEGUN, "another one is in progress")
             .next(format!("{FOLLOW}    or    skcli cluster upgrade --abort")));
     }
     if let Some(down) = state.members.values().find(|each| each.is_down) {
-        let why = format!("{} is down; start it, or remove it for good", down.name);
+        let why = format!("{} is down; start it, or remove it permanently", down.name);
         return Err(Refusal::not_now(NOT_BEGUN, why).next("skcli cluster state"));
     }
     let (mut versions, mut lines) = (BTreeMap::<ServerId, String>::new(), BTreeMap::new());
@@ -92,7 +92,7 @@ async fn begin(
         })
         .and_then(|former| still_drained(&state, &former));
     if versions.is_empty() {
-        let line = "nothing to do: every member runs the program that is on its disk; --all restarts them all the same";
+        let line = "nothing to do: every member runs the program that is installed on it; --all restarts them anyway";
         let cleared = clear_failure(&member, &state, request).await?;
         let lines = [Line::info(line)].into_iter().chain(cleared);
         return Ok(told(lines.chain(forgotten.map(Line::info))));
@@ -180,7 +180,7 @@ async fn abort(daemon: &Daemon, request: &UpgradeRequest) -> Result<UpgradeReply
     let member = require_member(daemon, NOT_ABORTED)?;
     let state = newest_state(&member, NOT_ABORTED).await?;
     let Some(plan) = Plan::of(&state).and_then(|plan| plan.aborted(&state)) else {
-        let why = "no upgrade is under way or has failed, or it is aborted already";
+        let why = "no upgrade is in progress or has failed, or it was already aborted";
         return Err(Refusal::not_now(NOT_ABORTED, why).next(FOLLOW));
     };
     let line = plan.log.last().cloned().unwrap_or_default();
@@ -203,7 +203,7 @@ async fn record(
     let content = serde_json::to_vec(plan).map_err(|error| Refusal::failed(what, chain(error)))?;
     // The other half is for the log.
     if plan.log.len() == 1 && content.len() > DOCUMENT_BYTES_MAX / 2 {
-        return Err(Refusal::not_now(what, "the plan is too large to be kept"));
+        return Err(Refusal::not_now(what, "the plan is too large to be stored"));
     }
     let line = plan.log.last().cloned().unwrap_or_default();
     let write = WriteDocument {

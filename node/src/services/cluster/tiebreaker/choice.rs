@@ -42,7 +42,8 @@ pub(super) fn settings(
             router(state, address, request.accept_split_brain)
         }
         _ => {
-            let why = "name either a store, a switch or a router, with the options of that one";
+            let why =
+                "specify one store, switch or router, with only the options that belong to it";
             Err(Refusal::invalid(WHAT, why).next(HELP))
         }
     }
@@ -85,7 +86,7 @@ fn require_pair(state: &ClusterState) -> Result<(), Refusal> {
         ),
         (count, _) => (
             format!(
-                "a tie-breaker is for two servers; the {count} of this cluster decide by their majority"
+                "a tie-breaker is for two servers; the {count} of this cluster form a quorum without one"
             ),
             "skcli cluster state".to_owned(),
         ),
@@ -99,7 +100,7 @@ fn absolute(file: &str) -> Result<PathBuf, Refusal> {
     }
     let why =
         format!("\"{file}\" is a relative path, but the daemons of both servers open this file");
-    Err(Refusal::invalid(WHAT, why).next("repeat the command with the whole path, from /"))
+    Err(Refusal::invalid(WHAT, why).next("repeat the command with the absolute path"))
 }
 
 /// A replicated directory is a FUSE mount like some shares, but it stops with the majority that it would have to make.
@@ -112,7 +113,7 @@ fn refuse_replicated(state: &ClusterState, directory: &Path) -> Result<(), Refus
     });
     owner.map_or(Ok(()), |owner| {
         let why = format!(
-            "{} is replicated by module {}; a store must lie on a third machine",
+            "{} is replicated by module {}; a store must be on a third machine",
             directory.display(),
             owner.name
         );
@@ -129,7 +130,7 @@ fn switch(
     let files = &request.switch_options;
     if files.len() != names.len() || !names.iter().all(|name| files.contains_key(*name)) {
         let why = format!(
-            "a switch needs one file of options for each of {}, and for no other",
+            "a switch needs one option file for each of {}, and for no other server",
             names.join(" and ")
         );
         let next = format!(
@@ -142,7 +143,8 @@ fn switch(
     for (name, file) in files {
         let file = absolute(file)?;
         if options.values().any(|other| *other == file) {
-            let why = "both servers have the same file of options, so one of them would switch itself off";
+            let why =
+                "both servers have the same option file, so one of them would switch itself off";
             return Err(Refusal::invalid(WHAT, why).next(HELP));
         }
         options.insert(name.clone(), file);
@@ -164,7 +166,7 @@ fn router(state: &ClusterState, address: &str, is_accepted: bool) -> Result<Sett
         (Some(member), _) => Some(format!("an address of {}", member.name)),
         (None, Some(module)) => Some(format!("a virtual address of {}", module.name)),
         (None, None) => (address.is_unspecified() || address.is_multicast())
-            .then(|| "no address of one machine".to_owned()),
+            .then(|| "not a unicast address".to_owned()),
     };
     if let Some(wrong) = wrong {
         let why = format!("{address} is {wrong}; the router must be a third machine");
@@ -223,9 +225,9 @@ mod tests {
             ),
             ("switch=fence_x s1=/a s2=/b", "good switch"),
             ("router=10.0.0.254 accept=", "good router"),
-            ("", "name either"),
-            ("store=/mnt/nas router=10.0.0.254", "name either"),
-            ("router=10.0.0.254 accept= secret=/key", "name either"),
+            ("", "specify one store"),
+            ("store=/mnt/nas router=10.0.0.254", "specify one store"),
+            ("router=10.0.0.254 accept= secret=/key", "specify one store"),
             ("store=nas", "> skcli cluster tiebreaker set"),
             ("store=/srv/db/votes", "replicated by module db"),
             (
@@ -239,7 +241,7 @@ mod tests {
             ("router=10.0.0.254", "10.0.0.254 --accept-split-brain"),
             ("router=10.0.0.2 accept=", "an address of s2"),
             ("router=::ffff:10.0.0.2 accept=", "an address of s2"),
-            ("router=224.0.0.1 accept=", "no address of one machine"),
+            ("router=224.0.0.1 accept=", "not a unicast address"),
             ("router=gateway accept=", "ip route"),
         ] {
             let said = chosen(&pair, words);

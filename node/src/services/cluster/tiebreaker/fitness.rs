@@ -14,7 +14,7 @@ use crate::membership::arbitration::record_name;
 /// In the folder of a store that has lost a race; its content says how.
 const LOST_RACE: &str = "lost-race";
 const REASON_CHARS_MAX: usize = 200;
-const SET_AGAIN: &str = "mend or replace the store, then repeat `skcli cluster tiebreaker set`";
+const SET_AGAIN: &str = "repair or replace the store, then repeat `skcli cluster tiebreaker set`";
 
 /// Refuses a store on one of the servers. Returns a warning if it cannot tell: loopback may be a tunnel to a third machine.
 pub(super) async fn check_host(member: &Member, store: &Store) -> Result<Option<String>, String> {
@@ -30,7 +30,7 @@ pub(super) async fn check_host(member: &Member, store: &Store) -> Result<Option<
             continue;
         };
         return Err(format!(
-            "the store runs on {server} ({ip}), and would be lost with it; it must lie on a third machine"
+            "the store runs on {server} ({ip}), and would be lost with it; it must be on a third machine"
         ));
     }
     Ok(addresses.iter().find(|ip| ip.is_loopback()).map(|ip| {
@@ -88,7 +88,7 @@ pub(super) async fn check(
     }
     match newest_record(state).map(record_name) {
         Some(name) if read(&name).await?.is_none() => Err(format!(
-            "the store has lost its record {name}, as after a restore from a backup, so both servers could take over at once; {SET_AGAIN}"
+            "the store has lost its record {name}, as after a restore from a backup, so both servers could take over at the same time; {SET_AGAIN}"
         )),
         Some(_) | None => Ok(()),
     }
@@ -105,6 +105,6 @@ fn newest_record(state: &ClusterState) -> Option<u64> {
 pub(super) async fn note_lost_race(member: &Member, store: &Store, why: &str) {
     let noted = member.tiebreakers.create(store, LOST_RACE, why.into());
     if let Err(error) = noted.await {
-        tracing::error!(%error, "the tie-breaker has lost a race, and that cannot be noted in it: {why}");
+        tracing::error!(%error, "the tie-breaker has failed a race test, and that cannot be recorded in it: {why}");
     }
 }

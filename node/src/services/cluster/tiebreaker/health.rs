@@ -262,7 +262,7 @@ async fn check_new(
 async fn lan_of(member: &Member, router: IpAddr) -> Result<Vec<String>, String> {
     let (state, me) = (member.state(), member.id());
     let Some(other) = partner(&state, me) else {
-        return Err("this cluster is no pair".to_owned());
+        return Err("this cluster is not a pair".to_owned());
     };
     let own = state.members.get(&me).map(|own| &own.addresses);
     let lans = own.into_iter().flatten().zip(&other.addresses).enumerate();
@@ -283,7 +283,7 @@ async fn lan_of(member: &Member, router: IpAddr) -> Result<Vec<String>, String> 
         };
         let interface = find_interface(&router).map_err(|error| match error {
             AddressError::NoInterface { address, networks } => format!(
-                "{address} is in no network of this server ({networks}); the router must be on a LAN of both servers"
+                "{address} is not in any network of this server ({networks}); the router must be on a LAN of both servers"
             ),
             AddressError::AlreadyPermanent { address, .. } => {
                 format!("{address} is an address of this server; the router must be a third machine")
@@ -305,7 +305,7 @@ async fn lan_of(member: &Member, router: IpAddr) -> Result<Vec<String>, String> 
     Ok(far
         .map(|(module, ip)| {
             format!(
-                "{ip} of {module} is not on the network of the router, so the server that goes on may be one that its clients do not reach"
+                "{ip} of {module} is not on the network of the router, so its clients may be unable to reach the server that continues"
             )
         })
         .collect())

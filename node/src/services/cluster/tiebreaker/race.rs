@@ -19,7 +19,7 @@ pub(super) const NAMES: u32 = 200;
 const NAMES_AT_ONCE: u32 = 5;
 /// A store that checks and then writes fails only now and then. A server that also races itself makes that more likely.
 const ATTEMPTS_PER_SERVER: usize = 2;
-const WHAT: &str = "there was no race";
+const WHAT: &str = "the race test was not run";
 
 /// Why a store is not proved.
 #[derive(Debug, thiserror::Error)]

@@ -28,7 +28,7 @@ const IN_FORCE_MAX: Duration = Duration::from_secs(60);
 /// Raft's configuration and the other server's word wake nobody.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 const SET: &str = "skcli cluster tiebreaker set";
-const SWITCH_RISK: &str = "a switch that loses its power together with its server confirms nothing: then nobody takes over, and writes wait";
+const SWITCH_RISK: &str = "a switch that loses power together with its server cannot confirm anything: then no server takes over, and writes wait";
 /// A `set` that fails must not remove the mark on which another one builds.
 static TURN: Mutex<()> = Mutex::const_new(());
 
@@ -60,7 +60,7 @@ async fn set_in_turn(
     let tried = trial.make(command(Some(&record))).await;
     tried.map_err(|refusal| refusal.next("skcli cluster state"))?;
     let other = partner(&state, member.id()).map(|other| other.id);
-    let other = other.ok_or_else(|| Refusal::not_now(WHAT, "this cluster is no pair"))?;
+    let other = other.ok_or_else(|| Refusal::not_now(WHAT, "this cluster is not a pair"))?;
     // An earlier release would follow the log no further than this entry.
     ask(member, other, WHAT, &AskTiebreakerRequest::default()).await?;
     let setting = Setting {
@@ -87,7 +87,7 @@ async fn set_in_turn(
     }
     in_force(member, "the tie-breaker is set", Some(other)).await?;
     let done = format!(
-        "the {} {} breaks ties now: either server goes on without the other",
+        "the {} {} breaks ties now: either server can continue without the other",
         record.kind, record.name
     );
     Ok([Line::info(done)].into_iter().chain(risks).collect())
@@ -115,7 +115,7 @@ pub(crate) async fn unset(
     let state = member.state();
     let voters: Vec<String> = state.voters().iter().map(|it| state.name_of(*it)).collect();
     let lines = change.lines_or(vec![Line::advice(format!(
-        "{} breaks no ties any more; {} is the only voter, and after its loss the other server waits for `{TAKE_OVER}`",
+        "{} no longer breaks ties; {} is the only voter, and after its loss the other server waits for `{TAKE_OVER}`",
         set.name,
         voters.join(", ")
     ))]);
@@ -171,7 +171,7 @@ impl Setting<'_> {
     fn unfit(&self, server: ServerId, failure: &str) -> Refusal {
         let name = self.member.name_of(server);
         Refusal::not_now(WHAT, format!("on {name}: {failure}"))
-            .next(format!("mend that on {name}, then repeat the command"))
+            .next(format!("fix that on {name}, then repeat the command"))
     }
 
     /// Claims the store, proves it and commits it. The claim is undone unless the store is in the log, or may still get there.
@@ -221,9 +221,9 @@ impl Setting<'_> {
 
 /// Waits until only the new voters count, and until this server and `other`, if it is named, could take the third vote.
 async fn in_force(member: &Member, done: &str, other: Option<ServerId>) -> Result<(), Refusal> {
-    let what = format!("{done}, but that is not in force yet");
+    let what = format!("{done}, but that is not in effect yet");
     newest_state(member, &what).await?;
-    let mut awaited = "a server does not answer".to_owned();
+    let mut awaited = "a server does not respond".to_owned();
     let waiting = async {
         while let Some(why) = awaited_now(member, other).await {
             awaited = why;
@@ -240,7 +240,7 @@ async fn awaited_now(member: &Member, other: Option<ServerId>) -> Option<String>
         || status.voters != status.state.voters()
         || status.configurations.len() > 1
     {
-        return Some("the change of the voters is not settled".to_owned());
+        return Some("the change of voters is not complete".to_owned());
     }
     let request = AskTiebreakerRequest {
         catches_up: true,

@@ -60,7 +60,7 @@ pub(crate) async fn seize(daemon: &Daemon, request: SeizeRequest) -> Result<Chan
     seized.map_err(refused)?;
     let state = member.state();
     let mut lines = Plan::from_iter([format!(
-        "{} decides alone now; {} joins again by itself when it is back",
+        "{} decides alone now; {} rejoins automatically when it is back",
         member.name(),
         other_server(&state, me)
     )]);
@@ -112,24 +112,26 @@ fn plan(
 ) -> Plan {
     let other = other_server(state, me);
     let mut steps = vec![format!(
-        "this server decides alone; {other} stays a member, and joins again by itself when it is back"
+        "this server decides alone; {other} stays a member, and rejoins automatically when it is back"
     )];
     let members = state.members.values();
     let witnesses = members.filter(|each| each.kind == MemberKind::Witness);
     steps.extend(witnesses.map(|each| {
         format!(
-            "the witness {} is removed, because it is not heard; it can join again with a new token",
+            "the witness {} is removed, because it is unreachable; it can join again with a new token",
             each.name
         )
     }));
     steps.extend(fates(state, me, fails_over));
     let risks = [
         format!(
-            "if {other} is not really off, both servers serve and own the virtual addresses until they hear each other"
+            "if {other} is not really off, both servers serve and own the virtual addresses until they reach each other"
         ),
         missing_writes(&other, is_behind),
         boot_condition(state, me),
-        format!("modules, settings and users that were changed on {other} meanwhile are lost"),
+        format!(
+            "modules, settings and users that were changed on {other} in the meantime are lost"
+        ),
     ];
     let steps = steps.into_iter().map(Line::step);
     steps.chain(risks.map(Line::risk)).collect()
@@ -175,16 +177,16 @@ fn fates(
                 "stays as it is: it was never started".to_owned()
             }
             Some(mirror) if mirror.has_files() && mirror.unfilled.contains(&me) => {
-                format!("waits for {other}: the copy here was never filled")
+                format!("waits for {other}: the copy here was never synchronized")
             }
             Some(mirror) if mirror.has_files() && !mirror.in_sync.contains(&me) => format!(
-                "waits for {other}, which has its only whole copy; to go on with the older one here: skcli module prim -m {name} --force"
+                "waits for {other}, which has the only copy in sync; to continue with the older one here: skcli module prim -m {name} --force"
             ),
             _ if record.wanted_on(me) == Wanted::Stopped => {
                 format!("stays stopped here until: skcli module start -m {name}")
             }
             Some(mirror) if mirror.primary != Some(me) && !fails_over(name) => {
-                format!("has its failover off, and waits for: skcli module prim -m {name}")
+                format!("has failover disabled, and waits for: skcli module prim -m {name}")
             }
             Some(_) | None => "runs here".to_owned(),
         };
@@ -214,7 +216,7 @@ mod tests {
             "risk: if s1 is not really off",
             "risk: writes that s1 has acknowledged alone",
             "risk: when s1 boots again, it must reach this server;",
-            "changed on s1 meanwhile are lost",
+            "changed on s1 in the meantime are lost",
         ] {
             assert!(whole.contains(part), "{whole}");
         }
@@ -225,7 +227,7 @@ mod tests {
             "{stale}"
         );
         assert!(!told(&story, S2).contains("witness"));
-        assert!(fates(&story.state, S2, &|_| false)[0].contains("failover off"));
+        assert!(fates(&story.state, S2, &|_| false)[0].contains("failover disabled"));
         assert_eq!(fates(&story.state, S1, &|_| false), ["db runs here"]);
         story.apply(Command::DropSecondary(DropSecondary {
             module: story.record().name.clone(),
@@ -233,7 +235,7 @@ mod tests {
             primary: S1,
             server: S2,
         }));
-        assert!(told(&story, S2).contains("db waits for s1, which has its only whole copy"));
+        assert!(told(&story, S2).contains("db waits for s1, which has the only copy in sync"));
         assert!(told(&story, S1).contains("db runs here"));
         story.want(S1, Wanted::Stopped);
         assert!(told(&story, S1).contains("db stays stopped here"));

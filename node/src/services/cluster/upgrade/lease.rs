@@ -103,7 +103,7 @@ pub(super) async fn finish(
         return Ok(plan.failed(
             state,
             format!(
-                "{} has joined meanwhile; repeat `skcli cluster lease`",
+                "{} has joined in the meantime; repeat `skcli cluster lease`",
                 new.name
             ),
         ));

@@ -58,7 +58,7 @@ async fn ask(
     };
     match tokio::time::timeout(deadline, asked).await {
         Ok(answer) => answer,
-        Err(_) => Err(Status::unavailable("it does not answer")),
+        Err(_) => Err(Status::unavailable("it does not respond")),
     }
 }
 
@@ -117,19 +117,18 @@ pub(super) async fn fit(
         }
     };
     if let Some(why) = &program.failure {
-        let why = format!("the program on the disk of {name} does not run: {why}");
-        return Err(
-            Refusal::not_now(what, why).next(format!("install the package on {name} again"))
-        );
+        let why = format!("the program installed on {name} does not run: {why}");
+        return Err(Refusal::not_now(what, why).next(format!("reinstall the package on {name}")));
     }
     if let Some(why) = &program.boot_failure {
-        let why = format!("nobody would start the daemon of {name} after a reboot: {why}");
+        let why = format!("the daemon of {name} would not start after a reboot: {why}");
         return Err(
             Refusal::not_now(what, why).next(format!("on {name}: systemctl enable sidekick"))
         );
     }
     if program.on_disk.as_deref() == Some(WITHOUT_UPGRADE) && program.version != WITHOUT_UPGRADE {
-        let why = format!("{name} has {WITHOUT_UPGRADE} on its disk, which cannot take up a plan");
+        let why =
+            format!("{name} has {WITHOUT_UPGRADE} installed, which cannot resume an upgrade plan");
         return Err(
             Refusal::not_now(what, why).next(format!("on {name}: systemctl restart sidekick"))
         );

@@ -85,7 +85,7 @@ async fn look(
             .is_some_and(|it| it != member.identity.lease_ms)
     {
         attempt.failure = Some(
-            "it has restarted before it had the new profile; repeat `skcli cluster lease`"
+            "it restarted before it received the new profile; repeat `skcli cluster lease`"
                 .to_owned(),
         );
     }
@@ -160,7 +160,7 @@ async fn restart(daemon: &Daemon, member: &Member, wishes: &Wishes) -> Result<()
     // The disk may have changed since the plan was made.
     let fit = programs::fit(daemon, member, member.id(), wishes.reboots, WHAT).await;
     fit.map_err(sentence)?;
-    tracing::info!(reboots = wishes.reboots, "this daemon ends for an upgrade");
+    tracing::info!(reboots = wishes.reboots, "this daemon exits for an upgrade");
     if wishes.reboots {
         return daemon.systemctl(&["reboot"]).await;
     }
