@@ -82,7 +82,7 @@ impl Farm for FarmService {
             Refusal::invalid(
                 WHAT,
                 format!(
-                    "{:?} is no IP address, with or without a port",
+                    "{:?} is not an IP address, with or without a port",
                     request.client
                 ),
             )
@@ -92,7 +92,7 @@ impl Farm for FarmService {
         let answers: Vec<_> = farms.iter().flat_map(|farm| farm.answers(client)).collect();
         if answers.is_empty() {
             let why = format!(
-                "no farm has a rule for an address that {} could call",
+                "no farm has a rule for an address that {} could connect to",
                 request.client
             );
             return Err(Refusal::unknown(WHAT, why).next("skcli farm state").into());
@@ -126,11 +126,11 @@ impl Farm for FarmService {
         let (word, risk) = match request.open {
             true => (
                 "open",
-                "clients come whether the application is ready or not",
+                "clients are sent to it whether the application is ready or not",
             ),
             false => (
                 "closed",
-                "new clients get no answer unless another server takes them",
+                "new clients get no response unless another server takes them",
             ),
         };
         let said = format!("traffic of {} on {}: {word}", farm.name, member.name());
@@ -173,8 +173,10 @@ async fn require_farm(member: &Arc<Member>, what: &str, name: &str) -> Result<Sh
     let (state, module) = require_outline(member, what, name).await?;
     match state.farm(&module.name).filter(|farm| !farm.is_light) {
         Some(farm) => sharing_of(member, what, &state, farm).await,
-        None => Err(Refusal::not_now(what, format!("{name} is no farm module"))
-            .next(format!("skcli module state {name}"))),
+        None => Err(
+            Refusal::not_now(what, format!("{name} is not a farm module"))
+                .next(format!("skcli module state {name}")),
+        ),
     }
 }
 

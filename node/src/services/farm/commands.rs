@@ -105,7 +105,7 @@ fn misfit(state: &ClusterState, group: &Group, servers: &[ServerId]) -> Option<S
     };
     if let Some(unknown) = group.powers.keys().find(|name| !is_server(name)) {
         return Some(format!(
-            "group {} names \"{unknown}\", which is no server of this cluster",
+            "group {} names \"{unknown}\", which is not a server of this cluster",
             group.name
         ));
     }

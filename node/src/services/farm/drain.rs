@@ -55,7 +55,7 @@ pub(super) async fn drain(daemon: &Daemon, request: &DrainRequest) -> Result<Cha
         !farm.is_light && farm.settings.addresses.is_empty() && farm.is_served_by(server)
     };
     let outside = state.farms.records.values().filter(is_outside);
-    done.extend(outside.map(|farm| format!("the health URL of {} says 404 now; only your balancer knows when its connections to {name} have ended", farm.name)));
+    done.extend(outside.map(|farm| format!("the health URL of {} returns 404 now; only your balancer knows when its connections to {name} are closed", farm.name)));
     let led = state
         .modules
         .values()

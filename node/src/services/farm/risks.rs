@@ -13,7 +13,7 @@ pub(crate) fn farm_risks(before: &ClusterState, after: &ClusterState) -> Vec<Str
         for server in earlier.outline().active.into_iter().filter(stops) {
             let server = before.name_of(server);
             risks.push(format!(
-                "{name} stops on {server}: its open connections there end"
+                "{name} stops on {server}: its open connections there are closed"
             ));
         }
         if has_taker(earlier) && !has_taker(later) && !later.is_light {

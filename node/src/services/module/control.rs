@@ -194,7 +194,7 @@ async fn control_here(
         Verb::AddDirectories => super::setup::directories::here(daemon, request).await,
         Verb::Unspecified => Err(Refusal::invalid(
             "nothing was done",
-            "this version does not know the verb",
+            "this version does not support the command",
         )),
     }
 }

@@ -63,7 +63,7 @@ pub(crate) async fn everywhere(
 fn risk(on: bool) -> &'static str {
     match on {
         true => "a rule whose condition holds acts: skcli module rules",
-        false => "a failure that only a checker sees has no consequence",
+        false => "a failure that only a checker detects triggers no action",
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) async fn switch_class(
         }
         let (word, risk) = match request.enable {
             true => ("enabled", "its rule acts if a process is missing"),
-            false => ("disabled", "nobody notices the end of its processes"),
+            false => ("disabled", "the exit of its processes is not detected"),
         };
         let said = format!("class {class} of {module} on {}: {word}", member.name());
         if request.dry_run {
@@ -90,7 +90,7 @@ pub(crate) async fn count_failures(
             "maxloop stops the module sooner",
         ),
         Counting::Reset => (
-            "the count of failures begins anew",
+            "the failure count is reset",
             "a failing application stays here for longer",
         ),
     };

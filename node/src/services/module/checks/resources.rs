@@ -88,7 +88,7 @@ pub(crate) async fn set(
         "up" => ResourceState::Up,
         "down" => ResourceState::Down,
         other => {
-            let why = format!("{other:?} is no value of a resource: use up or down");
+            let why = format!("{other:?} is not a valid resource value: use up or down");
             return Err(Refusal::invalid(WHAT, why).next(list));
         }
     };
@@ -99,7 +99,7 @@ pub(crate) async fn set(
         },
         Some(_) | None => {
             let why = format!(
-                "{:?} is no name of a resource: use CLASS.ID, for example custom.disk",
+                "{:?} is not a valid resource name: use CLASS.ID, for example custom.disk",
                 request.resource
             );
             return Err(Refusal::invalid(WHAT, why).next(list));
@@ -118,10 +118,10 @@ pub(crate) async fn set(
         return Err(Refusal::invalid(WHAT, why).next(list));
     }
     if module::BuiltIn::CLASSES.contains(&name.class.as_str()) {
-        let why = format!("{name} shows what the cluster knows, so nobody can set it");
+        let why = format!("{name} reflects the cluster state, so it cannot be set");
         let next = if name.class == "rfs" {
             format!(
-                "skcli module prim -m {} --force    # shows what it costs to lead with an older copy",
+                "skcli module prim -m {} --force    # shows what is lost if an older copy is promoted",
                 record.name
             )
         } else {

@@ -35,7 +35,7 @@ pub(crate) async fn drill(
     daemon: &Arc<Daemon>,
     request: ModuleRequest,
 ) -> Result<ChangeReply, Refusal> {
-    at_primary(daemon, request, Verb::Drill, "the drill has not succeeded").await
+    at_primary(daemon, request, Verb::Drill, "the drill did not succeed").await
 }
 
 /// Runs the drills of `drillat` while this server is the primary.
@@ -61,7 +61,7 @@ pub(in crate::services) async fn keep_scheduled(mut subject: Subject) {
                 ..ModuleRequest::default()
             };
             if let Err(refusal) = drill(&subject.daemon, request).await {
-                let text = format!("the scheduled drill has not succeeded: {}", refusal.why());
+                let text = format!("the scheduled drill did not succeed: {}", refusal.why());
                 tracing::warn!(%module, "{text}");
                 let note = Note::new("drill_missed", &[("reason", refusal.why())], text);
                 drop(records::record(&subject.member, module, author, &|_| {}, Some(note)).await);
@@ -203,10 +203,10 @@ impl Drill<'_> {
         let back = self.switch_back(standby).await;
         let failure = there.as_ref().err();
         let unrecorded = self.save(standby, failure).await.err();
-        let unrecorded = unrecorded.map(|it| format!("the result is not on record: {}", it.why()));
+        let unrecorded = unrecorded.map(|it| format!("the result was not recorded: {}", it.why()));
         let outcome = match &back {
             Ok(_) => format!(
-                "{home_name} serves again, {:.1} s after the drill began",
+                "{home_name} serves again, {:.1} s after the drill started",
                 began.elapsed().as_secs_f64()
             ),
             Err(why) => format!("{module} has not returned to {home_name}: {why}"),
@@ -335,7 +335,7 @@ impl Drill<'_> {
                 return Err(Miss::Failed(shown.detail.clone()));
             } else if began.elapsed() >= CONTROL_DEADLINE {
                 return Err(Miss::Failed(format!(
-                    "the application has not started within {} s",
+                    "the application did not start within {} s",
                     CONTROL_DEADLINE.as_secs()
                 )));
             }

@@ -22,7 +22,7 @@ use crate::services::rpc::lookup::{
 };
 use crate::services::rpc::refusal::{Refusal, not_read};
 
-const WHAT: &str = "nobody was made primary by force";
+const WHAT: &str = "the promotion was not forced";
 
 /// Commits the force, or shows what it would do.
 pub(crate) async fn force(
@@ -107,7 +107,7 @@ pub(crate) async fn force(
     if change.is_dry_run() {
         if let Some(why) = older {
             lines.push(Line::risk(format!(
-                "{why}; files that differ there are set aside (skcli module diverged {})",
+                "{why}; files that differ there are saved (skcli module diverged {})",
                 record.name
             )));
         }
@@ -153,7 +153,7 @@ fn next_without_copy(
     let lost = holders.clone().find(|holder| holder.is_down);
     Some(match (lost, state.members.get(&server)) {
         (Some(lost), Some(here)) => format!(
-            "start sknode on {lost}; if that server is gone for good: skcli cluster remove {lost} --accept-loss    then    skcli module prim -m {module} --server {here}",
+            "start sknode on {lost}; if that server is permanently lost: skcli cluster remove {lost} --accept-loss    then    skcli module prim -m {module} --server {here}",
             lost = lost.name,
             here = here.name
         ),
@@ -179,14 +179,14 @@ fn no_majority(member: &Arc<Member>, record: &MirrorRecord) -> Refusal {
                 .min();
             let how = match heard {
                 _ if *voter == me => "this server".to_owned(),
-                Some(age) => format!("heard {:.1} s ago", age.as_secs_f64()),
-                None => "not heard".to_owned(),
+                Some(age) => format!("last heartbeat {:.1} s ago", age.as_secs_f64()),
+                None => "unreachable".to_owned(),
             };
             format!("{} ({how})", state.name_of(*voter))
         })
         .collect();
     let why = format!(
-        "a force needs a majority of the voters, because otherwise two servers could lead {}: {}",
+        "a forced promotion needs a quorum, because otherwise two servers could be primary of {}: {}",
         record.name,
         voters.join(", ")
     );

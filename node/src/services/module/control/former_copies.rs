@@ -16,7 +16,7 @@ use crate::services::rpc::agents::open_copy;
 use crate::services::rpc::forward;
 use crate::services::rpc::refusal::Refusal;
 
-const WHAT: &str = "it is not known what the directories were";
+const WHAT: &str = "the history of the directories is unknown";
 /// How long a server may take to open the copy of a module that was installed a moment ago.
 const OPENED_WITHIN: Duration = Duration::from_secs(5);
 const OPENED_LOOK: Duration = Duration::from_millis(10);
@@ -51,7 +51,7 @@ pub(crate) async fn objection(
         .find(|(number, _)| FormerCopy::is_older(note(&ours, *number), note(&theirs, *number)));
     if let Some((_, directory)) = older {
         return Some(Objection::Older(format!(
-            "{directory} of {name} was out of date when its module was uninstalled, and may lack acknowledged writes that {other} has"
+            "{directory} of {name} was out of date when its module was uninstalled, and may be missing acknowledged writes that {other} has"
         )));
     }
     // A server that was down during an uninstallation has no note of it.
@@ -60,7 +60,7 @@ pub(crate) async fn objection(
     let (_, directory) =
         directories().find(|(number, _)| theirs.is_none() && known(*number) < last_uninstalled)?;
     Some(Objection::Unknown(format!(
-        "{other} does not say whether it has a newer copy of {directory} from a module that was uninstalled; if it has, {name} lacks acknowledged writes, and {other} sets the files that differ aside when it joins (skcli module diverged {})",
+        "{other} does not report whether it has a newer copy of {directory} from an uninstalled module; if it has, {name} is missing acknowledged writes, and {other} saves the files that differ when it joins (skcli module diverged {})",
         record.name
     )))
 }

@@ -24,7 +24,7 @@ pub(crate) async fn prim(
     daemon: &Arc<Daemon>,
     request: ModuleRequest,
 ) -> Result<ChangeReply, Refusal> {
-    const WHAT: &str = "no primary was made";
+    const WHAT: &str = "no server was promoted";
     let member = require_member(daemon, WHAT)?;
     let (state, record) = newest_mirror(&member, WHAT, &request.module).await?;
     check_epoch(&state, WHAT, &record.name, request.expected_epoch)?;
@@ -52,7 +52,7 @@ pub(crate) async fn prim(
     if let Some(former_copies::Objection::Older(why)) = objection {
         let module = &record.name;
         return Err(Refusal::not_now(WHAT, why).next(format!(
-            "type this for the other server; to give its writes up instead (this shows what is lost): skcli module prim -m {module} --server {name} --force"
+            "type this for the other server; to discard its writes instead (this shows what is lost): skcli module prim -m {module} --server {name} --force"
         )));
     }
     let claim = Command::ClaimFirst(ClaimFirst {
@@ -69,7 +69,7 @@ pub(crate) async fn prim(
     change.make(claim).await.map_err(|refusal| {
         if lacks_writes && record.has_files() {
             refusal.next(format!(
-                "wait for the other copy; to give its writes up instead (this shows what is lost): skcli module prim -m {} --server {name} --force",
+                "wait for the other copy; to discard its writes instead (this shows what is lost): skcli module prim -m {} --server {name} --force",
                 record.name
             ))
         } else {
@@ -95,7 +95,7 @@ pub(crate) async fn second(
     daemon: &Arc<Daemon>,
     request: ModuleRequest,
 ) -> Result<ChangeReply, Refusal> {
-    const WHAT: &str = "no secondary was made";
+    const WHAT: &str = "the server was not started as secondary";
     let member = require_member(daemon, WHAT)?;
     let (state, record) = newest_mirror(&member, WHAT, &request.module).await?;
     check_epoch(&state, WHAT, &record.name, request.expected_epoch)?;

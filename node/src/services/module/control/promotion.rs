@@ -258,7 +258,7 @@ impl Start<'_> {
         })?;
         let reason = match winner.has_written {
             _ if last == Some(winner.server) => "it was the last primary",
-            Some(false) => "either server could",
+            Some(false) => "either server could start first",
             Some(true) | None => MODIFIED,
         };
         let is_binding = candidates.iter().any(|it| it.has_written != Some(false));

@@ -50,7 +50,7 @@ pub(super) async fn here(
                     member.name()
                 )),
                 Line::risk(format!(
-                    "clients of {} wait as long as that takes",
+                    "clients of {} wait until that has finished",
                     record.name
                 )),
             ],

@@ -110,7 +110,7 @@ pub(super) async fn set_wanted(
         if stops_last && last == Some(*server) {
             let name = state.name_of(*server);
             done.push(format!(
-                "module {} on {name}: stops when the primary has ended",
+                "module {} on {name}: stops when the primary has stopped",
                 record.name
             ));
             continue;

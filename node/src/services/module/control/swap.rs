@@ -27,7 +27,7 @@ use crate::services::rpc::refusal::Refusal;
 
 /// How long the later of two callers waits for the switchover of the earlier one, so that it can be told the outcome.
 const OTHER_SWAP_WAIT: Duration = Duration::from_secs(5);
-const NOT_SWAPPED: &str = "the roles were not exchanged";
+const NOT_SWAPPED: &str = "the switchover was not done";
 
 pub(crate) async fn swap(
     daemon: &Arc<Daemon>,
@@ -179,7 +179,7 @@ fn swapped(state: &ClusterState, module: &ModuleName, epoch: Epoch) -> String {
     if let Some(record) = record.filter(|record| record.epoch == epoch) {
         return match record.primary {
             Some(primary) => format!("module {module}: {} is primary", state.name_of(primary)),
-            None => format!("module {module}: nobody is primary"),
+            None => format!("module {module}: no server is primary"),
         };
     }
     // The roles have changed again since.

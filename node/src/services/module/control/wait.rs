@@ -148,13 +148,13 @@ pub(crate) async fn wait_until(
     let (what, why) = match tokio::time::timeout(deadline, settled).await {
         Ok(Ok(lines)) => return Ok(lines),
         Ok(Err(given_up)) => {
-            let what = format!("{} does not run as it was asked to", goal.module);
+            let what = format!("{} is not running as requested", goal.module);
             return Err(Refusal::failed(what, given_up)
                 .next(format!("skcli module log -m {}", goal.module)));
         }
         Err(_elapsed) => {
             let what = format!(
-                "wanted {} is committed, but not reached within {} s",
+                "the wanted state {} is committed, but was not reached within {} s",
                 goal.until.name(),
                 deadline.as_secs()
             );

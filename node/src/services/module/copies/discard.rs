@@ -74,7 +74,7 @@ fn require_set(
 ) -> Result<(), Refusal> {
     let server = &known.server;
     if !known.answers && !known.copy_is_closed {
-        let why = format!("{server} does not answer");
+        let why = format!("{server} does not respond");
         return Err(Refusal::unavailable(what, why).next("skcli cluster state"));
     }
     // Zero says that no set is to come.
@@ -85,7 +85,7 @@ fn require_set(
         let why = format!("the copy of {server} is not open, so its sets are unknown");
         return Err(Refusal::not_now(what, why).next("skcli module state"));
     }
-    Err(Refusal::unknown(what, format!("{server} keeps no set {id}")).next(list))
+    Err(Refusal::unknown(what, format!("{server} has no set {id}")).next(list))
 }
 
 async fn discard_at(
@@ -94,7 +94,7 @@ async fn discard_at(
     server: ServerId,
     name: &str,
 ) -> Result<ChangeReply, Refusal> {
-    const WHAT: &str = "the set is given up, but not removed";
+    const WHAT: &str = "the set is discarded, but its files are not removed";
     let asked = forward::change(member, server, Call::DiscardDiverged(request), WHAT);
     match tokio::time::timeout(DISCARD_DEADLINE, asked).await {
         Ok(outcome) => outcome,
@@ -112,7 +112,7 @@ pub(crate) async fn discard_here(
     record: &MirrorRecord,
     id: u64,
 ) -> Result<ChangeReply, Refusal> {
-    const WHAT: &str = "the set is given up, but not removed";
+    const WHAT: &str = "the set is discarded, but its files are not removed";
     let _open = open_copy(daemon, &record.name).await;
     let was_there = match aside_of(daemon, record) {
         None => return Err(Refusal::not_now(WHAT, "the copy is not open")),
@@ -125,11 +125,11 @@ pub(crate) async fn discard_here(
     } else {
         // Either the set was never made, or an earlier attempt removed it and the answer was lost. The text fits both.
         format!(
-            "module {}: {name} has no files of set {id}, and will set none aside for it",
+            "module {}: {name} has no files of set {id}, and will save none for it",
             record.name
         )
     };
-    tracing::info!(module = %record.name, id, was_there, "discarded files that were set aside");
+    tracing::info!(module = %record.name, id, was_there, "discarded diverged files");
     Ok(ChangeReply::new([line], record.epoch.0))
 }
 
@@ -160,12 +160,12 @@ mod tests {
             copy_is_closed: false,
             ..closed
         };
-        assert!(refused(&silent, 7).unwrap().contains("does not answer"));
+        assert!(refused(&silent, 7).unwrap().contains("does not respond"));
         let open = DivergedServer {
             answers: true,
             pending: 0,
             ..silent
         };
-        assert!(refused(&open, 0).unwrap().contains("keeps no set 0"));
+        assert!(refused(&open, 0).unwrap().contains("has no set 0"));
     }
 }

@@ -99,7 +99,7 @@ pub(crate) async fn here(
     state: &ClusterState,
     record: &MirrorRecord,
 ) -> Result<DivergedServer, Refusal> {
-    const WHAT: &str = "the files that were set aside are not listed";
+    const WHAT: &str = "the diverged files cannot be listed";
     let _open = open_copy(daemon, &record.name).await;
     let aside = aside_of(daemon, record);
     let copy_is_closed = aside.is_none();
@@ -127,7 +127,7 @@ pub(crate) async fn foreign_here(
     daemon: &Daemon,
     record: &MirrorRecord,
 ) -> Result<Amount, Refusal> {
-    const WHAT: &str = "the files that would be set aside are not counted";
+    const WHAT: &str = "the files that would be saved cannot be counted";
     let _open = open_copy(daemon, &record.name).await;
     let Some(aside) = aside_of(daemon, record) else {
         return Err(Refusal::not_now(WHAT, "the copy is not open"));
@@ -141,7 +141,7 @@ pub(crate) async fn keep_all_here(
     daemon: &Daemon,
     request: &ControlRequest,
 ) -> Result<ChangeReply, Refusal> {
-    const WHAT: &str = "the files of this copy are not set aside yet";
+    const WHAT: &str = "the files of this copy are not saved yet";
     let member = require_member(daemon, WHAT)?;
     let record = require_mirror(&member, WHAT, &request.module).await?;
     // The primary repeats its request, which must not keep the disk of a stopped module busy.
@@ -156,14 +156,14 @@ pub(crate) async fn keep_all_here(
     if record.in_sync.contains(&member.id()) || seen != Some(record.epoch) {
         return Err(Refusal::not_now(
             WHAT,
-            "this server has not learnt yet that its copy is out of date",
+            "this server does not know yet that its copy is out of date",
         ));
     }
     tokio::task::spawn_blocking(move || aside.keep_all())
         .await
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
-    tracing::info!(module = %record.name, "somebody changed the copy of the primary by hand, or asks for a repair: this server sets its own files aside before they change");
+    tracing::info!(module = %record.name, "the copy of the primary was changed manually, or a repair was requested: this server saves its own files before they change");
     Ok(ChangeReply::empty(record.epoch.0))
 }
 
@@ -188,7 +188,7 @@ pub(crate) async fn risk_of_filling(
     match counted {
         Some(Amount { files: 0, .. }) => None,
         Some(Amount { files, bytes }) => Some(Line::risk(format!(
-            "{files} {}, {} of {name} will be set aside where the primary does not have the same (skcli module diverged {module})",
+            "{files} {}, {} of {name} will be saved where they differ from the primary (skcli module diverged {module})",
             if files == 1 { "file" } else { "files" },
             size(bytes)
         ))),

@@ -21,7 +21,7 @@ use crate::services::rpc::refusal::Refusal;
 
 const NOT_VERIFIED: &str = "the copies were not verified";
 const NOT_REPAIRED: &str = "the copies differ, and are not repaired";
-const NOT_RESYNCED: &str = "the secondary is not reintegrated";
+const NOT_RESYNCED: &str = "the secondary is not resynced";
 
 pub(crate) async fn verify(
     daemon: &Arc<Daemon>,
@@ -64,11 +64,11 @@ pub(crate) async fn here(
                 .next(format!("skcli module verify -m {}", pair.record.name)));
         }
         if request.dry_run {
-            plan = pair.plan("set aside and replaced").printed();
+            plan = pair.plan("saved and replaced").printed();
         } else {
             pair.resync(NOT_REPAIRED, &request.author, true).await?;
             pair.until_in_sync(NOT_REPAIRED).await?;
-            after_repair = Some(pair.verify("the repair was made, but not verified").await?);
+            after_repair = Some(pair.verify("the repair was done, but not verified").await?);
         }
     }
     Ok(VerifyReply {
@@ -101,12 +101,12 @@ pub(crate) async fn resync_here(
     let lines = if request.wait_s == 0 {
         vec![
             Line::info(format!(
-                "module {module}: the copy of {peer} will be compared as a whole"
+                "module {module}: the copy of {peer} will get a full comparison"
             )),
             Line::advice(format!("next: {watch}")),
         ]
     } else {
-        let late = format!("the comparison goes on after {} s", request.wait_s);
+        let late = format!("the comparison is still running after {} s", request.wait_s);
         tokio::time::timeout(
             Duration::from_secs(request.wait_s),
             pair.until_in_sync(NOT_RESYNCED),
@@ -114,7 +114,7 @@ pub(crate) async fn resync_here(
         .await
         .map_err(|_| Refusal::unavailable(NOT_RESYNCED, late).next(watch))??;
         vec![Line::info(format!(
-            "module {module}: {peer} is up to date after a whole comparison"
+            "module {module}: {peer} is up to date after a full comparison"
         ))]
     };
     let epoch = pair
@@ -199,8 +199,8 @@ impl LedPair {
     fn plan(&self, fate: &str) -> Plan {
         let peer = &self.peer_name;
         plan::simple(
-            format!("the copy of {peer} is compared as a whole, and what differs is {fate}"),
-            format!("{peer} cannot take over until that has ended"),
+            format!("the copy of {peer} gets a full comparison, and what differs is {fate}"),
+            format!("{peer} cannot take over until that has finished"),
         )
     }
 }

@@ -280,8 +280,11 @@ async fn until_ended(member: &Member, record: &MirrorRecord) -> Result<Run, Refu
         let run = run_in(&*newest_state(member, WHAT).await?)
             .filter(|it| first.get_or_insert_with(|| it.clone()).is_same(it));
         let run = run.ok_or_else(|| {
-            Refusal::unavailable(WHAT, "another backup has begun, or the module is gone")
-                .next("skcli cluster events")
+            Refusal::unavailable(
+                WHAT,
+                "another backup has started, or the module no longer exists",
+            )
+            .next("skcli cluster events")
         })?;
         if run.result.is_some() {
             return Ok(run);

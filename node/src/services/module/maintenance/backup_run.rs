@@ -81,7 +81,7 @@ pub(crate) async fn start(
     );
     let method = match obstacle {
         Some(why) => Line::risk(format!(
-            "{server} leaves the in-sync set, and cannot take over until the backup (at most {} min) and its resync have ended, because {why}",
+            "{server} leaves the in-sync set, and cannot take over until the backup (at most {} min) and its resync have finished, because {why}",
             job.timeout_s.div_ceil(60)
         )),
         None => Line::notice(format!(
@@ -230,7 +230,7 @@ impl Runner {
                 .running()
                 .filter(|it| it.is_same(&self.run))
             {
-                None => return "the cluster has given it up".to_owned(),
+                None => return "the cluster has abandoned it".to_owned(),
                 Some(Run {
                     cancelled_by: Some(author),
                     ..

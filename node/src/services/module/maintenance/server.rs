@@ -167,7 +167,7 @@ impl Work<'_> {
         let state = Some(state_for_change(self.member, self.what).await?)
             .filter(|it| maintenance::blocks(it, self.server));
         state.ok_or_else(|| {
-            Refusal::not_now(self.what, "another command has ended the maintenance")
+            Refusal::not_now(self.what, "another command has turned the maintenance off")
                 .next("skcli status")
         })
     }

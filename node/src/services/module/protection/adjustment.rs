@@ -90,7 +90,7 @@ impl Adjustment {
         let mut missing = software.missing_packages.clone();
         missing.retain(|it| self.source.has.software.versions.contains_key(it));
         if !missing.is_empty() {
-            let why = format!("{name} lacks the packages {}", joined(&missing));
+            let why = format!("{name} is missing the packages {}", joined(&missing));
             return Err(Refusal::not_now(what, why).next(format!(
                 "{} {}    # on {name}; then repeat the command",
                 software.install_command,
@@ -99,7 +99,7 @@ impl Adjustment {
         }
         if !software.missing_paths.is_empty() {
             let why = format!(
-                "{name} lacks {}, which has no package and is too large to be copied",
+                "{name} is missing {}, which has no package and is too large to be copied",
                 joined(software.missing_paths.iter().map(|it| it.display()))
             );
             return Err(Refusal::not_now(what, why).next(format!(

@@ -19,7 +19,7 @@ use crate::services::rpc::lookup::{newest_mirror, require_member};
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
 
-const WHAT: &str = "the servers were not made to match";
+const WHAT: &str = "the accounts and configuration files were not matched";
 
 pub(super) async fn run(
     daemon: Arc<Daemon>,
@@ -87,7 +87,7 @@ pub(super) async fn run(
             module,
             author = request.author,
             ?steps,
-            "making the servers match"
+            "matching the accounts and configuration files"
         );
         adjustment.apply(&member, WHAT, module, Vec::new()).await?;
         if !survey(source).unguarded.is_empty() {

@@ -157,7 +157,7 @@ async fn carry_out(
         {
             return Err(Refusal::not_now(
                 UNFINISHED,
-                "the other server has got newer data meanwhile",
+                "the other server has received newer data in the meantime",
             ));
         }
         let release = Release {
@@ -190,7 +190,7 @@ fn remainder(state: &ClusterState, record: &MirrorRecord, keeper: Option<ServerI
             )));
         }
     }
-    lines.push(Line::info("remains: the accounts and configuration files that were made to match, and what was saved as DIRECTORY.sidekick-saved-N or in /var/lib/sidekick/replaced"));
+    lines.push(Line::info("remains: the accounts and configuration files that were matched, and what was saved as DIRECTORY.sidekick-saved-N or in /var/lib/sidekick/replaced"));
     lines
 }
 

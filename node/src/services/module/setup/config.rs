@@ -154,11 +154,11 @@ pub(crate) async fn change(
     lines.extend(notices.map(Line::notice));
     let done = if hash == record.package {
         format!(
-            "module {}: nothing changes, this configuration is already in force",
+            "module {}: nothing changes, this configuration is already active",
             record.name
         )
     } else {
-        format!("module {}: the new configuration is in force", record.name)
+        format!("module {}: the new configuration is active", record.name)
     };
     lines.extend(restarted.unwrap_or_else(|| change.lines_or(vec![done])));
     let risks = risks_of_writes(&record.name, old.configuration(), new.configuration());
@@ -184,7 +184,7 @@ pub(crate) async fn change(
     lines.extend(
         absent
             .into_iter()
-            .map(|name| format!("{name} is down: it takes the new configuration when it is back")),
+            .map(|name| format!("{name} is down: it gets the new configuration when it is back")),
     );
     Ok(ChangeReply::new(lines, change.epoch_of(&record.name)))
 }
@@ -325,7 +325,7 @@ fn refuse_other_local_files(
     if kept.all(|it| old.not_replicated.get(it) == new.not_replicated.get(it)) {
         return Ok(());
     }
-    let why = "<notreplicated> stays as it is while the module is installed, because each server has its own version of those files; uninstalling the module leaves the files in place, and `skcli module prim` then says whose count";
+    let why = "<notreplicated> cannot change while the module is installed, because each server has its own version of those files; uninstalling the module leaves the files in place, and `skcli module prim` then selects whose files are used";
     Err(Refusal::not_now(what, why).next(installing_anew(name)))
 }
 
@@ -369,9 +369,9 @@ fn package_of(
     let found = versions.iter().find(|each| each.entry == version);
     found.and_then(Version::hash).ok_or_else(|| {
         let why = if versions.iter().any(|each| each.number == version) {
-            format!("version {version} of the configuration is written v{version}")
+            format!("version {version} of the configuration must be written as v{version}")
         } else {
-            format!("this server knows no version {version} of the configuration")
+            format!("this server does not know version {version} of the configuration")
         };
         Refusal::unknown(what, why).next(format!("skcli module config {module} --history"))
     })
@@ -512,7 +512,7 @@ fn risk_of_checkers(module: &ModuleName, old: &Package, new: &Package) -> Option
     let [before, after] = [old, new].map(|each| &each.configuration().watching.checkers);
     if Launch::of(old).keeps_checkers(&Launch::of(new), before, after) {
         return Some(format!(
-            "{module} and its checkers and rules change only when it next starts; a failover can bring that about at any time, whether its clients are ready or not"
+            "{module} and its checkers and rules change only when it next starts; a failover can cause that at any time, whether its clients are ready or not"
         ));
     }
     let names = checker_change::changed(before, after).map(|checker| checker.resource.to_string());

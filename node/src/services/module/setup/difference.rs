@@ -34,7 +34,7 @@ pub(super) fn difference(old: &Package, new: &Package) -> Vec<String> {
 
 pub(crate) fn of_texts(old: &[u8], new: &[u8]) -> Vec<String> {
     let (Some(old), Some(new)) = (module::text_of(old), module::text_of(new)) else {
-        return vec!["  (no text)".to_owned()];
+        return vec!["  (not text)".to_owned()];
     };
     let mut lines = of_lines(
         &old.lines().collect::<Vec<_>>(),
@@ -42,7 +42,7 @@ pub(crate) fn of_texts(old: &[u8], new: &[u8]) -> Vec<String> {
     );
     if lines.is_empty() {
         // Only the line endings differ.
-        lines.push("  (ends of lines)".to_owned());
+        lines.push("  (line endings)".to_owned());
     }
     let more = lines.len().saturating_sub(LINES_SHOWN_MAX);
     if more > 0 {
@@ -112,8 +112,8 @@ mod tests {
         assert_eq!(shown("a\nb\nc\nd\n", "b\nc\ne\nd\n"), "  - a\n  + e");
         assert_eq!(shown("a\n", ""), "  - a");
         assert_eq!(shown("", "a\n"), "  + a");
-        assert_eq!(shown("a\r\n", "a\n"), "  (ends of lines)");
-        assert_eq!(of_texts(b"\xff", b"\xfe"), ["  (no text)"]);
+        assert_eq!(shown("a\r\n", "a\n"), "  (line endings)");
+        assert_eq!(of_texts(b"\xff", b"\xfe"), ["  (not text)"]);
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl DirectoryChange {
         {
             if Path::new(added).starts_with(removed) || Path::new(removed).starts_with(added) {
                 let why =
-                    format!("{added} overlaps {removed}; remove the one before you add the other");
+                    format!("{added} overlaps {removed}; remove one before you add the other");
                 return Err(Refusal::not_now(WHAT, why)
                     .next(format!("skcli module config {name} --export DIRECTORY")));
             }
@@ -234,7 +234,7 @@ impl DirectoryChange {
         {
             return Err(Refusal::not_now(
                 WHAT,
-                "the roles or the configuration have changed meanwhile",
+                "the roles or the configuration have changed in the meantime",
             )
             .next(format!("skcli module state {name}")));
         }
@@ -257,7 +257,7 @@ impl DirectoryChange {
             .map_or("the server that you promote".to_owned(), |it| {
                 state.name_of(it)
             });
-        let added = self.added.iter().map(|it| format!("{it} is replicated, beginning with the files of {source}; the other server saves what differs"));
+        let added = self.added.iter().map(|it| format!("{it} is replicated, starting from the files of {source}; the other server saves what differs"));
         let removed = self.removed.iter().map(|it| {
             format!("{it} is no longer replicated; its files stay, and {source} has the newest")
         });
@@ -357,7 +357,7 @@ pub(crate) async fn here(
             )
             .next(format!("{remedy}    # on {server}")));
         }
-        risks.push(Line::risk(format!("{user} uses {directory} on {server}; unless it ends with the application, the change is refused after the restart")));
+        risks.push(Line::risk(format!("{user} uses {directory} on {server}; unless it stops with the application, the change is refused after the restart")));
     }
     if !request.dry_run {
         let added = request.directories.clone();

@@ -104,7 +104,7 @@ fn mirror_command(
     let pair = <[ServerId; 2]>::try_from(servers).ok();
     let Some(pair) = pair.filter(|[first, second]| first != second) else {
         let why = format!(
-            "a mirror module has two servers, here are {}",
+            "a mirror module needs two servers (given: {})",
             servers.len()
         );
         return Err(Refusal::invalid(WHAT, why).next(hint(state)));
@@ -150,7 +150,7 @@ fn servers_of(state: &ClusterState, names: &[String]) -> Result<Vec<ServerId>, R
         {
             Some(found) if found.kind == MemberKind::Server => return Ok(found.id),
             Some(_) => "is a witness: it holds no files",
-            None => "is no server of this cluster",
+            None => "is not a server of this cluster",
         };
         let why = format!("\"{name}\" {trouble}; servers: {}", known.join(", "));
         Err(Refusal::unknown(WHAT, why).next(hint(state)))

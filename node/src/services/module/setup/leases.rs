@@ -10,7 +10,7 @@ use crate::member::Member;
 
 /// Follows when a lease is shorter than the cluster's. Elections do not get faster, because openraft takes its times from the
 /// profile when a daemon starts.
-const SHARED: &str = "; all modules on these servers share it; if the lost server also led the log, the takeover waits for an election, whose times follow the cluster's lease";
+const SHARED: &str = "; all modules on these servers share it; if the lost server was also the Raft leader, the takeover waits for an election, whose timeouts follow the cluster's lease";
 
 /// The silence after which the module wants its servers to count as lost, in the type of the cluster state.
 pub(crate) fn asked_ms(heart: &Heart) -> Option<u32> {
@@ -65,7 +65,7 @@ fn leases_in_force(heart: &Heart, profile: Timing, lessees: &[Lessee]) -> Option
         |timeout| format!("timeout {timeout:?}"),
     );
     Some(format!(
-        "<heart>: {asks}; a server counts as lost when its lease has run out: {}{}",
+        "<heart>: {asks}; a server counts as lost when its lease has expired: {}{}",
         shown.join("; "),
         if is_lowered { SHARED } else { "" }
     ))
@@ -102,7 +102,7 @@ mod tests {
             leases_in_force(&configuration.heart, Timing::new(profile_ms), &lessees)
         };
         assert_eq!(notice("<heart/>", 1500, Some(500)), None);
-        let prefix = "a server counts as lost when its lease has run out:";
+        let prefix = "a server counts as lost when its lease has expired:";
         let cases = [
             (
                 r#"<heart timeout="30s"/>"#,

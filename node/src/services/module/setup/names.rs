@@ -132,12 +132,12 @@ fn decide(
             all = former.clone();
             " as before, because no server resolves it now"
         }
-        None if answers.is_empty() => return Err("is resolved by no server".to_owned()),
+        None if answers.is_empty() => return Err("cannot be resolved on any server".to_owned()),
         _ if all.is_empty() => return Err("has only a loopback address".to_owned()),
         _ if !all.iter().any(is_common) => {
             return Err(format!("is not the same on all servers ({listed})"));
         }
-        _ => ", and stays so until the module is configured again",
+        _ => ", which is kept until the module is configured again",
     };
     if usage == NameUse::Address {
         let several = || format!("has several addresses ({listed}), but one is needed");
@@ -166,7 +166,7 @@ mod tests {
             ("10.0.0.1 10.1.0.1", None, target, "not the same"),
             ("10.0.0.8", Some("10.0.0.7"), one, "[10.0.0.8]"),
             ("", Some("10.0.0.7"), one, "[10.0.0.7]"),
-            ("", None, one, "no server"),
+            ("", None, one, "cannot be resolved"),
         ] {
             let found = Vec::from_iter(answers.split_whitespace().map(all));
             let said = format!("{:?}", decide(&found, former.map(all).as_ref(), usage));

@@ -61,7 +61,7 @@ async fn add_to_farm(
     let start = format!("skcli module start {name} --server {there}");
     let Some(farm) = state.farm(name).filter(|_| !module.is_on(server)) else {
         return Err(
-            Refusal::not_now(WHAT, format!("{name} is installed on {there} already")).next(start),
+            Refusal::not_now(WHAT, format!("{name} is already installed on {there}")).next(start),
         );
     };
     let package = config::read_package(member, WHAT, &module.package).await?;
@@ -216,7 +216,7 @@ pub(crate) async fn here(
             )),
             Line::new(
                 Kind::NoRisk,
-                "files that are in it are set aside before they change",
+                "files that are in it are saved before they change",
             ),
         ],
         (true, None) => {
@@ -261,7 +261,7 @@ fn why_counted(state: &ClusterState, record: &MirrorRecord, me: ServerId) -> Opt
     let other = other.unwrap_or_else(|| "OTHER".to_owned());
     Some(if record.in_sync.len() > 1 {
         let why = format!(
-            "the copy of {mine} counts until {other} leads without it; `skcli module adopt {module}` keeps the files of a moved or restored directory"
+            "the copy of {mine} counts as in sync until {other} is primary without it; `skcli module adopt {module}` keeps the files of a moved or restored directory"
         );
         Refusal::not_now(WHAT, why).next(format!("skcli module start {module} --server {other}"))
     } else {
@@ -269,7 +269,7 @@ fn why_counted(state: &ClusterState, record: &MirrorRecord, me: ServerId) -> Opt
             "the copy of {mine} is the only one with every acknowledged write; `skcli module adopt {module}` keeps the files of a moved or restored directory"
         );
         Refusal::not_now(WHAT, why).next(format!(
-            "mount its disk; when it is lost for good (this shows what is given up): skcli module prim {module} --server {other} --force"
+            "mount its disk; if it is permanently lost (this shows what is discarded): skcli module prim {module} --server {other} --force"
         ))
     })
 }

@@ -43,7 +43,7 @@ pub(super) async fn check_everywhere(
         let name = member.name_of(*server);
         require_words(what, &name, package, |it| reply.supports(it))?;
         if !reply.supports(Feature::Reconfiguration) {
-            notices.insert(format!("{name} runs the first release, which may not know every word of this package; if `skcli module state` says so, the module does not start there until you update {name}"));
+            notices.insert(format!("{name} runs the first release, which may not support every setting of this package; if `skcli module state` says so, the module does not start there until you update {name}"));
         }
         notices.extend(reply.notices);
     }
@@ -69,7 +69,7 @@ pub(super) fn needed_features(package: &Package) -> Vec<(Feature, String, &'stat
         (
             Feature::WriteBehind,
             setting,
-            "the module works without that word",
+            "the module works without that setting",
         )
     });
     let checkers = &configuration.watching.checkers;
@@ -163,7 +163,7 @@ pub(crate) async fn check_releases(
     novelty: &str,
     feature: Feature,
 ) -> Result<(), Refusal> {
-    let everybody = format!("the first {novelty} needs an answer from every member");
+    let everybody = format!("the first {novelty} needs a response from every member");
     let state = member.state();
     for other in state.members.values().filter(|each| each.id != member.id()) {
         let reply = ask_release(member, what, other.id).await;
@@ -327,7 +327,7 @@ async fn check_directories(
         }
         Ok(Err(error)) => Err(Refusal::failed(what, chain(error))),
         Err(_) => {
-            let why = format!("the disk of a directory did not answer on {name} within 5 s");
+            let why = format!("the disk of a directory did not respond on {name} within 5 s");
             Err(Refusal::not_now(what, why).next(format!("ls -d DIRECTORY    # on {name}")))
         }
     }
@@ -375,7 +375,7 @@ fn probe_one(wanted: &VirtualAddress) -> Result<Option<String>, AddressError> {
     match probe(&interface, wanted.ip, PROBE_WAIT) {
         Ok(()) => Ok(None),
         Err(in_use @ AddressError::InUse { .. }) => Ok(Some(format!(
-            "{in_use}; the module adds it as soon as nobody else has it"
+            "{in_use}; the module adds it as soon as no other machine has it"
         ))),
         Err(error) => Err(error),
     }

@@ -20,7 +20,10 @@ static PLACES: Semaphore = Semaphore::const_new(8);
 pub(crate) async fn ask(daemon: &Daemon, request: AskRequest) -> Result<AskReply, Refusal> {
     let (member, script) = (require_member(daemon, WHAT)?, request.script);
     if !module::ASKED_SCRIPTS.contains(&script.as_str()) {
-        let why = format!("{script:?} is none of {}", module::ASKED_SCRIPTS.join(", "));
+        let why = format!(
+            "{script:?} is not one of {}",
+            module::ASKED_SCRIPTS.join(", ")
+        );
         return Err(Refusal::invalid(WHAT, why));
     }
     let (_, record) = require_outline(&member, WHAT, &request.module).await?;
@@ -28,9 +31,12 @@ pub(crate) async fn ask(daemon: &Daemon, request: AskRequest) -> Result<AskReply
         let why = format!("module {} is not on this server", record.name);
         return Err(Refusal::not_now(WHAT, why).next(format!("skcli module state {}", record.name)));
     }
-    let place = PLACES
-        .try_acquire()
-        .map_err(|_| Refusal::not_now(WHAT, "too many such scripts run on this server already"))?;
+    let place = PLACES.try_acquire().map_err(|_| {
+        Refusal::not_now(
+            WHAT,
+            "too many such scripts are already running on this server",
+        )
+    })?;
     // A task of its own ends the script's processes even when the caller goes away.
     let asked = tokio::spawn(async move {
         let _place = place;
@@ -55,8 +61,8 @@ pub(crate) async fn ask(daemon: &Daemon, request: AskRequest) -> Result<AskReply
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
     let (outcome, output) = ended.map_err(|error| Refusal::failed(WHAT, format!("{error:#}")))?;
     let failure = match outcome {
-        ScriptOutcome::Exited { status } if !status.success() => format!("it ended with {status}"),
-        ScriptOutcome::TimedOut => format!("it did not end within {DEADLINE:?}"),
+        ScriptOutcome::Exited { status } if !status.success() => format!("it exited with {status}"),
+        ScriptOutcome::TimedOut => format!("it did not finish within {DEADLINE:?}"),
         ScriptOutcome::Exited { .. } | ScriptOutcome::Missing => String::new(),
     };
     Ok(AskReply {

@@ -113,7 +113,7 @@ pub(crate) fn headline(event: &Event) -> String {
         return format!("switchover after a failure: {to} is primary, {from} secondary");
     }
     if let EventKind::DivergedDiscarded { server, since } = &event.kind {
-        return format!("what was set aside on {server} as set {since} is discarded");
+        return format!("the diverged files of set {since} on {server} are discarded");
     }
     event.kind.to_string()
 }
@@ -128,7 +128,7 @@ fn because(state: &ClusterState, event: &Event) -> Vec<String> {
     let mut next = event.cause;
     while let Some(cause) = next.filter(|cause| lines.len() < CAUSES_MAX && told.insert(*cause)) {
         let Some(found) = find(state, cause) else {
-            lines.push(format!("event #{cause} is not kept any more"));
+            lines.push(format!("event #{cause} is no longer stored"));
             break;
         };
         lines.push(format!("{} (entry {})", headline(found), found.entry));
@@ -150,7 +150,7 @@ fn because(state: &ClusterState, event: &Event) -> Vec<String> {
                 lines.extend(seen(loss));
             }
             None => lines.push(format!(
-                "the event that declared {from} down is not kept any more"
+                "the event that declared {from} down is no longer stored"
             )),
         }
     }
@@ -200,9 +200,12 @@ fn cost(state: &ClusterState, event: &Event) -> (Vec<String>, u64) {
     )];
     let gap_ms = outage::of(state, event).and_then(|it| it.length_ms(start.at_unix_ms, after_ms));
     match gap_ms {
-        Some(gap_ms) => lines.push(format!("about {} without service in all", seconds(gap_ms))),
+        Some(gap_ms) => lines.push(format!(
+            "about {} without service in total",
+            seconds(gap_ms)
+        )),
         None if matches!(event.kind, EventKind::PrimaryClaimed { .. }) => {}
-        None => lines.push("for how long the service was lost before that is not known".to_owned()),
+        None => lines.push("it is not known how long the service was down before that".to_owned()),
     }
     (lines, gap_ms.unwrap_or(0))
 }
@@ -477,7 +480,7 @@ mod tests {
         };
         assert_eq!(
             headline(&event),
-            "what was set aside on s1 as set 7 is discarded"
+            "the diverged files of set 7 on s1 are discarded"
         );
     }
 

@@ -26,7 +26,7 @@ pub(crate) async fn note(
         "warning" => "warning: ",
         "error" => "error: ",
         other => {
-            let why = format!("{other:?} is no level: use info, warning or error");
+            let why = format!("{other:?} is not a valid level: use info, warning or error");
             return Err(Refusal::invalid(WHAT, why));
         }
     };

@@ -131,7 +131,7 @@ fn show_resync_on_secondary(primary: &str, servers: &mut [ServerModuleReply]) {
         if let Some(percent) = percent
             && is_catching_up
         {
-            reply.detail = format!("reintegrating, {percent} %");
+            reply.detail = format!("resyncing, {percent} %");
         }
     }
 }
@@ -154,7 +154,7 @@ pub(crate) async fn of_server(
             state: ModuleState::Unknown.into(),
             quality: Quality::NotReady.into(),
             wanted: record.wanted_on(server).to_string(),
-            detail: "does not answer".to_owned(),
+            detail: "does not respond".to_owned(),
             report_age_ms: u64::MAX,
             drained: is_drained(state, record, server),
             ..ServerModuleReply::default()
