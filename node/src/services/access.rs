@@ -133,7 +133,7 @@ impl Access for AccessService {
     }
 
     async fn open_link(&self, request: Request<LinkRequest>) -> Answer<LinkReply> {
-        self.0.refuse_witness("no link was made")?;
+        self.0.refuse_witness("no link was created")?;
         let asked = request.into_inner();
         let fingerprint = console_certificate::fingerprint(&self.0.certificate()?);
         let mut reply = LinkReply {
@@ -142,7 +142,7 @@ impl Access for AccessService {
             ..LinkReply::default()
         };
         if asked.dry_run {
-            let risk = "anybody who gets it within 15 minutes can become an administrator, once";
+            let risk = "anyone who obtains it within 15 minutes can use it once to become an administrator";
             reply.plan = plan::simple("a link to the console of this server", risk).printed();
         } else {
             reply.secret = hex::encode(rand::random::<[u8; 24]>());
@@ -150,7 +150,7 @@ impl Access for AccessService {
                 .links
                 .lock()
                 .add(sha256(reply.secret.as_bytes()), consensus::boot_time());
-            tracing::info!(author = asked.author, "made a link to the console");
+            tracing::info!(author = asked.author, "created a link to the console");
         }
         Ok(Response::new(reply))
     }
@@ -183,7 +183,7 @@ impl Access for AccessService {
         );
         let writing = self
             .0
-            .writing("the tickets have not ended", &asked.author, asked.dry_run)
+            .writing("the tickets were not revoked", &asked.author, asked.dry_run)
             .await?;
         let (people, note) =
             writing.tried(|all, context| people::renew(all, who, &asked.password_hash, context))?;
@@ -216,7 +216,7 @@ impl Access for AccessService {
         let asked = request.into_inner();
         let change = asked
             .edit
-            .ok_or_else(|| Refusal::invalid(WHAT, "this version does not know the change"))?;
+            .ok_or_else(|| Refusal::invalid(WHAT, "this version does not support the change"))?;
         if let Edit::PutOpenid(openid) = &change {
             self.0.check_fresh_login(WHAT, openid).await?;
         }
@@ -252,7 +252,9 @@ impl Access for AccessService {
         let mut outbox = request.into_inner();
         let writing = self.0.writing(WHAT, "console", false).await?;
         if writing.read::<Outbox>()?.version != outbox.version {
-            return Err(Refusal::not_now(WHAT, "another server has saved it meanwhile").into());
+            return Err(
+                Refusal::not_now(WHAT, "another server has saved it in the meantime").into(),
+            );
         }
         outbox.version += 1;
         writing.write(&outbox, None).await?;
@@ -264,7 +266,7 @@ impl Access for AccessService {
         let writing = self
             .0
             .writing(
-                "the consoles stay as they are",
+                "the console settings were not changed",
                 &asked.author,
                 asked.dry_run,
             )

@@ -30,7 +30,7 @@ pub async fn serve_health(daemon: Arc<Daemon>, address: SocketAddr) {
     let listener = match bind(address).await {
         Ok(listener) => listener,
         Err(error) => {
-            return tracing::warn!(%error, "nobody answers health probes at {address}; choose another address with sknode --health");
+            return tracing::warn!(%error, "cannot serve health probes at {address}; choose another address with sknode --health");
         }
     };
     let mut open: VecDeque<JoinHandle<()>> = VecDeque::new();
@@ -75,7 +75,7 @@ async fn answer(daemon: Arc<Daemon>, stream: TcpStream) {
         .max_buf_size(REQUEST_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
     if let Ok(Err(error)) = tokio::time::timeout(CONNECTION_DEADLINE, connection).await {
-        tracing::debug!(%error, "a health probe broke off");
+        tracing::debug!(%error, "a health probe was interrupted");
     }
 }
 

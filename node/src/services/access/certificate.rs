@@ -114,7 +114,7 @@ impl Console {
                 .next("skcli console certificate --names ha.example.com,192.0.2.7")
         })?;
         if !further_names.is_empty() {
-            self.require_known(NOT_REPLACED, "further name in the certificate")
+            self.require_known(NOT_REPLACED, "additional name in the certificate")
                 .await?;
         }
         let writing = self
@@ -124,7 +124,7 @@ impl Console {
         if asked.sets_names {
             if kept.is_own && !asked.reset {
                 let why =
-                    "the consoles show your own certificate, to which the cluster cannot add names";
+                    "the consoles use your own certificate, to which the cluster cannot add names";
                 return Err(Refusal::not_now(NOT_REPLACED, why)
                     .next("skcli console certificate --reset --names NAMES"));
             }

@@ -87,7 +87,7 @@ impl Console {
         let member = require_member(&self.daemon, what)?;
         // This waits outside of the turn, because without a majority each caller waits until the deadline.
         if newest_state(&member, what).await?.documents.is_empty() {
-            check_releases(&member, what, "setting of the console", Feature::Documents).await?;
+            check_releases(&member, what, "console setting", Feature::Documents).await?;
         }
         let _turn = self.turn.lock().await;
         Ok(Writing {
@@ -196,7 +196,7 @@ fn refusal(what: &str, error: &EditError) -> Refusal {
     }
 }
 
-const UNREAD: &str = "the settings of the console cannot be read";
+const UNREAD: &str = "the console settings cannot be read";
 
 pub(super) fn secret_of(member: &Member) -> Result<ServerSecret, Refusal> {
     ServerSecret::of(&member.security)
@@ -213,7 +213,7 @@ pub(super) fn open<T: Content>(member: &Member, document: Option<&Document>) -> 
         Refusal::failed(
             UNREAD,
             format!(
-                "the document {} does not open with the key of this server",
+                "the document {} cannot be decrypted with the key of this server",
                 T::NAME
             ),
         )

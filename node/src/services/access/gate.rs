@@ -65,8 +65,11 @@ async fn admit(
         .next()
         .and_then(right_of)
         .ok_or_else(|| {
-            Refusal::forbidden(WHAT, "this daemon does not take that call from the console")
-                .next("use skcli; after an update: systemctl restart sidekick")
+            Refusal::forbidden(
+                WHAT,
+                "this daemon does not accept that call from the console",
+            )
+            .next("use skcli; after an update: systemctl restart sidekick")
         })?;
     let who = caller(&MetadataMap::from_headers(head.headers.clone()))?;
     if let Some(Who::Link(secret)) = &who
@@ -191,7 +194,7 @@ pub(super) fn stranger() -> Refusal {
 pub(super) fn no_link() -> Refusal {
     Refusal::unauthenticated(
         "the link does not open the console",
-        "it was used, is older than 15 minutes, or comes from another server or an earlier daemon",
+        "it was already used, is older than 15 minutes, or comes from another server or an earlier daemon",
     )
     .next("skcli console open")
 }

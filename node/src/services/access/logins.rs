@@ -70,7 +70,7 @@ impl Console {
         let writing = self.writing(WHAT, "console", false).await?;
         let mut people: People = writing.read()?;
         if !second_factor::spend(&mut people, &asked.name, asked.step) {
-            return Err(Refusal::invalid(WHAT, "the code was used before"));
+            return Err(Refusal::invalid(WHAT, "the code was already used"));
         }
         writing.write(&people, None).await
     }

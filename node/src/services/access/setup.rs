@@ -63,7 +63,7 @@ impl Console {
             match blocking(move || files::write(&folder, FILE, &bytes)).await {
                 Ok(()) => saved = newest,
                 Err(error) => {
-                    tracing::warn!(%error, "could not save the settings of the console for a start without a majority")
+                    tracing::warn!(%error, "could not save the console settings for a start without quorum")
                 }
             }
         }
@@ -90,7 +90,7 @@ impl Console {
 
     fn setup(&self) -> Result<Setup, Refusal> {
         // A console that ran before this machine joined as a witness ends at this.
-        self.refuse_witness("the console does not go on")?;
+        self.refuse_witness("the console cannot continue")?;
         let certificate = self.certificate()?;
         let secret = self
             .daemon

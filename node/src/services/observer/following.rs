@@ -163,7 +163,7 @@ impl Follower {
             }
             let reports = timeout(SILENCE_MAX, stream.message())
                 .await??
-                .context("the stream has ended")?;
+                .context("the stream was closed")?;
             modules.retain(|name, _| !reports.gone.contains(name));
             modules.extend(
                 reports

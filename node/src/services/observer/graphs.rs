@@ -23,7 +23,7 @@ use crate::services::rpc::lookup::{require_member, require_outline};
 use crate::services::rpc::refusal::Refusal;
 use rings::{DAY, HOUR, RingFile, WEEK};
 
-const WHAT: &str = "there are no figures to show";
+const WHAT: &str = "there are no metrics to show";
 /// The present reaches this far back, so that it has a finished step of each server.
 const PRESENT_S: u64 = 3 * HOUR.step_s;
 
@@ -34,8 +34,8 @@ pub(super) async fn read(daemon: &Daemon, request: &GraphsRequest) -> Result<Gra
         "day" => (DAY, DAY.span_s()),
         "week" => (WEEK, WEEK.span_s()),
         _ => {
-            let why = "the span is none of now, hour, day and week";
-            return Err(Refusal::invalid(WHAT, why).next("ask again with one of these"));
+            let why = "the span must be now, hour, day or week";
+            return Err(Refusal::invalid(WHAT, why).next("repeat the request with one of these"));
         }
     };
     let member = require_member(daemon, WHAT)?;

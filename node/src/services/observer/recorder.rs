@@ -103,7 +103,7 @@ impl Recorder {
             Ok(Err(error)) => Refusal::failed(WHAT, chain(error)),
             Err(_) => Refusal::unavailable(
                 WHAT,
-                "the disk of the state directory did not answer in time",
+                "the disk of the state directory did not respond in time",
             ),
         };
         Err(refusal.next("skcli cluster events"))
@@ -167,7 +167,7 @@ impl Recorder {
             self.has_news.notified().await;
             sleep(WRITE_AFTER).await;
             if let Err(error) = self.write().await {
-                tracing::warn!(%error, "the history is not written until its disk takes it again");
+                tracing::warn!(%error, "the history is not written until its disk accepts writes again");
                 while self.write().await.is_err() {
                     sleep(RETRY_AFTER).await;
                 }

@@ -180,8 +180,7 @@ impl PeerService {
             .get(&caller)
             .map(|each| each.kind);
         if self.daemon.is_witness() || kind != Some(consensus::state::MemberKind::Server) {
-            let why =
-                "a witness neither sends nor gets logs, because it may serve other clusters too";
+            let why = "a witness neither sends nor receives logs, because it may serve other clusters too";
             return Err(Refusal::not_now(log::NO_LOG, why));
         }
         Ok(())

@@ -308,19 +308,19 @@ fn next(state: &ClusterState, record: &MirrorRecord) -> Option<Command> {
 fn risk_of(command: &Command, name: impl Fn(ServerId) -> String) -> Option<String> {
     match command {
         Command::DiscardDiverged(DiscardDiverged { server, since, .. }) => Some(format!(
-            "what was set aside on {} as set {since} is removed for good",
+            "the diverged files on {} in set {since} are permanently removed",
             name(*server)
         )),
         Command::CreateToken(CreateToken { witness, .. }) => {
             let kind = if *witness { "witness" } else { "server" };
             Some(format!(
-                "anybody who gets the token can join once, as a {kind}, until it is used or expires"
+                "anyone who obtains the token can join once, as a {kind}, until it is used or expires"
             ))
         }
         Command::AddMember(AddMember { member, .. })
         | Command::ReplaceMember(ReplaceMember { member, .. }) => match member.kind {
             MemberKind::Server => Some(format!(
-                "{} gets the key of the cluster's CA: anybody who has its disk can let others in",
+                "{} gets the key of the cluster's CA: anyone who has its disk can add members",
                 member.name
             )),
             MemberKind::Witness => None,
@@ -390,7 +390,7 @@ fn risks(before: &ClusterState, after: &ClusterState) -> Vec<String> {
         match after.modules.get(name) {
             Some(later) => module_risks(before, earlier, later, &mut risks),
             None => risks.push(format!(
-                "the copies of {name} are no longer kept equal; their files stay"
+                "the copies of {name} are no longer kept in sync; their files stay"
             )),
         }
     }
@@ -400,7 +400,7 @@ fn risks(before: &ClusterState, after: &ClusterState) -> Vec<String> {
         .filter(|(name, _)| !before.modules.contains_key(*name))
     {
         risks.push(format!(
-            "at the first start of {name} the files of one server replace those of the other: say whose with `skcli module prim`"
+            "at the first start of {name} the files of one server replace those of the other: choose the server with `skcli module prim`"
         ));
     }
     risks
@@ -428,7 +428,7 @@ fn module_risks(
     let one = |server: ServerId| named(&BTreeSet::from([server]));
     match (earlier.primary, later.primary) {
         (Some(from), Some(to)) if from != to => risks.push(format!(
-            "{name} stops on {} and starts on {}: clients wait as long as that takes",
+            "{name} stops on {} and starts on {}: clients wait until that has finished",
             one(from),
             one(to)
         )),
@@ -451,7 +451,9 @@ fn module_risks(
         let gone = earlier.addresses.iter();
         let gone = gone.filter(|ip| !later.addresses.contains(ip));
         risks.extend(gone.map(|ip| {
-            format!("clients that reach {name} at {ip} are cut off: the address goes at once")
+            format!(
+                "clients that reach {name} at {ip} are cut off: the address is removed immediately"
+            )
         }));
     }
     if earlier.ack == AckMode::Disk && later.ack == AckMode::Receipt {
@@ -485,16 +487,16 @@ fn module_risks(
             .iter()
             .find_map(|leader| last_whole(state, earlier, *leader));
         risks.push(format!(
-            "every write that {name} acknowledged on {} {} is given up; files that differ there are set aside before that copy is brought up to date (skcli module diverged {name})",
+            "every write that {name} acknowledged on {} {} is discarded; files that differ there are saved before that copy is brought up to date (skcli module diverged {name})",
             named(&given_up),
-            last_whole.unwrap_or_else(|| "and that the new primary lacks".to_owned()),
+            last_whole.unwrap_or_else(|| "and that the new primary does not have".to_owned()),
         ));
         let is_alive = earlier
             .primary
             .filter(|p| state.members.get(p).is_some_and(|m| !m.is_down));
         if let Some(primary) = is_alive {
             risks.push(format!(
-                "{} counts as up and serves {name} at this moment: once the other copy is up to date, `skcli module swap {name}` loses nothing",
+                "{} counts as up and currently serves {name}: once the other copy is up to date, `skcli module swap {name}` loses nothing",
                 one(primary)
             ));
         } else if given_up
@@ -502,7 +504,7 @@ fn module_risks(
             .any(|it| state.members.get(it).is_none_or(|it| it.is_down))
         {
             risks.push(format!(
-                "{} may be serving {name} unseen, as the only whole copy it needs no majority: make sure that it is off, or both own the virtual address until it hears of this",
+                "{} may still be serving {name}, because the only copy in sync needs no quorum: make sure that it is off, or both own the virtual address until it learns of this change",
                 named(&given_up)
             ));
         }

@@ -52,7 +52,7 @@ impl Dedup {
             .ok()
             .and_then(|outcome| outcome.clone())
             .unwrap_or_else(|| {
-                let why = "the verb ended without a result";
+                let why = "the command finished without a result";
                 Err(Refusal::failed("the result is unknown", why))
             })
     }

@@ -9,7 +9,7 @@ use super::refusal::{Refusal, chain};
 use crate::shell::blocking::blocking;
 
 const THREADS_MAX: usize = 4;
-const STATE_IS_LATE: &str = "the disk of the state directory did not answer in time";
+const STATE_IS_LATE: &str = "the disk of the state directory did not respond in time";
 
 /// For logs and configurations.
 pub(crate) static STATE: DiskThreads = DiskThreads::new(Duration::from_secs(10), STATE_IS_LATE);
@@ -20,7 +20,7 @@ pub(crate) static PEERS: DiskThreads = DiskThreads::new(Duration::from_secs(30),
 /// For replicated directories, so that the log stays readable while their disk hangs.
 pub(crate) static COPIES: DiskThreads = DiskThreads::new(
     Duration::from_secs(20),
-    "the disk of the copy did not answer in time, or there are too many files",
+    "the disk of the copy did not respond in time, or there are too many files",
 );
 
 /// A few threads. Further callers wait until their deadline.

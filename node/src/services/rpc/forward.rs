@@ -71,7 +71,7 @@ pub(crate) async fn ask(
         format!("{name} was not reached ({})", tried.join("; ")),
     );
     let refusal = if may_be_under_way {
-        refusal.also("it may have received the call, and still do it")
+        refusal.also("it may have received the call, and may still execute it")
     } else {
         refusal
     };
@@ -93,7 +93,7 @@ pub(crate) async fn change(
 
 /// The refusal when a member answers with a reply of the wrong kind.
 pub(crate) fn nonsense(what: &str, name: &str) -> Refusal {
-    Refusal::failed(what, format!("{name} sent an answer to another call"))
+    Refusal::failed(what, format!("{name} sent a response to another call"))
 }
 
 fn ways_to(member: &Member, to: ServerId) -> Vec<Way> {
@@ -187,7 +187,7 @@ async fn over(member: &Member, via: ServerId, to: ServerId, call: Call) -> Outco
     {
         Ok(reply) => reply
             .outcome
-            .unwrap_or_else(|| missed("it sent an answer to another call".to_owned(), true)),
+            .unwrap_or_else(|| missed("it sent a response to another call".to_owned(), true)),
         // The relay passed nothing on, because it runs an earlier release or does not know this member yet.
         Err(status) if is_refusal(&status) => missed(status.message().to_owned(), false),
         Err(status) => missed(status.message().to_owned(), true),

@@ -24,7 +24,7 @@ pub(crate) const CATCH_UP_MAX: Duration = Duration::from_secs(3);
 pub(crate) fn require_member(daemon: &Daemon, what: &str) -> Result<Arc<Member>, Refusal> {
     if let Some(why) = daemon.unfit() {
         return Err(
-            Refusal::not_now(what, format!("this server takes part in nothing: {why}"))
+            Refusal::not_now(what, format!("this server is inactive: {why}"))
                 .next(way_out_of_clone(&why).unwrap_or(REJOIN)),
         );
     }
@@ -103,7 +103,7 @@ pub(crate) async fn require_outline(
         Ok(newest) => module_in(newest, what, &parsed),
         Err(error) => {
             let why = format!(
-                "this server does not know module \"{name}\", and cannot ask a majority about it: {error}"
+                "this server does not know module \"{name}\", and cannot confirm that with a quorum: {error}"
             );
             Err(Refusal::unknown(what, why).next("skcli module list"))
         }

@@ -46,7 +46,7 @@ pub(crate) fn check_epoch(
     let (author, done) = change
         .map(|event| (event.author.as_str(), headline(event)))
         .unwrap_or_default();
-    let mut why = format!("the roles of {module} are not those that this was meant for");
+    let mut why = format!("the roles of {module} are not those that this command expected");
     if change.is_some() {
         why += &format!("; meanwhile: {done} (by {author})");
     }

@@ -62,7 +62,7 @@ pub(crate) async fn here(root: &Path, what: &str, request: Vec<u8>) -> Result<Ve
     let busy = |_| {
         Refusal::unavailable(
             what,
-            "too many earlier tasks have not ended; a disk or a share may hang",
+            "too many earlier tasks have not finished; a disk or a share may hang",
         )
         .next("ps -o stat,wchan,args -C exe")
     };

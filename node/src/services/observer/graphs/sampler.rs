@@ -105,7 +105,7 @@ fn write(daemon: &Daemon, member: &Member, here: &[Outline], step: &Step) {
         };
         // A disk that fails or is full is a trouble of its own.
         if let Err(error) = file_of(member, record, member.id()).add(step.start_s, sample) {
-            tracing::debug!(module = %record.name, %error, "the figures were not written");
+            tracing::debug!(module = %record.name, %error, "the metrics were not written");
         }
     }
 }

@@ -274,7 +274,7 @@ impl Prober {
         } else if !self.outside.is_empty() {
             Failed.with(Vec::from_iter(self.outside.iter().cloned()).join(", "))
         } else if self.footprint.has_processes {
-            Confirmed.with("no open file and no link leads to data outside the mirror")
+            Confirmed.with("no open file and no link points to data outside the mirror")
         } else {
             NotChecked.with("no process of the application is known")
         }

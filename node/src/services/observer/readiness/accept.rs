@@ -17,7 +17,7 @@ use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::newest_state;
 use crate::services::rpc::refusal::Refusal;
 
-pub(crate) const WHAT: &str = "the accepted findings stay as they are";
+pub(crate) const WHAT: &str = "the accepted findings were not changed";
 const REASON_CHARS_MAX: usize = 500;
 const CHECK: &str = "skcli cluster check";
 
@@ -35,7 +35,7 @@ pub(crate) async fn accept(
         return Err(Refusal::not_now(WHAT, "too many findings are accepted").next(next));
     }
     if state.documents.is_empty() {
-        let novelty = "finding that is accepted";
+        let novelty = "accepted finding";
         check_releases(member, WHAT, novelty, Feature::Documents).await?;
     }
     let done = vec![note.text.clone()];
@@ -53,7 +53,7 @@ pub(crate) async fn accept(
     let mut lines = change.lines_or(done);
     if asked.dry_run && !asked.revoke {
         lines.push(Line::risk(
-            "the finding stays true, and causes no message and no alert",
+            "the finding still applies, but causes no message and no alert",
         ));
     }
     Ok(ChangeReply::new(lines, 0))

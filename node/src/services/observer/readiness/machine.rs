@@ -26,7 +26,7 @@ use crate::shell::scripts::ScriptEnvironment;
 
 /// The disks, the directory of users and systemd may take this long together, besides the walk.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-const TOO_SLOW: &str = "a disk, getent, systemctl or the program of a database does not answer";
+const TOO_SLOW: &str = "a disk, getent, systemctl or the program of a database does not respond";
 /// These may not read the files of another release series. Nothing else is run to learn its version.
 const DATABASES: [&str; 3] = ["mariadbd", "postgres", "redis-server"];
 /// By `f_type`. ext2 and ext3 have the number of ext4.
@@ -252,7 +252,7 @@ fn note_unit(survey: &mut ModuleSurvey, unit: &str, answer: io::Result<Output>) 
         }
         Err(error) => error.to_string(),
     };
-    let failure = format!("systemctl cannot tell whether the unit {unit} exists: {why}");
+    let failure = format!("systemctl cannot determine whether the unit {unit} exists: {why}");
     survey.failure.get_or_insert(failure);
 }
 

@@ -27,7 +27,7 @@ fn stopping_the_primary_shows_that_the_other_takes_over() {
     );
     assert_eq!(
         risks,
-        ["db stops on s1 and starts on s2: clients wait as long as that takes"]
+        ["db stops on s1 and starts on s2: clients wait until that has finished"]
     );
 }
 
@@ -81,7 +81,7 @@ fn a_force_says_what_is_given_up_and_that_the_other_lives() {
         "{risks:?}"
     );
     assert!(
-        risks[2].contains("s1 counts as up and serves db"),
+        risks[2].contains("s1 counts as up and currently serves db"),
         "{risks:?}"
     );
 }
