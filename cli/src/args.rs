@@ -6,6 +6,7 @@ pub(crate) mod cluster;
 pub(crate) mod console;
 pub(crate) mod errd;
 pub(crate) mod farm;
+pub(crate) mod help;
 pub(crate) mod import;
 pub(crate) mod maintenance;
 pub(crate) mod misplaced;
@@ -24,30 +25,30 @@ use std::path::PathBuf;
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  done (with --dry-run: could be done)
-  1  failed: something broke
-  2  wrong usage: command line, configuration or package
-  3  the daemon cannot be reached
-  4  refused: the cluster's rules or its present state do not allow it
-  5  no answer: no majority, or not in time; what was asked may still happen (see: skcli cluster events)
+  0  success (with --dry-run: the command would succeed)
+  1  failure
+  2  invalid command line, configuration or package
+  3  the daemon is unreachable
+  4  refused: not allowed in the current state of the cluster
+  5  no quorum, or timeout; the change may still take effect (see: skcli cluster events)
   6  module verify: the copies differ
-  7  cluster check: a finding that nobody has accepted, or another trouble; tiebreaker test: a server fails
-  module state -q: STOP 0, WAIT 1, ALONE 2, UP 2, PRIM 3, SECOND 4; 255 when the state is not known
+  7  cluster check: an alert, or a finding that is not accepted; tiebreaker test: a server fails
+  module state -q: STOP 0, WAIT 1, ALONE 2, UP 2, PRIM 3, SECOND 4; 255 if the state is unknown
   module get -r: up 0, otherwise 1
 
-Environment: SIDEKICK_ROOT as --root, NO_COLOR for plain text. In scripts SK_MODULE names the module for get, set and note.";
+Environment: SIDEKICK_ROOT as --root, NO_COLOR for plain text. In scripts, SK_MODULE names the module for get, set and note.";
 
-/// Sidekick: applications that survive their server
+/// Manage a Sidekick high-availability cluster
 #[derive(Debug, Parser)]
 #[command(name = "skcli", version, after_help = EXIT_CODES, max_term_width = 100)]
 pub(crate) struct Args {
-    /// Directory below which the daemon keeps its files [default: /]
+    /// Root directory of the daemon's files [default: /]
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) root: Option<PathBuf>,
     /// Socket of the daemon [default: ROOT/run/sidekick/control.sock]
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
-    /// Answer with one JSON document, streams with one per line
+    /// Print one JSON document; for streams, one per line
     #[arg(long, global = true)]
     pub(crate) json: bool,
     #[command(flatten)]
@@ -80,9 +81,9 @@ impl Args {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Whether all is well: one sentence, each trouble with the next command, and a line for each module
+    /// Show the health of the cluster: a summary, each alert with a suggested command, and each module
     Status {
-        /// Show each change, until Ctrl-C; with --json one document a line
+        /// Show each change until Ctrl-C; with --json, one document per line
         #[arg(long)]
         watch: bool,
     },
@@ -90,43 +91,43 @@ pub(crate) enum Verb {
     Protect(protect::Protect),
     /// Run a protected application without Sidekick again, on the server with the newest data
     Unprotect(protect::Unprotect),
-    /// Make the cluster that a file describes, or bring it to that state; run it on each machine, in any order
+    /// Create or update the cluster from a file; run it on each machine, in any order
     Apply(apply::Apply),
     /// Print the file that describes the running cluster
     Export,
-    /// Members of the cluster and what happened
+    /// Manage members, the tie-breaker and upgrades; show events
     Cluster {
         #[command(subcommand)]
         verb: ClusterVerb,
     },
-    /// Modules: applications with their files and addresses
+    /// Manage modules: applications with their files and addresses
     Module {
         #[command(subcommand)]
         verb: ModuleVerb,
     },
-    /// Farm modules: how their servers share the clients
+    /// Inspect the load balancing of farm modules
     Farm {
         #[command(subcommand)]
         verb: FarmVerb,
     },
-    /// One server, with all its modules
+    /// Drain a server, or take it out of service
     Node {
         #[command(subcommand)]
         verb: NodeVerb,
     },
-    /// The web console: the first login, and its certificate
+    /// Set up the web console: the first login and the certificate
     Console {
         #[command(subcommand)]
         verb: console::ConsoleVerb,
     },
-    /// Names for the clusters that you manage from this workstation
+    /// Save connections to the clusters that you manage from this workstation
     Context {
         #[command(subcommand)]
         verb: remote::ContextVerb,
     },
     /// Write a support file: state, history and logs, without passwords
     Support(remote::Support),
-    /// Run a command of SafeKit, as its users and its scripts type it
+    /// Run a command in SafeKit's syntax
     Safekit(Safekit),
     /// Print the completion script of a shell
     Completions {
@@ -150,12 +151,12 @@ pub(crate) enum Verb {
 /// A program with the name `safekit` takes its whole command line for `words`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Safekit {
-    /// Print the command of skcli that it stands for, do nothing
+    /// Print the equivalent command of skcli, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// The verb with its arguments, such as: stop -m app
+    /// The command with its arguments, such as: stop -m app
     #[arg(
-        value_name = "VERB",
+        value_name = "COMMAND",
         required = true,
         trailing_var_arg = true,
         allow_hyphen_values = true

@@ -28,14 +28,16 @@ mod verbs;
 use args::calling::calling_module;
 use args::farm::NodeVerb;
 use args::{Args, Safekit, Verb};
-use clap::Parser;
+use clap::{FromArgMatches as _, Parser};
 use connection::DaemonClient;
 use failure::Failure;
 use output::Output;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let args = Args::try_parse_from(safekit::by_name(std::env::args_os()))
+    let args = args::help::command()
+        .try_get_matches_from(safekit::by_name(std::env::args_os()))
+        .and_then(|matches| Args::from_arg_matches(&matches))
         .unwrap_or_else(|error| args::misplaced::with_hint(error).exit());
     let output = Output::new(args.json);
     let code = match run(&args, &output) {

@@ -14,10 +14,10 @@ pub(crate) struct Apply {
     /// Which machine of the file this is [default: the one whose address it has]
     #[arg(long, value_name = "NAME", value_parser = member_name)]
     pub(crate) server: Option<String>,
-    /// How long to wait for machines that do not answer and for modules that start
+    /// Time to wait for unreachable machines and for modules to start
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = seconds)]
     pub(crate) wait: u64,
-    /// Show what differs from the file, do nothing
+    /// Show the differences from the file, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }

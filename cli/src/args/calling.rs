@@ -6,7 +6,25 @@ use clap::Args;
 /// A module that scripts of its package need not name.
 #[derive(Debug, Args)]
 pub(crate) struct Calling {
-    /// Name of the module [default: the one whose script calls, from SK_MODULE]
+    #[command(flatten)]
+    flag: CallingFlag,
+    /// Name of the module [default in its scripts: SK_MODULE]
+    #[arg(value_name = "NAME", value_parser = module_name, conflicts_with = "module")]
+    positional: Option<String>,
+}
+
+impl Calling {
+    /// `calling` is the module whose script runs the command.
+    pub(crate) fn get(&self, calling: Option<String>) -> Option<String> {
+        let given = self.flag.module.as_ref().or(self.positional.as_ref());
+        given.cloned().or(calling)
+    }
+}
+
+/// Only `-m NAME`, for a command whose own arguments take the place of NAME.
+#[derive(Debug, Args)]
+pub(crate) struct CallingFlag {
+    /// Name of the module
     #[arg(short = 'm', long = "module", value_name = "MODULE", value_parser = module_name)]
     pub(crate) module: Option<String>,
 }

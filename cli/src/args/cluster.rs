@@ -7,40 +7,41 @@ use clap::{Args, Subcommand, ValueEnum};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterVerb {
-    /// Make this server the first member of a new cluster
+    /// Create a cluster with this server as its first member
     Init(Init),
     /// Print a one-time token with which one server or witness may join
     Token(Token),
-    /// Let this fresh server join the cluster that ADDRESS belongs to
+    /// Join the cluster of the member at ADDRESS
     Join(Join),
-    /// Say how the cluster of SafeKit's cluster.xml is made; on its first server, make it
+    /// Show the commands that create the cluster of a SafeKit cluster.xml; on its first server, create it
     Import(Import),
-    /// Make this server leave its cluster for good; replicated files stay
+    /// Remove this server from its cluster permanently; replicated files are kept
     Leave(Leave),
-    /// Remove a member that is down and gone for good
+    /// Remove a member that is permanently lost
     Remove(Remove),
-    /// Give this member a new certificate now; it is renewed by itself when two thirds of its life are over
+    /// Renew this member's certificate now. It is renewed automatically after two thirds of its lifetime
     Renew(Renew),
-    /// Give a member another name or other addresses; it listens at the former ones until it starts again
+    /// Change the name or addresses of a member; it also listens on the old addresses until it restarts
     Set(Set),
-    /// What decides which server of a pair goes on when they miss each other
+    /// Manage the tie-breaker, which decides which server continues when a pair loses contact
     #[command(subcommand)]
     Tiebreaker(TiebreakerVerb),
-    /// The other server is switched off: go on with this one alone; refused while the other is heard
+    /// Declare the other server powered off, and continue alone. Refused while it is reachable
     Takeover(Takeover),
-    /// Restart the members one after the other into the program on their disks; the modules move out of the way
+    /// Run a rolling upgrade to the installed version, with a switchover before each restart
     Upgrade(super::upgrade::Upgrade),
     /// Change the lease profile, by restarting the daemons one after the other
     Lease(super::maintenance::SetLease),
-    /// Members, who leads, who hears whom
+    /// Show the members, the Raft leader, the quorum and the heartbeats
+    #[command(visible_alias = "status")]
     State,
-    /// What each server carries, what it would carry after the loss of another one, and what would not suffice
+    /// Show the load of each server, now and after the loss of another one, and any lack of capacity
     Plan,
     /// Check now whether the other server could take over each module; exit code 7 if not
     Check,
-    /// Accept a finding of the check, or an alert about diverged writes: it stays in the status, but sets no sign and raises no alert
+    /// Accept a finding of the check, or an alert about diverged writes: it stays listed, but no longer affects health
     Accept(Accept),
-    /// What happened, newest last
+    /// Show the events of the cluster, newest last
     Events(Events),
 }
 
@@ -51,10 +52,10 @@ pub(crate) struct Init {
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) me: Me,
-    /// How fast a lost server is noticed: fast 0.5 s, default 1.5 s, wide 10 s
+    /// Time to detect a lost server: fast 0.5 s, default 1.5 s, wide 10 s
     #[arg(long, visible_alias = "profile", value_enum, default_value = "default")]
     pub(crate) lease: Lease,
-    /// Say what would be done, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -64,10 +65,10 @@ pub(crate) struct Token {
     /// The token is for a witness: a voter without modules
     #[arg(long)]
     pub(crate) witness: bool,
-    /// How long it is good for, such as 15m
+    /// Lifetime of the token, such as 15m
     #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "15m")]
     pub(crate) valid: u64,
-    /// Say what would be done, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -85,20 +86,20 @@ pub(crate) struct Join {
     /// that member, port 9453]
     #[arg(long = "address", value_name = "HOST[:PORT]", value_delimiter = ',')]
     pub(crate) addresses: Vec<String>,
-    /// Take the place of this member, which is gone for good: its copies are made anew here
+    /// Replace this permanently lost member; its copies are rebuilt on this server
     #[arg(long, value_name = "NAME", value_parser = member_name)]
     pub(crate) replaces: Option<String>,
-    /// Also where the copy of that member was the only whole one
+    /// Continue even if that member had the only copy in sync
     #[arg(long, requires = "replaces")]
     pub(crate) accept_loss: bool,
-    /// Say what would be done, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Leave {
-    /// Do not ask the cluster: it no longer knows this server, or has no majority
+    /// Leave without contacting the cluster, which has removed this server or has no quorum
     #[arg(long)]
     pub(crate) alone: bool,
     #[command(flatten)]
@@ -107,10 +108,10 @@ pub(crate) struct Leave {
 
 #[derive(Debug, Args)]
 pub(crate) struct Remove {
-    /// Its name
+    /// Name of the member
     #[arg(value_parser = member_name)]
     pub(crate) member: String,
-    /// Also where its copy is the only whole one
+    /// Continue even if it has the only copy in sync
     #[arg(long)]
     pub(crate) accept_loss: bool,
     #[command(flatten)]
@@ -119,7 +120,7 @@ pub(crate) struct Remove {
 
 #[derive(Debug, Args)]
 pub(crate) struct Renew {
-    /// Say what would be done, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -127,13 +128,13 @@ pub(crate) struct Renew {
 #[derive(Debug, Args)]
 #[command(group(clap::ArgGroup::new("what").required(true).multiple(true)))]
 pub(crate) struct Set {
-    /// Its name
+    /// Name of the member
     #[arg(value_parser = member_name)]
     pub(crate) member: String,
-    /// Its name from now on
+    /// The new name
     #[arg(long, value_name = "NAME", value_parser = member_name, group = "what")]
     pub(crate) name: Option<String>,
-    /// Its host name or address from now on, once per LAN, in the same order on all servers
+    /// The new host name or address, once per LAN, in the same order on all servers
     #[arg(
         long = "address",
         value_name = "HOST[:PORT]",
@@ -141,7 +142,7 @@ pub(crate) struct Set {
         group = "what"
     )]
     pub(crate) addresses: Vec<String>,
-    /// Say what would be done, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -150,26 +151,26 @@ pub(crate) struct Set {
 pub(crate) struct Accept {
     /// The finding, as `skcli cluster check` names it
     pub(crate) id: String,
-    /// Why it may stay; recorded with your name
+    /// Reason for accepting it; recorded with your name
     #[arg(long, value_name = "TEXT", required_unless_present = "revoke")]
     pub(crate) reason: Option<String>,
-    /// Let the finding count again
+    /// Revoke the acceptance
     #[arg(long, conflicts_with = "reason")]
     pub(crate) revoke: bool,
-    /// Say what would be done, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Events {
-    /// Only those of one module
+    /// Show only the events of this module
     #[arg(short = 'm', long, value_name = "NAME", value_parser = module_name)]
     pub(crate) module: Option<String>,
-    /// How many of the newest
+    /// Number of events to show
     #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 50)]
     pub(crate) newest: u64,
-    /// Go on with what happens from now on
+    /// Keep printing new events
     #[arg(short = 'f', long)]
     pub(crate) follow: bool,
 }
@@ -193,10 +194,10 @@ pub(crate) struct Me {
 /// A change that cannot be undone.
 #[derive(Debug, Args)]
 pub(crate) struct Sure {
-    /// Do not ask whether it is meant
+    /// Skip the confirmation
     #[arg(short = 'y', long)]
     pub(crate) yes: bool,
-    /// Say what would be done and what it costs, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }

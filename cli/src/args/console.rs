@@ -6,11 +6,11 @@ use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConsoleVerb {
-    /// Print a link that makes an administrator or resets a password; it works once, for 15 minutes
+    /// Print a link that creates an administrator or resets a password; it works once, for 15 minutes
     Open(Open),
-    /// Print the certificate of the consoles, or put your own in its place on all servers
+    /// Print the certificate of the consoles, or install your own on all servers
     Certificate(Certificate),
-    /// Make all consoles read-only, or end that
+    /// Switch read-only mode on or off for all consoles
     Set(Set),
 }
 
@@ -19,7 +19,7 @@ pub(crate) struct Open {
     /// The port at which skconsole listens
     #[arg(long, default_value_t = 9454)]
     pub(crate) port: u16,
-    /// Show what would be done, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -31,13 +31,13 @@ pub(crate) struct Certificate {
     pub(crate) chain: Option<PathBuf>,
     /// Its private key in PEM, without a passphrase
     pub(crate) key: Option<PathBuf>,
-    /// Let the cluster make the certificate again
+    /// Return to a certificate that the cluster issues
     #[arg(long, conflicts_with = "chain")]
     pub(crate) reset: bool,
-    /// Further host names and addresses for the cluster's certificate, in place of the earlier ones; '' for none
+    /// Additional host names and addresses for the cluster's certificate, replacing the previous list; '' for none
     #[arg(long, value_delimiter = ',', conflicts_with = "chain")]
     pub(crate) names: Vec<String>,
-    /// Show what would be done, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -47,7 +47,7 @@ pub(crate) struct Set {
     /// Whether the page and the REST API may change anything
     #[arg(long, value_parser = ["on", "off"])]
     pub(crate) changes: String,
-    /// Show what would be done, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }

@@ -7,17 +7,18 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum FarmVerb {
-    /// The share of each server, its connections and packets, and the age of its lease
+    /// Show the share, connections, packets and lease age of each server
+    #[command(visible_alias = "status")]
     State(MaybeNamed),
-    /// Which server answers a client, and why
+    /// Show which server serves a client, and why
     Explain(Explain),
-    /// For scripts of a module with scriptcontrol="on": this server takes new clients, or none
+    /// For scripts of a module with scriptcontrol="on": accept or refuse new clients on this server
     Traffic(TrafficSwitch),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeVerb {
-    /// Give the new clients of all farms to the other servers; open connections go on
+    /// Send new clients of all farms to the other servers; open connections continue
     Drain(Drain),
     /// Take a server out of service and release its directories, or return it
     Maintenance(super::maintenance::ServerMaintenance),
@@ -35,28 +36,28 @@ pub(crate) struct Explain {
 
 #[derive(Debug, Args)]
 pub(crate) struct TrafficSwitch {
-    /// close: open connections go on
+    /// With close, open connections continue
     #[arg(value_parser = ["open", "close"])]
     pub(crate) switch: String,
     #[command(flatten)]
     pub(crate) name: Calling,
-    /// Say what would be done and what it risks, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Drain {
-    /// The server [default: the one that answers]
+    /// The server [default: this one]
     #[arg(value_parser = member_name)]
     pub(crate) server: Option<String>,
-    /// Let it take new clients again
+    /// Accept new clients again
     #[arg(long)]
     pub(crate) undo: bool,
-    /// Wait until its last connection has ended, at most so many seconds
+    /// Wait up to this many seconds for its last connection to close
     #[arg(long, value_name = "SECONDS", value_parser = seconds, conflicts_with = "undo")]
     pub(crate) wait: Option<u64>,
-    /// Say what would be done and what it risks, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }

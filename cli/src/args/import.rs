@@ -11,7 +11,7 @@ pub(crate) struct Import {
     /// Name of the new cluster, which SafeKit does not have
     #[arg(long, value_name = "NAME", value_parser = member_name, default_value = "cluster")]
     pub(crate) name: String,
-    /// Say what would be done, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }

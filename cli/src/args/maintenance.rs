@@ -7,10 +7,10 @@ use clap::Args;
 
 #[derive(Debug, Args)]
 pub(crate) struct Switch {
-    /// Begin or end the maintenance
+    /// Start or end the maintenance
     #[arg(value_parser = ["on", "off"])]
     pub(crate) switch: String,
-    /// Why, for the status and the events
+    /// Reason to show in the status and the events
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
     /// How long each step may take

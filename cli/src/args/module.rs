@@ -1,6 +1,6 @@
 //! `skcli module ...`
 
-use super::calling::Calling;
+use super::calling::{Calling, CallingFlag};
 use super::errd::{Errd, Failures};
 use super::values::{author_name, member_name, module_name, resource_name, seconds, word};
 use clap::{Args, Subcommand};
@@ -8,108 +8,120 @@ use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ModuleVerb {
-    /// Install a package, or a directory that is packed first, on its servers
+    /// Show the state of one module, or of all
+    #[command(visible_alias = "status")]
+    State(State),
+    /// List all modules
+    List,
+    /// Show state changes and script output on this server, newest last
+    Log(Log),
+    /// Switch over: the secondary becomes primary
+    #[command(visible_alias = "switchover")]
+    Swap(Waited),
+    /// Start the module on this server, or on the given ones
+    Start(Placed),
+    /// Stop the module on this server, or on the given ones
+    Stop(Placed),
+    /// Restart the application on the primary, without failover; for a farm or light module, on this server
+    Restart(Waited),
+    /// Suspend supervision while you work on the application; mount, replication and address stay
+    Maintenance(super::maintenance::ModuleMaintenance),
+    /// Create a module directory from a template; needs no cluster
+    New(New),
+    /// Validate a userconfig.xml, a package or a directory; needs no cluster
+    Check(Check),
+    /// Create FILE.safe from a directory; needs no cluster
+    Pack(Pack),
+    /// Install a package or a module directory on its servers
+    #[command(allow_missing_positional = true)]
     Install(Install),
+    /// Promote a server for the first start: its files are the source of the initial sync. With --force: promote a stale copy
+    #[command(visible_alias = "promote")]
+    Prim(Prim),
+    /// Start a server as secondary for the first time: its files are replaced by those of the primary
+    Second(Placed),
     /// Show the configuration of an installed module, or change it while the module runs
     Config(Config),
-    /// Remove a stopped module from all its servers; its files stay
+    /// Copy the primary's configuration files and account numbers to the standby. Shows the differences and asks
+    Match(super::protect::Match),
+    /// Remove a stopped module from all its servers; its files are kept
     Uninstall(Change),
-    /// All modules at a glance
-    List,
-    /// Start the module, on this server or on those that you name
-    Start(Placed),
-    /// Stop the module, on this server or on those that you name
-    Stop(Placed),
-    /// Stop and start the application where it runs, without failover; of a farm or light module, on this server
-    Restart(Waited),
-    /// Exchange primary and secondary
-    Swap(Waited),
+    /// Compare both copies while the application runs; exits with 6 if they differ
+    Verify(Verify),
     /// Test the standby: switch over, probe the service there, and switch back. Clients are disconnected twice
     Drill(Drill),
-    /// Leave the application alone while you work on it. Mount, replication and address stay
-    Maintenance(super::maintenance::ModuleMaintenance),
-    /// Run a backup command on the standby, against the directories as of one moment
+    /// Run a backup command on the standby, against a consistent view of the directories
     Backup(super::maintenance::Backup),
+    /// Show replication metrics: bytes, operations, waits, round trip, free space, connections
+    Stats(Named),
+    /// Show each change of roles, with its cause and its downtime
+    Explain(Named),
+    /// Resync the secondary by a full comparison, without the journals; no failover is possible meanwhile
+    Resync(Waited),
+    /// List or discard diverged files: those saved after a forced promotion, or changed outside replication
+    Diverged(Diverged),
     /// Use a moved or restored directory as the copy of its server, after a comparison
     Adopt(super::maintenance::Adopt),
-    /// Give the standby the configuration files and account numbers of the primary. Shows the differences and asks
-    Match(super::protect::Match),
-    /// First start: the files of this server become the reference. With --force: lead with a copy that lacks
-    /// acknowledged writes
-    Prim(Prim),
-    /// First start: the files of this server are brought up to date from the primary
-    Second(Placed),
-    /// Make a second copy, on a server, for a module that lost one for good, or whose disk there is new; add a server to a farm
+    /// Create the second copy on a server, after the loss of a server or a disk; add a server to a farm
     Place(Placed),
-    /// States of one module, or of all
-    State(State),
-    /// What is watched on each server, and whether it is up
+    /// Show the monitored resources of each server, and whether they are up
     #[command(visible_alias = "get")]
     Resources(Resources),
-    /// Say whether something that a program of yours watches is up, on this server
-    Set(Set),
-    /// Failover rules: which of them hold, and when they will act
+    /// Show the failover rules: which of them match, and when they will act
     Rules(MaybeNamed),
-    /// Switch the failover rules off while you mend something, and on again
+    /// Disable the failover rules while you fix something, or enable them again
     Checkers(Checkers),
-    /// Begin or end watching the processes of a class of your own, on this server
+    /// Set a custom resource up or down on this server
+    Set(Set),
+    /// Enable or disable the monitoring of a custom class of processes on this server
     Errd(Errd),
-    /// The failures that maxloop counts on this server; exits with 1 when they are too many
+    /// Show the failures that maxloop counts on this server; exits with 1 if there are too many
     Failures(Failures),
-    /// State changes and script output on this server, newest last
-    Log(Log),
-    /// Put a line into the log of a module, on this server
+    /// Write a message to the module's log on this server
     Note(Note),
-    /// Run the script state, level or confcheck of a module on this server; exits with 1 when it fails
+    /// Run the module's script state, level or confcheck on this server; exits with 1 if it fails
     Ask(Ask),
-    /// Why the roles are as they are: each change, what led to it, what it cost
-    Explain(Named),
-    /// The present figures: bytes and operations replicated, waits, round trip, free disk, connections
-    Stats(Named),
-    /// Files that were set aside, on both servers: what a force gave up, and what somebody changed beside replication
-    Diverged(Diverged),
-    /// Compare both copies while the application runs; exits with 6 when they differ
-    Verify(Verify),
-    /// Reintegrate the secondary by a whole comparison, without the journals; it cannot take over meanwhile
-    Resync(Waited),
-    /// Make the directory of a module from a template; needs no cluster
-    New(New),
-    /// Check a userconfig.xml, a package or a directory; needs no cluster
-    Check(Check),
-    /// Make FILE.safe of a directory; needs no cluster
-    Pack(Pack),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Install {
+    /// Name of the module [default: the name of the file]
+    #[arg(value_name = "NAME", value_parser = module_name, conflicts_with = "flag")]
+    pub(crate) positional: Option<String>,
     /// FILE.safe, or a directory with conf/ and bin/
     pub(crate) file: PathBuf,
-    /// Name of the module [default: the name of the file]
-    #[arg(short = 'm', long = "module", value_name = "NAME", value_parser = module_name)]
-    pub(crate) module: Option<String>,
+    /// Name of the module
+    #[arg(short = 'm', long = "module", value_name = "MODULE", value_parser = module_name)]
+    pub(crate) flag: Option<String>,
     /// Its servers, two for a mirror [default: all servers of the cluster]
     #[arg(long, value_name = "A,B", value_delimiter = ',', value_parser = member_name)]
     pub(crate) servers: Vec<String>,
-    /// Say what would be done, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
+}
+
+impl Install {
+    pub(crate) fn module(&self) -> Option<String> {
+        self.flag.clone().or_else(|| self.positional.clone())
+    }
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct State {
     #[command(flatten)]
     pub(crate) name: MaybeNamed,
-    /// Print one state word and exit with its number (see skcli --help)
+    /// Print only the state, and exit with its number (see skcli --help)
     // People who know SafeKit type -lq.
     #[arg(short = 'q', long, short_alias = 'l', overrides_with = "quiet")]
     pub(crate) quiet: bool,
     /// Add what the script bin/state of the module prints on this server
     #[arg(short = 'v', long, conflicts_with = "quiet")]
     pub(crate) verbose: bool,
-    /// Show it anew every second, until Ctrl-C; with --json one document a line
+    /// Refresh every second until Ctrl-C; with --json, one document per line
     #[arg(long, conflicts_with_all = ["quiet", "verbose"])]
     pub(crate) watch: bool,
-    /// With -q: of this server [default: the one that answers]
+    /// With -q: the server [default: this one]
     #[arg(long, value_name = "NAME", value_parser = member_name, requires = "quiet")]
     pub(crate) server: Option<String>,
 }
@@ -119,13 +131,13 @@ pub(crate) struct Resources {
     // Without a name: the module whose script calls, or else all.
     #[command(flatten)]
     pub(crate) name: MaybeNamed,
-    /// Print the value of this one alone, and exit with 0 when it is up, with 1 when it is not
+    /// Print only the value of this resource; exit with 0 if it is up, otherwise 1
     #[arg(short = 'r', long, value_name = "CLASS.ID", value_parser = resource_name)]
     pub(crate) resource: Option<String>,
-    /// With -r: on this server [default: the one that answers]
+    /// With -r: the server [default: this one]
     #[arg(long, value_name = "NAME", value_parser = member_name, requires = "resource")]
     pub(crate) server: Option<String>,
-    /// The last changes instead, newest last
+    /// Show the last changes instead, newest last
     #[arg(long, conflicts_with = "resource")]
     pub(crate) history: bool,
 }
@@ -137,13 +149,13 @@ pub(crate) struct Set {
     /// The resource, such as custom.license
     #[arg(short = 'r', long, value_name = "CLASS.ID", value_parser = resource_name)]
     pub(crate) resource: String,
-    /// Its value from now on
+    /// The new value
     #[arg(short = 'v', long, value_parser = ["up", "down"])]
     pub(crate) value: String,
-    /// Who says so [default: you]
+    /// Author to record in the events [default: you]
     #[arg(short = 'i', long = "by", value_name = "WHO", value_parser = author_name)]
     pub(crate) by: Option<String>,
-    /// Why, for those who read `module resources`
+    /// Reason to show in `module resources`
     #[arg(
         long,
         value_name = "TEXT",
@@ -151,19 +163,19 @@ pub(crate) struct Set {
         hide_default_value = true
     )]
     pub(crate) detail: String,
-    /// Say what would be done and what it risks, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Checkers {
-    /// off: checkers go on to look, but no rule acts
+    /// With off, checkers keep running, but no rule acts
     #[arg(value_parser = ["on", "off"])]
     pub(crate) switch: String,
     #[command(flatten)]
     pub(crate) name: Calling,
-    /// Say what would be done and what it risks, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -180,23 +192,35 @@ pub(crate) struct Ask {
 #[derive(Debug, Args)]
 pub(crate) struct Note {
     #[command(flatten)]
-    pub(crate) name: Calling,
-    /// How much it matters
+    pub(crate) name: CallingFlag,
+    /// Severity of the message
     #[arg(long, value_parser = ["info", "warning", "error"], default_value = "info")]
     pub(crate) level: String,
-    /// The line
+    /// The message. Outside a script and without -m, its first word is the name of the module
     #[arg(required = true)]
     pub(crate) text: Vec<String>,
+}
+
+impl Note {
+    /// Returns the module and the message. `calling` is the module whose script runs the command.
+    pub(crate) fn get(&self, calling: Option<String>) -> (Option<String>, String) {
+        match (self.name.module.clone().or(calling), self.text.as_slice()) {
+            (None, [first, text @ ..]) if !text.is_empty() => {
+                (module_name(first).ok(), text.join(" "))
+            }
+            (module, text) => (module, text.join(" ")),
+        }
+    }
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Log {
     #[command(flatten)]
     pub(crate) name: Named,
-    /// How many of the newest lines
+    /// Number of lines to show
     #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
     pub(crate) newest: u64,
-    /// Go on with new lines
+    /// Keep printing new lines
     #[arg(short = 'f', long)]
     pub(crate) follow: bool,
 }
@@ -205,13 +229,13 @@ pub(crate) struct Log {
 pub(crate) struct Diverged {
     #[command(flatten)]
     pub(crate) name: Named,
-    /// Remove the set with this number, for good; what is not set aside yet will not be
+    /// Delete the set with this number permanently, including files that are not yet saved
     #[arg(long, value_name = "ID")]
     pub(crate) discard: Option<u64>,
-    /// Of this server [default: the one that answers]
+    /// With --discard: the server [default: this one]
     #[arg(long, value_name = "NAME", value_parser = member_name, requires = "discard")]
     pub(crate) server: Option<String>,
-    /// Say what would be done and what it risks, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long, requires = "discard")]
     pub(crate) dry_run: bool,
 }
@@ -219,13 +243,16 @@ pub(crate) struct Diverged {
 #[derive(Debug, Args)]
 pub(crate) struct New {
     /// Name of the module
-    #[arg(value_name = "NAME", value_parser = module_name, required_unless_present = "list")]
-    pub(crate) module: Option<String>,
-    /// What to begin with, such as mirror or postgresql; --list shows all
+    #[arg(value_name = "NAME", value_parser = module_name, required_unless_present_any = ["list", "flag"])]
+    positional: Option<String>,
+    /// Name of the module
+    #[arg(short = 'm', long = "module", value_name = "MODULE", value_parser = module_name, conflicts_with = "positional")]
+    flag: Option<String>,
+    /// The template, such as mirror or postgresql; --list shows all
     #[arg(short = 't', long, value_name = "TEMPLATE")]
     pub(crate) template: Option<String>,
-    /// The words of the template, such as ADDRESS=10.0.0.100
-    #[arg(long, value_name = "WORD=VALUE", num_args = 1.., value_parser = word)]
+    /// Parameters of the template, such as ADDRESS=10.0.0.100
+    #[arg(long, value_name = "KEY=VALUE", num_args = 1.., value_parser = word)]
     pub(crate) set: Vec<(String, String)>,
     /// Short for --set UNIT=NAME
     #[arg(long, value_name = "NAME")]
@@ -239,18 +266,24 @@ pub(crate) struct New {
     /// Where to write; it must not exist [default: NAME here]
     #[arg(short = 'o', long, value_name = "DIRECTORY")]
     pub(crate) output: Option<PathBuf>,
-    /// Also make its directories on the servers, install it, start it, and say how to connect
+    /// Also create its directories on the servers, install it, start it, and show how to connect
     #[arg(long, conflicts_with = "list")]
     pub(crate) install: bool,
     /// With --install: its servers, two for a mirror [default: all servers of the cluster]
     #[arg(long, value_name = "A,B", value_delimiter = ',', value_parser = member_name, requires = "install")]
     pub(crate) servers: Vec<String>,
-    /// Show the templates and their words
-    #[arg(long, conflicts_with_all = ["module", "template", "set", "unit", "agent", "dir", "output", "dry_run"])]
+    /// List the templates and their parameters
+    #[arg(long, conflicts_with_all = ["positional", "flag", "template", "set", "unit", "agent", "dir", "output", "dry_run"])]
     pub(crate) list: bool,
-    /// Say what would be written, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
+}
+
+impl New {
+    pub(crate) fn module(&self) -> Option<&String> {
+        self.flag.as_ref().or(self.positional.as_ref())
+    }
 }
 
 #[derive(Debug, Args)]
@@ -266,7 +299,7 @@ pub(crate) struct Pack {
     /// Where to write [default: NAME-OF-DIRECTORY.safe here]
     #[arg(short = 'o', long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
-    /// Say what would be written and what it replaces, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -315,10 +348,10 @@ impl MaybeNamed {
 pub(crate) struct Change {
     #[command(flatten)]
     pub(crate) name: Named,
-    /// Who asks, for the events [default: you]
+    /// Author to record in the events [default: you]
     #[arg(short = 'i', long = "by", value_name = "WHO", value_parser = author_name)]
     pub(crate) by: Option<String>,
-    /// Say what would be done and what it risks, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -332,19 +365,19 @@ pub(crate) struct Config {
     /// Name of the module, unless -m gives it
     #[arg(value_name = "NAME")]
     first: Option<String>,
-    /// Put this in force: FILE.safe, or a directory with conf/ and bin/ [default: show what is in force]
+    /// Apply this FILE.safe, or directory with conf/ and bin/ [default: show the active configuration]
     #[arg(value_name = "PACKAGE")]
     second: Option<PathBuf>,
-    /// Write the files in force into this new directory, to edit them
+    /// Write the active files into this new directory, to edit them
     #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["history", "restore", "dry_run"])]
     pub(crate) export: Option<PathBuf>,
     /// List the last versions
     #[arg(long, conflicts_with_all = ["restore", "dry_run"])]
     pub(crate) history: bool,
-    /// Put an earlier version in force again, as --history names it: v2, or the `version` of its JSON
+    /// Restore an earlier version, as --history names it: v2, or the `version` of its JSON
     #[arg(long, value_name = "VERSION", value_parser = earlier_version)]
     pub(crate) restore: Option<EarlierVersion>,
-    /// Say what would be done and what it risks, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -388,7 +421,7 @@ impl Config {
 pub(crate) struct Verify {
     #[command(flatten)]
     pub(crate) change: Change,
-    /// Make the secondary equal to the primary, and set its differing files aside
+    /// Make the secondary equal to the primary, and save its differing files
     #[arg(long)]
     pub(crate) repair: bool,
 }
@@ -398,10 +431,10 @@ pub(crate) struct Verify {
 pub(crate) struct Waited {
     #[command(flatten)]
     pub(crate) change: Change,
-    /// Wait until it is done, at most so many seconds
+    /// Wait up to this many seconds for completion
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "0", hide_default_value = true)]
     pub(crate) wait: u64,
-    /// Refuse when the module is at another epoch than this one, which `module state` has shown
+    /// Refuse unless the module is still at this epoch, as shown by `module state`
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) expect_epoch: Option<u64>,
 }
@@ -420,7 +453,7 @@ pub(crate) struct Drill {
 pub(crate) struct Placed {
     #[command(flatten)]
     pub(crate) waited: Waited,
-    /// On this server [default: the one that answers]
+    /// The server [default: this one]
     #[arg(long, value_name = "NAME", value_parser = member_name, conflicts_with = "all")]
     pub(crate) server: Option<String>,
     /// On all servers of the module
@@ -432,13 +465,13 @@ pub(crate) struct Placed {
 pub(crate) struct Prim {
     #[command(flatten)]
     pub(crate) placed: Placed,
-    /// Give up every acknowledged write that this copy lacks. Without --epoch and --reason: only show what that means
+    /// Discard every acknowledged write that this copy is missing. Without --epoch and --reason, only show the loss
     #[arg(long, conflicts_with = "expect_epoch")]
     pub(crate) force: bool,
     /// With --force: the epoch as `module state` shows it now
     #[arg(long, value_name = "N", requires = "force")]
     pub(crate) epoch: Option<u64>,
-    /// With --force: why; it is recorded with your name
+    /// With --force: the reason, which is recorded with your name
     #[arg(long, value_name = "TEXT", requires = "force")]
     pub(crate) reason: Option<String>,
 }

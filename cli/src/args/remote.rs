@@ -6,7 +6,7 @@ use clap::Subcommand;
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct Destination {
-    /// Ask the console at this address, such as https://s1:9454, instead of the daemon of this machine
+    /// Connect to the console at this address, such as https://s1:9454, instead of the daemon of this machine
     #[arg(long, global = true, value_name = "URL")]
     pub(crate) host: Option<String>,
     /// With --host: the authority of the console's certificate, in PEM
@@ -18,30 +18,30 @@ pub(crate) struct Destination {
     /// With --host: the file with the token, or - for standard input [default: SIDEKICK_TOKEN]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
-    /// Ask the console of this context
+    /// Connect to the console of this context
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) context: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContextVerb {
-    /// Keep --host with its certificate and token under a name
+    /// Save --host with its certificate and token under a name
     Add {
         /// A new name
         name: String,
     },
-    /// Send the commands that name no destination to this context
+    /// Make this context the default destination
     Use {
         /// The context
         #[arg(required_unless_present = "none")]
         name: Option<String>,
-        /// Send them to the daemon of this machine again
+        /// Use the daemon of this machine again
         #[arg(long, conflicts_with = "name")]
         none: bool,
     },
-    /// The contexts, and which one is current
+    /// List the contexts, and mark the current one
     List,
-    /// Forget a context; its token stays valid
+    /// Remove a context; its token stays valid
     Remove {
         /// The context
         name: String,
@@ -52,7 +52,7 @@ pub(crate) enum ContextVerb {
 pub(crate) struct Support {
     /// The new zip archive [default: sidekick-support-TIME.zip]
     pub(crate) file: Option<PathBuf>,
-    /// Give aliases to hosts, people and addresses
+    /// Replace host names, user names and addresses with aliases
     #[arg(long)]
     pub(crate) hide_names: bool,
 }

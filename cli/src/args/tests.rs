@@ -1,12 +1,72 @@
 //! Rules for all verbs, and for the commands that texts tell people to type.
 
-use super::Args;
-use clap::CommandFactory;
+use super::module::ModuleVerb;
+use super::{Args, Verb};
+use clap::{CommandFactory, Parser as _};
 use std::path::{Path, PathBuf};
 
 #[test]
 fn the_command_line_is_consistent() {
     Args::command().debug_assert();
+}
+
+/// Goal: the operator need not remember which command wants `-m`. Only `list`, `check` and `pack` name no module.
+#[test]
+fn every_module_command_takes_the_name_with_and_without_a_flag() {
+    let root = Args::command();
+    for command in root.find_subcommand("module").unwrap().get_subcommands() {
+        let line = match command.get_name() {
+            "list" | "check" | "pack" => continue,
+            "maintenance" | "checkers" => "off NAME",
+            "install" => "NAME db.safe",
+            "set" => "NAME -r custom.a -v up",
+            "errd" => "enable batch NAME",
+            "note" => "NAME hello",
+            "ask" => "state NAME",
+            _ => "NAME",
+        };
+        for name in ["shop", "-m shop"] {
+            let line = format!("{} {}", command.get_name(), line.replace("NAME", name));
+            let parsed = format!("{:?}", module_command(&line));
+            assert!(parsed.contains("\"shop\""), "{line}: {parsed}");
+        }
+    }
+}
+
+fn module_command(line: &str) -> ModuleVerb {
+    let words = ["skcli", "module"].into_iter().chain(line.split(' '));
+    match Args::try_parse_from(words).map(|args| args.verb) {
+        Ok(Verb::Module { verb }) => verb,
+        other => panic!("{line}: {other:?}"),
+    }
+}
+
+#[test]
+fn a_word_is_the_name_only_if_the_module_is_not_known_otherwise() {
+    let some = |text: &str| Some(text.to_owned());
+    let ModuleVerb::Note(note) = module_command("note db is up") else {
+        panic!("not a note");
+    };
+    assert_eq!(note.get(None), (some("db"), "is up".to_owned()));
+    assert_eq!(note.get(some("web")), (some("web"), "db is up".to_owned()));
+    let ModuleVerb::Errd(errd) = module_command("errd list db") else {
+        panic!("not errd");
+    };
+    assert_eq!(errd.get(None), (some("db"), None));
+    assert_eq!(errd.get(some("web")), (some("web"), some("db")));
+}
+
+#[test]
+fn the_usual_names_of_commands_are_aliases() {
+    let parsed = |line: &str| format!("{:?}", Args::try_parse_from(line.split(' ')).unwrap());
+    for (alias, command) in [
+        ("skcli module switchover db", "skcli module swap db"),
+        ("skcli module promote db", "skcli module prim db"),
+        ("skcli module status", "skcli module state"),
+        ("skcli cluster status", "skcli cluster state"),
+    ] {
+        assert_eq!(parsed(alias), parsed(command));
+    }
 }
 
 /// Verbs that change nothing in a cluster, or only add a line to a log. Every other verb needs `--dry-run`, and a case in `testbed/src/scenario/dry_runs.rs`.

@@ -5,17 +5,18 @@ use clap::{ArgGroup, Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TiebreakerVerb {
-    /// Let a store, a power switch or a router decide which server goes on; replaces the one that does so now
+    /// Set or replace the tie-breaker: a store, a power switch or a router
     Set(SetTiebreaker),
-    /// How ties are broken, who holds the third vote, and whether either server could go on alone
+    /// Show the tie-breaker, the holder of the third vote, and whether each server could continue alone
+    #[command(visible_alias = "status")]
     State {
         /// Has no effect; earlier releases accepted it
         #[arg(long = "dry-run", hide = true)]
         _dry_run: bool,
     },
-    /// Let both servers try the tie-breaker now; nothing is switched off; exit code 7 if one fails
+    /// Test the tie-breaker from both servers, without powering anything off; exit code 7 if one fails
     Test(Tried),
-    /// Do without a tie-breaker: one server is the only voter again, as in a new pair
+    /// Remove the tie-breaker; one server is the only voter again, as in a new pair
     Unset(Tried),
     /// The same as `skcli cluster takeover`
     Seize(Takeover),
@@ -42,20 +43,20 @@ pub(crate) struct SetTiebreaker {
     /// For each server the file with the agent's options for its switch; the other server reads it
     #[arg(long, value_name = "SERVER=FILE", value_delimiter = ',', value_parser = server_and_file, conflicts_with_all = ["store", "router"])]
     pub(crate) options: Vec<(String, String)>,
-    /// The IP address of a router on a LAN of both servers: the one that still reaches it goes on
+    /// The IP address of a router on a LAN of both servers: the server that still reaches it continues
     #[arg(long, value_name = "ADDRESS", group = "choice")]
     pub(crate) router: Option<String>,
-    /// Both servers serve if they reach the router but not each other; the writes of one are set aside afterwards
+    /// Both servers serve if they reach the router but not each other; the writes of one are then saved as diverged files
     #[arg(long, conflicts_with_all = ["store", "switch"])]
     pub(crate) accept_split_brain: bool,
-    /// Say what would be done and what it risks, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Tried {
-    /// Say what would be done, do nothing
+    /// Show the plan and its risks, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }

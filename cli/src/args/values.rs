@@ -5,7 +5,7 @@ pub(crate) fn member_name(text: &str) -> Result<String, String> {
     name(
         text,
         "-",
-        "a small letter, then at most 31 small letters, digits and -",
+        "a lowercase letter, then at most 31 lowercase letters, digits and -",
     )
 }
 
@@ -13,7 +13,7 @@ pub(crate) fn module_name(text: &str) -> Result<String, String> {
     name(
         text,
         "_-",
-        "a small letter, then at most 31 small letters, digits, _ and -",
+        "a lowercase letter, then at most 31 lowercase letters, digits, _ and -",
     )
 }
 
@@ -43,7 +43,7 @@ pub(super) fn resource_name(text: &str) -> Result<String, String> {
 pub(super) fn word(text: &str) -> Result<(String, String), String> {
     let (word, value) = text
         .split_once('=')
-        .ok_or("expected WORD=VALUE, such as ADDRESS=10.0.0.100")?;
+        .ok_or("expected KEY=VALUE, such as ADDRESS=10.0.0.100")?;
     Ok((word.to_ascii_uppercase(), value.to_owned()))
 }
 
@@ -65,7 +65,7 @@ pub(super) fn seconds(text: &str) -> Result<u64, String> {
         "m" => 60,
         "h" => 3600,
         "d" => 86_400,
-        _ => return Err("expected a number, perhaps with s, m, h or d".to_owned()),
+        _ => return Err("expected a number, optionally with s, m, h or d".to_owned()),
     };
     let number = number
         .parse::<u64>()

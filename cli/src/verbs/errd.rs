@@ -1,6 +1,7 @@
 //! Classes of processes that scripts switch, and the count of failures.
 
-use super::watching::named;
+use super::watching::{named, no_module};
+use crate::args::calling::calling_module;
 use crate::args::errd::{Errd, Failures};
 use crate::author::author;
 use crate::connection::{DaemonClient, answer};
@@ -14,9 +15,10 @@ pub(super) async fn errd(
     daemon: &DaemonClient,
     output: &Output,
 ) -> Result<u8, Failure> {
-    let switched = args.class.clone().filter(|_| args.action != "list");
+    let (module, class) = args.get(calling_module());
+    let switched = class.clone().filter(|_| args.action != "list");
     let request = SwitchClassRequest {
-        module: named(&args.name)?,
+        module: module.ok_or_else(no_module)?,
         class: switched.unwrap_or_default(),
         enable: args.action == "enable",
         dry_run: args.dry_run,
@@ -26,7 +28,7 @@ pub(super) async fn errd(
     if !reply.plan.is_empty() {
         return output.planned(&reply.plan);
     }
-    if let Some(name) = &args.class {
+    if let Some(name) = &class {
         reply.classes.retain(|class| class.name == *name);
     }
     output.answer(

@@ -48,7 +48,7 @@ async fn traffic(
     daemon: &DaemonClient,
     output: &Output,
 ) -> Result<u8, Failure> {
-    let module = args.name.module.clone().or_else(calling_module);
+    let module = args.name.get(calling_module());
     let module = module.ok_or_else(|| Failure::Usage {
         what: "the module name is missing".to_owned(),
         next: "skcli farm traffic open -m NAME    or    skcli farm traffic close -m NAME"

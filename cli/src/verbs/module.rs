@@ -67,8 +67,8 @@ pub(crate) async fn run(
 }
 
 async fn install(args: &Install, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let name = match &args.module {
-        Some(name) => name.clone(),
+    let name = match args.module() {
+        Some(name) => name,
         None => package::module_name_of(&args.file)?,
     };
     let request = InstallRequest {

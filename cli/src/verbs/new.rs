@@ -77,7 +77,7 @@ fn filling(args: &New) -> Result<Filling<'_>, Failure> {
     let short = short.filter_map(|(word, value)| Some((word.to_owned(), value.clone()?)));
     Ok(Filling {
         template: Template::named(name).map_err(|error| see_list(error.to_string()))?,
-        module: args.module.as_deref().unwrap_or_default(),
+        module: args.module().map_or("", String::as_str),
         set: args.set.iter().cloned().chain(short).collect(),
     })
 }

@@ -163,10 +163,11 @@ pub(super) async fn note(
     daemon: &DaemonClient,
     output: &Output,
 ) -> Result<u8, Failure> {
-    let module = named(&args.name)?;
+    let (module, text) = args.get(calling_module());
+    let module = module.ok_or_else(no_module)?;
     let request = NoteRequest {
         module: module.clone(),
-        text: args.text.join(" "),
+        text,
         level: args.level.clone(),
     };
     let reply = answer(0, daemon.module().await?.note(request)).await?;
@@ -178,13 +179,12 @@ pub(super) async fn note(
 }
 
 pub(super) fn named(name: &Calling) -> Result<String, Failure> {
-    let module = name.module.clone().or_else(calling_module);
-    module.ok_or_else(no_module)
+    name.get(calling_module()).ok_or_else(no_module)
 }
 
-fn no_module() -> Failure {
+pub(super) fn no_module() -> Failure {
     Failure::Usage {
-        what: "the module name is missing: pass -m NAME, or set SK_MODULE in a script".to_owned(),
+        what: "the module name is missing: pass NAME or -m NAME, or set SK_MODULE in a script".to_owned(),
         next: "skcli module list".to_owned(),
     }
 }
