@@ -78,10 +78,10 @@ kinds! {
         en "{module} is stopped on {member}: {detail}"
         fr "{module} est arrêté sur {member} : {detail:en}"
     NoMajority "no_majority" Critical
-        en "{member} hears no majority"
+        en "{member} has no quorum"
         fr "{member} n'entend pas de majorité"
     DaemonSilent "daemon_silent" Critical
-        en "the Sidekick daemon on {member} does not answer"
+        en "the Sidekick daemon on {member} does not respond"
         fr "le démon Sidekick de {member} ne répond pas"
     DiskFailed "disk_failed" Critical
         en "the disk of {member} failed under {module}: {detail}"
@@ -108,31 +108,31 @@ kinds! {
         en "{module} has only one copy, on {holder}"
         fr "{module} n'a plus qu'une copie, sur {holder}"
     ServerDown "server_down" Warning
-        en "{member} is silent"
+        en "{member} is unreachable"
         fr "{member} ne répond plus"
     TakeFailed "take_failed" Warning
         en "{member} could not take the third vote: {detail}"
         fr "{member} n'a pas pu prendre la troisième voix : {detail:en}"
     TiebreakerFailed "tiebreaker_failed" Warning
-        en "{member} cannot use the tie-breaker, so it could not go on alone: {detail}"
+        en "{member} cannot use the tie-breaker, so it could not continue alone: {detail}"
         fr "{member} ne peut pas utiliser l'arbitre, et ne pourrait donc pas continuer seul : {detail:en}"
     VoteHeld "vote_held" Warning
-        en "{member} still holds the third vote, so the other server could not go on without it"
+        en "{member} still holds the third vote, so the other server could not continue without it"
         fr "{member} détient encore la troisième voix : l'autre serveur ne pourrait pas continuer sans lui"
     VoteNotReady "vote_not_ready" Warning
         en "{member} is not ready to take the third vote"
         fr "{member} n'est pas prêt à prendre la troisième voix"
     LanSilent "lan_silent" Warning
-        en "LAN {lan} is silent between {member} and {others}"
+        en "LAN {lan} carries no heartbeats between {member} and {others}"
         fr "le LAN {lan} est muet entre {member} et {others}"
     DiskFull "disk_full" Warning
-        en "{member} has room for {percent} % more in {directory}"
+        en "{directory} on {member} has {percent}% free"
         fr "il reste {percent} % de place sur {member} dans {directory:en}"
     CertificateLate "certificate_late" Warning
         en "the certificate of {member} was not renewed; days until the others refuse it: {days}"
         fr "le certificat de {member} n'a pas été renouvelé ; jours avant son refus : {days}"
     SetAside "set_aside" Warning
-        en "files of {module} that wait for you on {member}: {files}"
+        en "diverged files of {module} saved on {member}: {files}"
         fr "fichiers de {module} qui vous attendent sur {member} : {files}"
     NotReady "not_ready" Warning
         en "{module} is not ready on {member}: {detail}"
@@ -171,7 +171,7 @@ kinds! {
         en "{module} writes data that is not replicated, in {detail}"
         fr "{module} écrit des données non répliquées, dans {detail:en}"
     LinkOutside "link_outside" Warning
-        en "links in {module} lead to data that is not replicated: {names}"
+        en "links in {module} point to data that is not replicated: {names}"
         fr "des liens de {module} mènent à des données non répliquées : {names:en}"
     ReplicationSlow "replication_slow" Warning
         en "writes to {module} are delayed, because {member} is slow"
@@ -195,13 +195,13 @@ kinds! {
         en "{module} has only one server, {member}"
         fr "{module} n'a qu'un serveur, {member}"
     Unfenced "unfenced" Warning
-        en "{module} has no replicated directory and runs outside its control group, so it may run on both servers at once"
+        en "{module} has no replicated directory and runs outside its control group, so it may run on both servers at the same time"
         fr "{module} n'a pas de répertoire répliqué et tourne hors de son groupe de contrôle ; il peut tourner sur les deux serveurs à la fois"
     ProgramMissing "program_missing" Warning
-        en "{member} lacks what {module} needs: {names}"
+        en "{member} is missing what {module} needs: {names}"
         fr "il manque sur {member} ce dont {module} a besoin : {names:en}"
     OwnersDiffer "owners_differ" Warning
-        en "owners of the files of {module} do not have the same numbers on {first} and {second}: {names}"
+        en "file owners of {module} do not have the same IDs on {first} and {second}: {names}"
         fr "des propriétaires des fichiers de {module} n'ont pas les mêmes numéros sur {first} et {second} : {names:en}"
     SettingsDiffer "settings_differ" Warning
         en "configuration files of {module} differ between {first} and {second}: {names}"
@@ -216,7 +216,7 @@ kinds! {
         en "{member} has a smaller disk than {other}, which the data of {module} will outgrow: {names}"
         fr "{member} a un disque plus petit que {other}, que les données de {module} finiront par remplir : {names:en}"
     FileSystemsDiffer "file_systems_differ" Warning
-        en "{module} lies on unlike file systems on {first} and {second}, so one may refuse what the other stores: {names}"
+        en "{module} is on different types of file system on {first} and {second}, so one may refuse what the other stores: {names}"
         fr "{module} repose sur des systèmes de fichiers différents sur {first} et {second} ; l'un peut refuser ce que l'autre accepte : {names:en}"
     LabelsDiffer "labels_differ" Warning
         en "directories of {module} have different SELinux types on {first} and {second}, so the application may be denied access after a failover: {names}"
@@ -225,7 +225,7 @@ kinds! {
         en "SELinux is enforcing on {first} but not on {second}, so it may deny {module} what works on {second}"
         fr "SELinux est en mode enforcing sur {first} mais pas sur {second} ; il peut refuser à {module} ce qui fonctionne sur {second}"
     VersionsDiffer "versions_differ" Warning
-        en "programs of {module} have other versions on {first} than on {second}, so one may not read the files of the other: {names}"
+        en "programs of {module} have different versions on {first} and {second}, so one may not read the files of the other: {names}"
         fr "des programmes de {module} n'ont pas la même version sur {first} et {second} ; l'un peut ne pas lire les fichiers de l'autre : {names:en}"
     NameChanged "name_changed" Warning
         en "{member} resolves {name} to {names}, but {kept} stays in use"
@@ -234,7 +234,7 @@ kinds! {
         en "the clock of {member} differs from that of {other} by {seconds} s"
         fr "l'horloge de {member} s'écarte de {seconds} s de celle de {other}"
     ConsoleCertificate "console_certificate" Warning
-        en "the certificate of the consoles ends soon; days until browsers refuse it: {days}"
+        en "the console certificate expires soon; days until browsers refuse it: {days}"
         fr "le certificat des consoles expire bientôt ; jours avant son refus par les navigateurs : {days}"
     Unchecked "unchecked" Warning
         en "{member} has not checked its readiness for {module}: {detail}"
@@ -252,7 +252,7 @@ kinds! {
         en "{member} belongs to no cluster"
         fr "{member} n'appartient à aucun cluster"
     Unfit "unfit" Info
-        en "{member} takes part in nothing: {detail}"
+        en "{member} does not take part in the cluster: {detail}"
         fr "{member} ne participe à rien : {detail:en}"
     TookOver "took_over" Info
         en "{member} took over {module} from {from}"
@@ -291,10 +291,10 @@ kinds! {
         en "not running on {member}: {names}"
         fr "hors service sur {member} : {names}"
     RegainMajority "regain_majority" Info
-        en "to regain the majority, start these members or mend the network to them: {names}"
+        en "to regain quorum, start these members or repair the network to them: {names}"
         fr "pour retrouver la majorité, démarrez ces membres ou réparez le réseau vers eux : {names}"
     More "more" Info
-        en "further troubles: {count}"
+        en "other alerts: {count}"
         fr "autres problèmes : {count}"
 }
 

@@ -52,7 +52,7 @@ fn finding(state: &ClusterState, seen_by: &str, changed: &ChangedName) -> Option
     } else {
         fields.push(("module", module));
         let next = format!(
-            "skcli module config {module} PACKAGE    # the same package again takes the new address; or correct the name"
+            "skcli module config {module} PACKAGE    # applying the same package again picks up the new address; or correct the name"
         );
         (format!("{module}:{name}"), next)
     };

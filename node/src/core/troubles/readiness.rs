@@ -195,7 +195,7 @@ fn of_module(input: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<F
             None if is_check && input.live(*host).is_some() => {
                 let why = match whole {
                     Some(_) => "its package or its directory is not open there",
-                    None => "it runs an earlier release, or did not answer in time",
+                    None => "it runs an earlier release, or did not respond in time",
                 };
                 findings.push(unchecked(module, name, why));
             }
@@ -244,7 +244,9 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
             (
                 Kind::NfsExport,
                 &survey.exported,
-                format!("exportfs -v    # on {server}: end the export, and use the template nfs"),
+                format!(
+                    "exportfs -v    # on {server}: remove the export, and use the template nfs"
+                ),
             ),
         ] {
             findings.extend(listed(names.iter().cloned()).map(|names| {

@@ -360,14 +360,14 @@ fn faults_of_a_module_are_told_at_once_with_their_cause() {
         ),
         (
             Scene::lose_s1,
-            "at_risk: s2 took over db from s1. db has only one copy, on s2. s1 is silent. further troubles: 1 | at_risk | no_primary:db<server_down:s1 one_copy:db<server_down:s1 server_down:s1",
+            "at_risk: s2 took over db from s1. db has only one copy, on s2. s1 is unreachable. other alerts: 1 | at_risk | no_primary:db<server_down:s1 one_copy:db<server_down:s1 server_down:s1",
         ),
         (
             |scene| {
                 scene.drop_s2();
                 scene.lose_s1();
             },
-            "down: db is down. s1 is silent. further troubles: 1 | down | no_primary:db<server_down:s1 one_copy:db server_down:s1",
+            "down: db is down. s1 is unreachable. other alerts: 1 | down | no_primary:db<server_down:s1 one_copy:db server_down:s1",
         ),
         (
             |scene| {
@@ -381,7 +381,7 @@ fn faults_of_a_module_are_told_at_once_with_their_cause() {
                 scene.drop_s2();
                 scene.says(S2, Second, NotReady).disk_failure = Some("{member}".to_owned());
             },
-            "at_risk: the disk of s2 failed under db: {member}. further troubles: 1 | at_risk | disk_failed:db:s2! one_copy:db<disk_failed:db:s2",
+            "at_risk: the disk of s2 failed under db: {member}. other alerts: 1 | at_risk | disk_failed:db:s2! one_copy:db<disk_failed:db:s2",
         ),
         (
             |scene| _ = scene.says(S2, Wait, NotReady),
@@ -393,7 +393,7 @@ fn faults_of_a_module_are_told_at_once_with_their_cause() {
                 scene.lose_s1();
                 scene.says(S2, Up, Ready);
             },
-            "at_risk: s1 is silent | at_risk | server_down:s1",
+            "at_risk: s1 is unreachable | at_risk | server_down:s1",
         ),
         (
             |scene| {
@@ -455,7 +455,7 @@ fn what_is_not_known_is_neither_good_nor_down() {
                 }
                 scene.has_majority = false;
             },
-            "down: s2 hears no majority. not running on s2: db. further troubles: 1 | unknown | no_majority:s2 disk_failed:db:s2!",
+            "down: s2 has no quorum. not running on s2: db. other alerts: 1 | unknown | no_majority:s2 disk_failed:db:s2!",
         ),
         (
             |scene| scene.of(S1).is_live = false,
@@ -478,7 +478,7 @@ fn what_is_not_known_is_neither_good_nor_down() {
                 scene.lose_s1();
                 scene.has_majority = false;
             },
-            "down: s2 hears no majority. not running on s2: db | unknown | no_majority:s2",
+            "down: s2 has no quorum. not running on s2: db | unknown | no_majority:s2",
         ),
         (
             |scene| {
@@ -488,7 +488,7 @@ fn what_is_not_known_is_neither_good_nor_down() {
                 scene.of(W).is_live = false;
                 scene.has_majority = false;
             },
-            "unknown: s2 hears no majority. to regain the majority, start these members or mend the network to them: s1, w | unknown | no_majority:s2",
+            "unknown: s2 has no quorum. to regain quorum, start these members or repair the network to them: s1, w | unknown | no_majority:s2",
         ),
     ]);
 }
@@ -502,7 +502,7 @@ fn members_have_troubles_of_their_own() {
     check(&[
         (
             cut_lan,
-            "at_risk: LAN 2 is silent between w and s1, s2 | ready | lan_silent:2",
+            "at_risk: LAN 2 carries no heartbeats between w and s1, s2 | ready | lan_silent:2",
         ),
         (
             |scene| scene.disks().rooms = vec![room(90_000, 10_000), room(10, 90), room(0, 0)],
@@ -510,11 +510,11 @@ fn members_have_troubles_of_their_own() {
         ),
         (
             |scene| scene.disks().rooms = vec![room(91_000, 9_000)],
-            "at_risk: s1 has room for 9 % more in /srv | ready | disk_full:s1!",
+            "at_risk: /srv on s1 has 9% free | ready | disk_full:s1!",
         ),
         (
             |scene| scene.disks().rooms = vec![room(4_000, 1_000)],
-            "at_risk: s1 has room for 20 % more in /srv | ready | disk_full:s1!",
+            "at_risk: /srv on s1 has 20% free | ready | disk_full:s1!",
         ),
     ]);
 }

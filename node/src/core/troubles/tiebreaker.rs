@@ -14,7 +14,7 @@ const FAILED_DELAY_MS: u64 = 60_000;
 const UNDER_WAY_MS_MAX: u64 = 60_000;
 const CREDENTIALS_MS_MIN: u64 = 14 * DAY_MS;
 const STATE: &str = "skcli cluster tiebreaker state";
-const TEST: &str = "skcli cluster tiebreaker test    # after mending it";
+const TEST: &str = "skcli cluster tiebreaker test    # after fixing it";
 
 pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
     let Some(other) = partner(input.state, input.me) else {

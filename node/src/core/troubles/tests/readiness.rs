@@ -201,7 +201,7 @@ fn a_finding_hides_nothing_that_is_wrong_just_now() {
     scene.says(S2, Wait, NotReady);
     assert_eq!(
         scene.look(0),
-        "at_risk: db is not ready on s2: why. further troubles: 1 | at_risk | single_voter:s1!"
+        "at_risk: db is not ready on s2: why. other alerts: 1 | at_risk | single_voter:s1!"
     );
 }
 
@@ -274,7 +274,7 @@ fn an_accepted_finding_stays_visible_and_counts_again_when_it_grows() {
     survey(&mut scene, S2).missing.push("nginx".to_owned());
     assert_eq!(
         scene.look(0),
-        "at_risk: s2 lacks what db needs: nginx, smbd | at_risk | program_missing:db:s2!"
+        "at_risk: s2 is missing what db needs: nginx, smbd | at_risk | program_missing:db:s2!"
     );
 }
 

@@ -30,7 +30,7 @@ fn a_tiebreaker_ends_the_finding_of_the_single_voter() {
 fn a_failing_tiebreaker_shows_at_once_and_alerts_when_it_lasts() {
     let mut scene = pair();
     side(&mut scene, S1).failure = Some("no answer".to_owned());
-    let said = "at_risk: s1 cannot use the tie-breaker, so it could not go on alone: no answer | at_risk | tiebreaker_failed:s1";
+    let said = "at_risk: s1 cannot use the tie-breaker, so it could not continue alone: no answer | at_risk | tiebreaker_failed:s1";
     assert_eq!(scene.look(0), said);
     assert_eq!(scene.look(60_000), format!("{said}!"));
 }
@@ -54,7 +54,7 @@ fn without_a_majority_the_failed_take_is_told() {
     side(&mut scene, S2).obstacle = Some("no answer".to_owned());
     assert_eq!(
         scene.look(0),
-        "down: s2 hears no majority. s2 could not take the third vote: no answer. not running on s2: db. to regain the majority, start these members or mend the network to them: s1 | unknown | no_majority:s2 take_failed:s2<no_majority:s2"
+        "down: s2 has no quorum. s2 could not take the third vote: no answer. not running on s2: db. to regain quorum, start these members or repair the network to them: s1 | unknown | no_majority:s2 take_failed:s2<no_majority:s2"
     );
 }
 
@@ -70,8 +70,7 @@ fn a_held_vote_is_a_trouble_only_when_it_lasts_beside_the_other_server() {
         set_at: scene.story.index,
     }));
     side(&mut scene, S1).is_ready = false;
-    let said =
-        "s2 still holds the third vote, so the other server could not go on without it | ready |";
+    let said = "s2 still holds the third vote, so the other server could not continue without it | ready |";
     assert_eq!(scene.look(0), format!("under_way: {said}"));
     assert_eq!(scene.look(60_000), format!("at_risk: {said} vote_held:s2!"));
     scene.of(S1).is_live = false;
