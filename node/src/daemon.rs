@@ -139,7 +139,7 @@ pub enum End {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// This server was removed while it was away.
-    #[error("this server was removed from the cluster for good while it was away")]
+    #[error("this server was permanently removed from the cluster while it was away")]
     Removed,
     /// The others have seen later starts of this member.
     #[error(
@@ -153,7 +153,7 @@ pub enum StartError {
     },
     /// The disk below the log failed, while this process serves other clusters.
     #[error(
-        "this member cannot keep its log: this cluster is not served any more; see to the disk of the state directory, then start this process again"
+        "this member cannot write its log: this cluster is not served any more; check the disk of the state directory, then start this process again"
     )]
     LogFailed,
     /// Another daemon works on the same directory.
@@ -190,7 +190,7 @@ impl Daemon {
         }
         make_state_dirs(&paths)?;
         let run = paths.root().join("run/sidekick");
-        fs::create_dir_all(&run).with_context(|| format!("make {}", run.display()))?;
+        fs::create_dir_all(&run).with_context(|| format!("create {}", run.display()))?;
         write_safekit(&paths.safekit(), &paths::programs(), paths.root())
             .with_context(|| format!("write to {}", paths.safekit().display()))?;
         let watchdog = Watchdog::new(watchdog.filter(|_| !is_witness), &paths.state());
@@ -238,7 +238,7 @@ impl Daemon {
         self.serve_console(console.map_err(anyhow::Error::new), routes.console);
         let router = tonic::transport::Server::builder().add_routes(routes.control);
         if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
-            tracing::debug!(%error, "nobody waits for this daemon to be ready");
+            tracing::debug!(%error, "no process waits for this daemon to be ready");
         }
         let ended = is_set(self.ended.subscribe());
         let mut serving =
@@ -256,7 +256,7 @@ impl Daemon {
         // Answers to operators get a moment to arrive. A client that follows events, or hangs, does not delay the end.
         match tokio::time::timeout(LAST_ANSWERS_MAX, serving).await {
             Ok(served) => served?,
-            Err(_elapsed) => tracing::info!("calls that did not end were cut off"),
+            Err(_elapsed) => tracing::info!("calls that did not finish were aborted"),
         }
         if self.is_leaving_cluster.load(Ordering::SeqCst) {
             self.forget_cluster().await?;
@@ -331,7 +331,7 @@ impl Daemon {
             .await
             .is_err()
         {
-            tracing::error!("some modules cannot be ended");
+            tracing::error!("some modules cannot be stopped");
         }
     }
 
@@ -379,7 +379,7 @@ impl Daemon {
         ));
         let incarnation = self.next_incarnation().with_context(|| {
             let state = self.paths.state();
-            format!("note this start in {}", state.display())
+            format!("record this start in {}", state.display())
         })?;
         let activity = ActivityFile::open(&self.paths, incarnation)
             .with_context(|| format!("write to {}", self.paths.identity().display()))?;
@@ -516,14 +516,14 @@ impl Daemon {
     fn how_started(&self) -> anyhow::Result<String> {
         Ok(match self.watchdog.settle()? {
             Before::Quiet => "daemon started".to_owned(),
-            Before::Disarmed => "daemon started; the one before ended without a word".to_owned(),
+            Before::Disarmed => "daemon started; the previous one did not shut down cleanly".to_owned(),
             Before::Ticking => {
-                "daemon started; the one before ended without a word, and its watchdog cannot be disarmed"
+                "daemon started; the previous one did not shut down cleanly, and its watchdog cannot be disarmed"
                     .to_owned()
             }
             Before::Reset(cause) => {
-                tracing::warn!("this server was started anew: {cause}");
-                format!("daemon started; this server was started anew: {cause}")
+                tracing::warn!("this server was rebooted: {cause}");
+                format!("daemon started; this server was rebooted: {cause}")
             }
         })
     }
@@ -571,7 +571,7 @@ impl Daemon {
             let served = listener.serve(routes, on_mirror);
             tokio::select! {
                 ended = served => if let Err(error) = ended {
-                    tracing::error!(%error, "the listener ended");
+                    tracing::error!(%error, "the listener stopped");
                 },
                 () = is_set(ended) => {}
                 () = is_set(out) => {}
@@ -662,7 +662,7 @@ async fn is_set(mut flag: watch::Receiver<bool>) {
 async fn end_when_failed(daemon: Arc<Daemon>, consensus: Consensus) {
     let why = consensus.failed().await;
     if daemon.is_one_of_many.load(Ordering::SeqCst) {
-        tracing::error!(why, "this member cannot keep its log");
+        tracing::error!(why, "this member cannot write its log");
         daemon.out.send_replace(true);
         consensus.shutdown().await;
         daemon.failed.send_replace(true);
@@ -675,7 +675,7 @@ async fn end_when_failed(daemon: Arc<Daemon>, consensus: Consensus) {
 pub(crate) fn end_without_log(paths: &Paths, why: &str) -> ! {
     tracing::error!(
         why,
-        "this member cannot keep its log: the daemon ends, so that another server may take over; see to the disk of the state directory, then start it again"
+        "this member cannot write its log: the daemon exits, so that another server may take over; check the disk of the state directory, then start it again"
     );
     // The kernel would show them cached pages although another server leads.
     end_processes(paths.root(), LAST_KILL_MAX);
@@ -699,5 +699,5 @@ fn make_dir(dir: &Path, mode: u32) -> anyhow::Result<()> {
         .mode(mode)
         .create(dir)
         .and_then(|()| fs::set_permissions(dir, fs::Permissions::from_mode(mode)));
-    made.with_context(|| format!("make {}", dir.display()))
+    made.with_context(|| format!("create {}", dir.display()))
 }

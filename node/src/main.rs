@@ -27,21 +27,21 @@ const LOG_DEFAULT: &str = "info,openraft=error,fuser=error";
 #[derive(Parser)]
 #[command(name = "sknode", version)]
 struct Arguments {
-    /// Directory above etc/sidekick, var/lib/sidekick and run/sidekick; a witness of several clusters has one for each, and each its own
-    /// address or port.
+    /// Directory above etc/sidekick, var/lib/sidekick and run/sidekick; a witness of several clusters needs one for each cluster, each
+    /// with its own address or port.
     #[arg(long, default_value = "/")]
     root: Vec<PathBuf>,
-    /// Join with the token of a witness only; needed for more than one --root. Without it, the token decides whether this machine is a
+    /// Accept only a witness token; needed for more than one --root. Without it, the token decides whether this machine is a
     /// server or a witness.
     #[arg(long)]
     witness: bool,
-    /// The hardware watchdog that resets this server when nothing softer helps, e.g. /dev/watchdog; `none` for no watchdog.
+    /// The hardware watchdog that resets this server as a last resort, e.g. /dev/watchdog; `none` for no watchdog.
     #[arg(long, default_value = "none", value_name = "DEVICE")]
     watchdog: PathBuf,
-    /// Where a server answers the health probes of outside balancers, in plain HTTP.
+    /// The address on which a server responds to health probes of external load balancers, in plain HTTP.
     #[arg(long, default_value = "[::]:9010", value_name = "ADDRESS:PORT")]
     health: SocketAddr,
-    /// Answer no health probes.
+    /// Do not respond to health probes.
     #[arg(long, conflicts_with = "health")]
     no_health: bool,
     /// How to write the log (to standard error).
@@ -53,13 +53,13 @@ struct Arguments {
     /// Make the replicated directories accessible while the daemon is stopped, and exit. Writes to them are not replicated.
     #[arg(long, conflicts_with = "cover")]
     uncover: bool,
-    /// Kill the systemd units that a crashed daemon has left running, and exit. sidekick.service runs this when the daemon has ended.
+    /// Kill the systemd units that a crashed daemon has left running, and exit. sidekick.service runs this when the daemon has exited.
     #[arg(long, conflicts_with_all = ["cover", "uncover"])]
     fence: bool,
     /// Run one task for the daemon, from standard input to standard output.
     #[arg(long, hide = true)]
     task: bool,
-    /// Write the man page into this directory and end, for a package.
+    /// Write the man page into this directory and exit, for a package.
     #[arg(long, value_name = "DIR", hide = true)]
     manual: Option<PathBuf>,
 }
@@ -192,7 +192,7 @@ fn start_anew(program: &std::path::Path) -> anyhow::Result<()> {
     let error = std::process::Command::new(program)
         .args(std::env::args_os().skip(1))
         .exec();
-    Err(error).context("start anew")
+    Err(error).context("restart the daemon")
 }
 
 fn start_log(format: LogFormat) {

@@ -104,7 +104,7 @@ pub enum MirrorDialError {
     #[error("set up the stream")]
     Link(#[source] LinkError),
     /// No address of the server answered.
-    #[error("server {server} does not answer on any LAN")]
+    #[error("server {server} does not respond on any LAN")]
     Unreachable {
         /// The server.
         server: ServerId,

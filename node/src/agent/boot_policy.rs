@@ -27,14 +27,14 @@ pub(crate) enum AtBootError {
     #[error("boot_delay: the module starts here in {} s", .0.as_secs().max(1))]
     TooEarly(Duration),
     #[error(
-        "boot=\"off\": the module stops here as soon as {0} leads, because only this copy may have returned"
+        "boot=\"off\": the module stops here as soon as {0} is primary, because only this copy may have returned"
     )]
     Needed(String),
-    #[error("another configuration came into force while this server was away")]
+    #[error("another configuration was applied while this server was away")]
     Outdated,
-    #[error("this server must note first that boot=\"{0}\" decides about the module")]
+    #[error("this server must first record that boot=\"{0}\" decides about the module")]
     NotNoted(&'static str, #[source] consensus::ProposeError),
-    #[error("note the boot of this server")]
+    #[error("record the boot of this server")]
     Io(#[from] io::Error),
 }
 

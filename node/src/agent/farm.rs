@@ -58,7 +58,7 @@ pub(super) async fn run(
         .await
         .is_err()
     {
-        tracing::info!(%module, "no majority answers: the module follows the last record that this server knows");
+        tracing::info!(%module, "no quorum: the module follows the last cluster state that this server knows");
     }
     let Some(installation) = member.state().farm(&module).map(|farm| farm.installation) else {
         return;

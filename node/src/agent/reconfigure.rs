@@ -69,10 +69,10 @@ impl Reconfiguring {
     /// Notes whether the fetched package came into force.
     pub(super) fn note(&mut self, module: &ModuleName, outcome: anyhow::Result<()>) {
         match outcome {
-            Ok(()) => tracing::info!(%module, "a new configuration is in force here"),
+            Ok(()) => tracing::info!(%module, "a new configuration is active here"),
             Err(error) => {
                 let error = format!("{error:#}");
-                tracing::warn!(%module, error, "could not take the new configuration: the former one stays in force");
+                tracing::warn!(%module, error, "could not apply the new configuration: the previous one stays active");
                 self.not_before = Some(Instant::now() + FETCH_AGAIN);
             }
         }

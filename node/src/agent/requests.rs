@@ -151,6 +151,6 @@ pub enum RestartRefused {
 /// Answers a caller that may be gone.
 pub(super) fn answer<T>(done: oneshot::Sender<T>, result: T) {
     if done.send(result).is_err() {
-        tracing::debug!("nobody waits for this answer any more");
+        tracing::debug!("the caller no longer waits for this response");
     }
 }

@@ -92,7 +92,7 @@ pub(super) fn refuse(request: Request) -> Option<Leaving> {
         Request::Session { link, .. } => {
             let refused = tokio::task::block_in_place(|| link.refuse(RefusalReason::NotSecondary));
             if let Err(error) = refused {
-                tracing::debug!(%error, "the primary went away");
+                tracing::debug!(%error, "the primary disconnected");
             }
             None
         }

@@ -31,7 +31,7 @@ pub(super) async fn leave_note(copies: &CopyGroup, former: FormerCopy) {
         let noted = Arc::clone(copy);
         if let Err(error) = blocking(move || noted.set_former(former)).await {
             let directory = copy.directory().display();
-            tracing::warn!(module = copy.module(), %error, was = ?former.was, "could not note in {directory} which copy is newer: `skcli module prim` may not warn of the older one");
+            tracing::warn!(module = copy.module(), %error, was = ?former.was, "could not record in {directory} which copy is newer: `skcli module prim` may not warn of the older one");
         }
     }
 }
@@ -55,7 +55,7 @@ fn remove_all_but_aside(directory: &Path) -> io::Result<()> {
         if entry.file_name() == ASIDE_BELOW_STATE {
             keeps_aside = true;
             tracing::warn!(
-                "files that a force set aside stay in {}",
+                "diverged files of a forced promotion stay in {}",
                 entry.path().display()
             );
         } else if !entry.file_type()?.is_dir() {

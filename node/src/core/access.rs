@@ -38,11 +38,9 @@ pub(crate) enum EditError {
     Unknown { kind: &'static str, name: String },
     #[error("there are {ENTRIES_MAX} {0}s already; remove one first")]
     TooMany(&'static str),
-    #[error(
-        "one administrator with a password must remain, for the day on which nothing else works"
-    )]
+    #[error("one administrator with a password must remain, in case no other login works")]
     LastAdministrator,
-    #[error("the password that is kept would go to another place; type it again")]
+    #[error("the stored password would be sent to another destination; type it again")]
     SecretWouldMove,
 }
 
@@ -70,7 +68,7 @@ fn check_name(field: &'static str, name: &str) -> Result<(), EditError> {
     require(
         is_good,
         field,
-        "at most 64 of the characters a-z, 0-9 and ._-@, beginning with a letter or a digit",
+        "at most 64 of the characters a-z, 0-9 and ._-@, starting with a letter or a digit",
     )
 }
 

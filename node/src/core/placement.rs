@@ -169,7 +169,7 @@ impl Placement {
             return Err(refusal.unwrap_or_else(|| "it runs nowhere now".to_owned()));
         }
         if module.needs_majority && !self.has_majority(lost) {
-            return Err("no majority of the voters is left".to_owned());
+            return Err("no quorum is left".to_owned());
         }
         servers.retain(|server| Some(*server) != lost);
         if servers.is_empty() {

@@ -55,12 +55,12 @@ impl CloneGuard {
             && !has_address()
         {
             return Err(notes::clone_found(&format!(
-                "another machine answers as {name} at its address"
+                "another machine responds as {name} at its address"
             )));
         }
         match check.on_answers(&recalled.answered, consensus::boot_time()) {
             CloneVerdict::HeardBy(other) => Err(notes::clone_found(&format!(
-                "{} hears another daemon of {name}",
+                "{} gets heartbeats from another daemon of {name}",
                 member.name_of(other)
             ))),
             CloneVerdict::Unsure => Ok(Some("no other daemon of this member can hold a lease")),
@@ -103,7 +103,7 @@ pub(super) async fn superseded(member: &Member) -> String {
 /// needs no sync.
 pub(super) fn note_run(member: &Member) {
     if let Err(error) = write_note(&member.paths, member.incarnation) {
-        tracing::info!(%error, "could not note this run: the next start waits for a lease");
+        tracing::info!(%error, "could not record this run: the next start waits for a lease");
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) fn end_processes(root: &Path, deadline: Duration) {
             let error = format!("{:#}", anyhow::Error::new(error));
             tracing::warn!(
                 error,
-                "could not end the applications of an earlier daemon yet"
+                "could not stop the applications of an earlier daemon yet"
             );
         }
     }

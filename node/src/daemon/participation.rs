@@ -41,7 +41,7 @@ impl Daemon {
     ) -> anyhow::Result<()> {
         // An unfit member stays unfit: the next start has another number, and the others may have forgotten this one by then.
         if let Ok(why) = fs::read_to_string(self.unfit_note()) {
-            tracing::error!(why, "this server takes part in nothing");
+            tracing::error!(why, "this server does not take part in the cluster");
             self.unfit.store(Some(Arc::new(why)));
             return Ok(());
         }
@@ -54,7 +54,7 @@ impl Daemon {
                 }
                 tracing::error!(
                     why,
-                    "this server takes part in nothing; type `skcli cluster leave --alone` here, then let it join again with --replaces"
+                    "this server does not take part in the cluster; type `skcli cluster leave --alone` here, then let it join again with --replaces"
                 );
                 self.unfit.store(Some(Arc::new(why)));
                 Ok(())
@@ -121,7 +121,7 @@ impl Daemon {
                 Err(why) => return self.end_restored(&member, why).await,
                 Ok(Some(doubt)) => doubt,
                 Ok(None) if !follows_one_log(&member, &recalled) => {
-                    "it is settled whose log stays, because one server has gone on alone"
+                    "it is decided whose log is kept, because one server has continued alone"
                 }
                 Ok(None)
                     if agents_wait
@@ -149,9 +149,9 @@ impl Daemon {
                         if !is_unchecked {
                             return;
                         }
-                        "the other server has said what it hears of this member"
+                        "the other server has reported whether it gets heartbeats from this member"
                     } else {
-                        "a majority has said what it remembers of this member"
+                        "a quorum has reported what it knows about this member"
                     }
                 }
             };
@@ -191,7 +191,7 @@ impl Daemon {
         member.consensus.yielded().await;
         member.set_out();
         tracing::warn!(
-            "the other server has gone on alone: this one stops its modules, restarts, and waits to rejoin it"
+            "the other server has continued alone: this one stops its modules, restarts, and waits to rejoin it"
         );
         member.consensus.noted().await;
         let was_stopping = self.stopping.send_replace(true);
@@ -229,7 +229,7 @@ impl Parting {
             return Parting::Wanted { by: by.to_owned() };
         }
         Parting::Unwanted {
-            why: format!("{by} says that this server was removed from the cluster for good"),
+            why: format!("{by} says that this server was permanently removed from the cluster"),
         }
     }
 
@@ -239,11 +239,11 @@ impl Parting {
         match self {
             Parting::Wanted { .. } => tracing::info!(
                 why,
-                "this server leaves its cluster, as was asked here, and ends what it served"
+                "this server leaves its cluster, as requested here, and stops what it served"
             ),
             Parting::Unwanted { .. } if way_out_of_clone(&why).is_some() => tracing::warn!(
                 why,
-                "this machine takes part in nothing; type `skcli cluster leave --alone` here"
+                "this machine does not take part in the cluster; type `skcli cluster leave --alone` here"
             ),
             Parting::Unwanted { .. } => tracing::warn!(
                 why,
@@ -257,7 +257,7 @@ impl Parting {
         match self {
             Parting::Wanted { by } => {
                 format!(
-                    "it was told to leave its cluster, and {by} says that it is a member no more"
+                    "it was asked to leave its cluster, and {by} says that it is no longer a member"
                 )
             }
             Parting::Unwanted { why } => why.clone(),
@@ -379,12 +379,12 @@ mod tests {
         assert!(matches!(removed, Parting::Unwanted { .. }));
         assert_eq!(
             removed.why(),
-            "s1 says that this server was removed from the cluster for good"
+            "s1 says that this server was permanently removed from the cluster"
         );
         assert!(matches!(left, Parting::Wanted { .. }));
         assert_eq!(
             left.why(),
-            "it was told to leave its cluster, and s1 says that it is a member no more"
+            "it was asked to leave its cluster, and s1 says that it is no longer a member"
         );
     }
 
@@ -427,7 +427,7 @@ mod tests {
             asked.contains(" INFO ") && !asked.contains("WARN"),
             "{asked}"
         );
-        assert!(asked.contains("as was asked here"), "{asked}");
+        assert!(asked.contains("as requested here"), "{asked}");
         let surprise = said(&Parting::of(false, "s1"));
         assert!(surprise.contains(" WARN "), "{surprise}");
         assert!(surprise.contains("leave --alone"), "{surprise}");

@@ -44,7 +44,7 @@ pub(crate) async fn replacement() -> Result<Option<String>, String> {
     let said = output(installed(), &["--version"], ANSWER_DEADLINE).await?;
     match said.trim().strip_prefix("sknode ") {
         Some(version) if version.len() <= 64 => Ok(Some(version.to_owned())),
-        Some(_) | None => Err(format!("{} tells no version", installed().display())),
+        Some(_) | None => Err(format!("{} reports no version", installed().display())),
     }
 }
 
@@ -56,7 +56,7 @@ async fn output(program: &Path, arguments: &[&str], deadline: Duration) -> Resul
         .stdin(Stdio::null())
         .kill_on_drop(true);
     let ended = tokio::time::timeout(deadline, command.output()).await;
-    let ended = ended.map_err(|_| format!("{typed} does not end"))?;
+    let ended = ended.map_err(|_| format!("{typed} does not exit"))?;
     let ended = ended.map_err(|error| format!("{typed} cannot run: {error}"))?;
     let said = String::from_utf8_lossy(&ended.stdout);
     if ended.status.success() {
@@ -65,7 +65,7 @@ async fn output(program: &Path, arguments: &[&str], deadline: Duration) -> Resul
     let complaint = String::from_utf8_lossy(&ended.stderr);
     let first = complaint.lines().chain(said.lines()).next();
     let first: String = first.unwrap_or_default().chars().take(200).collect();
-    Err(format!("{typed} ended with {}: {first}", ended.status))
+    Err(format!("{typed} exited with {}: {first}", ended.status))
 }
 
 impl Daemon {

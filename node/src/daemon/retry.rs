@@ -139,7 +139,7 @@ mod tests {
         let source = ErrorKind::AddrInUse.into();
         assert!(can_pass(&ListenerError::Bind { address, source }.into()));
         let noted: Result<(), std::io::Error> = Err(ErrorKind::StorageFull.into());
-        assert!(can_pass(&noted.context("note this start").unwrap_err()));
+        assert!(can_pass(&noted.context("record this start").unwrap_err()));
     }
 
     #[test]

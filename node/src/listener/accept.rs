@@ -184,7 +184,7 @@ where
                     guest
                         .door
                         .failures
-                        .note(from, "too many handshakes at once");
+                        .note(from, "too many concurrent handshakes");
                 }
             }
             Err(error) => {
@@ -215,7 +215,7 @@ impl<F> Clone for Guest<F> {
 impl<F: Fn(MirrorConnection)> Guest<F> {
     async fn welcome(self, stream: TcpStream, from: SocketAddr, _place: BudgetTicket) {
         if let Err(error) = tune(&stream) {
-            debug!(%from, %error, "connection ended before it began");
+            debug!(%from, %error, "connection closed during setup");
             return;
         }
         match timeout(HANDSHAKE_DEADLINE, self.door.acceptor.accept(stream)).await {
@@ -234,7 +234,7 @@ impl<F: Fn(MirrorConnection)> Guest<F> {
             (Some(ALPN_MIRROR), Some(peer)) => {
                 match MirrorConnection::new(stream, from, peer.server) {
                     Ok(connection) => (self.on_mirror)(connection),
-                    Err(error) => debug!(%from, %error, "mirror stream ended before it began"),
+                    Err(error) => debug!(%from, %error, "mirror stream closed during setup"),
                 }
             }
             (Some(ALPN_GRPC), Some(peer)) => {
@@ -252,7 +252,7 @@ impl<F: Fn(MirrorConnection)> Guest<F> {
             _ => self
                 .door
                 .failures
-                .note(from, "no certificate of a member, or no protocol of ours"),
+                .note(from, "no member certificate, or an unknown protocol"),
         }
     }
 

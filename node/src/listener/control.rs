@@ -25,7 +25,7 @@ const CONSOLE_GROUP: &str = "sidekick-console";
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
     /// A daemon answers on it already.
-    #[error("another sknode answers on {path}: stop it, or give this one another --root")]
+    #[error("another sknode listens on {path}: stop it, or give this one another --root")]
     InUse {
         /// The socket.
         path: PathBuf,
@@ -76,7 +76,7 @@ impl ControlSocket {
                 source,
             }
         };
-        if is_answered(path).map_err(failed("look at"))? {
+        if is_answered(path).map_err(failed("inspect"))? {
             let path = path.to_owned();
             return Err(ControlError::InUse { path });
         }

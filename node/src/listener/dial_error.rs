@@ -25,7 +25,7 @@ pub enum DialError {
         source: io::Error,
     },
     /// No answer in time.
-    #[error("{address} did not answer within {waited:?}")]
+    #[error("{address} did not respond within {waited:?}")]
     TimedOut {
         /// The address.
         address: SocketAddr,
@@ -34,7 +34,7 @@ pub enum DialError {
     },
     /// A server of another cluster listens there.
     #[error(
-        "{address} belongs to another cluster: its certificate is not of this cluster's authority"
+        "{address} belongs to another cluster: its certificate was not issued by this cluster's authority"
     )]
     OtherCluster {
         /// The address.

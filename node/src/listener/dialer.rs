@@ -76,7 +76,7 @@ impl MemberDialer {
 
     fn check_not_held_back(&self, peer: ServerId) -> io::Result<()> {
         if self.is_held_back.load(Ordering::SeqCst) {
-            let why = format!("server {peer} has not answered since this daemon started");
+            let why = format!("server {peer} has not responded since this daemon started");
             return Err(io::Error::new(io::ErrorKind::NotConnected, why));
         }
         Ok(())

@@ -54,11 +54,13 @@ impl Arbiter for Arbitration {
     async fn permit(&self, tiebreaker: &Tiebreaker, other: &MemberName) -> Result<(), String> {
         let permit = match settings_of(tiebreaker)? {
             Settings::Switch(switch) => {
-                tracing::warn!(%other, "the other server is silent: switching it off");
+                tracing::warn!(%other, "the other server is unreachable: switching it off");
                 self.0.switch_off(&switch, other.as_ref()).await
             }
             Settings::Router(router) => self.0.ping(&router).await,
-            Settings::Store(_) => return Err(format!("{} permits nothing", tiebreaker.name)),
+            Settings::Store(_) => {
+                return Err(format!("{} is not a switch or a router", tiebreaker.name));
+            }
         };
         permit.map_err(|error| error.to_string())
     }
@@ -77,7 +79,7 @@ fn store_of(tiebreaker: &Tiebreaker) -> Result<Store, String> {
     match settings_of(tiebreaker)? {
         Settings::Store(store) => Ok(store),
         Settings::Switch(_) | Settings::Router(_) => {
-            Err(format!("{} is no store", tiebreaker.name))
+            Err(format!("{} is not a store", tiebreaker.name))
         }
     }
 }

@@ -28,7 +28,7 @@ const NOTE_DEADLINE: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 pub enum RenewalError {
     /// It could not be made, or is not good for this member.
-    #[error("make a new certificate")]
+    #[error("create a new certificate")]
     Security(#[from] SecurityError),
     /// No server signed.
     #[error("no server could be asked to sign a new certificate")]
@@ -59,7 +59,7 @@ pub async fn keep_renewed(member: Arc<Member>, security: Arc<Security>) {
         let now = SystemTime::now();
         let mut pause = LOOK_EVERY;
         if security.validity().is_due(now)
-            && let Err(error) = renew(&member, &security, "it was time").await
+            && let Err(error) = renew(&member, &security, "it was due").await
         {
             warn(&security, &error, now);
             pause = RETRY_AFTER;
@@ -80,7 +80,7 @@ fn warn(security: &Security, error: &RenewalError, now: SystemTime) {
         ),
         Some(_) => tracing::error!(
             error = text,
-            "the certificate of this member has run out and was not renewed: the others refuse it; type `skcli cluster leave --alone` here and let it join again"
+            "the certificate of this member has expired and was not renewed: the others refuse it; type `skcli cluster leave --alone` here and let it join again"
         ),
     }
 }

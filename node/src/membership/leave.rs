@@ -48,7 +48,7 @@ pub fn finish(paths: &Paths) -> io::Result<()> {
     if !is_clean(paths) {
         let aside = set_aside(paths, "unfinished")?;
         tracing::warn!(
-            "set the remains of a former membership aside in {}",
+            "save the state of a former membership in {}",
             aside.display()
         );
     }

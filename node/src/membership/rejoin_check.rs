@@ -161,7 +161,7 @@ async fn ask(
             })
         }
         Err(status) => {
-            tracing::debug!(%server, %status, "it does not say what it remembers");
+            tracing::debug!(%server, %status, "it does not report what it knows about this member");
             None
         }
     }

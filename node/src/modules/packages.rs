@@ -21,13 +21,13 @@ pub const PACKAGE_BYTES_MAX: usize = 16 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum PackageUnavailable {
     /// The state directory cannot be read or written.
-    #[error("failed to keep the package")]
+    #[error("failed to store the package")]
     Io(#[from] io::Error),
     /// It is not a package, or its configuration is wrong.
     #[error("failed to read the package")]
     Bad(#[from] Box<module::PackageError>),
     /// No server that answers has it.
-    #[error("no server that answers has package {0}")]
+    #[error("no reachable server has package {0}")]
     Nowhere(PackageHash),
 }
 
@@ -128,7 +128,7 @@ pub async fn fetch(member: &Arc<Member>, hash: &PackageHash) -> Result<Bytes, Pa
                 if found.await == Some(hash.0) {
                     return Ok(bytes);
                 }
-                tracing::warn!("server {} sent another package than {hash}", other.id);
+                tracing::warn!("server {} sent a package other than {hash}", other.id);
             }
             Err(status) => {
                 tracing::debug!(%status, "server {} does not have package {hash}", other.id)

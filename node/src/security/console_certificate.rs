@@ -78,13 +78,13 @@ pub(crate) fn issue(
     let now = UNIX_EPOCH + Duration::from_millis(now_unix_ms);
     if kept.issuer_pem.is_empty() {
         let name = format!("Sidekick consoles {}", hex::encode(random::<8>()?));
-        make_issuer(kept, valid_for(AUTHORITY_VALID, now)?, name)
-            .map_err(SecurityError::making("make the issuer of the consoles"))?;
+        make_issuer(kept, valid_for(AUTHORITY_VALID, now)?, name).map_err(
+            SecurityError::making("create the issuer of the console certificate"),
+        )?;
     }
     let all: BTreeSet<String> = names.iter().chain(&kept.further_names).cloned().collect();
-    sign(kept, valid_for(VALID, now)?, all.into_iter().collect()).map_err(
-        SecurityError::making("make the certificate of the consoles"),
-    )?;
+    sign(kept, valid_for(VALID, now)?, all.into_iter().collect())
+        .map_err(SecurityError::making("create the console certificate"))?;
     kept.is_own = false;
     kept.until_unix_ms = now_unix_ms + VALID.as_secs() * 1000;
     Ok(())

@@ -22,7 +22,7 @@ impl Enrolment {
     /// # Errors
     /// `Certificate` when there are no random numbers.
     pub fn prepare() -> Result<Enrolment, SecurityError> {
-        let key = KeyPair::generate().map_err(SecurityError::making("make this server's key"))?;
+        let key = KeyPair::generate().map_err(SecurityError::making("create this server's key"))?;
         Enrolment::request(key)
     }
 
@@ -42,7 +42,7 @@ impl Enrolment {
         let request_pem = params
             .serialize_request(&key)
             .and_then(|request| request.pem())
-            .map_err(SecurityError::making("make a request for a certificate"))?;
+            .map_err(SecurityError::making("create a request for a certificate"))?;
         Ok(Enrolment { key, request_pem })
     }
 

@@ -21,7 +21,7 @@ pub enum SecurityError {
     },
     /// The identity file does not have the form that this version writes.
     #[error(
-        "{path} is damaged; restore it from a backup, or let this server join anew under a new name"
+        "{path} is damaged; restore it from a backup, or let this server join again under a new name"
     )]
     DamagedIdentity {
         /// The file.
@@ -70,13 +70,13 @@ pub enum SecurityError {
         source: rustls::Error,
     },
     /// The authority's certificate cannot verify other certificates.
-    #[error("the certificate of the cluster's authority is of no use")]
+    #[error("the certificate of the cluster's authority is unusable")]
     Verifier(#[from] rustls::server::VerifierBuilderError),
     /// The received certificate does not match the request.
     #[error("the certificate received is not for this server: {0}")]
     NotOurs(&'static str),
     /// The answer to a request to join is invalid.
-    #[error("the member that let this server in answered with a wrong {0}")]
+    #[error("the member that let this server in responded with a wrong {0}")]
     BadReply(&'static str),
     /// This member does not hold the authority's key.
     #[error("this member holds no key of the cluster's authority: only servers sign certificates")]

@@ -12,7 +12,7 @@ use super::peer::{PeerIdentity, server_name};
 
 /// The other end belongs to another cluster than the token.
 #[derive(Debug, thiserror::Error)]
-#[error("the certificate authority is not the one the token speaks of")]
+#[error("the certificate authority is not the one that the token names")]
 struct OtherAuthority;
 
 /// True when a certificate was refused because its authority is not the token's.

@@ -75,8 +75,8 @@ impl ShownCertificate {
         let what = "this server's key";
         let key = PrivateKeyDer::from_pem_slice(material.key_pem.as_bytes())
             .map_err(|source| SecurityError::Pem { what, source })?;
-        let validity = validity_of(&certificate)
-            .ok_or(SecurityError::NotOurs("it says not how long it is good"))?;
+        let validity =
+            validity_of(&certificate).ok_or(SecurityError::NotOurs("it has no validity period"))?;
         let fingerprint = sha256(&certificate);
         // Show the authority as well, because a joiner knows only its fingerprint.
         let chain = vec![certificate, ca];

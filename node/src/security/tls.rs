@@ -124,7 +124,7 @@ impl Security {
         if shown.validity.is_due(SystemTime::now()) {
             // The clocks differ by months, so the daemon would renew this certificate again and again.
             return Err(SecurityError::NotOurs(
-                "by the clock of this machine its time is over or has not come",
+                "by the clock of this machine it has expired or is not valid yet",
             ));
         }
         self.check(&shown, self.server, self.kind)?;

@@ -26,10 +26,12 @@ pub struct JoinToken {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// It does not begin as a token does.
-    #[error("this is no join token: it does not begin with {PREFIX}")]
+    #[error("this is not a join token: it does not start with {PREFIX}")]
     Prefix,
     /// It is shorter or longer than a token.
-    #[error("this is no whole join token: {actual} characters follow {PREFIX}, not {expected}")]
+    #[error(
+        "this is not a complete join token: {actual} characters follow {PREFIX}, not {expected}"
+    )]
     Length {
         /// How many there should be.
         expected: usize,
@@ -37,7 +39,7 @@ pub enum TokenError {
         actual: usize,
     },
     /// It has characters that no token has.
-    #[error("this is no join token: it contains characters no token has")]
+    #[error("this is not a join token: it contains invalid characters")]
     Encoding,
 }
 

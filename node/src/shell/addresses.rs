@@ -92,7 +92,7 @@ pub enum AddressError {
         known: String,
     },
     /// The interface is down, so nobody could reach the address.
-    #[error("interface {name} is down, {address} would reach nobody through it")]
+    #[error("interface {name} is down, {address} would be unreachable through it")]
     InterfaceDown {
         /// The interface.
         name: String,
@@ -100,7 +100,7 @@ pub enum AddressError {
         address: IpAddr,
     },
     /// Another machine on the LAN answers for the address.
-    #[error("{address} is in use on the LAN of {interface}: {mac} answers for it")]
+    #[error("{address} is in use on the LAN of {interface}: {mac} responds for it")]
     InUse {
         /// The address.
         address: IpAddr,
@@ -120,7 +120,7 @@ pub enum AddressError {
         interface: String,
     },
     /// The right to hold the address ended before it was added.
-    #[error("the right to hold {address} ended before it was added")]
+    #[error("the right to hold {address} expired before it was added")]
     NotAllowed {
         /// The address.
         address: IpAddr,

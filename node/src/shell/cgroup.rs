@@ -41,7 +41,7 @@ pub enum CgroupError {
     )]
     NoHierarchy,
     /// The name would lead out of its folder.
-    #[error("{name:?} is no name for a cgroup")]
+    #[error("{name:?} is not a valid cgroup name")]
     BadName {
         /// The name.
         name: String,

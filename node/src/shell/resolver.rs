@@ -20,7 +20,7 @@ static THREADS: Semaphore = Semaphore::const_new(16);
 /// # Errors
 /// The name is unknown, or no name server answers in time.
 pub async fn resolve(name: &str) -> io::Result<Vec<IpAddr>> {
-    let late = |_| io::Error::other("no name server answered in time");
+    let late = |_| io::Error::other("no name server responded in time");
     let answer = tokio::time::timeout(DEADLINE, ask(name.to_owned())).await;
     let mut addresses = answer.map_err(late)??;
     // These mean something only together with an interface.

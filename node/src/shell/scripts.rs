@@ -99,7 +99,7 @@ impl Run {
 #[derive(Debug, thiserror::Error)]
 pub enum ScriptError {
     /// The name leads out of `bin/`.
-    #[error("{name:?} is no name for a script")]
+    #[error("{name:?} is not a valid script name")]
     BadName {
         /// The name.
         name: String,

@@ -60,7 +60,7 @@ pub enum WatchdogError {
         attribute: PathBuf,
     },
     /// The note cannot be written, so nobody could explain a reset.
-    #[error("note that the watchdog is armed")]
+    #[error("record that the watchdog is armed")]
     Note(#[source] io::Error),
 }
 
@@ -131,7 +131,7 @@ impl Watchdog {
         let before = if left.is_of_this_boot {
             // Disarm the device that ticks, whatever device this daemon was given.
             if let Err(error) = Device::open(&left.device, TIMEOUT_S).and_then(Device::disarm) {
-                tracing::error!(device = %left.device.display(), %error, "the watchdog cannot be disarmed: it still ticks, or somebody else has it");
+                tracing::error!(device = %left.device.display(), %error, "the watchdog cannot be disarmed: it is still running, or another process has it open");
                 return Ok(Before::Ticking);
             }
             Before::Disarmed
@@ -266,7 +266,7 @@ impl WatchdogState {
     fn cause(&self) -> String {
         let holders: Vec<&str> = self.holders.iter().map(String::as_str).collect();
         format!(
-            "this server was primary of {} and its daemon gave no sign of life any more, or its power failed",
+            "this server was primary of {} and its daemon stopped sending keepalives, or its power failed",
             holders.join(", ")
         )
     }
@@ -274,7 +274,7 @@ impl WatchdogState {
 
 fn forget(note: &Note) {
     if let Err(error) = note.remove() {
-        tracing::warn!(%error, "could not remove the note of the watchdog");
+        tracing::warn!(%error, "could not remove the record of the armed watchdog");
     }
 }
 
@@ -290,7 +290,7 @@ impl WatchdogInner {
                 && let Some(armed) = &mut state.armed
                 && let Err(error) = armed.device.pet()
             {
-                tracing::error!(%error, "no sign of life reached the watchdog");
+                tracing::error!(%error, "could not send a keepalive to the watchdog");
             }
             self.changed.wait_for(&mut state, PET_EVERY);
         }

@@ -147,7 +147,7 @@ impl CrashCount {
             let written = replace_durably(&path, &content);
             *is_kept = written.is_ok();
             if let Err(error) = written {
-                tracing::warn!(%error, "the deaths of the application are not kept in {}", path.display());
+                tracing::warn!(%error, "could not save the failure count of the application in {}", path.display());
             }
             *is_kept
         })

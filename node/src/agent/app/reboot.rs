@@ -88,7 +88,7 @@ async fn ask_system(root: &Path) -> Result<(), String> {
     }
     let said = String::from_utf8_lossy(&ended.stderr);
     Err(format!(
-        "systemctl reboot ended with {}: {}",
+        "systemctl reboot exited with {}: {}",
         ended.status,
         said.trim()
     ))

@@ -296,7 +296,7 @@ impl Application {
         let elapsed = now.saturating_duration_since(since);
         (elapsed >= START_IS_SLOW).then(|| {
             format!(
-                "{script} has been running for {} s: it must start processes in the background and return; it is ended after {} s",
+                "{script} has been running for {} s: it must start processes in the background and return; it is killed after {} s",
                 elapsed.as_secs(),
                 limit.as_secs()
             )
@@ -475,8 +475,8 @@ impl Application {
                         mending.succeeded(left_running(&run).await);
                         return Ok(());
                     }
-                    ScriptOutcome::Exited { status } => format!("{program} ended with {status}"),
-                    ScriptOutcome::TimedOut => format!("{program} did not end within {limit:?}"),
+                    ScriptOutcome::Exited { status } => format!("{program} exited with {status}"),
+                    ScriptOutcome::TimedOut => format!("{program} did not finish within {limit:?}"),
                     ScriptOutcome::Missing => format!("the package has no bin/{program}"),
                 },
                 Err(why) => why,

@@ -29,7 +29,7 @@ use crate::member::Member;
 
 /// Starts that may fail before the module stops on this server.
 const START_FAILURES_MAX: u32 = 3;
-const ENDED: &str = "the application has ended by itself";
+const ENDED: &str = "the application exited unexpectedly";
 /// A confined program may be denied even its output, so that the log shows no cause.
 const SELINUX_HINT: &str = "warning: SELinux is enforcing and may have denied access; see `journalctl --grep avc:`, and the section SELinux in /usr/share/doc/sidekick/docs/guide/requirements.md";
 
@@ -279,7 +279,9 @@ impl Supervision<'_> {
     pub(crate) fn counts(&mut self, script: Option<String>, consequence: &str) -> bool {
         self.application.stop_for(StopAction::Stop);
         match script {
-            Some(script) => self.count_failure(&format!("the script {script} asks"), consequence),
+            Some(script) => {
+                self.count_failure(&format!("requested by the script {script}"), consequence)
+            }
             None => {
                 self.kept.deaths.forget();
                 true

@@ -162,7 +162,7 @@ impl Drop for Run {
         tokio::task::spawn_blocking(move || {
             if let Err(error) = cgroup.kill_blocking(KILL_DEADLINE) {
                 let error = format!("{:#}", anyhow::Error::new(error));
-                tracing::warn!(error, cgroup = %cgroup.path().display(), "processes of a custom checker do not end, perhaps because a disk hangs; a restart of this server ends them");
+                tracing::warn!(error, cgroup = %cgroup.path().display(), "processes of a custom checker do not exit, perhaps because a disk hangs; reboot this server to clear them");
             }
         });
     }
@@ -179,8 +179,8 @@ impl checkers::Programs for ModulePrograms {
         let run = scripts.run(program, arguments, FOR_EVER).await;
         match run.map_err(|error| said(error.into()))?.outcome {
             ScriptOutcome::Exited { status } if status.success() => Ok(status.to_string()),
-            ScriptOutcome::Exited { status } => Err(format!("{program} ended with {status}")),
-            ScriptOutcome::TimedOut => Err(format!("{program} did not end")),
+            ScriptOutcome::Exited { status } => Err(format!("{program} exited with {status}")),
+            ScriptOutcome::TimedOut => Err(format!("{program} did not finish")),
             ScriptOutcome::Missing => Err(format!("the package has no bin/{program}")),
         }
     }

@@ -29,7 +29,7 @@ const SELF_TEST_WAIT: Duration = Duration::from_millis(300);
 const PATROLS_PER_QUESTION: u64 = 5;
 /// After a change of the servers each patrol announces the addresses for this long, because a frame may be lost.
 const ANNOUNCES_FOR: Duration = Duration::from_secs(3);
-const NO_FLOODING: &str = "the switch does not flood frames for the virtual MAC to this server, so its clients would get no answer; allow unknown unicast on its port, or write type=\"vmac_directed\" in <virtual_interface>";
+const NO_FLOODING: &str = "the switch does not flood frames for the virtual MAC to this server, so its clients would get no response; allow unknown unicast on its port, or write type=\"vmac_directed\" in <virtual_interface>";
 
 /// An attached filter. Its functions block, except `steer` and those that only read a field.
 pub(super) struct Attached {
@@ -73,14 +73,14 @@ impl Attached {
         let balancing = configuration
             .balancing
             .as_ref()
-            .context("the module is no farm")?;
+            .context("the module is not a farm")?;
         let here = farm
             .servers
             .get(&member.id())
             .context("the module is not installed on this server")?;
         let lan = FarmLan::find(member, farm, configuration, balancing.virtual_mac)?;
         if let Some(in_use) = lan.strangers()?.into_values().next() {
-            bail!("{in_use}; the module starts as soon as that machine gives it up");
+            bail!("{in_use}; the module starts as soon as that machine releases it");
         }
         let delivery = match balancing.delivery {
             module::Delivery::Directed => Delivery::Directed,
@@ -173,7 +173,7 @@ impl Attached {
         if round.is_multiple_of(PATROLS_PER_QUESTION)
             && let Err(error) = self.ask_lan()
         {
-            tracing::debug!(module = %self.lan.module, error = format!("{error:#}"), "could not ask the LAN");
+            tracing::debug!(module = %self.lan.module, error = format!("{error:#}"), "could not probe the LAN");
         }
     }
 
@@ -186,10 +186,10 @@ impl Attached {
             Ok(health) => {
                 let before = std::mem::replace(&mut self.known.lock().health, health);
                 if health == Health::Removed && before != health {
-                    tracing::warn!(%module, "somebody has removed the filter, an address or the interface: the module starts anew");
+                    tracing::warn!(%module, "the filter, an address or the interface was removed: the module restarts");
                 }
             }
-            Err(error) => tracing::debug!(%module, %error, "could not look at the filter"),
+            Err(error) => tracing::debug!(%module, %error, "could not check the filter"),
         }
     }
 
@@ -262,7 +262,7 @@ impl Attached {
         let self_test = match self.known.lock().self_test {
             SelfTest::Floods => "the switch floods",
             SelfTest::DoesNotFlood => "the switch does not flood",
-            SelfTest::NoPeer => "no other server has answered",
+            SelfTest::NoPeer => "no other server has responded",
         };
         Ok(FilterReply {
             hook: format!("{}: {hook}", self.lan.interface.name),

@@ -35,7 +35,7 @@ const SHOWN: [(Answer, ResourceState, &str); 3] = [
     (
         Answer::Silent,
         ResourceState::Down,
-        "does not answer this server",
+        "does not respond to this server",
     ),
     (
         Answer::Refuses,

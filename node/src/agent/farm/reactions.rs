@@ -27,7 +27,7 @@ impl FarmAgent {
             Request::Restart { done, asker } => self.on_restart(done, asker.script()),
             Request::Leave { done } => self.leaving = Some(done),
             Request::LeaveAtOnce { done } => {
-                tracing::warn!(module = %self.module, "the application did not end in time: ending it by force");
+                tracing::warn!(module = %self.module, "the application did not stop in time: stopping it by force");
                 self.leaving = Some(done);
                 self.app_state = AppState::Down;
                 self.application.leave_at_once();

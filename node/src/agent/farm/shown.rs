@@ -68,7 +68,7 @@ impl FarmAgent {
         if has_filter && self.member.lease_remaining().is_none() {
             return (
                 Quality::NotReady,
-                "no lease from a majority: answers no client until it returns".to_owned(),
+                "no lease from a quorum: serves no clients until it returns".to_owned(),
             );
         }
         if let Some(trouble) = self.traffic.trouble().or_else(|| self.why_blocked(farm)) {
@@ -78,7 +78,7 @@ impl FarmAgent {
             return (
                 Quality::Ready,
                 format!(
-                    "drained; to end that: skcli node drain {} --undo",
+                    "drained; to undo: skcli node drain {} --undo",
                     self.member.name()
                 ),
             );
@@ -87,7 +87,7 @@ impl FarmAgent {
             return (
                 Quality::Ready,
                 format!(
-                    "takes no clients until a script says: skcli farm traffic open -m {}",
+                    "takes no clients until a script runs: skcli farm traffic open -m {}",
                     farm.name
                 ),
             );
@@ -111,7 +111,7 @@ impl FarmAgent {
             );
         }
         if self.configuration.user.is_some() && !self.application.is_watched() {
-            return (Quality::Ready, "start_both has left no process running, so only checkers can tell whether the application runs".to_owned());
+            return (Quality::Ready, "start_both has left no process running, so only checkers can detect whether the application runs".to_owned());
         }
         (Quality::Ready, "serves".to_owned())
     }
@@ -133,7 +133,7 @@ impl FarmAgent {
                     state,
                     (Quality::NotReady, format!("waits by the rule {rule}")),
                 ),
-                None => passing("waits for the first answers of its checkers"),
+                None => passing("waits for the first results of its checkers"),
             },
             FarmGoal::Up if !view.is_configured => passing("fetching the new configuration"),
             FarmGoal::Up => {

@@ -216,7 +216,7 @@ impl Steering {
                     .propose(proposal, PROPOSAL_DEADLINE)
                     .await
                 {
-                    tracing::debug!(module = %self.module, %error, "the cluster did not take this server's word");
+                    tracing::debug!(module = %self.module, %error, "the cluster did not accept the report of this server");
                 }
             }
             let goes_on = tokio::select! {

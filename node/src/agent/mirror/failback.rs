@@ -55,7 +55,7 @@ impl AutoFailback {
             began: now,
         };
         self.under_way = Some((run, turn));
-        tracing::info!(module = %cx.module, "the server that defaultprim names is ready: it leads from now on");
+        tracing::info!(module = %cx.module, "the server that defaultprim names is ready: failing back to it");
         Some(record.epoch)
     }
 

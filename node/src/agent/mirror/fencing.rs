@@ -59,7 +59,7 @@ pub(super) async fn fence(
 async fn kill_again(cx: &Context, application: &Application) -> bool {
     let killed = application.kill_rest(KILL_AGAIN_DEADLINE).await;
     if let Err(error) = &killed {
-        tracing::error!(module = %cx.module, %error, "processes of the module survive");
+        tracing::error!(module = %cx.module, %error, "processes of the module could not be killed");
     }
     killed.is_ok()
 }
@@ -113,7 +113,7 @@ pub(super) async fn arm_watchdog(cx: &Context) {
         Ok(false) => tracing::debug!(module = %cx.module, "there is no watchdog"),
         Err(error) => {
             let error = format!("{:#}", anyhow::Error::new(error));
-            tracing::warn!(module = %cx.module, error, "leading without a watchdog");
+            tracing::warn!(module = %cx.module, error, "running as primary without a watchdog");
         }
     }
 }

@@ -91,7 +91,7 @@ impl Installed {
         let configuration = package.configuration().clone();
         let application = Application::new(member, module, &configuration, &unpacked)?;
         if application.is_stop_due() {
-            let why = "stop_prim force ends what the last daemon has left running";
+            let why = "stop_prim force stops what the previous daemon has left running";
             report.send_modify(|report| report.trouble = Some(why.to_owned()));
         }
         application.end_leftovers().await?;

@@ -33,7 +33,7 @@ impl LastPrimary {
             false => std::fs::remove_file(&self.path),
         });
         if let Err(error) = written {
-            tracing::warn!(%error, "could not save in {} which server led last: after a restart of the daemon this server may wait, or lead, wrongly", self.path.display());
+            tracing::warn!(%error, "could not save in {} which server was primary last: after a restart of the daemon this server may wrongly wait or be promoted", self.path.display());
         }
     }
 

@@ -283,7 +283,7 @@ impl MirrorAgent {
         let goal = self.planner.look(view);
         self.directories.follow_goal(goal);
         if had_right && self.planner.is_right_lost() {
-            tracing::warn!(module = %self.cx.module, "no lease from a majority: nothing is served until it returns");
+            tracing::warn!(module = %self.cx.module, "no lease from a quorum: nothing is served until it returns");
         }
         if was_told != StopLast::No && self.planner.stop_last() == StopLast::No {
             stop_order::remove_note(&self.cx);

@@ -71,7 +71,7 @@ pub(super) fn show_built_in(
         MirrorFact::ResyncFailed => either(
             health.has_resync_failed(record),
             "this copy cannot be brought up to date",
-            "good: no reintegration has failed",
+            "good: no resync has failed",
         ),
         MirrorFact::RemoteState => remote_state(cx, record),
         MirrorFact::Failover => either(installed.service().failover, "on", "off"),
@@ -89,8 +89,8 @@ fn heartbeat(cx: &Context, record: &MirrorRecord, lan: Option<usize>) -> Shown {
     };
     either(
         is_heard,
-        "the other server is heard",
-        "the other server is not heard",
+        "the other server is reachable",
+        "the other server is unreachable",
     )
 }
 

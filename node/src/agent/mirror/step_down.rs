@@ -88,11 +88,11 @@ impl StepDownCheck<'_> {
         let mut evidence = why.to_owned();
         if let Command::AddSecondary(addition) = &command {
             if let Err(error) = self.note_addition(addition.epoch).await {
-                tracing::warn!(%module, %error, "the other copy does not count again yet");
+                tracing::warn!(%module, %error, "could not mark the other copy as in sync again yet");
                 return;
             }
             evidence = format!(
-                "nobody has written since the copy of {} stopped counting, and {} cannot lead: {why}",
+                "nothing was written since the copy of {} was marked out of date, and {} cannot be primary: {why}",
                 member.name_of(peer),
                 member.name()
             );
@@ -104,7 +104,7 @@ impl StepDownCheck<'_> {
         let (member, module) = (self.member, self.module);
         let proposed = member.proposal(command, evidence);
         if let Err(error) = member.consensus.propose(proposed, PROPOSAL_DEADLINE).await {
-            tracing::info!(%module, %error, "could not give the role away yet, trying again");
+            tracing::info!(%module, %error, "could not hand over the primary role yet, trying again");
         }
     }
 

@@ -64,7 +64,7 @@ pub(super) fn on_request(
         remove_note(cx);
     }
     if done.send(()).is_err() {
-        tracing::debug!(module = %cx.module, "nobody waits for the answer any more");
+        tracing::debug!(module = %cx.module, "the caller no longer waits for the response");
     }
 }
 

@@ -119,14 +119,16 @@ async fn remove(module: &ModuleName, addresses: Vec<IpAddr>) -> Option<AddressTr
         Err(error) => {
             let error = format!("{:#}", anyhow::Error::new(error));
             return Some(AddressTrouble {
-                text: format!("an address of the module may be configured here beside it: {error}"),
+                text: format!(
+                    "an address of the module may be configured here outside the module: {error}"
+                ),
                 urgency: Urgency::Lasting,
             });
         }
     };
     let Removed { ip, interface } = removed.into_iter().next()?;
     let text = format!(
-        "{ip} was configured on {interface} beside the module and is removed: take it out of the network configuration of this server"
+        "{ip} was configured on {interface} outside the module and is removed: delete it from the network configuration of this server"
     );
     tracing::warn!(%module, "{text}");
     Some(AddressTrouble {
@@ -139,7 +141,7 @@ fn remove_and_tell(addresses: &[IpAddr]) -> Result<Vec<Removed>, AddressError> {
     let removed = remove_configured(addresses)?;
     for each in &removed {
         if let Err(error) = ask_for_announcement(each) {
-            tracing::debug!(address = %each.ip, %error, "the neighbours are not told anew where the address is");
+            tracing::debug!(address = %each.ip, %error, "could not announce the address to the neighbours again");
         }
     }
     Ok(removed)

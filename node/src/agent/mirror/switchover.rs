@@ -60,7 +60,8 @@ impl Switchover {
             },
             Some(record) => {
                 let script = asker.script();
-                let cause = |script: &String| Cause::Failure(format!("the script {script} asks"));
+                let cause =
+                    |script: &String| Cause::Failure(format!("requested by the script {script}"));
                 self.cause = script.as_ref().map(|script| (record.epoch, cause(script)));
                 if supervision.counts(script, "the other server takes over") {
                     self.pending = Some((record.epoch, done));
@@ -83,7 +84,7 @@ impl Switchover {
                 Some(record) if record.in_sync.len() < 2 => Err(SwapRefused::Unconfirmed),
                 Some(_) | None => Err(SwapRefused::Overtaken),
             };
-            tracing::info!(module = %cx.module, "the switchover asked for at epoch {at} has ended");
+            tracing::info!(module = %cx.module, "the switchover requested at epoch {at} is over");
             answer(done, result);
         }
     }

@@ -151,12 +151,12 @@ impl Report {
         if self.waits_for_majority {
             let why = match record.peer_of(me) {
                 Some(peer) if self.addition_open => format!(
-                    "{} may have been made an up-to-date copy just before this server lost the majority",
+                    "{} may have been marked up to date just before this server lost quorum",
                     name(peer)
                 ),
-                Some(_) | None => "the other copy may lead by now".to_owned(),
+                Some(_) | None => "the other copy may be primary by now".to_owned(),
             };
-            let detail = format!("waits for a majority of the voters: {why}");
+            let detail = format!("waits for quorum: {why}");
             return Some((ModuleState::Wait, Quality::NotReady, detail));
         }
         if let Some(failed) = self.failed_copy(record, me) {
@@ -168,7 +168,7 @@ impl Report {
         let is_led = record.primary.is_some_and(|primary| primary != me);
         if self.is_bystander && !is_led && record.in_sync.contains(&me) {
             let detail = format!(
-                "failover is off: it does not take over from the server that led; to make it primary: skcli module prim -m {} --server {}",
+                "failover is off: it does not take over from the last primary; to promote it: skcli module prim -m {} --server {}",
                 record.name,
                 name(me)
             );
@@ -221,7 +221,11 @@ impl Report {
         } else {
             ModuleState::Wait
         };
-        Some((state, Quality::NotReady, format!("must not lead, {why}")))
+        Some((
+            state,
+            Quality::NotReady,
+            format!("must not be primary, {why}"),
+        ))
     }
 
     fn leading(&self, stage: Stage, record: &MirrorRecord) -> (ModuleState, Quality, String) {
@@ -237,13 +241,13 @@ impl Report {
         };
         let is_serving = stage == Stage::Serving && !self.is_leaving && !self.right_is_lost;
         if let Some(rule) = self.waits.as_ref().filter(|_| is_serving) {
-            let detail = format!("should not lead, but no other server can: {rule}");
+            let detail = format!("should not be primary, but no other server can: {rule}");
             return (state, Quality::NotReady, detail);
         }
         let (quality, detail) = match stage {
             _ if self.right_is_lost => (
                 Quality::NotReady,
-                "no lease from a majority: serves nothing until it returns",
+                "no lease from a quorum: serves nothing until it returns",
             ),
             _ if self.is_leaving => (Quality::Transient, "stopping"),
             Stage::Mounted | Stage::Reachable => (
@@ -258,7 +262,7 @@ impl Report {
             Stage::Serving if !record.has_files() => (Quality::Ready, "nothing is replicated"),
             Stage::Serving if is_alone && self.failures.disk.is_some() => (
                 Quality::NotReady,
-                "the only copy in sync, and its disk failed: another server leads as soon as its copy is in sync",
+                "the only copy in sync, and its disk failed: another server is promoted as soon as its copy is in sync",
             ),
             Stage::Serving if is_alone => (Quality::Ready, "the only copy in sync"),
             Stage::Serving if self.is_peer_slow => {
@@ -303,7 +307,7 @@ fn following(
         None if !record.has_files() => (
             ModuleState::Wait,
             Quality::Transient,
-            "about to lead".to_owned(),
+            "about to be promoted".to_owned(),
         ),
         Some(_) if holds => (ModuleState::Second, Quality::Ready, "up to date".to_owned()),
         Some(primary) if is_down(primary) => (
@@ -314,7 +318,7 @@ fn following(
         Some(_) if record.diverged.contains_key(&me) => (
             ModuleState::Second,
             Quality::Transient,
-            "not up to date; what differs is set aside: skcli module diverged".to_owned(),
+            "not up to date; diverged files are saved: skcli module diverged".to_owned(),
         ),
         Some(_) => (
             ModuleState::Second,
@@ -328,7 +332,7 @@ fn following(
         None if holds => (
             ModuleState::Wait,
             Quality::Transient,
-            "up to date, about to lead".to_owned(),
+            "up to date, about to be promoted".to_owned(),
         ),
         None => {
             let holders: Vec<_> = record.in_sync.iter().copied().collect();
@@ -372,7 +376,7 @@ mod tests {
     /// Goal: a failure that was mended disappears from the state. `start --wait` never succeeded where an application had failed once.
     #[test]
     fn regression_a_failure_that_was_mended_is_not_shown() {
-        const WHY: &str = "start_prim failed: it ended with exit status: 1";
+        const WHY: &str = "start_prim failed: it exited with exit status: 1";
         let mut report = Report::default();
         let mut led = record(7, Some(ME), &[ME, PEER]);
         report.look(Running::Leading(Stage::Reachable), Wanted::Started);
@@ -451,7 +455,7 @@ mod tests {
         assert_eq!((state, quality), (ModuleState::Wait, Quality::NotReady));
         assert_eq!(
             detail,
-            "waits for a majority of the voters: s2 may have been made an up-to-date copy just before this server lost the majority"
+            "waits for quorum: s2 may have been marked up to date just before this server lost quorum"
         );
         let both = record(7, Some(ME), &[ME, PEER]);
         let waits = Report {
@@ -460,7 +464,7 @@ mod tests {
         };
         assert_eq!(
             shown(&waits, &both).2,
-            "waits for a majority of the voters: the other copy may lead by now"
+            "waits for quorum: the other copy may be primary by now"
         );
     }
 
@@ -475,7 +479,7 @@ mod tests {
             ..follows()
         };
         let expected = |state| {
-            let detail = "must not lead, it may lack acknowledged writes: no space left";
+            let detail = "must not be primary, it may lack acknowledged writes: no space left";
             (state, Quality::NotReady, detail.to_owned())
         };
         let tied = |primary| {

@@ -131,7 +131,7 @@ pub(crate) fn set_quiet(
     let left_ms = quiet.until_unix_ms.saturating_sub(context.now_unix_ms);
     require(
         (1..=QUIET_MS_MAX).contains(&left_ms),
-        "the end",
+        "the end time",
         "within 31 days from now",
     )?;
     if all.quiet.len() >= ENTRIES_MAX {

@@ -144,7 +144,7 @@ pub(crate) fn put_token(
     let left = token.until_unix_ms.saturating_sub(context.now_unix_ms);
     require(
         (1..=TOKEN_MS_MAX).contains(&left),
-        "the end",
+        "the expiry",
         "within a year from now",
     )?;
     let name = token.name.clone();

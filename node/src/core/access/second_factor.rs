@@ -25,7 +25,7 @@ pub(crate) fn set(
     let user = user_named(people, name)?;
     require(
         user.factor_secret.is_empty(),
-        "the present second factor",
+        "the current second factor",
         "removed first, by an administrator",
     )?;
     secret.clone_into(&mut user.factor_secret);

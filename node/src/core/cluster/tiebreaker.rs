@@ -7,7 +7,7 @@ use api::v1::{TiebreakerServer, TiebreakerView};
 use consensus::state::{ClusterState, Member, MemberKind, ServerId, TiebreakerKind};
 
 /// What an operator accepts with a router.
-pub const ROUTER_RISK: &str = "if both servers reach the router but not each other, both serve; afterwards one of them stays, and the writes of the other are set aside";
+pub const ROUTER_RISK: &str = "if both servers reach the router but not each other, both serve; afterwards one of them stays, and the writes of the other are saved as diverged files";
 /// The step by hand.
 pub const TAKE_OVER: &str = "skcli cluster takeover --reason TEXT";
 
@@ -79,7 +79,7 @@ fn side(
     let Some(report) = report else {
         return TiebreakerServer {
             server,
-            detail: "does not answer".to_owned(),
+            detail: "does not respond".to_owned(),
             ..TiebreakerServer::default()
         };
     };
@@ -124,7 +124,7 @@ mod tests {
             (Some(&failing), false, false, "the key has expired"),
             (Some(&unarmed), false, true, "reaches it, but"),
             (Some(&unchecked), false, false, "has not checked"),
-            (None, false, false, "does not answer"),
+            (None, false, false, "does not respond"),
         ] {
             let view = view(
                 &state,

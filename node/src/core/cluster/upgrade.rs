@@ -195,7 +195,7 @@ impl Plan {
                 plan.is_last_turn = true;
                 let member = self.member(state);
                 plan.log
-                    .push(format!("the upgrade ends after {member} at the latest"));
+                    .push(format!("the upgrade stops after {member} at the latest"));
                 Some(plan)
             }
             Outcome::Failed(_) => {
@@ -223,12 +223,12 @@ impl Plan {
         plan.run = member.map_or(self.run, |member| member.incarnation);
         let does = match step {
             Step::Check => "waits until the cluster can do without it",
-            Step::Drain => "takes no new clients, and waits until its connections have ended",
-            Step::HandOver => "hands its mirrors over",
+            Step::Drain => "takes no new clients, and waits until its connections have closed",
+            Step::HandOver => "switches its mirrors over",
             Step::Restart if self.wishes.reboots => "reboots",
             Step::Restart => "restarts its daemon",
             Step::Settle => "is back, and waits until all is ready and stays so",
-            Step::Back => "takes its mirrors back",
+            Step::Back => "switches its mirrors back",
         };
         let (number, count) = (self.turn + 1, self.turns.len());
         let name = self.member(state);
@@ -284,7 +284,7 @@ impl Plan {
         }
         let is_new_run = member.incarnation != self.run;
         if !is_restart {
-            return is_new_run.then(|| "its daemon has started anew unasked".to_owned());
+            return is_new_run.then(|| "its daemon has restarted unexpectedly".to_owned());
         }
         let timeout_s = self.wishes.timeout_s;
         let is_back_here = is_new_run && view.me == member.id;

@@ -38,7 +38,7 @@ pub fn advice(change: &OpenChange<'_>) -> Option<String> {
         .collect();
     if lacking.is_empty() {
         return Some(format!(
-            "{open}; all are in touch, and it settles by itself within seconds"
+            "{open}; all are reachable, and it settles automatically within seconds"
         ));
     }
     let mut steps: Vec<String> = Vec::new();
@@ -49,7 +49,7 @@ pub fn advice(change: &OpenChange<'_>) -> Option<String> {
         }
     }
     Some(format!(
-        "{open}; until they are in touch there is no lease, and nobody counts as down: {}",
+        "{open}; until they are reachable there is no lease, and no member counts as down: {}",
         steps.join(", and ")
     ))
 }
@@ -68,7 +68,7 @@ pub fn not_voting_yet(
     let voting = names(&mut voting.iter());
     (!waiting.is_empty() && !voting.is_empty()).then(|| {
         format!(
-            "{waiting} will vote and does not yet: until the leader reaches it and it has the whole log, a majority of {voting} decides; if this lasts longer than seconds, start sknode on whoever is not heard"
+            "{waiting} will vote but does not yet: until the leader reaches it and it has the full log, a quorum of {voting} decides; if this takes more than a few seconds, start sknode on the unreachable members"
         )
     })
 }
@@ -110,7 +110,7 @@ impl Lacking {
         match silent.len() {
             // No member answers one that was removed for good, whatever state it still has.
             count if count < *more => format!(
-                "{} left and does not come back, so this set decides nothing any more. On the last server of a pair type `skcli cluster takeover --reason TEXT`. Otherwise only a new cluster helps (the replicated files stay): type `skcli cluster leave --alone` on every member, then `skcli cluster init` where the newest copy is",
+                "{} left and does not come back, so these voters can no longer reach quorum. On the last server of a pair type `skcli cluster takeover --reason TEXT`. Otherwise only a new cluster helps (the replicated files stay): type `skcli cluster leave --alone` on every member, then `skcli cluster init` where the newest copy is",
                 left.join(", ")
             ),
             1 => format!("start sknode on {names}"),
@@ -157,10 +157,10 @@ mod tests {
         assert_eq!(told(&[1, 2, 3], &[]), None, "nothing is known here yet");
         let text = told(&[1, 2, 3], &[1]).unwrap();
         assert!(
-            text.starts_with("s2, s3 will vote and does not yet"),
+            text.starts_with("s2, s3 will vote but does not yet"),
             "{text}"
         );
-        assert!(text.contains("a majority of s1 decides"), "{text}");
+        assert!(text.contains("a quorum of s1 decides"), "{text}");
     }
 
     #[test]
@@ -171,7 +171,7 @@ mod tests {
             settles.contains("2 of s1, s2, server 3 (left), and 1 of s1;"),
             "{settles}"
         );
-        assert!(settles.contains("settles by itself"), "{settles}");
+        assert!(settles.contains("settles automatically"), "{settles}");
         // The witness left, and the secondary was lost before that had settled.
         let stuck = told(&[&[1, 2, 3], &[1]], &[1]).unwrap();
         assert!(stuck.ends_with("down: start sknode on s2"), "{stuck}");

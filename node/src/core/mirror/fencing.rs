@@ -38,28 +38,28 @@ pub fn judge(results: FenceResults) -> FencingOutcome {
             processes_gone: false,
             mount_gone: true,
         } => FencingOutcome::Harmless(
-            "processes of the module survive, without its files and its address",
+            "processes of the module could not be killed, but have neither its files nor its address",
         ),
         FenceResults {
             addresses_gone: true,
             processes_gone: true,
             mount_gone: false,
         } => FencingOutcome::Harmless(
-            "the mount cannot be taken off, but nobody uses it and it answers nothing",
+            "the mount cannot be removed, but no process uses it and it serves nothing",
         ),
         FenceResults {
             addresses_gone: true,
             processes_gone: false,
             mount_gone: false,
         } => FencingOutcome::Reset(
-            "processes of the module survive, and its mount cannot be aborted",
+            "processes of the module could not be killed, and its mount cannot be aborted",
         ),
         FenceResults {
             addresses_gone: false,
             processes_gone: true | false,
             mount_gone: true | false,
         } => FencingOutcome::Reset(
-            "the virtual address is still on this server, where another may lead",
+            "the virtual address is still on this server, while another may be primary",
         ),
     }
 }

@@ -110,10 +110,7 @@ fn an_outage_says_why() {
         why(|c| c.modules[0].started = names("s1")),
         "it is stopped on s3"
     );
-    assert_eq!(
-        why(|c| member(c, "s2").is_down = true),
-        "no majority of the voters is left"
-    );
+    assert_eq!(why(|c| member(c, "s2").is_down = true), "no quorum is left");
     assert_eq!(
         why(|c| usage(c, "s1", "shop").failover_off = true),
         "its failover is off"

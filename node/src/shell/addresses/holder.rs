@@ -110,7 +110,7 @@ impl AddressHolder {
             .name("sk-lan".to_owned())
             .spawn(move || of_thread.run())
             .map_err(AddressError::during(
-                "start the thread that looks after an address",
+                "start the thread that monitors an address",
             ))?;
         Ok(AddressHolder { shared, is_settled })
     }
@@ -200,9 +200,9 @@ impl AddressHolding {
         if state.keeper.is_some() && state.manners.resets_connections {
             match connections::reset(self.ip()) {
                 Ok(0) => {}
-                Ok(count) => info!(address = %self.ip(), count, "connections ended"),
+                Ok(count) => info!(address = %self.ip(), count, "connections closed"),
                 Err(error) => {
-                    warn!(address = %self.ip(), %error, "could not end the connections of the virtual address")
+                    warn!(address = %self.ip(), %error, "could not close the connections of the virtual address")
                 }
             }
         }
@@ -258,7 +258,7 @@ impl AddressHolding {
             if self.now() >= state.inquiry.ask_at() {
                 if let Some(lan) = lan {
                     lan.ask()
-                        .map_err(AddressError::during("ask who has an address"))?;
+                        .map_err(AddressError::during("probe for the owner of an address"))?;
                 }
                 state.inquiry.on_asked(self.now());
                 if state.keeper.is_some() {
@@ -288,7 +288,7 @@ impl AddressHolding {
         };
         let heard = lan
             .hear(wait)
-            .map_err(AddressError::during("listen who has an address"))?;
+            .map_err(AddressError::during("listen for the owner of an address"))?;
         match heard {
             Some(LanMessage::Claim(mac)) => self.on_claim(mac),
             Some(LanMessage::Probe) => self.on_probe(),
@@ -423,7 +423,7 @@ impl AddressHolding {
                 urgency: Urgency::Lasting,
             }),
             (None, Some(failure)) => Some(AddressTrouble {
-                text: format!("{ip} is here, but reaches nobody: {failure}"),
+                text: format!("{ip} is configured here, but is unreachable: {failure}"),
                 urgency: Urgency::Lasting,
             }),
             (None, None) => None,

@@ -51,7 +51,7 @@ pub fn common_interface(wanted: &[VirtualAddress]) -> anyhow::Result<Interface> 
     for other in others {
         anyhow::ensure!(
             find_interface(other)?.index == interface.index,
-            "{} and {} are in networks of different interfaces; make one farm module for each network",
+            "{} and {} are in networks of different interfaces; create one farm module for each network",
             first.ip,
             other.ip
         );

@@ -47,7 +47,7 @@ pub fn probe_for_strangers(
         }
         let heard = lan
             .hear(ask_at.min(end).saturating_duration_since(now))
-            .map_err(AddressError::during("wait for an answer to a probe"))?;
+            .map_err(AddressError::during("wait for a response to a probe"))?;
         if let Some(LanMessage::Claim(mac)) = heard
             && is_stranger(mac.0)
         {

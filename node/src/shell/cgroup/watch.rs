@@ -27,7 +27,7 @@ impl Watch {
             match self.events.ready(Interest::PRIORITY).await {
                 Ok(mut changed) => changed.clear_ready(),
                 Err(error) => {
-                    tracing::warn!(%error, "could not watch the application: its end would go unnoticed");
+                    tracing::warn!(%error, "could not watch the application: its exit would go unnoticed");
                     return std::future::pending().await;
                 }
             }

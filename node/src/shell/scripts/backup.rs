@@ -57,7 +57,7 @@ impl BackupCommand<'_> {
             ),
         };
         if let Err(error) = cgroup.kill(KILL_MAX).await.and_then(|()| cgroup.remove()) {
-            tracing::warn!(module = self.module, %error, "a process of the backup has not ended");
+            tracing::warn!(module = self.module, %error, "a process of the backup has not exited");
         }
         if let Some(mut logging) = logging
             && timeout(KILL_MAX, &mut logging).await.is_err()
@@ -102,7 +102,7 @@ async fn supervise(
     let why = tokio::select! {
         status = child.wait() => return match status.map_err(|it| it.to_string())? {
             status if status.success() => Ok(()),
-            status => Err(format!("the command ended with {status}")),
+            status => Err(format!("the command exited with {status}")),
         },
         why = interruption => why,
     };

@@ -11,7 +11,7 @@ use std::path::Path;
 /// The directory or the file cannot be written.
 pub fn write_safekit(directory: &Path, programs: &Path, root: &Path) -> io::Result<()> {
     let text = format!(
-        "#!/bin/sh\n# Written by sknode: SafeKit's words for skcli.\nSIDEKICK_ROOT={} exec {} safekit \"$@\"\n",
+        "#!/bin/sh\n# Written by sknode: SafeKit's commands for skcli.\nSIDEKICK_ROOT={} exec {} safekit \"$@\"\n",
         quoted(root),
         quoted(&programs.join("skcli")),
     );

@@ -58,18 +58,18 @@ may_start() {
     case "$state" in
     *'"wanted":"started"'*) refuse "Module $SK_MODULE is not stopped on all servers: skcli module stop $SK_MODULE --all" ;;
     *'"primary":null'*) ;;
-    *) refuse "Nobody says that module $SK_MODULE has stopped: skcli module state $SK_MODULE" ;;
+    *) refuse "Module $SK_MODULE is not known to be stopped: skcli module state $SK_MODULE" ;;
     esac
     age="$(printf '%s' "$state" | sed 's/.*"applied_age_ms":\([0-9]*\).*/\1/')"
     case "$age" in
     # Less than 10 seconds.
     [0-9] | [0-9][0-9] | [0-9][0-9][0-9] | [0-9][0-9][0-9][0-9]) ;;
-    *) refuse "This server is not in touch with a majority, so the module may run elsewhere: skcli cluster state" ;;
+    *) refuse "This server has no contact with a quorum, so the module may run elsewhere: skcli cluster state" ;;
     esac
     in_sync="$(printf '%s' "$state" | sed 's/.*"in_sync":\[\([^]]*\)\].*/\1/')"
     case ",$in_sync," in
     ",\"$me\",") ;;
-    *",\"$me\","*) refuse "These servers have the last writes: $in_sync. Another one could lead later without what the application writes here. Make this one the only one: skcli module prim $SK_MODULE --server $me --wait 60, then skcli module stop $SK_MODULE --all" ;;
+    *",\"$me\","*) refuse "These servers have the last writes: $in_sync. Another one could be promoted later without what the application writes here. Make this one the only one: skcli module prim $SK_MODULE --server $me --wait 60, then skcli module stop $SK_MODULE --all" ;;
     *) refuse "The copy of $me lacks the last writes. These servers have them: $in_sync" ;;
     esac
     copy="$(printf '%s\n' "$shown" | sed -n '/^ *"copy":/h; /^ *"server": "'"$me"'"/{g;s/.*: "\(.*\)".*/\1/p;}')"
@@ -129,7 +129,7 @@ removed=""
 
 const START: &str = r#"
 if [ "$(cat "$on" 2>/dev/null)" = "$boot" ]; then
-    refuse "The application of $SK_MODULE was already started here without the module. To end it: $SAFEUSERVAR/stop_wrapper.sh"
+    refuse "The application of $SK_MODULE was already started here without the module. To stop it: $SAFEUSERVAR/stop_wrapper.sh"
 fi
 may_start
 
@@ -149,7 +149,7 @@ run start_$pair WAIT $role start || {
     tail -n 20 "$SAFEUSERVAR/wrapper.log" >&2
     undo "start_$pair has failed"
 }
-echo "The application of $SK_MODULE runs here without the module, so no other server takes over. To end it: $SAFEUSERVAR/stop_wrapper.sh"
+echo "The application of $SK_MODULE runs here without the module, so no other server takes over. To stop it: $SAFEUSERVAR/stop_wrapper.sh"
 "#;
 
 const STOP: &str = r#"
@@ -225,7 +225,7 @@ pub fn note_directories(
     };
     let text: io::Result<String> = directories.into_iter().map(line).collect();
     if let Err(error) = text.and_then(|text| fs::write(folder.join("wrapper.directories"), text)) {
-        tracing::warn!(%error, "start_wrapper.sh cannot tell whether the replicated directory is in place");
+        tracing::warn!(%error, "start_wrapper.sh cannot check whether the replicated directory is in place");
     }
 }
 

@@ -66,6 +66,6 @@ pub(crate) async fn end_asked_scripts(member: &Member, module: &ModuleName) {
         try_join_all(runs.iter().map(|run| run.kill(END_DEADLINE))).await
     };
     if let Err(error) = ended.await {
-        tracing::warn!(%module, %error, "a script of `skcli module ask` survives");
+        tracing::warn!(%module, %error, "a script of `skcli module ask` is still running");
     }
 }

@@ -118,7 +118,9 @@ impl Application {
             Ok(Ok(run)) => return Some(run),
             Ok(Err(error)) => tracing::error!(%error, "stop_prim force"),
             Err(_elapsed) => {
-                tracing::warn!("stop_prim force neither starts nor ends: killing what is left")
+                tracing::warn!(
+                    "stop_prim force could not start or did not finish: killing the remaining processes"
+                )
             }
         }
         None

@@ -165,7 +165,7 @@ impl Runner {
     async fn kill_helpers(&self) {
         for run in self.helper_runs() {
             if let Err(error) = run.kill(KILL_DEADLINE).await {
-                tracing::error!(%error, "processes that prestart left running survive");
+                tracing::error!(%error, "processes that prestart left running could not be killed");
             }
         }
     }
@@ -178,7 +178,7 @@ impl Runner {
             .kill_except(PRESTART, KILL_DEADLINE)
             .await
         {
-            tracing::error!(%error, "processes of the module survive");
+            tracing::error!(%error, "processes of the module could not be killed");
         }
     }
 }

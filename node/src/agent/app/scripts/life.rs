@@ -153,7 +153,7 @@ impl Application {
         self.watched.life = place.watch(holder);
         self.mark.set();
         ScriptEnd::Elsewhere(format!(
-            "what start_prim left running has ended, but {name} writes to the directory: the application runs there, and counts as dead when it has ended"
+            "the processes that start_prim left running have exited, but {name} writes to the directory: the application runs there, and counts as failed when that exits"
         ))
     }
 }

@@ -115,8 +115,8 @@ impl Runner {
                     return (ScriptEnd::Started, left_running(&run).await);
                 }
                 ScriptOutcome::Missing => return (ScriptEnd::Started, None),
-                ScriptOutcome::Exited { status } => format!("it ended with {status}"),
-                ScriptOutcome::TimedOut => format!("it did not end within {limit:?}"),
+                ScriptOutcome::Exited { status } => format!("it exited with {status}"),
+                ScriptOutcome::TimedOut => format!("it did not finish within {limit:?}"),
             },
             Err(error) => format!("{:#}", anyhow::Error::new(error)),
         };
@@ -224,11 +224,11 @@ impl Runner {
             Ok(Run {
                 outcome: ScriptOutcome::Exited { status },
                 ..
-            }) => format!("it ended with {status}"),
-            Ok(_) => format!("it did not end within {limit:?}"),
+            }) => format!("it exited with {status}"),
+            Ok(_) => format!("it did not finish within {limit:?}"),
             Err(error) => format!("{:#}", anyhow::Error::new(error)),
         };
-        let said = format!("{name} failed, the module goes on: {failure}");
+        let said = format!("{name} failed, the module continues: {failure}");
         tracing::info!("{said}");
         self.note(&format!("warning: {said}"));
         false
@@ -267,7 +267,7 @@ impl Runner {
             && self.are_gone_soon(pair.start).await
         {
             tracing::info!(
-                "{name} ended with {status}, but no process is left: it counts as successful"
+                "{name} exited with {status}, but no process is left: it counts as successful"
             );
             return true;
         }
@@ -276,10 +276,10 @@ impl Runner {
         match self.scripts.run(name, &arguments, force).await {
             Ok(run) if run.outcome.is_success() => return true,
             Ok(run) => {
-                tracing::warn!(outcome = ?run.outcome, "{name} force failed: killing what is left")
+                tracing::warn!(outcome = ?run.outcome, "{name} force failed: killing the remaining processes")
             }
             Err(error) => {
-                tracing::warn!(%error, "{name} force could not run: killing what is left")
+                tracing::warn!(%error, "{name} force could not run: killing the remaining processes")
             }
         }
         false
@@ -320,7 +320,7 @@ impl Runner {
         if let Ok(Err(error)) = killed.await {
             tracing::warn!(
                 error = format!("{:#}", anyhow::Error::new(error)),
-                "could not kill the application at once"
+                "could not kill the application immediately"
             );
         }
     }
@@ -334,7 +334,7 @@ impl Runner {
                 .unwrap_or_default()
             {
                 if let Err(error) = run.kill(KILL_DEADLINE).await {
-                    tracing::warn!(%error, "processes that {} left running survive", pair.start);
+                    tracing::warn!(%error, "processes that {} left running could not be killed", pair.start);
                 }
             }
         }
@@ -348,7 +348,7 @@ impl Runner {
     /// Kills every process of the module.
     pub(super) async fn kill(&self) {
         if let Err(error) = self.scripts.cgroup().kill(KILL_DEADLINE).await {
-            tracing::error!(%error, "processes of the module survive");
+            tracing::error!(%error, "processes of the module could not be killed");
         }
     }
 
@@ -383,7 +383,7 @@ pub(super) async fn left_running(run: &Run) -> Option<Watch> {
             let error = format!("{:#}", anyhow::Error::new(error));
             tracing::warn!(
                 error,
-                "could not watch the application: its end would go unnoticed"
+                "could not watch the application: its exit would go unnoticed"
             );
             None
         }

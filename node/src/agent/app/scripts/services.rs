@@ -83,9 +83,9 @@ impl ServiceRestart {
         let run = run.map_err(|error| format!("{:#}", anyhow::Error::new(error)))?;
         match run.outcome {
             ScriptOutcome::Exited { status } if !status.success() => {
-                Err(format!("{name} ended with {status}"))
+                Err(format!("{name} exited with {status}"))
             }
-            ScriptOutcome::TimedOut => Err(format!("{name} did not end within {limit:?}")),
+            ScriptOutcome::TimedOut => Err(format!("{name} did not finish within {limit:?}")),
             ScriptOutcome::Exited { .. } | ScriptOutcome::Missing => Ok(run),
         }
     }

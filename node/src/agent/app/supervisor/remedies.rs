@@ -128,7 +128,7 @@ impl Supervision<'_> {
         self.review_reboot();
         let Some(why) = self.kept.reboot.on_stopped(self.kept.member.paths.root()) else {
             self.say_of_application(Some(
-                "this server reboots, as automatic_reboot says".to_owned(),
+                "this server reboots, because automatic_reboot is on".to_owned(),
             ));
             return false;
         };

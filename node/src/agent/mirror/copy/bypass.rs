@@ -69,7 +69,7 @@ impl BypassSearch {
             return Clearance::Pending;
         }
         Clearance::Refused(format!(
-            "the module waits, because the search for processes that would write past the mirror {why}"
+            "the module waits, because the search for processes that would bypass the mirror {why}"
         ))
     }
 }
@@ -90,7 +90,7 @@ pub(super) fn message(bypass: &Bypass, directory: &Path) -> String {
     let directory = directory.display();
     match bypass {
         Bypass::Process(holder) => format!(
-            "{} (process {}) uses {directory} without the module, and what it writes there would be lost. Type: {}; the module goes on by itself then",
+            "{} (process {}) uses {directory} without the module, and what it writes there would be lost. Type: {}; the module then continues automatically",
             holder.name,
             holder.process,
             holder.way_out()

@@ -162,6 +162,6 @@ pub(crate) async fn on_not_ready(member: &Member, module: &ModuleName, why: Opti
 
 fn uncover(directory: &Path) {
     if let Err(error) = fs_mirror::mount::uncover(directory) {
-        tracing::warn!(directory = %directory.display(), %error, "could not uncover the directory: take the mount off with `umount -l`");
+        tracing::warn!(directory = %directory.display(), %error, "could not uncover the directory: unmount it with `umount -l`");
     }
 }

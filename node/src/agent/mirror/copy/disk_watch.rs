@@ -175,11 +175,11 @@ impl DiskWatch {
         if let Some(stall) = &overdue {
             self.trouble.note_stall(stall);
             if !had_hung {
-                tracing::error!(%module, "{stall}: see to that disk");
+                tracing::error!(%module, "{stall}: check that disk");
             }
         } else if had_hung {
             self.trouble.end_stall();
-            tracing::info!(%module, "the disk has answered the call that hung");
+            tracing::info!(%module, "the disk has completed the call that hung");
         }
         overdue.is_some()
     }
@@ -200,14 +200,14 @@ impl DiskWatch {
                     on_overdue(stall.get_or_insert_with(|| {
                         let stall =
                             format!("a write below {directory} hangs for more than {patience:?}");
-                        tracing::error!(%module, "{stall}: see to that disk");
+                        tracing::error!(%module, "{stall}: check that disk");
                         stall
                     }));
                 }
             }
         });
         if stall.is_some() {
-            tracing::info!(%module, ?waited, "the disk below {directory} answers again");
+            tracing::info!(%module, ?waited, "the disk below {directory} responds again");
         }
     }
 

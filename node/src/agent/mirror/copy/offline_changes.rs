@@ -87,7 +87,7 @@ async fn is_changed(module: &ModuleName, look: JoinHandle<io::Result<bool>>) -> 
         Ok(Err(error)) => error,
         Err(error) => io::Error::other(error),
     };
-    tracing::warn!(%module, %error, "could not find out if the copy was changed by hand: the other server sets its differing files aside");
+    tracing::warn!(%module, %error, "could not find out if the copy was changed manually: the other server saves its diverged files");
     true
 }
 
@@ -112,15 +112,15 @@ async fn ask_to_keep(me: &Member, module: &ModuleName, peer: ServerId) -> bool {
     };
     match PeerClient::new(channel).control(request).await {
         Ok(_) => {
-            tracing::info!(%module, "the copy of this server was changed by hand, or a repair begins: {} sets its differing files aside", member.name);
+            tracing::info!(%module, "the copy of this server was changed manually, or a repair is starting: {} saves its diverged files", member.name);
             true
         }
         Err(status) if status.code() == Code::InvalidArgument => {
-            tracing::warn!(%module, "the copy of this server was changed by hand: {} runs an earlier release, which does not set its differing files aside", member.name);
+            tracing::warn!(%module, "the copy of this server was changed manually: {} runs an earlier release, which does not save its diverged files", member.name);
             true
         }
         Err(status) => {
-            tracing::info!(%module, %status, "{} does not set its differing files aside yet", member.name);
+            tracing::info!(%module, %status, "{} does not save its diverged files yet", member.name);
             false
         }
     }

@@ -103,7 +103,7 @@ impl PrestartLook {
             Ok::<(), std::io::Error>(())
         });
         if let Err(error) = excused.await {
-            tracing::warn!(module = %cx.module, %error, "files that prestart changed may be set aside");
+            tracing::warn!(module = %cx.module, %error, "files that prestart changed may be saved as diverged files");
         }
     }
 }

@@ -75,7 +75,7 @@ impl Sessions {
             tokio::task::block_in_place(|| secondary.accept(link, &hello, diverged_since));
         if let Err(error) = accepted {
             let error = format!("{:#}", anyhow::Error::new(error));
-            tracing::info!(module = %cx.module, error, "could not begin a session with the primary");
+            tracing::info!(module = %cx.module, error, "could not start a session with the primary");
             // A session that cannot resume says nothing about this copy, because the primary begins another one.
             if begins {
                 health.note_refused(&error);
@@ -115,7 +115,7 @@ impl Sessions {
 fn refuse(cx: &Context, link: Link) {
     let refused = tokio::task::block_in_place(|| link.refuse(RefusalReason::NotSecondary));
     if let Err(error) = refused {
-        tracing::debug!(module = %cx.module, %error, "the primary went away");
+        tracing::debug!(module = %cx.module, %error, "the primary disconnected");
     }
 }
 

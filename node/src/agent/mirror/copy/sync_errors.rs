@@ -53,7 +53,7 @@ impl CopyTrouble {
             } => {
                 let text = match subject {
                     Some(subject) if error.is_limit_of_disk() => format!(
-                        "its file system cannot store {subject}: {error}; the copy comes back by itself when this file system can, or the primary no longer has it"
+                        "its file system cannot store {subject}: {error}; the copy recovers automatically when this file system can, or the primary no longer has it"
                     ),
                     Some(subject) => format!("{subject}: {error}"),
                     None => error.to_string(),

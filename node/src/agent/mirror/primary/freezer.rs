@@ -57,14 +57,14 @@ impl Freezer {
         let (runs, failure) = blocking(move || set_frozen(&cgroup, &guard, is_frozen)).await;
         if let Some(error) = failure {
             let error = format!("{:#}", anyhow::Error::new(error));
-            tracing::warn!(module = %self.module, error, "could not freeze the application, or let it go on");
+            tracing::warn!(module = %self.module, error, "could not freeze or resume the application");
             return;
         }
         self.is_frozen = is_frozen;
         if runs > 0 && is_frozen {
             tracing::warn!(module = %self.module, "the application is frozen until this server may serve again");
         } else if runs > 0 {
-            tracing::info!(module = %self.module, "the application goes on");
+            tracing::info!(module = %self.module, "the application is resumed");
         }
     }
 

@@ -53,7 +53,7 @@ impl LanFailover {
         {
             Ok(link) => link,
             Err(error) => {
-                tracing::debug!(%module, %error, "no LAN to server {peer} answers");
+                tracing::debug!(%module, %error, "server {peer} does not respond on any LAN");
                 return;
             }
         };
@@ -63,9 +63,9 @@ impl LanFailover {
         }
         let primary = Arc::clone(&self.primary);
         match tokio::task::spawn_blocking(move || primary.resume(directory, link, &hello)).await {
-            Ok(Ok(())) => tracing::info!(%module, "the stream goes on over another connection"),
+            Ok(Ok(())) => tracing::info!(%module, "the stream continues over another connection"),
             Ok(Err(error)) => {
-                tracing::info!(%module, %error, "the stream does not go on over another connection");
+                tracing::info!(%module, %error, "the stream could not continue over another connection");
             }
             Err(error) => tracing::error!(%module, %error, "moving the stream panicked"),
         }

@@ -15,7 +15,7 @@ const ORDERS_MAX: usize = 4;
 #[derive(Debug, thiserror::Error)]
 pub enum PeerCommandError {
     /// The tenure is over.
-    #[error("the primary has stopped leading")]
+    #[error("the server is no longer primary")]
     NotPrimary,
     /// Copies that are known to differ are not compared.
     #[error("the secondary is not in sync")]
@@ -24,7 +24,7 @@ pub enum PeerCommandError {
     #[error("another verification or resync is under way")]
     Busy,
     /// Such a primary drops nobody (R11).
-    #[error("the disk of the primary has failed, so the other copy must go on counting")]
+    #[error("the disk of the primary has failed, so the other copy must stay in sync")]
     FailedDisk,
     /// The comparison did not reach its end.
     #[error(transparent)]

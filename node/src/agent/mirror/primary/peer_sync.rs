@@ -233,7 +233,7 @@ impl PeerSync {
             } => {
                 tracing::info!(module = %self.module, bytes_total, bytes_sent, ?took, "the secondary has caught up");
                 let scope = match self.primary.progress().is_from_journals {
-                    true => "what the journals had marked was compared",
+                    true => "the changes in the journals were compared",
                     false => "every directory listed, every block compared",
                 };
                 self.told.resynced = Some(format!(
@@ -281,7 +281,7 @@ impl PeerSync {
                 }
             }
             Err(error) => {
-                tracing::debug!(module = %self.module, %error, "server {peer} did not take the stream");
+                tracing::debug!(module = %self.module, %error, "server {peer} did not accept the stream");
             }
         }
     }
@@ -303,7 +303,7 @@ impl PeerSync {
         let evidence = match self.stream.state() {
             StreamState::Down => self.how_lost(),
             StreamState::Attached | StreamState::CaughtUp => {
-                "the addition of the secondary is taken back: it is stopped, or counts as down"
+                "the addition of the secondary is cancelled: it is stopped, or counts as down"
                     .to_owned()
             }
         };

@@ -100,7 +100,7 @@ impl CopyEventSink {
             }
             PrimaryEvent::SessionLost { .. } | PrimaryEvent::Resynced { .. } => {
                 if self.events.send(event).is_err() {
-                    tracing::debug!("the tenure has ended");
+                    tracing::debug!("this server is no longer primary");
                 }
             }
             PrimaryEvent::MountLost => self.disk_failure.wake_agent(),

@@ -104,7 +104,7 @@ impl Verifications {
         if reply.differences_total > 0 {
             self.warn(module, &warning(module, &reply));
         } else {
-            tracing::info!(%module, files = reply.files, ?failure, "a verification has ended without a difference");
+            tracing::info!(%module, files = reply.files, ?failure, "a verification found no differences");
         }
         reply
     }

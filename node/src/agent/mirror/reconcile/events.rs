@@ -156,7 +156,7 @@ impl MirrorAgent {
             Request::Restart { done, asker } => self.on_restart(done, &asker),
             Request::Leave { done } => self.shutdown.ask(done, false),
             Request::LeaveAtOnce { done } => {
-                tracing::warn!(module = %cx.module, "the application did not end in time: ending it by force");
+                tracing::warn!(module = %cx.module, "the application did not stop in time: stopping it by force");
                 self.shutdown.ask(done, true);
                 if !self.role.is_primary() {
                     self.installed.application.leave_at_once();
@@ -206,7 +206,7 @@ impl MirrorAgent {
         {
             self.wait_state.note_other_leads();
             self.last_primary.note_other_leads();
-            tracing::info!(module = %cx.module, from, "answered the primary's stream");
+            tracing::info!(module = %cx.module, from, "responded to the primary's stream");
         }
     }
 

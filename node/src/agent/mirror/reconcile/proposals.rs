@@ -103,7 +103,7 @@ impl MirrorAgent {
             return Ok(());
         }
         let command = self.step_down(record.epoch, StepDownReason::Stopped);
-        let evidence = "failover is off, and another server led last";
+        let evidence = "failover is off, and another server was primary last";
         self.cx.propose(command, evidence).await
     }
 
@@ -165,10 +165,10 @@ impl MirrorAgent {
             server: member.id(),
             after_ms: u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX),
         });
-        let proposal = member.proposal(command, "start_prim has ended well");
+        let proposal = member.proposal(command, "start_prim succeeded");
         tokio::spawn(async move {
             if let Err(error) = member.consensus.propose(proposal, TELLING_DEADLINE).await {
-                tracing::info!(%error, "the start of the application is not on record");
+                tracing::info!(%error, "could not record the start of the application");
             }
         });
     }

@@ -33,7 +33,7 @@ impl MirrorAgent {
                     true => self.installed.application.stop(),
                     false => _ = self.installed.application.poststop(),
                 }
-                tracing::info!(module = %self.cx.module, "the module is to stop: ending its start script");
+                tracing::info!(module = %self.cx.module, "the module must stop: killing its start script");
                 true
             }
             Next::Rest => {
@@ -49,7 +49,7 @@ impl MirrorAgent {
                 if view.has_lost_mount {
                     self.directories.set_checked(false);
                 }
-                tracing::info!(module = %self.cx.module, ?goal, ?step, "next step, at once");
+                tracing::info!(module = %self.cx.module, ?goal, ?step, "next step, immediately");
                 self.perform(step).await
             }
             Next::InOrder(_) if self.run_state_scripts(view.record, goal) => true,
@@ -308,7 +308,7 @@ impl MirrorAgent {
             Role::Primary(_) | Role::Nothing => self.fence().await,
         };
         if let Err(error) = left {
-            tracing::error!(module = %self.cx.module, error = format!("{error:#}"), "could not stop using the copy in order after its disk failed");
+            tracing::error!(module = %self.cx.module, error = format!("{error:#}"), "could not stop using the copy cleanly after its disk failed");
         }
         self.propose_disk_failed(epoch, failure).await
     }

@@ -18,7 +18,7 @@ pub struct Runner<'a> {
 pub enum Foul {
     /// Both servers could take the vote.
     #[error(
-        "the store let two attempts create the same name, so both servers could take over at once"
+        "the store let two attempts create the same name, so both servers could take over at the same time"
     )]
     TwoWinners,
     /// Neither could.

@@ -146,7 +146,7 @@ pub fn forecast(
         let name = state.name_of(turn.server);
         if turn.drains {
             lines.push(Line::step(format!(
-                "{name} is drained until it is back; its connections must end within {} s",
+                "{name} is drained until it is back; its connections must close within {} s",
                 plan.wishes.timeout_s
             )));
         }

@@ -128,7 +128,7 @@ fn a_crash_or_another_version_ends_the_plan() {
     let mut story = Story::mirrored();
     let (settling, restarting) = (at(&story, Step::Settle), at(&story, Step::Restart));
     start_anew(&mut story, S1);
-    assert!(failure(settling.next(&view(&story, S2))).contains("unasked"));
+    assert!(failure(settling.next(&view(&story, S2))).contains("unexpectedly"));
     let mut seen = view(&story, S1);
     seen.version = "1.0.0";
     let why = failure(restarting.next(&seen));

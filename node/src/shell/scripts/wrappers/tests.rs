@@ -121,7 +121,7 @@ fn the_application_runs_without_a_module_that_is_stopped() {
                 primary: "\"s2\"",
                 ..STOPPED
             },
-            "Nobody says",
+            "is not known to be stopped",
         ),
         (
             State {
@@ -142,14 +142,14 @@ fn the_application_runs_without_a_module_that_is_stopped() {
                 age: 12_000,
                 ..STOPPED
             },
-            "not in touch with a majority",
+            "no contact with a quorum",
         ),
         (
             State {
                 age: u64::MAX,
                 ..STOPPED
             },
-            "not in touch with a majority",
+            "no contact with a quorum",
         ),
         (
             State {
@@ -160,7 +160,10 @@ fn the_application_runs_without_a_module_that_is_stopped() {
         ),
     ];
     let refused = refused.map(|(state, why)| (state.text(), why));
-    for (state, why) in refused.into_iter().chain([(String::new(), "Nobody says")]) {
+    for (state, why) in refused
+        .into_iter()
+        .chain([(String::new(), "is not known to be stopped")])
+    {
         let (is_done, what) = server.run("start_wrapper.sh", &state);
         assert!(!is_done && what.contains(why), "{what}");
         assert!(what.ends_with("Nothing was done.\n"), "{what}");

@@ -223,7 +223,7 @@ impl PeerSync {
 impl Parting {
     fn evidence(&self) -> String {
         match self {
-            Parting::Ordered(order) => format!("{} asks for a whole comparison", order.author),
+            Parting::Ordered(order) => format!("{} asks for a full comparison", order.author),
             Parting::Bypassed(evidence) => evidence.clone(),
             Parting::UntilNextSync => "the secondary waits for the next time of syncat".to_owned(),
         }
