@@ -83,6 +83,6 @@ fn scripts_set_resources_and_write_notes_without_naming_their_module() {
     let output = skcli(daemon.root(), "module note hello");
     assert_eq!(
         stderr(&output),
-        "error: the module name is missing: pass -m NAME, or set SK_MODULE in a script\n  next: skcli module list\n"
+        "error: the module name is missing: pass NAME or -m NAME, or set SK_MODULE in a script\n  next: skcli module list\n"
     );
 }
