@@ -43,7 +43,7 @@ pub(crate) struct ServicePeriod {
     pub(crate) state: ServiceState,
     pub(crate) from_unix_ms: u64,
     pub(crate) until_unix_ms: u64,
-    /// The event that tells of its beginning.
+    /// The event that marks its start.
     pub(crate) cause: Option<Event>,
 }
 

@@ -117,7 +117,7 @@ impl Change {
         if seen == 0 || epoch <= seen {
             return Ok(());
         }
-        let why = format!("the roles of {module} have changed since you looked");
+        let why = format!("the roles of {module} have changed since you last read them");
         let problem = Problem::new(StatusCode::PRECONDITION_FAILED, "nothing was changed", why);
         Err(problem
             .kind("stale-epoch")

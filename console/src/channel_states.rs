@@ -30,7 +30,7 @@ pub(crate) struct Health {
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub(crate) struct ChannelFailure {
     pub since_unix_ms: u64,
-    /// What the mail server, the webhook or the command said.
+    /// The response of the mail server, the webhook or the command.
     pub answer: String,
     /// The server that tried.
     pub server: String,

@@ -156,7 +156,7 @@ pub(crate) async fn answer_within<T>(
     match tokio::time::timeout(deadline, call).await {
         Ok(reply) => Ok(reply?.into_inner()),
         Err(_) => Err(Problem::no_daemon(format!(
-            "it was silent for {} s, and may still do what you asked for",
+            "it did not respond within {} s, and may still carry out the request",
             deadline.as_secs()
         ))),
     }

@@ -41,7 +41,7 @@ pub(crate) fn routes() -> Routes {
         .routes(routes!(finish_openid))
 }
 
-/// The directories that are set up, without their secrets.
+/// The configured directories, without their secrets.
 #[derive(Serialize, ToSchema)]
 struct Directories {
     ldap: Option<Ldap>,
@@ -88,7 +88,7 @@ async fn put_ldap(
     Ok(outcome)
 }
 
-/// Ends the logins through LDAP
+/// Disables login through LDAP
 #[utoipa::path(delete, path = "/api/v1/directories/ldap", security(("bearer" = ["Access/Edit"])))]
 async fn remove_ldap(change: Change) -> Result<Outcome, Problem> {
     change
@@ -96,7 +96,7 @@ async fn remove_ldap(change: Change) -> Result<Outcome, Problem> {
         .await
 }
 
-/// Lets groups of a provider of OpenID Connect log in
+/// Lets groups of an OpenID Connect provider log in
 #[utoipa::path(put, path = "/api/v1/directories/openid", security(("bearer" = ["Access/Edit"])), request_body = OpenId)]
 async fn put_openid(
     change: Change,
@@ -107,7 +107,7 @@ async fn put_openid(
     // An earlier daemon would silently drop this field.
     if !settings.fresh_login.is_empty() && !change.app.setup.now().supports(Feature::Logins) {
         let why =
-            "the daemon of this server runs an earlier release, which does not know fresh_login";
+            "the daemon of this server runs an earlier release, which does not support fresh_login";
         return Err(Problem::invalid(NOT_SAVED, why).next("systemctl restart sidekick"));
     }
     let mut outcome = change.edit(Edit::PutOpenid(settings.clone())).await?;
@@ -130,7 +130,7 @@ async fn put_openid(
     Ok(outcome)
 }
 
-/// Ends the logins through OpenID Connect
+/// Disables login through OpenID Connect
 #[utoipa::path(delete, path = "/api/v1/directories/openid", security(("bearer" = ["Access/Edit"])))]
 async fn remove_openid(change: Change) -> Result<Outcome, Problem> {
     change
@@ -138,7 +138,7 @@ async fn remove_openid(change: Change) -> Result<Outcome, Problem> {
         .await
 }
 
-/// Begins a login through OpenID Connect
+/// Starts a login through OpenID Connect
 #[utoipa::path(post, path = "/api/v1/session/openid/start", responses((status = 200, body = openid::OpenIdStart)))]
 async fn start_openid(
     State(app): State<Arc<App>>,
@@ -146,9 +146,9 @@ async fn start_openid(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Json<openid::OpenIdStart>, Problem> {
-    let _permit = STARTS
-        .take(client_of(address).to_string())
-        .map_err(|_| Problem::slow_down(NOT_LOGGED_IN, "other logins wait for the provider"))?;
+    let _permit = STARTS.take(client_of(address).to_string()).map_err(|_| {
+        Problem::slow_down(NOT_LOGGED_IN, "other logins are waiting for the provider")
+    })?;
     let settings = openid_of(&app)?;
     let provider = openid::Provider::discover(&settings)
         .await
@@ -164,7 +164,7 @@ async fn start_openid(
 struct OpenIdAnswer {
     /// From the provider.
     code: String,
-    /// From the beginning of this login.
+    /// From the start of this login.
     proof: String,
 }
 
@@ -203,11 +203,8 @@ async fn finish_openid(
 fn openid_of(app: &App) -> Result<OpenId, Problem> {
     let settings = people(&app.setup.now()).openid.clone();
     settings.ok_or_else(|| {
-        Problem::not_now(
-            NOT_LOGGED_IN,
-            "this cluster has no provider of OpenID Connect",
-        )
-        .next("log in with name and password")
+        Problem::not_now(NOT_LOGGED_IN, "this cluster has no OpenID Connect provider")
+            .next("log in with name and password")
     })
 }
 
@@ -217,15 +214,15 @@ fn own_page(uri: &Uri, headers: &HeaderMap) -> String {
 }
 
 fn risk(error: anyhow::Error) -> String {
-    format!("logins may fail, because a trial from this server did: {error:#}")
+    format!("logins may fail, because a test from this server failed: {error:#}")
 }
 
 /// The cause goes to the journal alone, because the caller is a stranger.
 pub(crate) fn unanswered(error: anyhow::Error) -> Problem {
-    tracing::warn!(error = ?format!("{error:#}"), "a directory cannot be asked");
+    tracing::warn!(error = ?format!("{error:#}"), "cannot query a directory");
     Problem::unavailable(
         NOT_LOGGED_IN,
-        "the directory cannot be asked; journalctl -u sidekick-console says why",
+        "the directory cannot be queried; journalctl -u sidekick-console shows why",
     )
     .next("log in as a user of the cluster, or: skcli console open")
 }

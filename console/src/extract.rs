@@ -60,7 +60,7 @@ impl Upload {
 }
 
 fn bad_json(error: &dyn std::fmt::Display) -> Problem {
-    Problem::invalid(REFUSED, format!("its JSON is wrong: {error}"))
+    Problem::invalid(REFUSED, format!("its JSON is invalid: {error}"))
 }
 
 /// The value of a header, if it is text.
@@ -103,7 +103,7 @@ pub(crate) fn number(uri: &Uri, name: &str, max: u64) -> Result<Option<u64>, Pro
         Some(Ok(number)) if number <= max => Ok(Some(number)),
         Some(_) => Err(Problem::invalid(
             REFUSED,
-            format!("{name} must be a whole number from 0 to {max}"),
+            format!("{name} must be an integer from 0 to {max}"),
         )),
     }
 }

@@ -140,7 +140,7 @@ impl Gate {
                 .ticket()
                 .is_some_and(|ticket| ticket.changes_until_ms() <= unix_ms())
         {
-            let why = "after 15 minutes without a key or click, a change needs the password again";
+            let why = "after 15 minutes of inactivity, a change needs the password again";
             return Err(Problem::unauthenticated(REFUSED, why)
                 .kind("asleep")
                 .next("log in again"));
@@ -189,7 +189,7 @@ impl Gate {
         self.large_bytes
             .take_amount(holder.to_owned(), bytes)
             .map(Some)
-            .map_err(|_| Problem::slow_down(REFUSED, "too many large transfers are under way"))
+            .map_err(|_| Problem::slow_down(REFUSED, "too many large transfers are in progress"))
     }
 
     /// A change runs in a task of its own, so it goes on when the client leaves or has waited enough.
@@ -225,7 +225,7 @@ fn check_page(app: &App, parts: &Parts) -> Result<(), Problem> {
             "nothing was changed",
             "Sidekick was updated after this page was loaded",
         );
-        return Err(problem.kind("page-outdated").next("load the page again"));
+        return Err(problem.kind("page-outdated").next("reload the page"));
     }
     Ok(())
 }
@@ -233,12 +233,12 @@ fn check_page(app: &App, parts: &Parts) -> Result<(), Problem> {
 fn place_in(quota: &Quota, holder: &str) -> Result<Permit, Problem> {
     quota
         .take(holder.to_owned())
-        .map_err(|_| Problem::slow_down(REFUSED, "too many requests are under way"))
+        .map_err(|_| Problem::slow_down(REFUSED, "too many requests are in progress"))
 }
 
 fn goes_on(change: &Change) -> Response {
     let line = format!(
-        "the change has no result after {} s, and goes on",
+        "the change has no result after {} s, and is still running",
         change.patience().as_secs()
     );
     (
@@ -279,7 +279,7 @@ fn check_origin(parts: &Parts) -> Result<(), Problem> {
     );
     Err(problem
         .kind("foreign-origin")
-        .next("use the page of the console; a proxy must pass the header Host on"))
+        .next("use the console's own page; a proxy must forward the Host header"))
 }
 
 async fn read_body(rule: &Rule, parts: &Parts, body: Body) -> Result<Upload, Problem> {
@@ -293,7 +293,7 @@ async fn read_body(rule: &Rule, parts: &Parts, body: Body) -> Result<Upload, Pro
         Problem::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             REFUSED,
-            format!("its body must be whole, and have at most {bytes_max} bytes"),
+            format!("its body must be complete, and have at most {bytes_max} bytes"),
         )
         .kind("too-large")
     };
@@ -310,7 +310,7 @@ async fn read_body(rule: &Rule, parts: &Parts, body: Body) -> Result<Upload, Pro
     if !rule.takes_body && !matches!(upload.bytes.trim_ascii(), b"" | b"{}") {
         return Err(Problem::invalid(
             REFUSED,
-            "this route takes no body; its options are parameters of the query",
+            "this route takes no body; its options are query parameters",
         ));
     }
     Ok(upload)

@@ -76,7 +76,7 @@ pub(crate) async fn serve(
     router: Router,
     app: Arc<App>,
 ) -> anyhow::Result<()> {
-    let tls = tls::acceptor(app.setup.subscribe()).context("cannot set TLS up")?;
+    let tls = tls::acceptor(app.setup.subscribe()).context("cannot set up TLS")?;
     let server = Arc::new(Server {
         app,
         router,
@@ -140,7 +140,7 @@ impl Server {
         match ended {
             Ok(Talk::Over) => {}
             Ok(Talk::Call) => return self.app.fleet.take_call(stream).await,
-            Err(error) => tracing::debug!(address = %peer.0, %error, "a connection broke"),
+            Err(error) => tracing::debug!(address = %peer.0, %error, "a connection was lost"),
         }
         linger(stream).await;
     }

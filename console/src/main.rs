@@ -71,19 +71,19 @@ struct Args {
     /// The address and port for HTTPS
     #[arg(long, value_name = "ADDR", default_value = "[::]:9454")]
     listen: SocketAddr,
-    /// Show the clusters that this file names, or dial out to a console that shows this one
+    /// Show the clusters listed in this file, or dial out to a console that shows this one
     #[arg(long, value_name = "FILE")]
     fleet: Option<PathBuf>,
-    /// Serve the page from this directory, for work on it
+    /// Serve the web page from this directory, for development
     #[arg(long, value_name = "DIR")]
     pages: Option<PathBuf>,
-    /// Write a support file to standard output and end; `skcli support` runs this with its socket
+    /// Write a support file to standard output and exit; `skcli support` runs this with its socket
     #[arg(long, value_name = "SOCKET")]
     support: Option<PathBuf>,
-    /// With --support: give aliases to hosts, people and addresses
+    /// With --support: replace host names, user names and addresses with aliases
     #[arg(long, requires = "support")]
     hide_names: bool,
-    /// Write the man page into this directory and end, for a package
+    /// Write the man page into this directory and exit, for packaging
     #[arg(long, value_name = "DIR", hide = true)]
     manual: Option<PathBuf>,
 }
@@ -131,7 +131,7 @@ fn run(args: Args) -> anyhow::Result<()> {
     }
     anyhow::ensure!(
         !rustix::process::geteuid().is_root(),
-        "skconsole does not run as root, because anybody on the network can talk to it; next: systemctl start sidekick-console"
+        "skconsole does not run as root, because anyone on the network can connect to it; next: systemctl start sidekick-console"
     );
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(WORKER_THREADS)
@@ -150,7 +150,7 @@ async fn serve(args: Args) -> anyhow::Result<()> {
     tokio::select! {
         ended = listen(args.listen, Arc::clone(&app)) => ended,
         () = app.setup.until_witness() => {
-            tracing::info!("skconsole ends, because a witness has no console");
+            tracing::info!("skconsole exits, because a witness has no console");
             Ok(())
         }
     }

@@ -19,7 +19,7 @@ pub(crate) fn routes() -> Routes {
     Routes::default().routes(routes!(metrics))
 }
 
-/// The figures of this server, for Prometheus
+/// The metrics of this server, for Prometheus
 #[utoipa::path(get, path = "/metrics", security(("bearer" = ["reader"])), responses((status = 200, body = String, content_type = "text/plain")))]
 async fn metrics(State(app): State<Arc<App>>) -> Response {
     let seen = app.picture.now();

@@ -58,7 +58,7 @@ fn document() -> Value {
     document["info"] = json!({
         "title": "Sidekick",
         "version": "1",
-        "description": "Fields are added, never changed. `security` names the least role of each route.",
+        "description": "Fields are added, never changed. `security` names the minimum role of each route.",
     });
     for (rule, operation) in operations(&mut document["paths"]) {
         add_parameters(&rule, operation);
@@ -129,7 +129,7 @@ fn add_components(components: &mut Value) {
             "dry_run",
             "query",
             "boolean",
-            "Changes nothing, and answers a `Plan`.",
+            "Changes nothing, and returns a `Plan`.",
         ),
         (
             "wait",
@@ -141,13 +141,13 @@ fn add_components(components: &mut Value) {
             "Idempotency-Key",
             "header",
             "string",
-            "A request that is repeated with it is done once.",
+            "A request that is repeated with the same key is carried out once.",
         ),
         (
             "If-Match",
             "header",
             "string",
-            "The epoch that you saw. Another one gives 412.",
+            "The expected epoch. A mismatch returns 412.",
         ),
     ] {
         components["parameters"][name] = parameter(name, place, kind);
@@ -155,7 +155,7 @@ fn add_components(components: &mut Value) {
     }
     for (name, media_type, description) in [
         ("Outcome", "application/json", "The result, or the plan."),
-        ("Done", "application/json", "The change goes on."),
+        ("Done", "application/json", "The change is still running."),
         ("Problem", PROBLEM_JSON, "A refusal."),
     ] {
         let schema = reference(&format!("schemas/{name}"));

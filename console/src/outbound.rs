@@ -28,7 +28,7 @@ pub(crate) fn tls(ca_pem: &str) -> anyhow::Result<Trust> {
             .add(certificate.context("read ca_pem")?)
             .context("read ca_pem")?;
     }
-    ensure!(!roots.is_empty(), "ca_pem holds no certificate");
+    ensure!(!roots.is_empty(), "ca_pem contains no certificate");
     Ok(trusting(roots))
 }
 
@@ -56,6 +56,6 @@ pub(crate) async fn send(request: Request<Bytes>, ca_pem: &str) -> anyhow::Resul
     let (host, seconds) = (origin.host(), EXCHANGE_MAX.as_secs());
     let answer = tokio::time::timeout(EXCHANGE_MAX, answer)
         .await
-        .map_err(|_| anyhow!("{host} did not answer within {seconds} s"))?;
+        .map_err(|_| anyhow!("{host} did not respond within {seconds} s"))?;
     Ok(answer?)
 }

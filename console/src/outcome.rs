@@ -25,10 +25,10 @@ pub(crate) struct Done {
     /// The secret of a new token. It is not shown again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<String>,
-    /// What to type on the server that joins.
+    /// The command to run on the joining server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) command: Option<String>,
-    /// Of the package that is now in force.
+    /// Of the package that is now active.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) hash: Option<String>,
 }
@@ -40,7 +40,7 @@ pub(crate) struct Plan {
     pub(crate) plan: Vec<String>,
     /// The same without labels and commands.
     pub(crate) steps: Vec<String>,
-    /// Empty: none was seen.
+    /// Empty: none was found.
     pub(crate) risks: Vec<String>,
     /// One of the risks could not be assessed. A later dry run may succeed in that.
     pub(crate) has_unknown_risk: bool,
@@ -53,7 +53,7 @@ pub(crate) struct Plan {
     pub(crate) command: String,
     /// The new and changed files of a package besides its configuration. They may run as root.
     pub(crate) scripts: Vec<String>,
-    /// How the package differs from the one in force, line by line.
+    /// How the package differs from the active one, line by line.
     pub(crate) difference: Vec<String>,
     /// Of the new package.
     pub(crate) hash: Option<String>,

@@ -89,7 +89,7 @@ impl Picture {
     async fn keep_watching(self, daemon: Daemon) {
         loop {
             if let Err(error) = self.copy(&daemon).await {
-                tracing::debug!(%error, "the picture is lost");
+                tracing::debug!(%error, "lost the status stream of the daemon");
             }
             self.seen
                 .send_if_modified(|seen| std::mem::take(&mut seen.is_connected));

@@ -105,7 +105,7 @@ impl Problem {
     }
 
     pub(crate) fn no_daemon(why: impl AsRef<str>) -> Problem {
-        Problem::unavailable("the Sidekick daemon on this server does not answer", why)
+        Problem::unavailable("the Sidekick daemon on this server does not respond", why)
             .kind("no-daemon")
             .next("systemctl status sidekick")
     }
@@ -190,7 +190,7 @@ impl From<Status> for Problem {
 fn unexplained(status: &Status) -> Problem {
     match (status.code(), http_status(status.code())) {
         (Code::Unimplemented, _) => Problem::not_now(
-            "the daemon on this server does not know this call",
+            "the daemon on this server does not support this call",
             "it still runs an earlier release; a restart hands its modules over",
         )
         .next("systemctl restart sidekick"),

@@ -14,10 +14,10 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use utoipa::ToSchema;
 
-/// Who is logged in, and what this person may do.
+/// Who is logged in, and what this user may do.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Session {
-    /// To be sent as `Authorization: Bearer TICKET`. Missing when no new one was made.
+    /// To be sent as `Authorization: Bearer TICKET`. Missing when no new one was issued.
     #[serde(skip_serializing_if = "Option::is_none")]
     ticket: Option<String>,
     name: String,
@@ -26,7 +26,7 @@ pub(crate) struct Session {
     grants: Vec<Grant>,
     /// The calls that are allowed now, such as `Module/Swap`, each with its modules. `*` means all.
     rights: BTreeMap<String, Vec<String>>,
-    /// When the session ends, in Unix milliseconds.
+    /// When the session expires, in Unix milliseconds.
     until: u64,
     /// From when a change needs the password again, in Unix milliseconds.
     changes_until: u64,
@@ -34,7 +34,7 @@ pub(crate) struct Session {
     fresh_until: u64,
     /// All consoles are read-only.
     changes_off: bool,
-    /// The cluster keeps the password of this person.
+    /// The cluster stores the password of this user.
     is_local: bool,
     /// Each login needs a code besides the password.
     has_factor: bool,

@@ -128,14 +128,14 @@ impl Follower {
         let mut setups = answer(self.daemon.access().watch_setup(SetupRequest {})).await?;
         loop {
             let setup = tokio::select! {
-                setup = setups.message() => setup?.ok_or_else(|| Problem::no_daemon("it stops"))?,
+                setup = setups.message() => setup?.ok_or_else(|| Problem::no_daemon("it is stopping"))?,
                 Some(asked) = self.asked.recv(), if waiting.is_none() => return Ok(asked),
             };
             if **self.sender.borrow() != setup {
                 self.sender.send_replace(Arc::new(setup));
             }
             if self.complaint.take().is_some() {
-                tracing::info!("the daemon answers");
+                tracing::info!("the daemon is responding");
             }
             if let Some(done) = waiting.take() {
                 // The caller may have stopped waiting.

@@ -70,7 +70,7 @@ pub(crate) async fn end_of_right(app: &App, person: &Person, module: Option<&str
             };
         if !allows(&person.grants, Role::Reader, module) {
             return Problem::forbidden(
-                "the stream has ended",
+                "the stream was closed",
                 "you may no longer read this module",
             );
         }

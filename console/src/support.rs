@@ -24,7 +24,7 @@ use crate::login::person::Person;
 use crate::problem::{Problem, REFUSED};
 use contents::SupportPart;
 
-const WHAT: &str = "no support file was made";
+const WHAT: &str = "no support file was created";
 const FILE_NAME: &str = "sidekick-support.zip";
 
 pub(crate) fn routes() -> Routes {
@@ -36,27 +36,27 @@ pub(crate) fn routes() -> Routes {
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct SupportOrder {
-    /// Hosts, people and addresses get aliases.
+    /// Host names, user names and addresses are replaced with aliases.
     hide_names: bool,
 }
 
 /// A support file, or with `dry_run` what would go into it.
 #[derive(Serialize, ToSchema)]
 struct SupportFile {
-    /// `files` in words.
+    /// `files` as readable text.
     plan: Vec<String>,
     files: Vec<SupportPart>,
     /// What is left out, and why.
     missing: Vec<String>,
-    /// A path on this server that needs no login, and is good once, for a minute.
+    /// A path on this server that needs no login, and can be used once, within a minute.
     download: Option<String>,
     name: &'static str,
     bytes: usize,
 }
 
-/// Makes a support file
+/// Creates a support file
 #[utoipa::path(post, path = "/api/v1/support", security(("bearer" = ["Observer/DaemonLog"])), request_body = SupportOrder,
-    params(("dry_run" = Option<bool>, Query, description = "Only lists what would go in.")), responses((status = 200, body = SupportFile)))]
+    params(("dry_run" = Option<bool>, Query, description = "Only lists what would be included.")), responses((status = 200, body = SupportFile)))]
 async fn make_support_file(
     State(app): State<Arc<App>>,
     person: Person,
@@ -71,8 +71,8 @@ async fn make_support_file(
     if !dry_run {
         let making = Arc::clone(&app.support.making)
             .try_lock_owned()
-            .map_err(|_| Problem::slow_down(WHAT, "this server is making another one"))?;
-        tracing::info!(author = person.author(), "a support file is made");
+            .map_err(|_| Problem::slow_down(WHAT, "this server is already creating one"))?;
+        tracing::info!(author = person.author(), "creating a support file");
         let source =
             collect::Source::new(app.daemon.clone(), app.setup.now(), Some(person), overview);
         // Searching and packing take seconds, so they get a thread of their own.
@@ -107,19 +107,19 @@ async fn download(
     method: Method,
 ) -> Result<Response, Problem> {
     if method == Method::HEAD {
-        let why = "this path takes only GET, because the link is good once";
+        let why = "this path takes only GET, because the link can be used only once";
         return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, REFUSED, why));
     }
     let gone = || {
         Problem::unknown(
-            "the link leads to no file",
+            "there is no file for this link",
             "it was used, is older than a minute, or comes from another server",
         )
     };
     let file = app
         .support
         .take(&secret)
-        .ok_or_else(|| gone().next("make the support file again"))?;
+        .ok_or_else(|| gone().next("create the support file again"))?;
     let disposition = format!("attachment; filename=\"{FILE_NAME}\"");
     Ok((
         [

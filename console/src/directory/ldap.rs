@@ -62,7 +62,7 @@ pub(super) async fn probe(settings: &Ldap) -> anyhow::Result<()> {
         {
             ensure!(
                 connection.matches(name, "(objectClass=*)").await?,
-                "the directory shows no entry {name}"
+                "the directory returned no entry {name}"
             );
         }
         Ok(())
@@ -103,7 +103,7 @@ async fn vouch(settings: &Ldap, typed: &str, password: &str) -> anyhow::Result<O
         .into_values()
         .flatten()
         .min()
-        .context("the directory does not show name_attribute")?;
+        .context("the directory did not return name_attribute")?;
     let (dn, uid) = (ldap_escape(&person.dn), ldap_escape(&name));
     let has_member =
         format!("(|(member={dn})(uniqueMember={dn})(memberUid={uid})(member:{IN_CHAIN}:={dn}))");

@@ -47,12 +47,12 @@ pub(super) struct Provider {
     document: Value,
 }
 
-/// The beginning of a login.
+/// The start of a login.
 #[derive(Serialize, ToSchema)]
 pub(super) struct OpenIdStart {
     /// Where the browser goes.
     url: String,
-    /// The browser must come back with the same.
+    /// The browser must return with the same value.
     state: String,
     /// The browser keeps this secret, and sends it with the code.
     proof: String,
@@ -62,7 +62,7 @@ pub(super) struct OpenIdStart {
 pub(super) fn complete(settings: &mut OpenId) -> anyhow::Result<()> {
     ensure!(
         is_https(&settings.issuer),
-        "issuer must be a URL that begins with https://"
+        "issuer must be a URL that starts with https://"
     );
     ensure!(!settings.client_id.is_empty(), "client_id is missing");
     Freshness::of(settings)?;
@@ -87,7 +87,7 @@ impl Provider {
         provider.document = document;
         ensure!(
             provider.issuer.trim_end_matches('/') == issuer,
-            "the provider calls itself {:?}",
+            "the provider reports its issuer as {:?}",
             provider.issuer
         );
         let all_have_tls = [&provider.authorization_endpoint, &provider.token_endpoint]
@@ -185,7 +185,7 @@ impl Provider {
         .await?;
         ensure!(
             more["sub"] == claims["sub"],
-            "the provider describes another person than the ID token does"
+            "the provider's user info and the ID token describe different users"
         );
         more[OMITTED_CLAIMS] = claims[OMITTED_CLAIMS].clone();
         guest_of(&more, settings)
@@ -226,7 +226,7 @@ async fn ask(settings: &OpenId, request: Request<Bytes>) -> anyhow::Result<Value
     let json: Value = serde_json::from_slice(answer.body()).unwrap_or_default();
     ensure!(
         answer.status().is_success(),
-        "the provider answers {} {}",
+        "the provider responded with {} {}",
         answer.status(),
         json["error"].as_str().unwrap_or_default()
     );
@@ -248,12 +248,12 @@ fn guest_of(claims: &Value, settings: &OpenId) -> anyhow::Result<Guest> {
     let is_unverified = verified.as_bool() == Some(false) || verified.as_str() == Some("false");
     ensure!(
         settings.groups_claim != "email" || !is_unverified,
-        "the provider has not verified the mail address of this person"
+        "the provider has not verified the mail address of this user"
     );
     let name = ["preferred_username", "email", "sub"]
         .iter()
         .find_map(|claim| claims[claim].as_str())
-        .context("the provider names nobody")?;
+        .context("the provider sent no user name")?;
     let groups: Vec<String> = groups_in(claims, &settings.groups_claim)
         .into_iter()
         .map(str::to_owned)

@@ -117,7 +117,7 @@ fn read_secret(path: &Path) -> anyhow::Result<String> {
     let (mode, shown) = (fs::metadata(path)?.permissions().mode(), path.display());
     ensure!(
         mode & 0o007 == 0,
-        "{shown} holds secrets, and is open to all users; next: chmod o= {shown}"
+        "{shown} contains secrets, and is accessible to all users; next: chmod o= {shown}"
     );
     Ok(text)
 }
@@ -162,7 +162,7 @@ fn site(name: &str, written: WrittenSite, folder: &Path) -> anyhow::Result<SiteS
     );
     ensure!(
         !written.addresses.is_empty() || (written.dials_in && written.ca_file.is_none()),
-        "addresses is missing; with ca_file a site that dials in needs one too, which its certificate names"
+        "addresses is missing; with ca_file, a site that dials in also needs an address that matches its certificate"
     );
     let trust = match (&written.ca_file, &written.fingerprint) {
         (Some(file), None) => ConsoleTrust::authorities(read_text(&folder.join(file))?)
@@ -203,7 +203,7 @@ fn alone(written: WrittenAlone, folder: &Path) -> anyhow::Result<Setup> {
         let digest = sha256(token.as_bytes());
         ensure!(
             people.tokens.iter().all(|other| other.sha256 != digest),
-            "{name} has the token of somebody else"
+            "{name} has the same token as another user"
         );
         let modules = vec![ALL_MODULES.to_owned()];
         people.tokens.push(Token {
@@ -237,7 +237,7 @@ fn check_token(token: &str) -> anyhow::Result<()> {
         token.starts_with(TOKEN_PREFIX)
             && token.len() >= TOKEN_BYTES_MIN
             && token.bytes().all(is_plain),
-        "a token begins with {TOKEN_PREFIX}, and has at least {TOKEN_BYTES_MIN} letters, digits and _-"
+        "a token starts with {TOKEN_PREFIX}, and has at least {TOKEN_BYTES_MIN} letters, digits and _-"
     );
     Ok(())
 }
@@ -276,7 +276,7 @@ mod tests {
             ("s2:443", "s2:99999", "HOST:PORT"),
             ("s2:443", "https://s2", "HOST:PORT"),
             ("'ab", "'", "64 hexadecimal"),
-            ("skt_", "", "begins with skt_"),
+            ("skt_", "", "starts with skt_"),
             ("token", "dials_in", "line 4"),
             ("lyon", "'a b'", "a name has"),
         ] {

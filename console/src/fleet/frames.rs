@@ -47,7 +47,7 @@ impl FrameReader {
                 if self.place.take().is_some() {
                     self.drop_taken();
                 }
-                return String::from_utf8(frame).context("it sends what is not text");
+                return String::from_utf8(frame).context("it sent data that is not text");
             }
             if self.start > 0 {
                 self.drop_taken();
@@ -70,14 +70,14 @@ impl FrameReader {
         let chunk = match self.place.as_ref().map(|(_, end)| *end) {
             Some(end) => tokio::time::timeout_at(end, self.chunks.next())
                 .await
-                .context("it sends a large event too slowly")?,
+                .context("it sent a large event too slowly")?,
             None => self.chunks.next().await,
         };
-        let chunk = chunk.context("it has ended the stream")?;
-        let chunk = chunk.ok().context("the connection broke")?;
+        let chunk = chunk.context("it closed the stream")?;
+        let chunk = chunk.ok().context("the connection was lost")?;
         ensure!(
             self.buffer.len() + chunk.len() <= FRAME_BYTES_MAX,
-            "it sends an event of more than {FRAME_BYTES_MAX} bytes"
+            "it sent an event of more than {FRAME_BYTES_MAX} bytes"
         );
         self.buffer.extend_from_slice(&chunk);
         let pause_us = 1 + chunk.len() / BYTES_PER_US_MAX;

@@ -87,9 +87,9 @@ impl Site {
             .max_by_key(|view| (view.worth(now), view.heard, view.fault.is_some()));
         let best = best.expect("a site has an address, or dials in");
         let usual = match (best.heard, self.settings.dials_in) {
-            (Some(_), _) => "it is silent",
+            (Some(_), _) => "it does not respond",
             (None, true) => "it has not dialed in yet",
-            (None, false) => "it has not answered yet",
+            (None, false) => "it has not responded yet",
         };
         let fault = (!best.is_heard_within(SILENT_AFTER, now))
             .then(|| best.fault.clone().unwrap_or_else(|| usual.to_owned()));
@@ -119,7 +119,10 @@ impl Site {
         let token = self.settings.authorization.clone();
         request.headers_mut().insert("authorization", token);
         let answer = link.send_request(request).await;
-        Ok(answer.ok().context("the connection broke")?.map(Body::new))
+        Ok(answer
+            .ok()
+            .context("the connection was lost")?
+            .map(Body::new))
     }
 
     /// A caller without the certificate displaces no server. It can only change the reason why the site is not heard.
@@ -135,7 +138,9 @@ impl Site {
             Err(error) => {
                 let mut views = self.views.lock();
                 for view in views.iter_mut().filter(|view| view.link.is_none()) {
-                    view.fault = Some(fault_of(&anyhow!("a call in its name failed: {error}")));
+                    view.fault = Some(fault_of(&anyhow!(
+                        "an incoming connection in its name failed: {error}"
+                    )));
                 }
                 return;
             }
@@ -166,7 +171,7 @@ impl Site {
         let proxies = Proxies::from_environment();
         let stream = timeout(CONNECT_DEADLINE, tcp_outward(host, port, &proxies))
             .await
-            .map_err(|_| anyhow!("{host} does not answer on port {port}"))?
+            .map_err(|_| anyhow!("{host} does not respond on port {port}"))?
             .map_err(|error| anyhow!("cannot connect to {host} on port {port}: {error}"))?;
         self.open(host, stream).await
     }
@@ -174,7 +179,7 @@ impl Site {
     async fn open(&self, host: &str, stream: TcpStream) -> anyhow::Result<Link> {
         let stream = timeout(CONNECT_DEADLINE, self.settings.trust.secure(host, stream))
             .await
-            .map_err(|_| anyhow!("it does not finish the handshake of TLS"))?
+            .map_err(|_| anyhow!("it did not complete the TLS handshake"))?
             .map_err(|error| match http_client::certificate_refusal(&error) {
                 Some(why) => anyhow!(why),
                 None => anyhow!("TLS failed: {error}"),
@@ -201,18 +206,18 @@ impl Site {
     }
 
     async fn copy(&self, index: usize, link: Link) -> anyhow::Result<Infallible> {
-        let silent = || anyhow!("it is silent");
+        let silent = || anyhow!("it does not respond");
         let request = Request::get("/api/v1/watch").body(Body::empty())?;
         let answer = timeout(SILENT_AFTER, self.send(link, request)).await;
         let answer = answer.map_err(|_| silent())??;
         let status = answer.status();
         if status == 401 {
-            let why = "it refuses the token, which may have ended";
+            let why = "it refuses the token, which may have expired";
             self.views.lock()[index].fault = Some(why.to_owned());
             sleep(RETRY_REFUSED_AFTER).await;
             return Err(anyhow!(why));
         }
-        ensure!(status == 200, "it answers {status}");
+        ensure!(status == 200, "it responded with {status}");
         let mut frames = FrameReader::new(answer.into_body());
         let mut summary = Summary::default();
         loop {

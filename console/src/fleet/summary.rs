@@ -19,17 +19,17 @@ const MODULES_MAX: usize = 256;
 const TROUBLES_MAX: usize = 100;
 const TROUBLES_SHOWN_MAX: usize = 5;
 
-/// Another cluster. All but `name`, `sign`, `age_ms` and `fault` is what it said last.
+/// Another cluster. All fields except `name`, `sign`, `age_ms` and `fault` are as it last reported them.
 #[derive(Default, Serialize, ToSchema)]
 pub(crate) struct FleetRow {
     /// Its name in the file of this console, and for the header `Sidekick-Cluster`.
     pub(crate) name: String,
-    /// As in a headline. It is `unknown` while the cluster is not heard.
+    /// As in a headline. It is `unknown` while the cluster is unreachable.
     #[schema(value_type = String)]
     pub(crate) sign: &'static str,
-    /// Since it was last heard. Missing: never.
+    /// Time since it was last reached. Missing: never.
     pub(crate) age_ms: Option<u64>,
-    /// Why it is not heard. Missing: it is.
+    /// Why it is unreachable. Missing: it is reachable.
     pub(crate) fault: Option<String>,
     pub(crate) version: String,
     pub(crate) headline: Vec<FleetSentence>,
@@ -126,7 +126,7 @@ impl Summary {
     pub(super) fn take(&mut self, frame: &str) -> anyhow::Result<bool> {
         let parts = frame.strip_prefix("event: ");
         let parts = parts.and_then(|rest| rest.split_once("\ndata: "));
-        let (event, data) = parts.context("it sends what is not an event")?;
+        let (event, data) = parts.context("it sent data that is not an event")?;
         match event {
             "overview" => {
                 let whole: Whole = read(data)?;
@@ -153,7 +153,7 @@ impl Summary {
                     self.troubles.remove(&cut(&gone.id, TEXT_CHARS_MAX));
                 }
             }
-            "daemon" => anyhow::bail!("its console answers, but its daemon does not"),
+            "daemon" => anyhow::bail!("its console responds, but its daemon does not"),
             _ => {}
         }
         Ok(event == "beat" && self.version.is_some())
@@ -213,7 +213,7 @@ fn short(text: &str) -> String {
 
 fn read<T: DeserializeOwned>(data: &str) -> anyhow::Result<T> {
     let value = serde_json::from_str(data).ok();
-    value.context("it sends an event that cannot be read")
+    value.context("it sent an event that cannot be read")
 }
 
 #[cfg(test)]

@@ -78,28 +78,28 @@ pub(super) async fn pass(app: &Arc<App>, rule: &Rule, parts: Parts) -> Result<Re
     })?;
     let link = site.link().ok_or_else(|| {
         Problem::unavailable(
-            format!("{name} was not asked"),
+            format!("the request was not sent to {name}"),
             "this console has no connection to it",
         )
-        .next("the list of clusters says why")
+        .next("the list of clusters shows why")
     })?;
     let request = request_for(app, &person, &parts)?;
     let (deadline, doubt) = if rule.method == "GET" {
         (ANSWER_DEADLINE, "")
     } else {
-        (CHANGE_DEADLINE, "; it may still do what you asked for")
+        (CHANGE_DEADLINE, "; it may still carry out the request")
     };
     let bad = |why: &str| {
         Problem::new(
             StatusCode::BAD_GATEWAY,
-            format!("{name} gave no usable answer"),
+            format!("{name} gave no usable response"),
             format!("{why}{doubt}"),
         )
         .kind("other-cluster")
         .next("look at the list of clusters, or open the console of that cluster")
     };
     let answer = timeout(deadline, site.send(link, request)).await;
-    let answer = answer.map_err(|_| bad("it is silent"))?;
+    let answer = answer.map_err(|_| bad("it did not respond"))?;
     let (head, body) = answer
         .map_err(|error| bad(&error.to_string()))?
         .into_parts();
@@ -109,10 +109,10 @@ pub(super) async fn pass(app: &Arc<App>, rule: &Rule, parts: Parts) -> Result<Re
     }
     if head.status.is_client_error() || head.status.is_server_error() {
         let refusal = refusal(head.status, body).await;
-        return refusal.ok_or_else(|| bad(&format!("it answers {}", head.status)));
+        return refusal.ok_or_else(|| bad(&format!("it responded with {}", head.status)));
     }
     if !head.status.is_success() {
-        return Err(bad(&format!("it answers {}", head.status)));
+        return Err(bad(&format!("it responded with {}", head.status)));
     }
     let declared = header(&head.headers, "content-type").and_then(|value| value.split(';').next());
     if declared == Some("text/event-stream") {
@@ -123,7 +123,8 @@ pub(super) async fn pass(app: &Arc<App>, rule: &Rule, parts: Parts) -> Result<Re
     let known = MEDIA_TYPES
         .into_iter()
         .find(|(each, _)| Some(*each) == declared);
-    let (media_type, bytes_max) = known.ok_or_else(|| bad("its answer is not data"))?;
+    let (media_type, bytes_max) =
+        known.ok_or_else(|| bad("its response has an unsupported content type"))?;
     let body = bounded(body, bytes_max);
     Ok((head.status, [("content-type", media_type)], body).into_response())
 }
@@ -139,7 +140,7 @@ fn admit(app: &Arc<App>, rule: &Rule, parts: &Parts) -> Result<Person, Problem> 
     let is_kept = KEPT_HERE.contains(&rule.path.as_str())
         || (rule.path.starts_with("/api/v1/session") && !is_reading);
     let Some(least) = rule.least.filter(|_| !is_kept) else {
-        let problem = Problem::invalid(REFUSED, "this route is not passed on to another cluster");
+        let problem = Problem::invalid(REFUSED, "this route is not forwarded to another cluster");
         return Err(problem.next("open the console of that cluster"));
     };
     let person: Person = attached(parts)?;
@@ -240,6 +241,6 @@ async fn next_chunk(
     };
     let chunk = chunk.map_err(io::Error::other)?;
     let left = left.checked_sub(chunk.len());
-    let left = left.ok_or_else(|| io::Error::other("the answer is too large"))?;
+    let left = left.ok_or_else(|| io::Error::other("the response is too large"))?;
     Ok(Some((chunk, (chunks, left))))
 }

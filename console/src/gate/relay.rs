@@ -68,7 +68,7 @@ async fn carry(gate: &Gate, request: Request) -> Result<Response, Problem> {
     let Peer(address) = attached(&parts)?;
     check_origin(&parts)?;
     if parts.headers.contains_key(super::onward::CLUSTER) {
-        let problem = Problem::invalid(REFUSED, "gRPC is not passed on to another cluster");
+        let problem = Problem::invalid(REFUSED, "gRPC is not forwarded to another cluster");
         return Err(problem.next("call the console of that cluster"));
     }
     let person = gate
@@ -121,11 +121,14 @@ fn only_on_a_server() -> Problem {
         "nothing was done",
         "no token may do this, whatever its role",
     )
-    .next("type the command on a server")
+    .next("run the command on a server")
 }
 
 fn malformed() -> Problem {
-    Problem::invalid(REFUSED, "its body is too long, or not one message of gRPC")
+    Problem::invalid(
+        REFUSED,
+        "its body is too long, or not a single gRPC message",
+    )
 }
 
 async fn read_message(body: Body, bytes_max: u64) -> Result<Bytes, Problem> {
@@ -213,7 +216,7 @@ fn signed(right: &Right, message: Bytes, author: String) -> Result<Bytes, Proble
             }
             if request.valid_for_s > JOIN_TOKEN_VALID_MAX_S {
                 let why = format!("it can be valid for at most {JOIN_TOKEN_VALID_MAX_S} s");
-                return Err(Problem::invalid("no token was made", why));
+                return Err(Problem::invalid("no token was created", why));
             }
             request.encode_to_vec()
         }

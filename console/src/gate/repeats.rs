@@ -87,7 +87,7 @@ impl Answer {
         match self.0.wait_for(Option::is_some).await.as_deref() {
             Ok(Some(response)) => response.clone().map(Into::into),
             Ok(None) | Err(_) => {
-                Problem::failed("the change has no result", "its task broke off").into_response()
+                Problem::failed("the change has no result", "its task was aborted").into_response()
             }
         }
     }

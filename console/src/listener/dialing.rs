@@ -23,7 +23,7 @@ pub(super) async fn keep_dialing(server: Arc<Server>, dial_out: DialOut) {
             Err(_) if has_complained => {}
             Err(error) => {
                 tracing::warn!(
-                    "cannot dial out to {}, and keeps trying: {error}",
+                    "cannot dial out to {}, will keep trying: {error}",
                     dial_out.to.host
                 );
                 has_complained = true;
@@ -51,6 +51,6 @@ async fn call(server: &Arc<Server>, dial_out: &DialOut) -> io::Result<()> {
         return Ok(());
     }
     Err(io::Error::other(format!(
-        "it hangs up; its file needs [clusters.{name}] with dials_in and the certificate of this cluster"
+        "it closed the connection; its fleet file needs [clusters.{name}] with dials_in and the certificate of this cluster"
     )))
 }

@@ -36,7 +36,7 @@ impl Guessing {
         if !self.trying.lock().insert(address) {
             return Err(Problem::slow_down(
                 "you are not logged in",
-                "another login from this address is under way",
+                "another login from this address is in progress",
             ));
         }
         let mut turn = Turn {

@@ -82,7 +82,9 @@ impl LoginNotes {
             why => tracing::info!(%address, ?name, ?why, "login refused"),
         }
         if self.waiting.try_send(login).is_err() {
-            tracing::warn!("the history lacks this login, because the daemon does not answer");
+            tracing::warn!(
+                "this login is not recorded in the history, because the daemon does not respond"
+            );
         }
     }
 
@@ -101,7 +103,7 @@ async fn deliver(daemon: Daemon, mut logins: mpsc::Receiver<Login>) {
     while let Some(login) = logins.recv().await {
         while let Err(problem) = answer(daemon.observer().note_login(login.clone())).await {
             if problem.status != 503 {
-                tracing::warn!("the history lacks a login: {problem}");
+                tracing::warn!("a login is not recorded in the history: {problem}");
                 break;
             }
             tokio::time::sleep(RETRY_AFTER).await;

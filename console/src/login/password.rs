@@ -25,8 +25,9 @@ pub(crate) async fn hash(password: String) -> Result<String, Problem> {
 
 pub(crate) fn check_length(password: &str) -> Result<(), Problem> {
     if !(CHARS_MIN..=CHARS_MAX).contains(&password.chars().count()) {
-        let why =
-            format!("a password has at least {CHARS_MIN} characters, and at most {CHARS_MAX}");
+        let why = format!(
+            "a password must have at least {CHARS_MIN} characters, and at most {CHARS_MAX}"
+        );
         return Err(Problem::invalid("the password was not set", why)
             .kind("password-length")
             .next("choose another password"));

@@ -90,7 +90,7 @@ impl Person {
             Credential::Ticket(ticket) if ticket.is_revoked(people) => {
                 return Err(Stranger::new(
                     &ticket.name,
-                    "the ticket has ended with a logout, or with a change of its user",
+                    "the ticket was revoked by a logout, or by a change to its user",
                 ));
             }
             Credential::Ticket(ticket) => (ticket.who(), ticket.name.clone(), ticket.until_ms()),
@@ -110,7 +110,7 @@ impl Person {
         }
         let grants = grants_of(people, &who, now_ms);
         if grants.is_empty() {
-            return Err(Stranger::new(&name, "no group of this person has a role"));
+            return Err(Stranger::new(&name, "no group of this user has a role"));
         }
         Ok(Person {
             who,

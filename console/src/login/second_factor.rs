@@ -79,11 +79,11 @@ fn judge_unspent(problem: &Problem) -> Result<(), Problem> {
     match problem.status {
         400 => Err(wrong()),
         503 => {
-            tracing::warn!("the other servers may take this code once more: {problem}");
+            tracing::warn!("the other servers may accept this code once more: {problem}");
             Ok(())
         }
         _ => {
-            let why = format!("the code cannot be noted as used: {}", problem.detail);
+            let why = format!("the code cannot be recorded as used: {}", problem.detail);
             Err(Problem::not_now(NOT_LOGGED_IN, why)
                 .kind("code-not-noted")
                 .next("log in on another server of the cluster; skcli status here shows the state of this one"))

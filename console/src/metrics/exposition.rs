@@ -8,19 +8,19 @@ use crate::text::visible;
 /// Name without `sidekick_`, type and help. Names and labels are stable: they are only ever added.
 const FAMILIES: &str = "\
 build_info gauge Always 1. The label has the version of the daemon.
-daemon_up gauge 1 while the daemon answers the console.
-has_majority gauge 1 while this server hears a majority.
-state_age_seconds gauge Time since this server last heard a majority.
-certificate_expiry_timestamp_seconds gauge When the member certificate of this server ends.
-member_down gauge 1 while a majority counts the member as down.
-lan_heard_age_seconds gauge Time since this server last heard the member on the LAN.
+daemon_up gauge 1 while the daemon responds to the console.
+has_majority gauge 1 while this server has quorum.
+state_age_seconds gauge Time since this server last had quorum.
+certificate_expiry_timestamp_seconds gauge When the member certificate of this server expires.
+member_down gauge 1 while a quorum considers the member down.
+lan_heard_age_seconds gauge Time since this server last received a heartbeat from the member on the LAN.
 tiebreaker_info gauge Always 1. The label says how ties are broken.
 tiebreaker_healthy gauge 1 while the last check of the tie-breaker by this server succeeded.
 tiebreaker_ready gauge 1 while this server could take the third vote.
 tiebreaker_vote_held gauge 1 while this server holds the third vote.
 module_state gauge 1 for the state that the module has on this server.
 module_ready gauge 1 while this server serves the module, or is its ready secondary.
-module_evidence gauge 1 for the state of each condition of health.
+module_evidence gauge 1 for the state of each health condition.
 module_served_timestamp_seconds gauge When this server last served the mirror successfully.
 module_primary gauge 1 while this server is PRIM or ALONE.
 module_in_sync_copies gauge Copies that have every acknowledged write.
@@ -30,16 +30,16 @@ module_sent_bytes_total counter Bytes that this primary has sent to its secondar
 module_unacknowledged_bytes gauge Bytes that the secondary has not acknowledged yet.
 module_unacknowledged_age_seconds gauge Age of the oldest change that the secondary has not acknowledged yet.
 module_acknowledge_seconds histogram Time until the secondary acknowledges a change.
-module_reintegration_bytes gauge Size of the running reintegration of this copy.
-module_reintegration_done_bytes gauge The part of the reintegration that is done.
-module_reintegration_left_seconds gauge Time until the last sync of the reintegration begins.
+module_reintegration_bytes gauge Size of the running resync of this copy.
+module_reintegration_done_bytes gauge The part of the resync that is done.
+module_reintegration_left_seconds gauge Time until the final sync to disk of the resync starts.
 farm_buckets gauge Share of this server in the first group of the farm, of 1024.
 farm_open gauge 1 while this server takes new clients of the farm.
-trouble gauge 1 while the trouble is open; absent otherwise.
-finding_accepted gauge 1 while a finding that an operator has accepted holds.
+trouble gauge 1 while the alert is open; absent otherwise.
+finding_accepted gauge 1 while a finding that an operator has accepted still applies.
 notifications_failed_total counter Deliveries by this console that have failed.
 fleet_state gauge 1 for the state of each other cluster that this console shows.
-fleet_age_seconds gauge Time since this console last heard the other cluster.
+fleet_age_seconds gauge Time since this console last reached the other cluster.
 console_streams gauge Open event streams of this console.
 logins_refused_total counter Logins that this console has refused.";
 

@@ -41,7 +41,7 @@ pub(super) async fn deliver(channel: &Channel, letter: &Letter, root: &Path) -> 
             "mail" => mail::send(channel, letter).await,
             "webhook" => webhook::send(channel, letter).await,
             "command" => command::run(channel, letter, root).await,
-            other => bail!("this console knows no channel of the kind {other}"),
+            other => bail!("this console does not support channels of the kind {other}"),
         }
     };
     let outcome = tokio::time::timeout(DELIVERY_MAX, delivery).await;
@@ -160,7 +160,10 @@ mod tests {
                 "token_url must be",
             ),
             (r#"{"kind":"command","to":"../page"}"#, "to must be"),
-            (r#"{"kind":"command","to":"page"}"#, "is no program"),
+            (
+                r#"{"kind":"command","to":"page"}"#,
+                "is not an executable file",
+            ),
         ] {
             let error = completed(json).unwrap_err();
             assert!(error.contains(why), "{json}: {error}");

@@ -38,7 +38,7 @@ pub(super) fn program(channel: &Channel, root: &Path) -> anyhow::Result<PathBuf>
         .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
     ensure!(
         is_program,
-        "{} is no program; put it there on every server, with the mode 755",
+        "{} is not an executable file; install it on every server, with mode 755",
         path.display()
     );
     Ok(path)

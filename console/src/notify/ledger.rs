@@ -275,7 +275,7 @@ impl Ledger {
 pub(super) fn unlisted(count: u64, at_unix_ms: u64) -> Fact {
     Fact {
         kind: "unlisted".into(),
-        text: "something happened that only the history tells".into(),
+        text: "an event occurred that is shown only in the history".into(),
         next_command: "skcli cluster events".into(),
         at_unix_ms,
         count,

@@ -14,7 +14,7 @@ use super::words::Letter;
 use crate::outbound::is_local;
 use crate::text::fill;
 
-const TO_RULE: &str = "to must be mail addresses with commas between them";
+const TO_RULE: &str = "to must be mail addresses separated by commas";
 /// The limit of the daemon for each field. Longer ones are not parsed.
 const FIELD_BYTES_MAX: usize = 2048;
 /// What lettre says when a server refuses a token as Google does, with a challenge.

@@ -14,7 +14,7 @@ use crate::text::fill;
 
 const MICROSOFT_SCOPE: &str = "https://outlook.office365.com/.default";
 const URL_RULE: &str =
-    "token_url must be a URL that begins with https://, without user or password";
+    "token_url must be a URL that starts with https://, without user or password";
 
 /// The daemon checks the secrets, because it may have kept them.
 pub(super) fn complete(channel: &mut Channel) -> anyhow::Result<()> {
@@ -27,7 +27,7 @@ pub(super) fn complete(channel: &mut Channel) -> anyhow::Result<()> {
     fill(&mut channel.server, server);
     ensure!(
         !channel.user.is_empty() && !channel.client_id.is_empty(),
-        "OAuth2 needs client_id, and in user the address of the mailbox"
+        "OAuth2 needs client_id, and user must be the address of the mailbox"
     );
     endpoint(channel).map(drop)
 }
@@ -88,7 +88,7 @@ fn token_in(response: &Response<Bytes>) -> anyhow::Result<String> {
     ensure!(status.is_success(), "{status} {error} {description}");
     ensure!(
         !token.is_empty() && token.bytes().all(|sign| sign.is_ascii_graphic()),
-        "the answer has no access_token"
+        "the response has no access_token"
     );
     Ok(token.to_owned())
 }
@@ -128,7 +128,7 @@ mod tests {
     fn an_answer_without_a_usable_token_is_an_error() {
         for body in ["<html>", "[]", r#"{"access_token":"a\u0001b"}"#] {
             let error = token_in(&Response::new(Bytes::from(body))).unwrap_err();
-            assert_eq!(error.to_string(), "the answer has no access_token");
+            assert_eq!(error.to_string(), "the response has no access_token");
         }
     }
 }

@@ -112,7 +112,7 @@ impl Progress {
                 return Ok(packed);
             }
         }
-        bail!("the waiting messages need more than {PACKED_BYTES_MAX} bytes")
+        bail!("the queued messages need more than {PACKED_BYTES_MAX} bytes")
     }
 
     pub(super) fn unpack(packed: &[u8]) -> anyhow::Result<Progress> {

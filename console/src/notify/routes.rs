@@ -37,7 +37,7 @@ pub(crate) fn routes() -> Routes {
         .routes(routes!(list_quiet_times, set_quiet_time))
 }
 
-/// A channel with an empty `secret` and `refresh_token`, and how it is doing.
+/// A channel with an empty `secret` and `refresh_token`, and its delivery status.
 #[derive(Serialize, ToSchema)]
 struct ChannelView {
     #[serde(flatten)]
@@ -48,11 +48,11 @@ struct ChannelView {
     failure: Option<ChannelFailure>,
 }
 
-/// What came of a test.
+/// The result of a test.
 #[derive(Serialize, ToSchema)]
 struct ChannelTest {
     delivered: bool,
-    /// What the mail server, the webhook or the command said.
+    /// The response of the mail server, the webhook or the command.
     answer: String,
     /// The server that tried.
     server: String,
@@ -99,7 +99,7 @@ async fn list_channels(State(app): State<Arc<App>>) -> Json<Vec<ChannelView>> {
 
 /// Adds or changes a channel
 ///
-/// `kind` and `to` suffice. An empty `secret` or `refresh_token` keeps the one that is there.
+/// `kind` and `to` suffice. An empty `secret` or `refresh_token` keeps the current one.
 #[utoipa::path(put, path = "/api/v1/channels/{name}", security(("bearer" = ["Access/Edit"])), request_body = Channel)]
 async fn put_channel(
     State(app): State<Arc<App>>,
@@ -125,7 +125,7 @@ async fn put_channel(
             .now()
             .supports(api::features::Feature::ChannelFormats)
     {
-        let why = "the daemon of this server runs an earlier release, which knows neither formats nor OAuth2";
+        let why = "the daemon of this server runs an earlier release, which supports neither formats nor OAuth2";
         return Err(Problem::invalid(WHAT, why).next("systemctl restart sidekick"));
     }
     let risk = webhook::risk(&channel);
@@ -137,13 +137,13 @@ async fn put_channel(
     Ok(outcome)
 }
 
-/// Removes a channel, and the messages that wait for it
+/// Removes a channel, and its queued messages
 #[utoipa::path(delete, path = "/api/v1/channels/{name}", security(("bearer" = ["Access/Edit"])))]
 async fn remove_channel(change: Change, Path(name): Path<String>) -> Result<Outcome, Problem> {
     change.edit(Edit::RemoveChannel(name)).await
 }
 
-/// Sends a test from this server, and shows the answer
+/// Sends a test from this server, and shows the response
 #[utoipa::path(post, path = "/api/v1/channels/{name}/test", security(("bearer" = ["administrator"])), responses((status = 200, body = ChannelTest)))]
 async fn test_channel(
     State(app): State<Arc<App>>,
@@ -154,7 +154,7 @@ async fn test_channel(
     // The daemon cannot refuse this, because it gets no call.
     if people(&app.setup.now()).changes_off {
         return Err(
-            Problem::forbidden(WHAT, "changes through the console are off")
+            Problem::forbidden(WHAT, "changes through the console are disabled")
                 .kind("changes-off")
                 .next("skcli console set --changes on"),
         );
@@ -169,7 +169,7 @@ async fn test_channel(
         .channels
         .tests
         .try_acquire()
-        .map_err(|_| Problem::slow_down(WHAT, "other tests are under way"))?;
+        .map_err(|_| Problem::slow_down(WHAT, "other tests are in progress"))?;
     let overview = app.picture.now().overview.unwrap_or_default();
     let letter = Writer::of(&overview, &channel).write(&test_message(&person));
     let outcome = channel::deliver(&channel, &letter, &app.root).await;
@@ -205,7 +205,7 @@ fn test_message(person: &Person) -> Message {
     }
 }
 
-/// The quiet times that have not ended
+/// The active quiet times
 #[utoipa::path(get, path = "/api/v1/quiet", security(("bearer" = ["reader"])), responses((status = 200, body = Vec<QuietTime>)))]
 async fn list_quiet_times(State(app): State<Arc<App>>) -> Json<Vec<QuietTime>> {
     let mut quiet = settings(&app).quiet;
@@ -213,7 +213,7 @@ async fn list_quiet_times(State(app): State<Arc<App>>) -> Json<Vec<QuietTime>> {
     Json(quiet)
 }
 
-/// Begins or ends a quiet time
+/// Starts or ends a quiet time
 #[utoipa::path(post, path = "/api/v1/quiet", security(("bearer" = ["Access/Quiet"])), request_body = QuietOrder)]
 async fn set_quiet_time(
     State(app): State<Arc<App>>,

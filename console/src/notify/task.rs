@@ -92,7 +92,7 @@ impl Task {
         if let Some(progress) = self.sender.step(world, &older)
             && let Err(error) = self.save(progress).await
         {
-            tracing::warn!(%error, "the notifications wait, because their progress is not saved");
+            tracing::warn!(%error, "notifications are delayed, because their progress is not saved");
         }
         for (channel, message) in self.sender.deliveries(world) {
             self.deliver(world, &channel, &message);
@@ -105,7 +105,7 @@ impl Task {
         match Progress::unpack(&outbox.content) {
             Ok(progress) => self.sender.on_committed(progress),
             Err(error) => {
-                tracing::warn!(%error, "messages may come twice, because the outbox cannot be read")
+                tracing::warn!(%error, "messages may be sent twice, because the outbox cannot be read")
             }
         }
     }
@@ -168,7 +168,7 @@ impl Task {
         } else {
             tracing::warn!(
                 channel,
-                "a message was not delivered; the page Notifications says why"
+                "a message was not delivered; the Notifications page shows why"
             );
             self.app
                 .channels

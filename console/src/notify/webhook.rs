@@ -10,7 +10,7 @@ use super::format::{Format, suggested_by};
 use super::words::Letter;
 use crate::outbound;
 
-const URL_RULE: &str = "to must be a URL that begins with https:// or http://";
+const URL_RULE: &str = "to must be a URL that starts with https:// or http://";
 
 pub(super) fn complete(channel: &mut Channel) -> anyhow::Result<()> {
     let (format, url) = (Format::named(&channel.format)?, url(channel)?);
@@ -29,7 +29,7 @@ pub(super) fn complete(channel: &mut Channel) -> anyhow::Result<()> {
     }
     ensure!(
         format != Format::PagerDuty || channel.least != "news",
-        "least must be warning or critical for PagerDuty, because news has no end that would resolve its alert"
+        "least must be warning or critical for PagerDuty, because an alert for news would never be resolved"
     );
     Ok(())
 }
@@ -41,7 +41,7 @@ pub(super) fn risk(channel: &Channel) -> Option<String> {
     }
     let format = suggested_by(&url(channel).ok()?)?;
     Some(format!(
-        "the format is json, but this URL seems to need the format {format}: its service may refuse each message, or drop it without a word"
+        "the format is json, but this URL seems to need the format {format}: its service may refuse each message, or drop it silently"
     ))
 }
 
@@ -50,7 +50,7 @@ fn url(channel: &Channel) -> anyhow::Result<Url> {
     ensure!(matches!(url.scheme(), "https" | "http"), URL_RULE);
     ensure!(
         url.username().is_empty() && url.password().is_none(),
-        "the URL must hold no user or password, because it is shown; the secret signs each message"
+        "the URL must not contain a user or password, because it is shown; the secret signs each message"
     );
     Ok(url)
 }

@@ -13,14 +13,14 @@ const SUBJECT_FACTS_MAX: usize = 3;
 
 /// The news, as "KIND[.REASON]|ENGLISH|FRENCH". Without a pattern, or without one of its fields, the daemon's English sentence is used.
 const PATTERNS: &str = "\
-failed_over|{module} moved to {to}{gap}, because {from} fell silent|{module} a basculé sur {to}{gap}, car {from} ne répondait plus
-handed_over|{module} moved to {to}{gap}, because the daemon of {from} had ended|{module} a basculé sur {to}{gap}, car le démon de {from} s'était arrêté
+failed_over|{module} moved to {to}{gap}, because {from} became unreachable|{module} a basculé sur {to}{gap}, car {from} ne répondait plus
+handed_over|{module} moved to {to}{gap}, because the daemon of {from} had exited|{module} a basculé sur {to}{gap}, car le démon de {from} s'était arrêté
 stepped_down.stopped|{module} moved to {next}{gap}, because it was stopped on {server}|{module} a basculé sur {next}{gap}, car il a été arrêté sur {server}
 stepped_down.application_failed|{module} moved to {next}{gap}, because the application failed on {server}|{module} a basculé sur {next}{gap}, car l'application a échoué sur {server}
 stepped_down.disk_failed|{module} moved to {next}{gap}, because the disk of {server} failed|{module} a basculé sur {next}{gap}, car le disque de {server} est en panne
 switched_over.false|{module} moved to {to}{gap}, because of a failure on {from}|{module} a basculé sur {to}{gap}, à cause d'une défaillance sur {from}
 switched_over|{module} was switched over to {to}{gap}|{module} a été permuté vers {to}{gap}
-primary_forced|{module} was forced on {server}: writes that only {given_up} had are given up ({reason})|{module} a été forcé sur {server} : les écritures que seul {given_up} avait sont abandonnées ({reason})
+primary_forced|{module} was forced on {server}: writes that only {given_up} had are discarded ({reason})|{module} a été forcé sur {server} : les écritures que seul {given_up} avait sont abandonnées ({reason})
 member_added||{member} a rejoint le cluster
 member_removed||{member} a quitté le cluster définitivement
 user_added||l'utilisateur {name} a été ajouté
@@ -37,7 +37,7 @@ directory_removed||l'annuaire {name} a été supprimé
 changes_off||les consoles sont en lecture seule
 changes_on||les consoles peuvent faire des modifications
 unlisted||il s'est passé quelque chose que seul l'historique indique
-test|{author} has sent this test|{author} a envoyé cet essai";
+test|{author} sent this test|{author} a envoyé cet essai";
 
 /// A message, ready for any kind of channel.
 pub(super) struct Letter {
@@ -123,7 +123,9 @@ impl<'a> Writer<'a> {
             .unwrap_or(message.at_unix_ms);
         let lasted = self.span(ended.saturating_sub(began));
         let mut label = match (message.occasion, message.weight) {
-            (Occasion::Over, _) => format!("{} {lasted}", self.say("Over after", "Terminé après")),
+            (Occasion::Over, _) => {
+                format!("{} {lasted}", self.say("Resolved after", "Terminé après"))
+            }
             (Occasion::Reminder, _) => format!(
                 "{} {lasted}",
                 self.say("Still open after", "Toujours en cours après")
@@ -134,7 +136,7 @@ impl<'a> Writer<'a> {
             (Occasion::New, Weight::News) => self.say("News", "Information").into(),
         };
         if message.count > SUBJECT_FACTS_MAX.min(facts.len()) as u64 {
-            label += &format!(" ({} {})", message.count, self.say("in all", "au total"));
+            label += &format!(" ({} {})", message.count, self.say("in total", "au total"));
         }
         // The sentence of a failover has named the silent server already.
         let is_said = |fact: &Fact| {

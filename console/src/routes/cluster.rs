@@ -31,14 +31,14 @@ struct Invitation {
     witness: bool,
     /// At most 30 days. The default is 15 minutes.
     valid_s: Option<u64>,
-    /// A member that is gone for good. The command of the answer gives its copies to the new one.
+    /// A member that is permanently lost. The command in the response gives its copies to the new one.
     replaces: String,
 }
 
 /// Lets one server or witness join
 #[utoipa::path(post, path = "/api/v1/cluster/tokens", security(("bearer" = ["Cluster/CreateToken"])), request_body = Invitation)]
 async fn invite(change: Change, JsonBody(body): JsonBody<Invitation>) -> Result<Outcome, Problem> {
-    const WHAT: &str = "no token was made";
+    const WHAT: &str = "no token was created";
     let valid_for_s = body.valid_s.unwrap_or(VALID_DEFAULT_S);
     if !(1..=JOIN_TOKEN_VALID_MAX_S).contains(&valid_for_s) {
         return Err(Problem::invalid(
@@ -84,7 +84,9 @@ async fn invite(change: Change, JsonBody(body): JsonBody<Invitation>) -> Result<
         &reply.token,
     ];
     Ok(Outcome::Done(Done {
-        lines: vec![format!("the token is good once, for {valid_for_s} s")],
+        lines: vec![format!(
+            "the token can be used once, and is valid for {valid_for_s} s"
+        )],
         command: Some(skcli(
             &[join, option("--replaces", &body.replaces)].concat(),
         )),
@@ -93,7 +95,7 @@ async fn invite(change: Change, JsonBody(body): JsonBody<Invitation>) -> Result<
     }))
 }
 
-/// What is left out stays as it is.
+/// Omitted fields are unchanged.
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct MemberChange {
@@ -102,7 +104,7 @@ struct MemberChange {
     addresses: Vec<String>,
 }
 
-/// Gives a member another name or other addresses
+/// Changes the name or the addresses of a member
 #[utoipa::path(patch, path = "/api/v1/cluster/members/{member}", security(("bearer" = ["Cluster/Set"])), request_body = MemberChange)]
 async fn set_member(
     change: Change,
@@ -126,9 +128,9 @@ async fn set_member(
     Ok(Outcome::new(reply, change.is_dry_run, &command.concat()))
 }
 
-/// Removes a member that is gone for good
+/// Removes a member that is permanently lost
 #[utoipa::path(delete, path = "/api/v1/cluster/members/{member}", security(("bearer" = ["Cluster/Remove"])),
-    params(("accept_loss" = Option<bool>, Query, description = "Also when it has the only whole copy of a module.")))]
+    params(("accept_loss" = Option<bool>, Query, description = "Even if it has the only copy in sync of a module.")))]
 async fn remove_member(
     change: Change,
     Path(member): Path<String>,
@@ -150,11 +152,11 @@ async fn remove_member(
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct Drain {
-    /// New clients come again.
+    /// Accept new clients again.
     undo: bool,
 }
 
-/// Keeps new clients of all farms away from a server
+/// Drains a server: no farm sends it new clients
 #[utoipa::path(post, path = "/api/v1/cluster/members/{member}/drain", security(("bearer" = ["Farm/Drain"])), request_body = Drain)]
 async fn drain(
     change: Change,

@@ -28,7 +28,7 @@ pub(super) fn routes() -> Routes {
         ("module" = Option<String>, Query),
         ("author" = Option<String>, Query, description = "A part of the author."),
         ("kind" = Option<String>, Query),
-        ("before" = Option<u64>, Query, description = "The `line` of the last event of the page before."),
+        ("before" = Option<u64>, Query, description = "The `line` of the last event of the previous page."),
         ("limit" = Option<u32>, Query, description = "At most 10,000. The default is 100, for CSV 10,000.")),
     responses((status = 200, content((HistoryReply = "application/json"), (String = "text/csv")))))]
 async fn events(

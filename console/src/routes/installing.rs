@@ -34,7 +34,7 @@ struct TemplateView {
     /// `mirror`, `farm` or `light`.
     mode: &'static str,
     about: String,
-    /// What to type on each server first. `%WORD%` stands for the value of a word.
+    /// What to run on each server first. `%WORD%` stands for the value of a parameter.
     preparation: String,
     words: Vec<WordView>,
 }
@@ -42,13 +42,13 @@ struct TemplateView {
 #[derive(Serialize, ToSchema)]
 struct WordView {
     name: &'static str,
-    /// Empty: the word is needed. `@NAME@` stands for the name of the module.
+    /// Empty: the parameter is required. `@NAME@` stands for the name of the module.
     default: &'static str,
     meaning: &'static str,
     example: &'static str,
 }
 
-/// The templates and their words
+/// The templates and their parameters
 #[utoipa::path(get, path = "/api/v1/templates", security(("bearer" = ["reader"])),
     responses((status = 200, body = Vec<TemplateView>)))]
 async fn templates() -> Json<Vec<TemplateView>> {
@@ -76,11 +76,11 @@ struct FromTemplate {
     words: BTreeMap<String, String>,
 }
 
-/// Installs a `.safe` file, or a template with its words
+/// Installs a `.safe` file, or a template with its parameters
 #[utoipa::path(post, path = "/api/v1/modules", security(("bearer" = ["Module/Install"])),
     params(
         ("name" = String, Query),
-        ("servers" = Option<String>, Query, description = "Names with commas between them. The default is all servers.")),
+        ("servers" = Option<String>, Query, description = "Names separated by commas. The default is all servers.")),
     request_body(content((FromTemplate = "application/json"), ("application/zip"))))]
 async fn install(change: Change, uri: Uri, upload: Upload) -> Result<Outcome, Problem> {
     let module = parameter(&uri, "name")

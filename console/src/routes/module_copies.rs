@@ -34,7 +34,7 @@ struct Comparison {
     files: u64,
     bytes: u64,
     differences_total: u64,
-    /// The first 100. Only the request that began the comparison gets them.
+    /// The first 100. Only the request that started the comparison gets them.
     differences: Vec<CopyDifference>,
     /// Why it is not complete. Empty: it is, or it still runs.
     failure: String,
@@ -45,7 +45,7 @@ struct CopyDifference {
     path: String,
     /// Such as `missing`, `extra`, `owner` or `content`.
     what: String,
-    /// The value there, if people can read one.
+    /// The value there, if it is human-readable.
     primary: String,
     secondary: String,
 }
@@ -79,7 +79,7 @@ impl CopyDifference {
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct VerifyCopies {
-    /// If the copies differ: resync, and keep what the secondary had.
+    /// If the copies differ: resync, and save what the secondary had.
     repair: bool,
 }
 
@@ -122,11 +122,11 @@ async fn verify_copies(
 #[derive(Default, Serialize, ToSchema)]
 struct Verifications {
     running: Option<Comparison>,
-    /// The last one that has ended on the present primary.
+    /// The last one that finished on the current primary.
     last: Option<Comparison>,
 }
 
-/// How far a verification is, and what the last one found
+/// The progress of a verification, and what the last one found
 #[utoipa::path(get, path = "/api/v1/modules/{module}/verifications", security(("bearer" = ["Module/State"])),
     responses((status = 200, body = Verifications)))]
 async fn verifications(

@@ -31,7 +31,7 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(diverged))
 }
 
-/// Why the roles are as they are
+/// The reasons for the current roles
 #[utoipa::path(get, path = "/api/v1/modules/{module}/explain", security(("bearer" = ["Module/Explain"])),
     responses((status = 200, body = ExplainReply)))]
 async fn explain(
@@ -49,9 +49,9 @@ async fn explain(
 /// State changes and the output of scripts, oldest first
 #[utoipa::path(get, path = "/api/v1/modules/{module}/log", security(("bearer" = ["Observer/Log"])),
     params(
-        ("server" = Option<String>, Query, description = "The default is the server that answers."),
+        ("server" = Option<String>, Query, description = "The default is the server that receives the request."),
         ("newest" = Option<u32>, Query, description = "How many lines, at most 10,000. The default is 100."),
-        ("follow" = Option<bool>, Query, description = "Answers with a stream of `line` events.")),
+        ("follow" = Option<bool>, Query, description = "Returns a stream of `line` events.")),
     responses((status = 200, content((Vec<LogLine> = "application/json"), (String = "text/event-stream")))))]
 async fn log(
     State(app): State<Arc<App>>,
@@ -99,7 +99,7 @@ async fn copy_lines(mut lines: Streaming<LogLine>, frames: Frames) {
     }
 }
 
-/// The files that were set aside on each server
+/// The diverged files saved on each server
 #[utoipa::path(get, path = "/api/v1/modules/{module}/diverged", security(("bearer" = ["Module/Diverged"])),
     responses((status = 200, body = Vec<DivergedServer>)))]
 async fn diverged(

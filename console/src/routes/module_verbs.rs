@@ -30,7 +30,7 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(discard))
 }
 
-/// On which servers. The default is the one that answers.
+/// On which servers. The default is the one that receives the request.
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct Target {
@@ -91,13 +91,13 @@ async fn drill(change: Change, Path(module): Path<String>) -> Result<Outcome, Pr
     run(change, Verb::Drill, module, Target::default()).await
 }
 
-/// Compares the whole copy of the secondary, and replaces what differs
+/// Runs a full comparison of the secondary's copy, and replaces what differs
 #[utoipa::path(post, path = "/api/v1/modules/{module}/resync", security(("bearer" = ["Module/Resync"])))]
 async fn resync(change: Change, Path(module): Path<String>) -> Result<Outcome, Problem> {
     run(change, Verb::Resync, module, Target::default()).await
 }
 
-/// First start: the files of this server count
+/// First start: keeps the files of this server
 #[utoipa::path(post, path = "/api/v1/modules/{module}/prim", security(("bearer" = ["Module/Prim"])), request_body = Target)]
 async fn prim(
     change: Change,
@@ -198,15 +198,15 @@ fn median(mut values: Vec<u64>) -> Option<u64> {
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct Force {
-    /// Who shall lead.
+    /// The server to promote.
     server: String,
-    /// The present epoch of the module.
+    /// The current epoch of the module.
     epoch: u64,
     /// For the history.
     reason: String,
 }
 
-/// Leads with a copy that lacks acknowledged writes
+/// Promotes a copy that is missing acknowledged writes
 #[utoipa::path(post, path = "/api/v1/modules/{module}/force", security(("bearer" = ["Module/Force"])), request_body = Force)]
 async fn force(
     change: Change,
@@ -242,7 +242,7 @@ struct Checkers {
     on: bool,
 }
 
-/// Switches the failover rules of a module on or off
+/// Enables or disables the failover rules of a module
 #[utoipa::path(post, path = "/api/v1/modules/{module}/checkers", security(("bearer" = ["Module/SwitchCheckers"])), request_body = Checkers)]
 async fn checkers(
     change: Change,
@@ -266,7 +266,7 @@ async fn checkers(
     Ok(Outcome::new(reply, change.is_dry_run, &command))
 }
 
-/// Removes files that were set aside, for good
+/// Permanently removes diverged files
 #[utoipa::path(delete, path = "/api/v1/modules/{module}/diverged/{server}/{id}", security(("bearer" = ["Module/DiscardDiverged"])))]
 async fn discard(
     change: Change,

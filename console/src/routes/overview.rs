@@ -21,7 +21,7 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(ready))
 }
 
-/// The whole picture
+/// The full cluster status
 #[utoipa::path(get, path = "/api/v1/overview", security(("bearer" = ["reader"])),
     responses((status = 200, body = Overview)))]
 async fn overview(State(app): State<Arc<App>>) -> Result<Response, Problem> {
@@ -36,7 +36,7 @@ pub(super) async fn live(app: &App) -> Result<Arc<Overview>, Problem> {
     }
 }
 
-/// The whole picture, then each change
+/// The full cluster status, then each change
 ///
 /// The events are `overview`, `module`, `member`, `event`, `trouble`, `gone`, `beat`, `daemon`, `setup` and `problem`.
 #[utoipa::path(get, path = "/api/v1/watch", security(("bearer" = ["reader"])),
@@ -72,7 +72,7 @@ async fn copy_changes(app: Arc<App>, frames: Frames) {
 /// For load balancers: does this server serve the module?
 #[utoipa::path(get, path = "/ready/{module}", responses(
     (status = 200, description = "It does."),
-    (status = 503, description = "It does not, the module is unknown, or the daemon is silent.")))]
+    (status = 503, description = "It does not, the module is unknown, or the daemon does not respond.")))]
 async fn ready(State(app): State<Arc<App>>, Path(module): Path<String>) -> StatusCode {
     match app.picture.now().live() {
         Some(overview) if takes_clients(&overview, &module) => StatusCode::OK,

@@ -35,7 +35,7 @@ struct Account {
     role: String,
     /// `*` means all.
     modules: Vec<String>,
-    /// When a token ends, in Unix milliseconds.
+    /// When a token expires, in Unix milliseconds.
     until: Option<u64>,
     /// The user has a second factor.
     has_factor: bool,
@@ -72,7 +72,7 @@ struct NewUser {
     /// `*` means all.
     #[serde(default)]
     modules: Vec<String>,
-    /// 12 characters or more. Without it the user keeps the present one.
+    /// 12 characters or more. Without it the user keeps the current one.
     #[serde(default)]
     password: String,
 }
@@ -128,11 +128,11 @@ struct NewToken {
     /// `*` means all.
     #[serde(default)]
     modules: Vec<String>,
-    /// Its end in Unix milliseconds, within a year. The default is in 90 days.
+    /// Its expiry in Unix milliseconds, within a year. The default is in 90 days.
     until: Option<u64>,
 }
 
-/// Makes a token and shows it once; an earlier one of this name ends
+/// Creates a token and shows it once; an earlier one of this name is revoked
 #[utoipa::path(put, path = "/api/v1/tokens/{name}", security(("bearer" = ["Access/Edit"])), request_body = NewToken)]
 async fn put_token(
     change: Change,
@@ -158,7 +158,7 @@ async fn put_token(
     Ok(outcome)
 }
 
-/// Ends a token
+/// Revokes a token
 #[utoipa::path(delete, path = "/api/v1/tokens/{name}", security(("bearer" = ["Access/Edit"])))]
 async fn remove_token(change: Change, Path(name): Path<String>) -> Result<Outcome, Problem> {
     change.edit(Edit::RemoveToken(name)).await

@@ -31,7 +31,7 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(remove_factor))
 }
 
-/// A secret for an authenticator app. It counts only once a code has confirmed it.
+/// A secret for an authenticator app. It takes effect only once a code has confirmed it.
 #[derive(Serialize, ToSchema)]
 struct FactorOffer {
     /// In Base32.
@@ -78,7 +78,7 @@ struct NewFactor {
     code: String,
 }
 
-/// Switches your second factor on, and ends your other tickets
+/// Enables your second factor, and revokes your other tickets
 #[utoipa::path(put, path = "/api/v1/session/factor", security(("bearer" = ["Access/Renew"])), request_body = NewFactor,
     responses((status = 200, body = Session)))]
 async fn confirm_factor(
@@ -90,7 +90,7 @@ async fn confirm_factor(
     let step = step_of(&body.secret, &body.code, unix_ms()).ok_or_else(|| {
         Problem::invalid(
             NOT_SET_UP,
-            "the code does not belong to this secret and this time",
+            "the code does not match this secret at the current time",
         )
         .kind("code-mismatch")
         .next("type the next code; compare the clocks of your app and of the server")
@@ -105,7 +105,7 @@ async fn confirm_factor(
     };
     let setup = app.setup.showing(&|setup| user(setup).is_some()).await;
     let Some(user) = setup.as_deref().and_then(user) else {
-        let why = "the second factor is set up, but this server has not heard of it yet";
+        let why = "the second factor is set up, but the change has not reached this server yet";
         return Err(
             Problem::unavailable("you are not logged in", why).next("log in with the next code")
         );
@@ -133,7 +133,7 @@ async fn set_factor(
         .map(drop)
 }
 
-/// Removes the second factor of a user, and ends that user's tickets
+/// Removes the second factor of a user, and revokes that user's tickets
 #[utoipa::path(delete, path = "/api/v1/users/{name}/factor", security(("bearer" = ["Access/Edit"])))]
 async fn remove_factor(change: Change, Path(name): Path<String>) -> Result<Outcome, Problem> {
     change.require_fresh()?;

@@ -35,9 +35,9 @@ pub(super) fn routes() -> Routes {
 struct LoginOptions {
     has_cluster: bool,
     has_users: bool,
-    /// People may log in with OpenID Connect.
+    /// Users may log in with OpenID Connect.
     openid: bool,
-    /// The name of the server that answers.
+    /// The name of the server that responds.
     server: String,
     /// The hash of the files of the page.
     page: String,
@@ -70,7 +70,7 @@ fn refuse_unfit(overview: &Overview) -> Result<(), Problem> {
     let Some(unfit) = sentences.find(|sentence| sentence.kind == Kind::Unfit.name()) else {
         return Ok(());
     };
-    let problem = Problem::not_now("nobody can log in on this server", &unfit.text);
+    let problem = Problem::not_now("no user can log in on this server", &unfit.text);
     Err(problem.kind("unfit").next(NEXT))
 }
 
@@ -151,7 +151,7 @@ async fn log_out(State(app): State<Arc<App>>, person: Person) -> Result<Outcome,
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct NewPassword {
-    /// The present one.
+    /// The current one.
     password: String,
     /// 12 characters or more.
     new_password: String,
@@ -160,7 +160,7 @@ struct NewPassword {
     code: String,
 }
 
-/// Changes your password, and ends your other tickets
+/// Changes your password, and revokes your other tickets
 #[utoipa::path(put, path = "/api/v1/session/password", security(("bearer" = ["Access/Renew"])), request_body = NewPassword,
     responses((status = 200, body = Session)))]
 async fn change_password(
@@ -181,7 +181,7 @@ pub(super) fn require_user(person: &Person) -> Result<(), Problem> {
     if matches!(person.who, Who::User(_)) {
         return Ok(());
     }
-    let why = format!("the cluster keeps no password of {}", person.id());
+    let why = format!("the cluster stores no password for {}", person.id());
     Err(Problem::invalid(REFUSED, why).next("ask an administrator"))
 }
 
@@ -233,7 +233,7 @@ pub(super) async fn with_new_password(
     };
     let setup = app.setup.showing(&|setup| user(setup).is_some()).await;
     let Some(user) = setup.as_deref().and_then(user) else {
-        let why = "the password is set, but this server has not heard of it yet";
+        let why = "the password is set, but the change has not reached this server yet";
         return Err(
             Problem::unavailable("you are not logged in", why).next("log in with the new password")
         );

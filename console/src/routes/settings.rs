@@ -38,9 +38,9 @@ struct Settings {
     hash: String,
     /// Texts by their paths, such as `conf/userconfig.xml`.
     files: BTreeMap<String, String>,
-    /// The paths of files that are too large, or no text.
+    /// The paths of files that are too large, or not text.
     other_files: Vec<String>,
-    /// The newest first. That one is in force.
+    /// The newest first. That one is active.
     versions: Vec<ConfigurationVersion>,
 }
 
@@ -70,7 +70,7 @@ impl Settings {
 
 /// The files of a module; `Accept: application/zip` exports its `.safe`
 #[utoipa::path(get, path = "/api/v1/modules/{module}/settings", security(("bearer" = ["Module/Configuration"])),
-    params(("version" = Option<u64>, Query, description = "The default is the version in force.")),
+    params(("version" = Option<u64>, Query, description = "The default is the current version.")),
     responses((status = 200, content((Settings = "application/json"), ("application/zip")))))]
 async fn settings(
     State(app): State<Arc<App>>,
@@ -93,7 +93,7 @@ async fn settings(
     Ok(Json(block_in_place(|| Settings::of(reply))?).into_response())
 }
 
-/// What the package tells. The password itself never passes the console.
+/// Connection details from the package. The password itself never passes through the console.
 #[derive(Serialize, ToSchema)]
 struct ModuleConnection {
     /// The virtual addresses, or their names.
@@ -146,13 +146,13 @@ async fn fetch(
 struct NewSettings {
     /// New texts by their paths. Null removes a file, and files that are not named stay.
     files: Option<BTreeMap<String, Option<String>>>,
-    /// An earlier version to put in force again.
+    /// An earlier version to apply again.
     version: u64,
 }
 
 /// Replaces `userconfig.xml`, some files or the `.safe`, or restores a version
 #[utoipa::path(put, path = "/api/v1/modules/{module}/settings", security(("bearer" = ["Module/Configure"])),
-    params(("replaces" = Option<String>, Query, description = "The hash that you saw. Another one in force gives 412.")),
+    params(("replaces" = Option<String>, Query, description = "The expected hash of the current package. A mismatch returns 412.")),
     request_body(content((NewSettings = "application/json"), ("application/xml"), ("application/zip"))))]
 async fn put_settings(
     change: Change,

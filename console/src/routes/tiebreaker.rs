@@ -43,12 +43,12 @@ async fn tiebreaker(
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct NewTiebreaker {
-    /// A directory on a share, `s3://BUCKET/PREFIX`, or the URL of a container of Azure.
+    /// A directory on a share, `s3://BUCKET/PREFIX`, or the URL of an Azure container.
     store: String,
     /// Of a bucket.
     endpoint: String,
     region: String,
-    /// The file with the key of the store. The key itself never passes the console.
+    /// The file with the key of the store. The key itself never passes through the console.
     secret_file: String,
     /// A fence agent, such as `fence_ipmilan`.
     switch: String,
@@ -60,7 +60,7 @@ struct NewTiebreaker {
     accept_split_brain: bool,
 }
 
-/// Gives a pair a tie-breaker, or another one
+/// Sets or replaces the tie-breaker of a pair
 #[utoipa::path(put, path = "/api/v1/cluster/tiebreaker", security(("bearer" = ["Cluster/SetTiebreaker"])), request_body = NewTiebreaker)]
 async fn set_tiebreaker(
     change: Change,
@@ -102,7 +102,7 @@ async fn set_tiebreaker(
     Ok(Outcome::new(reply, change.is_dry_run, &command))
 }
 
-/// Leaves a pair without a tie-breaker
+/// Removes the tie-breaker of a pair
 #[utoipa::path(delete, path = "/api/v1/cluster/tiebreaker", security(("bearer" = ["Cluster/UnsetTiebreaker"])))]
 async fn unset_tiebreaker(change: Change) -> Result<Outcome, Problem> {
     let request = change.person.request(UnsetTiebreakerRequest {
@@ -140,11 +140,11 @@ async fn test_tiebreaker(change: Change) -> Result<Outcome, Problem> {
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct Seizure {
-    /// How you know that the other server is off. It goes on record; a dry run needs none.
+    /// How you know that the other server is off. It is recorded; a dry run needs none.
     reason: String,
 }
 
-/// The other server is switched off: this one takes over. It needs no majority
+/// The other server is powered off: this one takes over. It needs no quorum
 #[utoipa::path(post, path = "/api/v1/cluster/tiebreaker/seize", security(("bearer" = ["Cluster/Seize"])), request_body = Seizure)]
 async fn seize(change: Change, JsonBody(body): JsonBody<Seizure>) -> Result<Outcome, Problem> {
     let request = change.person.request(SeizeRequest {

@@ -75,7 +75,7 @@ impl Visitor<'_> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Entry {
-    /// What stands behind `#enter=`.
+    /// The text after `#enter=`.
     link: String,
     #[serde(default)]
     name: String,
@@ -84,9 +84,9 @@ struct Entry {
     password: String,
 }
 
-/// Uses a link up: makes an administrator, or gives a user a new password
+/// Redeems a one-time link: creates an administrator, or gives a user a new password
 #[utoipa::path(post, path = "/api/v1/enter", request_body = Entry,
-    params(("dry_run" = Option<bool>, Query, description = "Only checks the link, and answers a `Plan`.")),
+    params(("dry_run" = Option<bool>, Query, description = "Only checks the link, and returns a `Plan`.")),
     responses((status = 200, body = Session)))]
 async fn enter(
     State(app): State<Arc<App>>,
@@ -124,7 +124,7 @@ struct NewCluster {
     lease: String,
 }
 
-/// With a link: makes this server the first of a new cluster
+/// With a link: creates a new cluster on this server
 #[utoipa::path(post, path = "/api/v1/cluster", request_body = NewCluster, params(("dry_run" = Option<bool>, Query)),
     responses((status = 200, body = Outcome)))]
 async fn init(
@@ -144,7 +144,7 @@ async fn init(
         "wide" => LeaseProfile::Wide,
         _ => {
             return Err(Problem::invalid(
-                "no cluster was made",
+                "no cluster was created",
                 "lease must be default, fast or wide",
             ));
         }
@@ -186,12 +186,12 @@ struct Joining {
     /// HOST:PORT of this server, one for each LAN. The default is the address from which it reaches the member.
     #[serde(default)]
     addresses: Vec<String>,
-    /// A member that is gone for good. This server gets its copies.
+    /// A member that is permanently lost. This server gets its copies.
     #[serde(default)]
     replaces: String,
 }
 
-/// With a link: makes this server join a cluster
+/// With a link: joins this server to a cluster
 #[utoipa::path(post, path = "/api/v1/cluster/join", request_body = Joining, params(("dry_run" = Option<bool>, Query)),
     responses((status = 200, body = Outcome)))]
 async fn join(

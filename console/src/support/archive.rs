@@ -100,7 +100,10 @@ impl<'a> Maker<'a> {
     }
 
     fn part(&mut self, part: &SupportPart, archive_bytes: usize) -> anyhow::Result<String> {
-        ensure!(archive_bytes < ARCHIVE_BYTES_MAX, "the file is full");
+        ensure!(
+            archive_bytes < ARCHIVE_BYTES_MAX,
+            "the file has reached its size limit"
+        );
         let SupportPart { module, server, .. } = part;
         let settings = self
             .settings

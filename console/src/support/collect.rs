@@ -74,18 +74,18 @@ impl Source {
     ) -> anyhow::Result<T> {
         ensure!(
             self.began.elapsed() < TOTAL_DEADLINE,
-            "the time has run out"
+            "the time limit was reached"
         );
         ensure!(
             server.is_empty() || !self.silent.borrow().contains(server),
-            "{server} does not answer"
+            "{server} does not respond"
         );
         match Handle::current().block_on(tokio::time::timeout(CALL_DEADLINE, call)) {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(status)) => bail!(Problem::from(status).detail),
             Err(_) => {
                 self.silent.borrow_mut().insert(server.to_owned());
-                bail!("no answer came within {} s", CALL_DEADLINE.as_secs())
+                bail!("no response within {} s", CALL_DEADLINE.as_secs())
             }
         }
     }

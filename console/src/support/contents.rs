@@ -44,10 +44,10 @@ impl SupportPart {
 
     pub(super) fn line(&self) -> String {
         let what = match self.kind {
-            PartKind::Picture => "members, modules and troubles",
+            PartKind::Picture => "members, modules and alerts",
             PartKind::History => "the newest events and logins",
-            PartKind::DaemonLog => "the newest lines of the daemon",
-            PartKind::Explanation => "why the roles are as they are",
+            PartKind::DaemonLog => "the newest log lines of the daemon",
+            PartKind::Explanation => "the reasons for the current roles",
             PartKind::Settings => {
                 "userconfig.xml without comments, arguments and values of variables"
             }

@@ -34,10 +34,12 @@ pub(crate) async fn make(
 ) -> anyhow::Result<(Vec<u8>, Vec<String>)> {
     let daemon = Daemon::at(socket);
     let seen = tokio::time::timeout(DAEMON_DEADLINE, look(&daemon)).await;
-    let (setup, overview) = match seen.unwrap_or_else(|_| Err(anyhow!("it is silent"))) {
+    let (setup, overview) = match seen.unwrap_or_else(|_| Err(anyhow!("it does not respond"))) {
         Ok(seen) => seen,
         Err(error) if hides_names => {
-            bail!("only the daemon knows which names to hide, and it does not tell: {error:#}")
+            bail!(
+                "only the daemon knows which names to hide, and it did not report them: {error:#}"
+            )
         }
         Err(error) => return from_disk(&root.join("var/lib/sidekick"), &error),
     };
@@ -50,12 +52,12 @@ pub(crate) async fn make(
 
 async fn look(daemon: &Daemon) -> anyhow::Result<(Setup, Overview)> {
     let mut setups = answer(daemon.access().watch_setup(SetupRequest {})).await?;
-    let setup = setups.message().await?.context("it stops")?;
+    let setup = setups.message().await?.context("it is stopping")?;
     let mut updates = answer(daemon.observer().watch(WatchRequest {})).await?;
     loop {
-        let update = updates.message().await?.context("it stops")?;
+        let update = updates.message().await?.context("it is stopping")?;
         if let Some(Change::Overview(overview)) = update.change {
-            ensure!(!overview.members.is_empty(), "it knows no cluster");
+            ensure!(!overview.members.is_empty(), "it is not in a cluster");
             return Ok((setup, overview));
         }
     }
@@ -71,7 +73,7 @@ fn from_disk(state: &Path, absence: &anyhow::Error) -> anyhow::Result<(Vec<u8>, 
         }
     }
     let mut missing = vec![format!(
-        "the overview, the modules and the other servers, because the daemon does not tell them: {absence:#}"
+        "the overview, the modules and the other servers, because the daemon did not report them: {absence:#}"
     )];
     let log = ["older.log", "newer.log"]
         .map(|name| fs::read(state.join("daemon-log").join(name)).unwrap_or_default())
@@ -83,7 +85,7 @@ fn from_disk(state: &Path, absence: &anyhow::Error) -> anyhow::Result<(Vec<u8>, 
     });
     let mut files = Vec::new();
     if log.is_empty() {
-        missing.push("daemon.log: the daemon has left none".to_owned());
+        missing.push("daemon.log: the daemon left no log".to_owned());
     } else {
         files.push(("daemon.log", log));
     }

@@ -88,13 +88,13 @@ impl Freshness {
     pub(super) fn notice(self) -> &'static str {
         match self {
             Freshness::Strict => {
-                "fresh_login is strict: people log in at the provider each time, within 2 minutes"
+                "fresh_login is strict: users log in at the provider each time, within 2 minutes"
             }
             Freshness::Lenient => {
-                "fresh_login is lenient: people log in at the provider each time, within 15 minutes; only a provider that always sends auth_time proves that"
+                "fresh_login is lenient: users log in at the provider each time, within 15 minutes; only a provider that always sends auth_time proves that"
             }
             Freshness::Off => {
-                "fresh_login is off: whoever sits at a browser that is logged in at the provider gets in without a password"
+                "fresh_login is off: anyone using a browser that is logged in at the provider can log in without a password"
             }
         }
     }

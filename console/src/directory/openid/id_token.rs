@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::freshness::Vendor;
 use super::{CLOCK_TOLERANCE_S, es512};
 
-const NOT_SIGNED: &str = "no key of the provider has signed the ID token";
+const NOT_SIGNED: &str = "the ID token is not signed by any key of the provider";
 
 /// What a token must fit.
 pub(super) struct Expected<'a> {

@@ -43,11 +43,11 @@ fn judge(document: &Value, has_keys: bool, settings: &OpenId) -> anyhow::Result<
     for (is_lacking, what) in [
         (
             lacks("response_types_supported", "code"),
-            "the code flow; switch it on there",
+            "the code flow; enable it there",
         ),
         (
             !(can_verify || algorithms.is_empty() && has_keys),
-            "a key that this console can check tokens with; let it sign with RS256 or ES256",
+            "a key that this console can verify tokens with; configure it to sign with RS256 or ES256",
         ),
         (
             has_secret
@@ -55,7 +55,7 @@ fn judge(document: &Value, has_keys: bool, settings: &OpenId) -> anyhow::Result<
                     "token_endpoint_auth_methods_supported",
                     "client_secret_basic",
                 ),
-            "client_secret_basic, by which the console sends its secret",
+            "client_secret_basic, which the console uses to send its secret",
         ),
         (
             freshness != Freshness::Off && lacks("prompt_values_supported", "login"),
@@ -84,7 +84,7 @@ fn judge(document: &Value, has_keys: bool, settings: &OpenId) -> anyhow::Result<
     let claim = &settings.groups_claim;
     if lacks("claims_supported", claim) {
         findings.notices.push(format!(
-            "the provider does not list the claim {claim}; unless you have added it there, nobody gets a role"
+            "the provider does not list the claim {claim}; unless you have added it there, no user gets a role"
         ));
     }
     Ok(findings)

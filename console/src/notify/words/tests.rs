@@ -46,7 +46,7 @@ pub(in crate::notify) fn forced(reason: &str) -> Letter {
 fn the_subject_tells_the_story_in_both_languages() {
     let facts = [
         fact("failed_over", "", &[("from", "s1"), ("to", "s2")]),
-        fact("server_down", "s1 is silent", &[]),
+        fact("server_down", "s1 is unreachable", &[]),
         fact(
             "one_copy",
             "shop has only one copy, on s2",
@@ -55,7 +55,7 @@ fn the_subject_tells_the_story_in_both_languages() {
     ];
     assert_eq!(
         write(Occasion::New, &facts, false).subject,
-        "[lab] Warning: shop moved to s2, 1.9 s without service, because s1 fell silent. shop has only one copy, on s2"
+        "[lab] Warning: shop moved to s2, 1.9 s without service, because s1 became unreachable. shop has only one copy, on s2"
     );
     assert_eq!(
         write(Occasion::New, &facts, true).subject,
@@ -63,7 +63,7 @@ fn the_subject_tells_the_story_in_both_languages() {
     );
     assert_eq!(
         write(Occasion::Over, &facts[1..2], false).subject,
-        "[lab] Over after 14 minutes: s1 is silent"
+        "[lab] Resolved after 14 minutes: s1 is unreachable"
     );
     let unknown = Fact {
         count: 408,
