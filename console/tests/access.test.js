@@ -112,7 +112,7 @@ browserSuite(
   () => {
     test("a member of a group gets its role, and anybody else is told why not", async () => {
       await (await logInAtProvider("night")).sees(/night.*shop.*Switch over/);
-      await (await logInAtProvider("sales")).sees(/no group of this person has a role/i);
+      await (await logInAtProvider("sales")).sees(/no group of this user has a role/i);
     });
   },
 );

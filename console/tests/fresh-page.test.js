@@ -27,15 +27,15 @@ const joinLine = async (visitor) =>
 browserSuite("fresh servers", prepare, () => {
   it("task 1: make a cluster of two fresh servers", async (t) => {
     const marie = await followLink("s1");
-    await marie.type({ "Name of the cluster": "paris" });
+    await marie.type({ "Cluster name": "paris" });
     assert.doesNotMatch(marie.page.url(), /enter/);
     await inspect(marie);
     await marie.press("Next");
     await marie.type({ "Your name": name, Password: password });
     await inspect(marie);
-    await marie.press("Make cluster paris");
+    await marie.press("Create cluster paris");
     await lab.shell("s2", await joinLine(marie));
-    await marie.sees(/s2 has joined\. How are ties broken\? Witness.*Store.*Power switch.*Router.*None in force/);
+    await marie.sees(/s2 has joined\. How are ties broken\? Witness.*Store.*Power switch.*Router.*None current/);
     ticket = await marie.page.evaluate(() => localStorage.ticket);
     await inspect(marie);
     // A look at the form of a store is no step of the task.
@@ -63,7 +63,7 @@ browserSuite("fresh servers", prepare, () => {
     await marie.typePassword();
     await inspect(marie);
     await marie.confirm("Install and start shop");
-    await marie.sees(/s1 serves PRIM.*s2 up to date/);
+    await marie.sees(/s1 serving PRIM.*s2 up to date/);
     marie.took(t, 5);
     assert.equal(await lab.shell("s2", `cat ${orders}`), "42\n");
   });

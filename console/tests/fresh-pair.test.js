@@ -8,7 +8,7 @@ import { inspect } from "./page/inspect.js";
 import { refused } from "./rest.js";
 
 const PATH = "/cluster/tiebreaker";
-const TAKE_OVER = "The other server is switched off: take over…";
+const TAKE_OVER = "The other server is powered off: take over…";
 const { name, password } = lab.administrator;
 const orders = `${lab.data("shop")}/orders`;
 let ticket;
@@ -75,13 +75,13 @@ browserSuite("a pair", prepare, () => {
     await marie.press("Choose…");
     await inspect(marie);
     await marie.press("Choose…", marie.line("Router"));
-    await marie.type({ "Address of the router": lab.addresses.client });
-    await marie.tick("I accept that both servers may serve at once");
+    await marie.type({ "Router address": lab.addresses.client });
+    await marie.tick("I accept that both servers may serve at the same time");
     await marie.press("Check", marie.dialog);
     await marie.sees(`set --router ${lab.addresses.client} --accept-split-brain`, marie.dialog);
     await marie.typePassword();
     await marie.confirm("Use this tie-breaker");
-    await marie.sees(/Router.*Either server can go on without the other/, card);
+    await marie.sees(/Router.*Either server can continue without the other/, card);
     await inspect(marie);
     assert.match(await metrics("s1"), /^sidekick_tiebreaker_info\{.*kind="router"\} 1$/m);
     assert.match(await metrics("s1"), /^sidekick_tiebreaker_healthy\{.*\} 1$/m);
@@ -91,7 +91,7 @@ browserSuite("a pair", prepare, () => {
     await marie.press("Choose…");
     await marie.press("Choose…", marie.line("None"));
     await marie.confirm("Remove tie-breaker");
-    await marie.sees("the other one waits until a person tells it to take over", card);
+    await marie.sees("the other one waits until an operator orders a takeover", card);
   });
 
   it("the line of Add witness makes a fresh machine a witness, whose console ends", async () => {

@@ -15,10 +15,10 @@ browserSuite(
     it("makes a cluster from the link", async () => {
       const marie = await newVisitor(link.hostname);
       await marie.page.goto(link.href);
-      await marie.type({ "Name of the cluster": "paris" });
+      await marie.type({ "Cluster name": "paris" });
       await marie.press("Next");
       await marie.type({ "Your name": name, Password: password });
-      await marie.press("Make cluster paris");
+      await marie.press("Create cluster paris");
       await marie.sees("skcli cluster join");
     });
 
@@ -27,7 +27,7 @@ browserSuite(
       await marie.type({ Name: name, Password: password });
       await marie.press("Log in");
       await marie.sees("No module yet.");
-      for (const screen of ["Cluster", "History", "People", "Notifications", "Support"]) {
+      for (const screen of ["Cluster", "History", "Users", "Notifications", "Support"]) {
         await marie.follow(screen);
         await marie.sees(screen, marie.page.locator("h1"));
         await inspect(marie);

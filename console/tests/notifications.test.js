@@ -124,7 +124,7 @@ test("a command runs without root", async () => {
 test("the ready script sends a trap", { skip: lab.lacks("snmptrap", "snmptrapd") }, async () => {
   const traps = await receivers.traps();
   assert.match(await tryOut(traps.channel), /^true exit status: 0 sent to \S+$/);
-  await lab.until("the trap", () => traps.arrived().some((line) => /9454\.0\.4.*marie has sent this test/.test(line)));
+  await lab.until("the trap", () => traps.arrived().some((line) => /9454\.0\.4.*marie sent this test/.test(line)));
 });
 
 test("the alert rules pass their tests", { skip: lab.lacks("promtool") }, () => {
@@ -238,17 +238,17 @@ test("check 24: the support file holds no secret, and on request no name", { ski
 
 test("the power cut was ONE mail, and its end is in the same thread", { skip: noMail }, async (t) => {
   const end = await lab.until("the end", () =>
-    mail.arrived().find((each) => /Over after.*s1 is silent/.test(each.text)),
+    mail.arrived().find((each) => /Resolved after.*s1 is unreachable/.test(each.text)),
   );
   // The disk of this machine may be full, which is another incident.
   const told = mail
     .arrived()
-    .filter((each) => /shop moved|one copy|s1 is silent/.test(each.text) && !/Over after/.test(each.subject));
+    .filter((each) => /shop moved|one copy|s1 is unreachable/.test(each.text) && !/Resolved after/.test(each.subject));
   assert.deepEqual(
     told.map((each) => each["message-id"]),
     [end["in-reply-to"]],
   );
-  assert.match(told[0].text, /shop moved to s2.*because s1 fell silent/);
+  assert.match(told[0].text, /shop moved to s2.*because s1 became unreachable/);
   t.diagnostic(end.subject);
 });
 

@@ -72,7 +72,7 @@ browserSuite("faults", prepare, () => {
     const cutAt = Date.now();
     const [toldAt, missedAt] = await Promise.all([
       marie.sees(`${heir} took over shop from ${lost}`, marie.headline).then(Date.now),
-      seesAgeGrow(stranded, new RegExp(`No answer from ${lost} for (\\d+) s. Look at it from: ${heir} Reload`)),
+      seesAgeGrow(stranded, new RegExp(`No response from ${lost} for (\\d+) s. Open the console on: ${heir} Reload`)),
     ]);
     within(
       t,
@@ -80,7 +80,7 @@ browserSuite("faults", prepare, () => {
       toldAt - (await viewOf("shop", heir, ticket)).last_move.at_unix_ms,
       1000,
     );
-    within(t, 'check 6: from the cut to "No answer"', missedAt - cutAt, 5000);
+    within(t, 'check 6: from the cut to "No response"', missedAt - cutAt, 5000);
 
     assert.equal(await stranded.headline.getByRole("link").getAttribute("href"), `${lab.url(heir)}/#/overview`);
     assert.equal(await stranded.page.locator(".sign.ready").count(), 0);
@@ -90,10 +90,10 @@ browserSuite("faults", prepare, () => {
 
     await askWhy(t, marie, lost, heir);
     if (isLong) await inspect(marie);
-    assert.equal(await marie.page.getByRole("log").getByText(`${lost} is silent.`).count(), 1);
+    assert.equal(await marie.page.getByRole("log").getByText(`${lost} is unreachable.`).count(), 1);
     await marie.open("cluster");
     await marie.sees(`${heir} does not replicate to ${lost} shop`);
-    await marie.sees(`Cut: s1 – s2, ${lost} – w`);
+    await marie.sees(`Down: s1 – s2, ${lost} – w`);
     await following.sees(`${heir} serves`, following.line("shop"));
     await following.sees("marie", following.page.getByRole("banner"));
   });
@@ -103,7 +103,7 @@ browserSuite("faults", prepare, () => {
     const marie = await visit(server, { ticket });
     await lab.cutOff(server);
     const cutAt = Date.now();
-    const sentence = new RegExp(`${server} has heard no majority for (\\d+) s. Not running on ${server}: shop.`);
+    const sentence = new RegExp(`${server} has had no quorum for (\\d+) s. Not running on ${server}: shop.`);
     await marie.sees(sentence, marie.headline);
     within(t, "from the cut to the sentence", Date.now() - cutAt, 3000);
     await marie.sees(
@@ -158,12 +158,14 @@ browserSuite("faults", prepare, () => {
     await lab.shell(lost, `cd ${lab.data("shop")}; echo order >'${HOSTILE}'; sync ./* .`);
     await lab.powerCut(lost);
     const marie = await visit(behind, { ticket });
-    await marie.sees(`shop is down. ${lost} is silent.`, marie.headline);
+    await marie.sees(`shop is down. ${lost} is unreachable.`, marie.headline);
     await inspect(marie);
     await marie.follow("shop");
     await marie.press("Force…");
     await marie.sees(
-      new RegExp(`${behind} lacks what shop wrote since .* ${lost} has it, but has been silent since`),
+      new RegExp(
+        `${behind} is missing the data that shop has written since .* ${lost} has that data, but has been unreachable since`,
+      ),
       marie.dialog,
     );
     const [label, epoch] = await marie.sees(/To confirm, type this number: (\d+)/, marie.dialog);
@@ -200,6 +202,6 @@ browserSuite("faults", prepare, () => {
     await inspect(marie);
     await marie.press("Discard…");
     await marie.confirm(`Discard on ${partnerOf(server)}`);
-    await marie.sees("Nothing is set aside.");
+    await marie.sees("No diverged files.");
   });
 });

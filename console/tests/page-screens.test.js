@@ -111,7 +111,7 @@ browserSuite("screens", prepare, () => {
     await page.evaluate(() => document.getAnimations()[0]?.finish());
     await marie.sees(inBothLanguages);
     await reloadWithout(/screens\/cluster\.js/);
-    await marie.sees("The server did not answer.");
+    await marie.sees("The server did not respond.");
     await reloadWithout(/./);
     await marie.sees(inBothLanguages);
     await reloadWithout(undefined);

@@ -52,11 +52,11 @@ browserSuite("tasks", prepare, () => {
     const next = partnerOf(await lab.mirrored("shop"));
     await marie.press("Switch over…");
     await marie.sees(
-      new RegExp(`Switch shop over to ${next}\\? shop is away .*skcli module swap -m shop`),
+      new RegExp(`Switch shop over to ${next}\\? shop will be unavailable .*skcli module swap -m shop`),
       marie.dialog,
     );
     await marie.confirm("Switch shop over");
-    await marie.sees(`${next} serves PRIM`, marie.line("shop"));
+    await marie.sees(`${next} serving PRIM`, marie.line("shop"));
     await marie.seesSign("shop", "ready");
     assert.equal(await marie.page.innerText(":focus"), "Switch over…");
   });
@@ -65,7 +65,7 @@ browserSuite("tasks", prepare, () => {
     const server = await leaveBehind("shop", 0);
     await marie.sees(`${server} off`, marie.line("shop"));
     // The button carries the epoch on the screen, which rises when the primary goes on alone.
-    await marie.sees("serves ALONE", marie.line("shop"));
+    await marie.sees("serving ALONE", marie.line("shop"));
     await marie.press("Start…");
     await marie.sees(`Start shop on ${server}?`, marie.dialog);
     await marie.confirm("Start shop");
@@ -77,7 +77,7 @@ browserSuite("tasks", prepare, () => {
     const before = await configuration();
     await marie.follow("shop");
     await marie.follow("Settings");
-    await marie.type({ "Stop limit": "90s" });
+    await marie.type({ "Stop timeout": "90s" });
     await marie.sees("was 60s");
     await marie.press("Check…");
     await marie.sees('nicestoptimeout="90s"', marie.dialog.locator("ins"));
@@ -108,14 +108,14 @@ browserSuite("tasks", prepare, () => {
 
   task("task 10: support wants the logs", 2, async (marie) => {
     await marie.follow("Support");
-    await marie.sees("Logs of the modules shop");
-    const [download] = await Promise.all([marie.page.waitForEvent("download"), marie.press("Make file")]);
+    await marie.sees("Module logs shop");
+    const [download] = await Promise.all([marie.page.waitForEvent("download"), marie.press("Create file")]);
     assert.match(fs.readFileSync(await download.path(), "latin1"), /^PK.*shop/s);
   });
 
   task("task 11: the night shift may restart the shop", 5, async (marie) => {
     const name = marie.byKeyboard ? "night" : "weekend";
-    await marie.follow("People");
+    await marie.follow("Users");
     await marie.press("Add user…");
     await marie.type({ Name: name, Password: "the night is long" });
     await marie.choose("operator");
@@ -127,11 +127,11 @@ browserSuite("tasks", prepare, () => {
 
   it("a name that is taken gets a warning", async () => {
     const marie = await visit("s1", { ticket });
-    await marie.follow("People");
+    await marie.follow("Users");
     await marie.line("night").waitFor();
     await marie.press("Add user…");
     await marie.type({ Name: "night", Password: "the night is long" });
-    await marie.sees("night exists already");
+    await marie.sees("night already exists");
   });
 
   task("task 12: tell me when it breaks", 4, async (marie) => {
@@ -141,7 +141,7 @@ browserSuite("tasks", prepare, () => {
     await marie.type({ "Mail addresses": `${channel}@example.com`, "Mail server": "127.0.0.1:2525" });
     await marie.confirm("Add channel");
     await marie.press("Send a test", marie.line(channel));
-    await marie.sees("s1 has delivered the test: 250 taken", marie.line(channel));
+    await marie.sees("s1 delivered the test: 250 taken", marie.line(channel));
     assert(fs.readFileSync(mails, "utf8").includes(`RCPT TO:<${channel}@example.com>`));
   });
 
@@ -149,14 +149,14 @@ browserSuite("tasks", prepare, () => {
     const end = `${new Date(Date.now() + 2 * 86_400_000).toISOString().slice(0, 10)}T06:${marie.byKeyboard ? "30" : "00"}`;
     await marie.press("Quiet…");
     await marie.type({ Until: end });
-    await marie.confirm("Begin quiet time");
+    await marie.confirm("Start quiet time");
     await marie.sees(new RegExp(`No messages about the whole cluster until .*${end.slice(-5)} \\(marie\\)`));
     assert.equal((await get("/quiet"))[0].until_unix_ms, Date.parse(end));
   });
 
   it("task 7: how long until we are safe again?", async (t) => {
     const [marie] = await Promise.all([visit("s1", { ticket }), startCatchingUp("wiki")]);
-    await marie.sees(/s2 catches up .* \d+ % · .* of 60 MB · \d+ (s|min) left/, marie.line("wiki"));
+    await marie.sees(/s2 resyncing .* \d+ % · .* of 60 MB · \d+ (s|min) left/, marie.line("wiki"));
     marie.took(t, 0);
     assert.doesNotMatch(await marie.page.getByRole("log").textContent(), /MB|left/, "progress is announced");
   });

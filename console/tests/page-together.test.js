@@ -40,7 +40,7 @@ browserSuite("together", prepare, () => {
     assert.equal(earlier.length, 3);
     const marie = await visit("s1", { ticket });
     await marie.press("Switch over…");
-    const [, amount, unit] = await marie.sees(/away for about ([\d.]+) (m?s)/, marie.dialog);
+    const [, amount, unit] = await marie.sees(/unavailable for about ([\d.]+) (m?s)/, marie.dialog);
     const toldMs = amount * (unit === "s" ? 1000 : 1);
     assert(Math.abs(toldMs - earlier.sort((a, b) => a - b)[1]) <= 100, `${toldMs} is not the median of ${earlier}`);
     const { last_gap_ms: measuredMs } = await switchOver("shop", ticket);
@@ -90,11 +90,11 @@ browserSuite("together", prepare, () => {
     await marie.page.evaluate((paul) => localStorage.setItem("ticket", paul), paul);
 
     await lab.signalConsole("s2", "KILL");
-    await marie.sees("No answer from s2", marie.headline);
+    await marie.sees("No response from s2", marie.headline);
     await lab.mend();
     await lab.answers("s2");
     const backAt = Date.now();
-    await until("a live page", async () => !(await marie.page.title()).startsWith("No answer"));
+    await until("a live page", async () => !(await marie.page.title()).startsWith("No response"));
     within(t, "live again after", Date.now() - backAt, 1000);
     await marie.sees("paul", marie.page.getByRole("banner"));
 

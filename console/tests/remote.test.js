@@ -107,7 +107,7 @@ test("the support file has the log from before a crash, and no secret", { skip: 
   check("local.zip");
 
   await lab.killDaemon("s1");
-  assert.match((await lab.skcli("s1", "support", file("down.zip"))).missing.join(), /the daemon does not tell/);
+  assert.match((await lab.skcli("s1", "support", file("down.zip"))).missing.join(), /the daemon did not report/);
   check("down.zip");
 
   await lab.mend();

@@ -246,7 +246,7 @@ test("check 21: wrong tickets, origins and links are refused and recorded", asyn
     [aged(ticket, 12 * 60, key), "marie", /has expired/],
     [aged(ticket, 0, "another cluster"), "", /has not signed/],
     [changed, "", /has not signed/],
-    [night, "night", /has ended with a logout/],
+    [night, "night", /was revoked by a logout/],
   ]) {
     await refusedOnRecord(() => ask("GET", "/overview", { ticket: wrong }), 401, name, reason);
   }

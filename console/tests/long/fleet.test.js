@@ -64,9 +64,9 @@ browserSuite("several clusters", prepare, () => {
     const hub = await startAlone(t, { ...tables, "clusters.paris": paris });
     const faults = {
       huge: /more than/,
-      endless: /silent/,
+      endless: /does not respond/,
       malformed: /cannot be read/,
-      mute: /silent/,
+      mute: /does not respond/,
       impostor: /fingerprint/,
     };
     for (const [name, fault] of Object.entries(faults))
@@ -171,7 +171,7 @@ browserSuite("several clusters", prepare, () => {
     await anna.sees("shop (s2)", anna.line("paris"));
 
     lyon.child.kill("SIGSTOP");
-    await anna.sees(/not known.*heard \d+ s ago/, anna.line("lyon"));
+    await anna.sees(/unknown.*last reached \d+ s ago/, anna.line("lyon"));
     await hub.row("lyon", (row) => row.sign === "unknown" && row.age_ms >= 4500);
     lyon.child.kill("SIGCONT");
     await hub.row("lyon", isHeard);

@@ -60,19 +60,19 @@ browserSuite("rare changes", prepare, () => {
     await marie.press("Check…");
     await marie.typePassword();
     await marie.confirm("Install shop");
-    await marie.sees("Never started. Whose files count?");
+    await marie.sees("Never started. Which server has the right files?");
     await inspect(marie);
     await marie.press("s2…");
     await marie.press("Start shop");
     await marie.sees("will be set aside", marie.dialog);
     await marie.confirm("Start on s1");
-    await marie.sees(/s1 up to date.*s2 serves PRIM/);
+    await marie.sees(/s1 up to date.*s2 serving PRIM/);
   });
 
   it("a fresh server joins through its own page", async () => {
     const marie = await newVisitor("s3");
     await marie.page.goto(lab.url("s3") + new URL(await lab.link("s3")).hash);
-    await marie.press("Add to another cluster instead");
+    await marie.press("Join an existing cluster instead");
     await marie.type({ "Line from the other cluster": await joinLine() });
     await marie.press("Next");
     await marie.press("Join the cluster");
@@ -90,12 +90,12 @@ browserSuite("rare changes", prepare, () => {
     await marie.press("Check…");
     await marie.typePassword();
     await marie.confirm("Install and start www");
-    await marie.sees(/s1 serves 50 %.*s2 serves 50 %/);
+    await marie.sees(/s1 serving 50 %.*s2 serving 50 %/);
     await marie.follow("Cluster");
     await marie.press("Drain…", marie.line("s2"));
     await marie.confirm("Drain");
     await marie.open("modules/www");
-    await marie.sees(/s1 serves 100 %.*s2 takes no new clients/);
+    await marie.sees(/s1 serving 100 %.*s2 takes no new clients/);
     await marie.press("Add server…");
     await marie.confirm("Add server");
     await marie.page.getByRole("region", { name: "s3" }).waitFor();

@@ -90,7 +90,7 @@ browserSuite(
   "a second factor on the page",
   async () => {},
   () => {
-    const CODE = "Code of your authenticator app";
+    const CODE = "Code from your authenticator app";
 
     it("is set up, and asked for at the next login, in French and by keyboard", async () => {
       await put("/users/cleo", { role: "reader", password: PASSWORD });
@@ -114,7 +114,7 @@ browserSuite(
     it("is asked for with the password after 15 minutes, and then not again", async () => {
       const [dan] = [await protectedUser("dan"), await protectedUser("eve")];
       const page = await visit("s1", { ticket: aged(dan.ticket, 16, await ticketKey(), 0) });
-      await page.follow("People");
+      await page.follow("Users");
       await page.press("Remove second factor…", page.line("eve"));
       await page.type({ "Your password": PASSWORD, [CODE]: codeOf(dan.secret, 1) });
       await page.confirm("Remove second factor");

@@ -24,13 +24,13 @@ const ticketOf = ({ page }) => page.evaluate(() => localStorage.ticket);
 /** Makes the members of the last group operators of the shop. */
 async function setUp(name, { ca_pem, groups }, fields) {
   const marie = await visit("s1", { ticket });
-  await marie.follow("People");
+  await marie.follow("Users");
   await marie.press("Set up…", marie.line(name));
   await marie.type({ ...fields, "Certificate authorities": ca_pem, Group: groups.at(-1).group });
   await marie.choose("operator");
   await marie.tick("shop");
   await marie.press("Check");
-  await marie.sees("No risk seen.", marie.dialog);
+  await marie.sees("No risks found.", marie.dialog);
   await inspect(marie);
   await marie.typePassword();
   await marie.confirm("Save");
@@ -48,7 +48,7 @@ browserSuite("logins", prepare, () => {
     await marie.press("Quiet…");
     await marie.typePassword();
     await marie.press("Check");
-    await marie.confirm("Begin quiet time");
+    await marie.confirm("Start quiet time");
     await marie.press("End quiet time…");
     await marie.confirm("End quiet time");
     assert.deepEqual(await lab.api("s1", "GET", "/quiet", { ticket }), []);
@@ -78,7 +78,7 @@ browserSuite("logins", prepare, () => {
       (route) => route.abort(),
     );
     await guest.page.goto(`${guest.origin}/?code=1&state=2`);
-    await guest.sees("This login was not begun in this tab.");
+    await guest.sees("This login was not started in this tab.");
     await guest.press("Log in with OpenID Connect");
     async function signIn(page) {
       await page.fill("[name=login]", "night");
@@ -98,7 +98,7 @@ browserSuite("logins", prepare, () => {
     await signIn(tab);
     await tab.locator(".module").waitFor();
     await guest.press("Check");
-    await guest.confirm("Begin quiet time");
+    await guest.confirm("Start quiet time");
   });
 
   it("the night shift logs in, restarts the shop, is offered nothing else, and changes its password", async () => {
@@ -109,11 +109,11 @@ browserSuite("logins", prepare, () => {
     await night.follow("shop");
     await night.press("Restart…");
     await night.confirm("Restart shop");
-    assert.doesNotMatch(await night.page.innerText("body"), /People|Support|Uninstall/);
+    assert.doesNotMatch(await night.page.innerText("body"), /Users|Support|Uninstall/);
     await night.follow("night");
     await night.type({ "Your password": "the night is long", "New password": "the night is over" });
     await night.press("Set password");
-    await night.sees("Your password is changed");
+    await night.sees("Your password has been changed");
     await night.press("Log out everywhere");
     await night.sees("Forgot your password?");
   });

@@ -73,7 +73,7 @@ browserSuite("the page of a module", prepare, () => {
     await xml.fill(good);
 
     for (const [path, refusal] of [
-      ["etc/passwd", "must begin with"],
+      ["etc/passwd", "must start with"],
       ["bin/START_prim", "has this file already"],
     ]) {
       await marie.type({ "New file": path });
@@ -114,7 +114,7 @@ browserSuite("the page of a module", prepare, () => {
     const marie = await visit("s1", { ticket });
     await marie.open("modules/shop");
     await marie.sees("Its data is inside the mirror · confirmed", card(marie, "Readiness"));
-    await marie.sees("No successful service is on record for s2", card(marie, "Readiness"));
+    await marie.sees("No successful service is recorded for s2", card(marie, "Readiness"));
     await marie.press("Drill…");
     await marie.sees(/clients are disconnected twice/i, marie.dialog);
     await marie.confirm("Run the drill of shop");

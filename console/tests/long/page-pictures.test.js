@@ -38,10 +38,10 @@ browserSuite("pictures", prepare, () => {
   it("while all is well", async () => {
     const marie = await visit("s2", { ticket, viewport: WINDOW });
     await marie.press("Switch over…", marie.line("web"));
-    await marie.sees("away for about", marie.dialog);
+    await marie.sees("unavailable for about", marie.dialog);
     await picture("switch-over", marie);
     await marie.open("modules/shop/settings");
-    await marie.type({ "Stop limit": "90s" });
+    await marie.type({ "Stop timeout": "90s" });
     await picture("settings", marie);
     for (const [name, place] of [
       ["new-module", "new"],

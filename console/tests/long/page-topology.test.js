@@ -87,18 +87,18 @@ browserSuite("topology", prepare, () => {
     const [marie, paul] = await Promise.all(["s1", "s2"].map((server) => visit(server, { ticket })));
     for (const person of [marie, paul]) {
       await person.open("cluster");
-      await person.sees("All links work.");
+      await person.sees("All links are up.");
       await person.sees("s1 replicates to s2 shop");
     }
     await marie.page.locator(".flows a").focus();
     await lab.cutOff("s2");
-    await marie.sees("Cut: s1 – s2, s2 – w");
+    await marie.sees("Down: s1 – s2, s2 – w");
     await marie.sees("s1 does not replicate to s2 shop");
     assert.equal(await marie.page.innerText(":focus"), "shop");
-    await paul.sees("Cut: s1 – s2, s2 – w Not known: s1 – w");
+    await paul.sees("Down: s1 – s2, s2 – w Unknown: s1 – w");
     assert.equal(await paul.page.locator(".wire.ready, .arrow.ready").count(), 0);
     await lab.mend();
-    await marie.sees("All links work.");
+    await marie.sees("All links are up.");
     await marie.sees("s1 replicates to s2 shop");
   });
 

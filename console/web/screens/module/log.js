@@ -54,7 +54,7 @@ function useLog(module, server, newest) {
       if (name === "problem") throw new Refusal(data);
       setLines((old) => [...old, data].slice(-newest));
     })
-      .then(() => Promise.reject(new Error("the log has ended")))
+      .then(() => Promise.reject(new Error("the log stream was closed")))
       .catch((failure) => end.signal.aborted || setError(failure));
     return () => end.abort();
   }, [server.name, server.state === "UNKNOWN", isLive.value, newest]);
