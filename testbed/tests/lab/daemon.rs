@@ -14,6 +14,23 @@ const SOON: Duration = Duration::from_secs(20);
 /// Half a second for answers under way, and a busy machine.
 const STOP_DEADLINE: Duration = Duration::from_secs(5);
 
+/// Method: in a mount namespace of its own, the daemon reads the release of RHEL 8.
+#[test]
+fn a_new_server_refuses_an_unsupported_kernel() {
+    needs::root();
+    let root = tempfile::tempdir().unwrap();
+    let script = "echo 4.18.0-553.el8 >release; mount --bind release /proc/sys/kernel/osrelease; exec timeout 20 \"$0\" --root \"$PWD\"";
+    let ended = Command::new("unshare")
+        .args(["--mount", "--net", "sh", "-ec", script])
+        .arg(testbed::lab::program("sknode").unwrap())
+        .current_dir(root.path())
+        .output()
+        .unwrap();
+    let error = String::from_utf8_lossy(&ended.stderr);
+    assert!(error.contains("4.18.0-553.el8 is not supported"), "{error}");
+    assert_eq!(ended.status.code(), Some(1));
+}
+
 /// Goal: SIGTERM ends the daemon even if clients keep their connections. Method: one client that has an answer and keeps its
 /// connection without looking at it again, one that never sends anything.
 #[test]
