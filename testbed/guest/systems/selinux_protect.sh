@@ -24,11 +24,15 @@ install_module() {
 maintain() {
     restorecon -R /srv /var/lib/sidekick
     [[ "$(findings_with_label var_t)" = *labels_differ:ledger* ]]
-    [[ "$(findings_with_label postgresql_db_t)" != *labels_differ* ]]
+    reports_without labels_differ "$(findings_with_label postgresql_db_t)"
     setenforce 0
     [[ "$(skcli --json cluster check)" = *selinux_differs:ledger* ]]
     setenforce 1
-    [[ "$(skcli --json cluster check)" != *selinux_differs* ]]
+    reports_without selinux_differs "$(skcli --json cluster check)"
+}
+
+reports_without() { # KIND STATUS
+    [[ "$2" = *'"troubles"'* && "$2" != *"$1"* ]]
 }
 
 findings_with_label() { # TYPE

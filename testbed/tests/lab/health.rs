@@ -148,6 +148,16 @@ impl Site {
         });
     }
 
+    /// Cuts the power of s1, and brings it back as the standby, with its file `container`.
+    fn reboot_primary(&mut self) {
+        self.arena.lab_mut().power_cut("s1").unwrap();
+        self.wait_primary("s2");
+        self.arena.lab_mut().power_on("s1").unwrap();
+        self.shell("s1", "test -e container");
+        self.arena.lab_mut().start_daemon("s1").unwrap();
+        self.wait_for(&[]);
+    }
+
     pub(crate) fn wait_served_by(&self, server: &str) {
         self.wait_until(&format!("service on {server}"), |status, _| {
             let module = &status["modules"][0];
@@ -359,26 +369,33 @@ fn regression_a_failed_stop_is_an_alert_until_the_script_succeeds() {
     site.shell("s1", "test ! -e container");
 }
 
-/// Goal: a container is accounted for although `start_prim` also leaves a process, and although its restart policy brings it back after
-/// a power cut. Method: as above, with a stand-in for the command `docker`.
+/// As in the test above, with a stand-in for the command `docker`.
+const START_CONTAINER: &str =
+    "#!/bin/sh\ncd \"${SK_DIRECTORY%/*}\"\ndocker() { touch container; sync; }\ndocker start web\n";
+
+/// Goal: a failed stop is noticed although `start_prim` has also left a process, which does exit. After a power cut, the script must not
+/// run, because its PID file is stale.
 #[test]
-fn regression_a_container_beside_a_process_is_stopped_after_a_reboot() {
-    let start = "#!/bin/sh\ncd \"${SK_DIRECTORY%/*}\"\ndocker() { touch container; sync; }\ndocker start web\nsleep 600 &\necho $! >pid\n";
-    let stop = "#!/bin/sh -e\ncd \"${SK_DIRECTORY%/*}\"\n[ $1 = force ] || kill $(cat pid)\n[ ! -e engine-down ]\nrm -f container\n";
-    let mut site = Site::with_scripts("", "", start, stop);
+fn regression_a_container_beside_a_process_is_accounted_for() {
+    let start = format!("{START_CONTAINER}sleep 600 &\necho $! >pid\n");
+    let stop = "#!/bin/sh -e\ncd \"${SK_DIRECTORY%/*}\"\nkill $(cat pid) || true\n[ ! -e engine-down ]\nrm -f container\n";
+    let mut site = Site::with_scripts("", "", &start, stop);
     site.shell("s1", "touch engine-down");
     site.run("module swap web --wait 50");
     site.wait_for(&["stop_failed:web:s1"]);
     site.shell("s1", "rm engine-down");
     site.run("module swap web --wait 50");
     site.wait_for(&[]);
-
-    site.arena.lab_mut().power_cut("s1").unwrap();
-    site.wait_primary("s2");
-    site.arena.lab_mut().power_on("s1").unwrap();
+    site.reboot_primary();
     site.shell("s1", "test -e container");
-    site.arena.lab_mut().start_daemon("s1").unwrap();
-    site.wait_for(&[]);
+}
+
+/// Goal: a container that its restart policy brings back after a power cut does not stay on the standby.
+#[test]
+fn regression_a_container_is_stopped_after_a_power_cut() {
+    let stop = "#!/bin/sh\nrm -f \"${SK_DIRECTORY%/*}/container\"\n";
+    let mut site = Site::with_scripts("", "", START_CONTAINER, stop);
+    site.reboot_primary();
     site.shell("s1", "test ! -e container");
 }
 

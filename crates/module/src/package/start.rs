@@ -6,8 +6,8 @@ use super::entry::PackageEntry;
 use crate::configuration::Configuration;
 
 /// With one of [`VERBS`], these have another daemon start the application.
-const MANAGERS: &str = "systemctl service invoke-rc.d supervisorctl machinectl snap docker docker-compose podman podman-compose nerdctl virsh lxc incus";
-const VERBS: [&str; 5] = ["start", "restart", "run", "up", "create"];
+const MANAGERS: &str = "systemctl service invoke-rc.d supervisorctl machinectl snap docker compose docker-compose k3s podman podman-compose nerdctl virsh lxc incus";
+const VERBS: [&str; 6] = ["start", "restart", "run", "up", "create", "server"];
 
 /// What `bin/start_prim` of a mirror without files starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,6 +77,8 @@ mod tests {
             ("if ! service shop start; then exit 1; fi", Start::Outside),
             ("A=1 docker compose \\\n up -d", Start::Outside),
             ("/etc/init.d/shop start\r", Start::Outside),
+            ("compose up --detach", Start::Outside),
+            ("k3s server --data-dir /srv &", Start::Outside),
             ("systemd-run /opt/shop/run", Start::Outside),
         ] {
             let start = start_of(&format!("#!/bin/sh\n{script}\n"));

@@ -323,11 +323,12 @@ impl Application {
         let (runner, had_died) = (self.runner.clone(), self.has_died);
         let (elsewhere, mark) = (self.elsewhere(), self.mark.clone());
         self.begin(Work::Start, async move {
-            if runner.uses_manager {
-                mark.set_across_reboot().await;
-            }
             let (end, watch) = runner.start(state).await;
-            if watch.is_some() && !elsewhere.directories.is_empty() && !runner.uses_manager {
+            if runner.uses_manager {
+                if end == ScriptEnd::Started && watch.is_none() {
+                    mark.set_across_reboot().await;
+                }
+            } else if watch.is_some() && !elsewhere.directories.is_empty() {
                 // Fencing can stop this application without its script.
                 mark.clear();
             }

@@ -46,8 +46,8 @@ impl StartedMark {
         }
     }
 
-    /// For an application that its manager may start again at boot. Any other one is gone after a reboot, and its stop script could then
-    /// signal an unrelated process from a stale PID file.
+    /// For an application that runs only under a manager, which may start it again at boot. The stop script of any other one could signal
+    /// an unrelated process after a reboot, from a stale PID file.
     pub(super) async fn set_across_reboot(&self) {
         let Some(files) = self.0.clone() else {
             return;
