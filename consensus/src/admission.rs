@@ -11,7 +11,7 @@ pub(crate) struct Admission(watch::Sender<bool>);
 
 /// The error for other members, and for Raft, until then.
 #[derive(Debug, Error)]
-#[error("this member has not heard yet what the others remember of it")]
+#[error("this member has not yet learned what the other members have recorded about it")]
 pub(crate) struct NotAdmitted;
 
 impl Admission {

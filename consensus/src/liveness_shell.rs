@@ -155,7 +155,7 @@ impl Liveness {
     pub(crate) fn on_removed(&self, voter: ServerId) {
         if self.heard.note_remover(voter) {
             // The daemon warns unless an operator asked this member to leave.
-            tracing::info!(%voter, "a voter says that this member was removed from the cluster for good");
+            tracing::info!(%voter, "a voter reports that this member was permanently removed from the cluster");
         }
     }
 

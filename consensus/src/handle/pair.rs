@@ -43,24 +43,24 @@ pub enum SeizeError {
     #[error(transparent)]
     Rejected(#[from] Rejection),
     /// Another member lives.
-    #[error("{0} is heard, so it is not switched off; see `skcli status`")]
+    #[error("{0} is reachable, so it is not switched off; see `skcli status`")]
     Heard(MemberName),
     /// This daemon has only just started.
     #[error(
-        "this daemon has not listened for the other server long enough; try again in a few seconds"
+        "this daemon has not waited long enough for a heartbeat from the other server; try again in a few seconds"
     )]
     TooEarly,
     /// This server has no whole log.
     #[error(
-        "this server has given up its own log for that of the other server, and does not have all of it yet; start the other server"
+        "this server has discarded its own log for that of the other server, and does not have all of it yet; start the other server"
     )]
     Rejoining,
     /// The log cannot be read.
-    #[error("the log cannot be read ({0}); see to the disk of the state directory")]
+    #[error("the log cannot be read ({0}); check the disk of the state directory")]
     Log(#[from] std::io::Error),
     /// The disk is slow.
     #[error(
-        "the takeover is not on the disk of the state directory yet, and goes on when that disk answers; see `skcli status`"
+        "the takeover is not yet written to the disk of the state directory, and continues when that disk responds; see `skcli status`"
     )]
     Slow,
 }

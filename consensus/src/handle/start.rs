@@ -111,7 +111,7 @@ pub enum StartError {
 #[derive(Debug, Error)]
 pub enum BootstrapError {
     /// This server belongs to a cluster already.
-    #[error("this server belongs to a cluster already")]
+    #[error("this server already belongs to a cluster")]
     AlreadyMember,
     /// Raft refused to start the group.
     #[error("form raft group")]

@@ -145,7 +145,7 @@ impl VoteKeeper {
             contact,
             phase: Phase::Free,
             takes: 0,
-            evidence: "it held the vote when its daemon ended".to_owned(),
+            evidence: "it held the vote when its daemon exited".to_owned(),
             may_act: false,
             left_at: None,
             shutdowns: Shutdowns::default(),
@@ -369,7 +369,7 @@ impl VoteKeeper {
             TiebreakerKind::Switch | TiebreakerKind::Router
                 if !self.contact.is_armed && self.obstacle.is_none() =>
             {
-                format!("this server cannot know whether {other} has gone on alone")
+                format!("this server cannot know whether {other} has continued alone")
             }
             _ => return self.obstacle.clone(),
         };
@@ -480,7 +480,7 @@ impl VoteKeeper {
         let (command, evidence) = match (&self.note.rejoin, self.phase) {
             (Some(rejoin), _) => (
                 Command::Rejoin(rejoin.clone()),
-                "both servers had gone on alone, or one by hand".to_owned(),
+                "both servers had continued alone, or one had taken over manually".to_owned(),
             ),
             (None, _) if self.note.claim != self.saved_claim => return None,
             (None, Phase::Holding { take, .. }) if !self.is_on_record(take) => (
@@ -498,7 +498,7 @@ impl VoteKeeper {
                     set_at,
                     record,
                 }),
-                format!("{} is heard again", self.view.other_name()),
+                format!("{} is reachable again", self.view.other_name()),
             ),
             (None, Phase::Free | Phase::Holding { .. }) => return None,
         };

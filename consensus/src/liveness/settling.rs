@@ -57,7 +57,7 @@ impl Settling {
         self.proposed = Some(now);
         let replaced_at = self.replaced_at;
         let evidence = format!(
-            "a majority of the former voters has applied entry {replaced_at} for {:.1} s: no lease rests on the others any more",
+            "a quorum of the former voters has applied entry {replaced_at} for {:.1} s: no lease depends on the others any more",
             now.ns_since(since) as f64 / 1e9
         );
         Some(WatcherAction::ProposeSettle {

@@ -593,23 +593,23 @@ impl fmt::Display for Evidence<'_> {
                     .iter()
                     .max_by_key(|(_, at)| **at)
                     .map_or(0, |(lan, _)| *lan);
-                return write!(f, "{server} heard again by {voter} on LAN {}", lan + 1);
+                return write!(f, "{server} reached again by {voter} on LAN {}", lan + 1);
             }
         };
         if let Some((run, first)) = self.watched.unannounced {
             let since = seconds(now.ns_since(first));
             return write!(
                 f,
-                "{voter} hears run {run} of {server} for {since:.1} s, but its start is not committed"
+                "{voter} has had heartbeats from run {run} of {server} for {since:.1} s, but its start is not committed"
             );
         }
         write!(
             f,
-            "{server} not heard by {voter} for {:.1} s on any LAN",
+            "{voter} got no heartbeat from {server} for {:.1} s on any LAN",
             seconds(silent_ns)
         )?;
         if self.watched.lans.is_empty() {
-            return write!(f, "; never heard since {voter} watches it");
+            return write!(f, "; none since {voter} started to monitor it");
         }
         for (lan, at) in &self.watched.lans {
             let heard = evidence::LastHeard {

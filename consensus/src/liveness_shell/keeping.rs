@@ -119,7 +119,7 @@ impl Keeping {
             tokio::select! {
                 (number, answer) = &mut asking => {
                     asking = pending().boxed();
-                    debug!(?answer, "the tie-breaker has answered");
+                    debug!(?answer, "the tie-breaker has responded");
                     self.liveness.with_keeper(|keeper| keeper.on_tiebreaker(number, answer, clock::now()));
                 }
                 Some(()) = futures_util::future::OptionFuture::from(proposing.as_mut()) => proposing = None,

@@ -44,7 +44,7 @@ impl Liveness {
             (Relation::Together, _) => Ok(true),
             (_, Some(_)) => Ok(false),
             (_, None) => Err(Status::not_found(
-                "the other server has taken over by hand, and this release cannot follow it",
+                "the other server has taken over manually, and this release cannot follow it",
             )),
         }
     }

@@ -89,7 +89,7 @@ pub(crate) enum ConnectError {
     #[error("no address is known for server {0}")]
     Unknown(ServerId),
     /// The member answers on no LAN.
-    #[error("server {peer} answers on none of its addresses")]
+    #[error("server {peer} does not respond on any of its addresses")]
     Unreachable {
         /// The member.
         peer: ServerId,
@@ -98,13 +98,13 @@ pub(crate) enum ConnectError {
         source: Arc<dyn std::error::Error + Send + Sync>,
     },
     /// The other member says that this one was removed from the cluster for good.
-    #[error("server {by} says that this member was removed from the cluster")]
+    #[error("server {by} reports that this member was removed from the cluster")]
     Removed {
         /// The other member.
         by: ServerId,
     },
     /// The last attempt has just failed.
-    #[error("server {0} did not answer a moment ago")]
+    #[error("server {0} did not respond a moment ago")]
     TriedJustNow(ServerId),
 }
 

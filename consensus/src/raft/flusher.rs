@@ -41,7 +41,7 @@ impl Flusher {
         if let Err(mpsc::SendError((_, completion))) =
             self.queue.send((pending, Box::new(completion)))
         {
-            completion(Err(io::Error::other("raft log thread has ended")));
+            completion(Err(io::Error::other("raft log thread has exited")));
         }
     }
 

@@ -53,7 +53,7 @@ impl Guard {
         };
         if peer.0 != from {
             return Err(Status::permission_denied(format!(
-                "server {peer} speaks in the name of server {from}"
+                "server {peer} sent a message in the name of server {from}"
             )));
         }
         if to != self.me.0 || peer == self.me {
@@ -83,7 +83,7 @@ impl Guard {
         let state = &applied.state;
         if state.removed.contains(&peer) {
             return Err(Status::not_found(format!(
-                "server {peer} was removed from the cluster for good"
+                "server {peer} was permanently removed from the cluster"
             )));
         }
         // The caller has a certificate of this cluster and a higher number than any in the applied state, so it joined later. It may be the
@@ -99,7 +99,7 @@ impl Guard {
 }
 
 fn no_certificate() -> Status {
-    Status::permission_denied("only members of the cluster may call: show a certificate")
+    Status::permission_denied("only members of the cluster may call: present a certificate")
 }
 
 #[cfg(test)]

@@ -134,8 +134,10 @@ pub(crate) async fn maintain(raft: Raft, mut applied: watch::Receiver<Applied>) 
             info!(?change, "change raft configuration");
             match timeout(CHANGE_TIMEOUT, perform(&raft, change)).await {
                 Ok(Ok(())) => continue,
-                Ok(Err(error)) => debug!(%error, "raft configuration not changed, will look again"),
-                Err(_) => debug!("raft configuration change takes long, will look again"),
+                Ok(Err(error)) => {
+                    debug!(%error, "raft configuration not changed, will check again")
+                }
+                Err(_) => debug!("raft configuration change is slow, will check again"),
             }
         }
         tokio::select! {

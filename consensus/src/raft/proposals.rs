@@ -40,7 +40,7 @@ pub enum ProposeError {
     Rejected(#[source] Rejection),
     /// This member found no leader in time, and the proposal was never in any log.
     #[error(
-        "no leader within {waited:?}: fewer than a majority of the voters can talk, last leader seen: {last_leader:?}"
+        "no leader within {waited:?}: the voters have no quorum, last leader seen: {last_leader:?}"
     )]
     NoLeader {
         /// How long this member tried.
@@ -58,7 +58,7 @@ pub enum ProposeError {
     #[error("consensus has stopped on this server")]
     Stopped,
     /// This member was removed from the cluster, and no member took its proposal.
-    #[error("server {by} says that this server was removed from the cluster for good")]
+    #[error("server {by} reports that this server was permanently removed from the cluster")]
     Removed {
         /// The member that reported the removal, to this member or to one that forwarded the proposal.
         by: ServerId,
@@ -78,7 +78,7 @@ pub enum ReadError {
     #[error("consensus has stopped on this server")]
     Stopped,
     /// This member was removed from the cluster, so it does not receive committed entries any more.
-    #[error("server {by} says that this server was removed from the cluster for good")]
+    #[error("server {by} reports that this server was permanently removed from the cluster")]
     Removed {
         /// The member that reported the removal.
         by: ServerId,
@@ -506,7 +506,7 @@ impl Proposer {
         };
         let answer = tokio::select! {
             answer = client.read_index(request) => answer,
-            () = hopeless => Err(Status::aborted("another member leads, or on another LAN")),
+            () = hopeless => Err(Status::aborted("the leader has changed, or is on another LAN")),
         };
         match answer.map(Response::into_inner) {
             Ok(ReadIndexReply { confirmed, index }) => confirmed.then_some(index),

@@ -380,7 +380,7 @@ impl fmt::Display for EventKind {
             Self::ClusterCreated { name } => write!(f, "cluster {name} created"),
             Self::TokenCreated { kind } => write!(f, "token created for one {kind}"),
             Self::MemberAdded { member, kind } => write!(f, "{kind} {member} joined the cluster"),
-            Self::MemberRemoved { member } => write!(f, "{member} left the cluster for good"),
+            Self::MemberRemoved { member } => write!(f, "{member} left the cluster permanently"),
             Self::CertificateChanged { member } => write!(f, "{member} has a new certificate"),
             Self::MemberChanged {
                 before,
@@ -390,9 +390,9 @@ impl fmt::Display for EventKind {
                 let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
                 let addresses = addresses.join(", ");
                 if before.name == now.name {
-                    write!(f, "{now} is found at {addresses} from now on")
+                    write!(f, "{now} is now at {addresses}")
                 } else {
-                    write!(f, "{before} is called {now} from now on, at {addresses}")
+                    write!(f, "{before} is renamed to {now}, at {addresses}")
                 }
             }
             Self::CopyGivenUp {
@@ -401,34 +401,34 @@ impl fmt::Display for EventKind {
                 was_only_whole: true,
             } => write!(
                 f,
-                "the copy on {server} is given up, which was the only whole one: writes that are nowhere else are lost; the next start needs `prim`, as the first one did"
+                "the copy on {server} is abandoned, and was the only one in sync: writes that exist nowhere else are lost; the next start needs `prim`, as the first one did"
             ),
             Self::CopyGivenUp {
                 server,
                 holders,
                 was_only_whole: false,
-            } if holders.is_empty() => write!(f, "the copy on {server} is given up"),
+            } if holders.is_empty() => write!(f, "the copy on {server} is abandoned"),
             Self::CopyGivenUp {
                 server,
                 holders,
                 was_only_whole: false,
             } => write!(
                 f,
-                "the copy on {server} is given up: every acknowledged write is on {}",
+                "the copy on {server} is abandoned: every acknowledged write is on {}",
                 listed(holders)
             ),
             Self::CopyPlaced { server } => {
                 write!(
                     f,
-                    "{server} shall have a copy, which is brought up to date from the primary"
+                    "{server} is assigned a copy, which will be resynced from the primary"
                 )
             }
             Self::ServerStarted {
                 server,
                 incarnation,
             } => write!(f, "daemon of {server} started (run {incarnation})"),
-            Self::Declared { voter, server } => write!(f, "{voter} no longer hears {server}"),
-            Self::Withdrawn { voter, server } => write!(f, "{voter} hears {server} again"),
+            Self::Declared { voter, server } => write!(f, "{voter} no longer reaches {server}"),
+            Self::Withdrawn { voter, server } => write!(f, "{voter} reaches {server} again"),
             Self::ServerDown {
                 server,
                 declared_by,
@@ -453,31 +453,31 @@ impl fmt::Display for EventKind {
                 )
             }
             Self::ModuleUninstalled => write!(f, "uninstalled; its files are untouched"),
-            Self::WantedChanged { server, wanted } => write!(f, "shall be {wanted} on {server}"),
+            Self::WantedChanged { server, wanted } => write!(f, "set to {wanted} on {server}"),
             Self::PrimaryClaimed { server } => {
-                write!(f, "{server} is primary by an operator's word")
+                write!(f, "{server} is primary by operator command")
             }
             Self::SecondaryDropped { primary, server } => {
                 write!(
                     f,
-                    "{primary} goes on alone: the copy on {server} is out of date from now on"
+                    "{primary} continues alone: the copy on {server} is now out of date"
                 )
             }
             Self::AdditionEnded { primary, server } => {
                 write!(
                     f,
-                    "{server} is not up to date yet: bringing it up to date broke off, {primary} goes on alone"
+                    "{server} is not up to date yet: its resync was interrupted, {primary} continues alone"
                 )
             }
             Self::SecondaryStopped { primary, server } => {
                 write!(
                     f,
-                    "stopped on {server}: {primary} goes on alone, the copy on {server} is out of date from now on"
+                    "stopped on {server}: {primary} continues alone, the copy on {server} is now out of date"
                 )
             }
             Self::SecondaryForgot { server, holder } => write!(
                 f,
-                "{server} started anew and may have lost writes it had only received: only the copy on {holder} is whole"
+                "{server} restarted and may have lost writes that were not yet on its disk: only the copy on {holder} is in sync"
             ),
             Self::SecondaryAdded { primary, server } => {
                 write!(
@@ -511,7 +511,7 @@ impl fmt::Display for EventKind {
             ),
             Self::HandedOver { from, to } => write!(
                 f,
-                "{to} took over: the daemon of {from}, which was primary, had ended"
+                "{to} took over: the daemon of {from}, which was primary, had exited"
             ),
             Self::NoSuccessor {
                 primary,
@@ -519,7 +519,7 @@ impl fmt::Display for EventKind {
                 resting,
             } if resting.is_empty() => write!(
                 f,
-                "nobody may take over from {primary}: every acknowledged write is on {} only",
+                "no server may take over from {primary}: every acknowledged write is on {} only",
                 listed(holders)
             ),
             Self::NoSuccessor {
@@ -530,17 +530,20 @@ impl fmt::Display for EventKind {
                 let resting = listed(resting);
                 write!(
                     f,
-                    "nobody takes over from {primary}: the copy on {resting} is whole, but stopped; start it there"
+                    "no server takes over from {primary}: the copy on {resting} is in sync, but stopped; start it there"
                 )
             }
             Self::PrimaryResumed { server } => {
                 write!(
                     f,
-                    "{server} stays primary after a new start: no other server may lead"
+                    "{server} stays primary after a restart: no other server may be promoted"
                 )
             }
             Self::TookOver { server } => {
-                write!(f, "{server} is primary: nobody led and its copy is whole")
+                write!(
+                    f,
+                    "{server} is primary: there was no primary and its copy is in sync"
+                )
             }
             Self::PrimaryForced {
                 server,
@@ -554,13 +557,13 @@ impl fmt::Display for EventKind {
                 }
                 write!(
                     f,
-                    ": acknowledged writes that are only on {} are given up ({reason})",
+                    ": acknowledged writes that are only on {} are discarded ({reason})",
                     listed(given_up)
                 )
             }
             Self::DivergedDiscarded { server, since } => write!(
                 f,
-                "what only {server} had before the force of epoch {since} is discarded"
+                "the diverged files of {server} from the forced promotion of epoch {since} are discarded"
             ),
             Self::ApplicationStarted { server, after_ms } => write!(
                 f,

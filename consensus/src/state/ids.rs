@@ -58,7 +58,7 @@ number!(
 #[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum NameError {
     /// The word is empty.
-    #[error("a name has at least one character")]
+    #[error("a name must have at least one character")]
     Empty,
     /// Longer than [`NAME_LENGTH_MAX`].
     #[error("{name:?} has {length} characters, a name has at most {NAME_LENGTH_MAX}")]
@@ -69,7 +69,7 @@ pub enum NameError {
         length: usize,
     },
     /// It does not begin with a letter.
-    #[error("{name:?} does not begin with a letter from a to z")]
+    #[error("{name:?} does not start with a letter from a to z")]
     Start {
         /// The word.
         name: String,

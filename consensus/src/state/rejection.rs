@@ -35,48 +35,50 @@ pub enum Rejection {
 
     /// The cluster does not know the token.
     #[error(
-        "this token is not known to the cluster; make a new one with `skcli cluster token` on a member"
+        "this token is not known to the cluster; create a new one with `skcli cluster token` on a member"
     )]
     TokenUnknown,
     /// Each token lets one member in.
     #[error(
-        "this token was used by {by}; each token lets one member in, make another with `skcli cluster token`"
+        "this token was used by {by}; a token can be used only once, create another with `skcli cluster token`"
     )]
     TokenUsed {
         /// The member that joined with it.
         by: String,
     },
     /// The token has expired.
-    #[error("this token has expired; make a new one with `skcli cluster token` on a member")]
+    #[error("this token has expired; create a new one with `skcli cluster token` on a member")]
     TokenExpired {
         /// Not valid from this second on.
         expires_at_unix_s: u64,
     },
     /// A server has used the token of a witness.
-    #[error("this token lets in a witness, not a server; make one with `skcli cluster token`")]
+    #[error("this token lets in a witness, not a server; create one with `skcli cluster token`")]
     TokenForWitness,
     /// A witness has used the token of a server.
     #[error(
-        "this token lets in a server, not a witness; make one with `skcli cluster token --witness`"
+        "this token lets in a server, not a witness; create one with `skcli cluster token --witness`"
     )]
     TokenForServer,
     /// The same token exists already.
-    #[error("this token exists already; tokens are random, so make another one")]
+    #[error("this token already exists; tokens are random, so create another one")]
     TokenExists,
     /// There is no room for another token.
-    #[error("{TOKENS_MAX} tokens are open or spent and not yet expired; wait until one expires")]
+    #[error(
+        "the cluster has {TOKENS_MAX} unexpired tokens, used or unused, which is the limit; wait until one expires"
+    )]
     TokensFull,
 
     /// Another member has the name.
     #[error(
-        "the name {name} is taken by another member; choose another name, or join with --replaces {name} if that member is gone for good"
+        "the name {name} is taken by another member; choose another name, or join with --replaces {name} if that member is permanently lost"
     )]
     NameTaken {
         /// The name.
         name: MemberName,
     },
     /// The member has no address, or too many.
-    #[error("a member has at least one address and at most {LANS_MAX}, one per LAN")]
+    #[error("a member must have at least one address and at most {LANS_MAX}, one per LAN")]
     AddressCount {
         /// How many were given.
         given: usize,
@@ -96,17 +98,17 @@ pub enum Rejection {
         by: MemberName,
     },
     /// The cluster has a witness already.
-    #[error("{name} is the witness of this cluster already; a second one would add no safety")]
+    #[error("{name} is already the witness of this cluster; a second one would add no safety")]
     WitnessExists {
         /// The witness.
         name: MemberName,
     },
     /// The cluster is full.
-    #[error("the cluster has {MEMBERS_MAX} members, the most it can have")]
+    #[error("the cluster has {MEMBERS_MAX} members, which is the limit")]
     MembersFull,
     /// The voters have changed too often within a short time.
     #[error(
-        "the voters have changed several times within seconds; wait a moment until the last changes have settled, then repeat"
+        "the voters have changed several times within seconds; wait a moment until the last changes have settled, then try again"
     )]
     VotersChanging,
     /// The cluster has no such member.
@@ -117,7 +119,7 @@ pub enum Rejection {
     },
     /// The number belonged to a member that left.
     #[error(
-        "number {server} belonged to a member that left for good; numbers are never reused, join again with a new token"
+        "number {server} belonged to a member that left permanently; numbers are never reused, join again with a new token"
     )]
     RemovedServer {
         /// The number.
@@ -125,7 +127,7 @@ pub enum Rejection {
     },
     /// The cluster needs at least one server.
     #[error(
-        "{server} is the last server of the cluster; to end the cluster type `skcli cluster leave --alone` on it"
+        "{server} is the last server of the cluster; to dissolve the cluster, type `skcli cluster leave --alone` on it"
     )]
     LastServer {
         /// The server.
@@ -133,7 +135,7 @@ pub enum Rejection {
     },
     /// The member is still alive.
     #[error(
-        "{member} is alive: a majority hears it; type `skcli cluster leave` on it, or switch it off and wait until it counts as down"
+        "{member} is alive: a quorum reaches it; type `skcli cluster leave` on it, or switch it off and wait until it counts as down"
     )]
     StillAlive {
         /// The member.
@@ -151,7 +153,7 @@ pub enum Rejection {
     },
     /// The only whole copy of a module would be lost.
     #[error(
-        "the copy of {module} on {server} is the only whole one: without it the writes that are nowhere else are lost; bring {server} back, or say that you accept the loss with --accept-loss"
+        "the copy of {module} on {server} is the only one in sync: without it, writes that exist nowhere else are lost; bring {server} back, or accept the loss with --accept-loss"
     )]
     LastHolder {
         /// The server.
@@ -168,7 +170,7 @@ pub enum Rejection {
         kind: MemberKind,
     },
     /// The module has two copies already.
-    #[error("{module} has its two copies already, on {}", listed(.servers))]
+    #[error("{module} already has two copies, on {}", listed(.servers))]
     NoVacancy {
         /// The module.
         module: ModuleName,
@@ -186,7 +188,7 @@ pub enum Rejection {
         why: Box<Rejection>,
     },
     /// Modules would lose their primary or their only whole copy.
-    #[error("{server} is primary of {}, or has the only whole copy; exchange the roles with `skcli module swap`, place a copy elsewhere, or uninstall", listed(.modules))]
+    #[error("{server} is primary of {}, or has the only copy in sync; switch over with `skcli module swap`, place a copy elsewhere, or uninstall", listed(.modules))]
     ServerHasModules {
         /// The server.
         server: Who,
@@ -195,7 +197,7 @@ pub enum Rejection {
     },
     /// The run of the daemon is over.
     #[error(
-        "run {given} of {server} is over, run {current} is known by now; if {server} has just been started, its state directory was restored from an old copy: type `skcli cluster leave --alone` on it and let it join again with --replaces {server}"
+        "run {given} of {server} is obsolete, the cluster already knows run {current}; if {server} has just been started, its state directory was restored from an old copy: type `skcli cluster leave --alone` on it and let it join again with --replaces {server}"
     )]
     OldIncarnation {
         /// The member.
@@ -216,7 +218,7 @@ pub enum Rejection {
         current: Incarnation,
     },
     /// A member without a vote has stated an opinion.
-    #[error("{voter} has no vote in this cluster, so its opinion on who is alive does not count")]
+    #[error("{voter} has no vote in this cluster, so it cannot declare a member down or up")]
     NotVoter {
         /// The member.
         voter: Who,
@@ -228,7 +230,7 @@ pub enum Rejection {
         server: Who,
     },
     /// The voter had withdrawn the opinion before it arrived.
-    #[error("{voter} took this declaration of {server} back before it arrived")]
+    #[error("{voter} withdrew this declaration of {server} before it arrived")]
     StaleRound {
         /// The voter.
         voter: Who,
@@ -244,14 +246,14 @@ pub enum Rejection {
     },
     /// Another module has the name.
     #[error(
-        "a module {module} is installed already; change it with `skcli module config`, or uninstall it first"
+        "a module {module} is already installed; change it with `skcli module config`, or uninstall it first"
     )]
     ModuleExists {
         /// The name.
         module: ModuleName,
     },
     /// There is no room for another module.
-    #[error("the cluster has {MODULES_MAX} modules, the most it can have")]
+    #[error("the cluster has {MODULES_MAX} modules, which is the limit")]
     ModulesFull,
     /// A module needs two servers.
     #[error("a mirror needs two different servers, {server} was given twice")]
@@ -266,7 +268,7 @@ pub enum Rejection {
         member: Who,
     },
     /// The server has no copy of the module.
-    #[error("{module} has no copy on {server}; it lives on {}", listed(.servers))]
+    #[error("{module} has no copy on {server}; it is installed on {}", listed(.servers))]
     NotOfModule {
         /// The module.
         module: ModuleName,
@@ -331,7 +333,7 @@ pub enum Rejection {
 
     /// The roles changed after the command was made.
     #[error(
-        "{module} is at epoch {current} now, this was meant for epoch {given}: its roles changed in between; see `skcli module state {module}`"
+        "{module} is now at epoch {current}, but the request was for epoch {given}: its roles have changed in the meantime; see `skcli module state {module}`"
     )]
     StaleEpoch {
         /// The module.
@@ -342,7 +344,7 @@ pub enum Rejection {
         current: Epoch,
     },
     /// Only the primary can do this.
-    #[error("{server} is not the primary of {module}, {}", .primary.as_ref().map_or_else(|| "nobody is".to_owned(), |p| format!("{p} is")))]
+    #[error("{server} is not the primary of {module}, {}", .primary.as_ref().map_or_else(|| "there is no primary".to_owned(), |p| format!("{p} is")))]
     NotPrimary {
         /// The module.
         module: ModuleName,
@@ -352,7 +354,7 @@ pub enum Rejection {
         primary: Option<Who>,
     },
     /// The server is the primary, so it cannot be the secondary.
-    #[error("{server} is the primary of {module}, not its other copy")]
+    #[error("{server} is the primary of {module}, not its secondary")]
     IsPrimary {
         /// The module.
         module: ModuleName,
@@ -361,7 +363,7 @@ pub enum Rejection {
     },
     /// There is a primary already.
     #[error(
-        "{primary} is the primary of {module}; to change roles use `skcli module swap {module}`"
+        "{primary} is the primary of {module}; to switch over, use `skcli module swap {module}`"
     )]
     PrimaryExists {
         /// The module.
@@ -370,7 +372,7 @@ pub enum Rejection {
         primary: Who,
     },
     /// The primary is down, and the copy of the server is not whole.
-    #[error("the copy of {module} on {server} lacks acknowledged writes: they are on {} only, so it waits for that copy", listed(.holders))]
+    #[error("the copy of {module} on {server} is missing acknowledged writes: they are on {} only, so it waits for that copy", listed(.holders))]
     NotInSync {
         /// The module.
         module: ModuleName,
@@ -381,7 +383,7 @@ pub enum Rejection {
     },
     /// The server got its place later and has no copy yet, while another one has.
     #[error(
-        "{server} was given its place in {module} later and has never been brought up to date, while {other} has a copy, however old, which would be replaced by whatever is on {server}; type `skcli module prim -m {module} --server {other}`, and {server} is brought up to date from it"
+        "{server} was added to {module} later and has never been resynced, while {other} has a copy, however old, which would be replaced by whatever is on {server}; type `skcli module prim -m {module} --server {other}`, and {server} is resynced from it"
     )]
     NoCopyYet {
         /// The module.
@@ -393,7 +395,7 @@ pub enum Rejection {
     },
     /// A server that counts as down gets no role.
     #[error(
-        "{server} counts as down, so it gets no role in {module}; it counts as up again when a majority hears it"
+        "{server} counts as down, so it gets no role in {module}; it counts as up again when a quorum reaches it"
     )]
     CountsAsDown {
         /// The module.
@@ -411,7 +413,7 @@ pub enum Rejection {
     },
     /// A force needs a reason.
     #[error(
-        "a force gives up acknowledged writes, so it is recorded with a reason; give one of at most {REASON_MAX} characters"
+        "a forced promotion discards acknowledged writes, so it is recorded with a reason; give one of at most {REASON_MAX} characters"
     )]
     ForceReason,
     /// The copy is whole, so nothing needs to be forced.
@@ -429,7 +431,7 @@ pub enum Rejection {
     },
     /// An operator must choose the first primary.
     #[error(
-        "{module} has never been started, so nobody knows whose copy is the good one; say it with `skcli module prim {module}` on that server"
+        "{module} has never been started, so it is unknown which copy has the right data; choose it with `skcli module prim {module}` on that server"
     )]
     FirstStart {
         /// The module.
@@ -437,7 +439,7 @@ pub enum Rejection {
     },
     /// The server has no copy that a force could make the primary one.
     #[error(
-        "{server} has no copy of {module}: its directory was never brought up to date, and a force would replace the copy on {} by whatever is there",
+        "{server} has no copy of {module}: its directory was never resynced, and a forced promotion would replace the copy on {} with whatever is there",
         listed(.holders)
     )]
     ForceWithoutCopy {
@@ -475,27 +477,27 @@ pub enum Rejection {
     },
     /// A server that is to be drained has no farm.
     #[error(
-        "{server} has no farm module, so it has no clients to give away; move a mirror module with `skcli module swap`"
+        "{server} has no farm module, so it has no clients to drain; move a mirror module with `skcli module swap`"
     )]
     NoFarm {
         /// The server.
         server: Who,
     },
     /// The document has changed since its author read it.
-    #[error("somebody else has changed the {name} at the same time; try again")]
+    #[error("another request has changed the {name} at the same time; try again")]
     StaleDocument {
         /// The document.
         name: String,
     },
     /// The document is too large, or one too many.
-    #[error("the cluster has no room for the {name}; remove some of them")]
+    #[error("the cluster state has no space left for the {name}; remove some of them")]
     NoRoomForDocument {
         /// The document.
         name: String,
     },
     /// Only two servers have a tie to break.
     #[error(
-        "this is for a cluster of two servers, and this one has {servers}; see its members with `skcli cluster state`"
+        "this needs a cluster of two servers, and this one has {servers}; see its members with `skcli cluster state`"
     )]
     NoPair {
         /// The number of servers.
@@ -503,7 +505,7 @@ pub enum Rejection {
     },
     /// The witness is the third voter.
     #[error(
-        "the witness {name} breaks the ties of this cluster; remove it first with `skcli cluster remove {name}`"
+        "the witness {name} is the third vote of this cluster; remove it first with `skcli cluster remove {name}`"
     )]
     WitnessBreaksTies {
         /// Its name.
@@ -527,18 +529,18 @@ pub enum Rejection {
     },
     /// The server that stays would have to take the vote from one that is well.
     #[error(
-        "a pair with a tie-breaker needs both of its servers; end it first with `skcli cluster tiebreaker unset`"
+        "a pair with a tie-breaker needs both of its servers; remove the tie-breaker first with `skcli cluster tiebreaker unset`"
     )]
     PairHasTiebreaker,
     /// A take or a return came too late.
-    #[error("this take of the third vote has ended")]
+    #[error("this claim on the third vote is no longer valid")]
     StaleTake,
     /// The settings are too long.
     #[error("the settings of this tie-breaker are too long; choose shorter names and paths")]
     TiebreakerTooLong,
     /// A takeover by hand needs a reason.
     #[error(
-        "a takeover by hand needs a reason of at most {REASON_MAX} characters; give one with --reason"
+        "a manual takeover needs a reason of at most {REASON_MAX} characters; give one with --reason"
     )]
     SeizeReason,
 }
@@ -547,13 +549,13 @@ pub enum Rejection {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum DirectoryProblem {
     /// It does not begin with `/`.
-    #[error("it does not begin with /")]
+    #[error("it does not start with /")]
     NotAbsolute,
     /// It is `/`.
-    #[error("the whole system cannot be a replicated directory")]
+    #[error("it is the root directory")]
     Root,
     /// `.`, `..` or `//`.
-    #[error("it contains an empty part, . or ..; write the path as it is")]
+    #[error("it contains an empty component, . or ..; write the path without them")]
     NotPlain,
     /// A NUL byte.
     #[error("it contains a NUL byte")]
@@ -567,17 +569,17 @@ pub enum DirectoryProblem {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum RunningConflict {
     /// Its files are in use.
-    #[error("uninstalling it would take the files away under the application")]
+    #[error("uninstalling it would remove the directories from under the application")]
     Uninstall,
     /// Its directories are mounted.
-    #[error("its directories cannot change under the application")]
+    #[error("its directories cannot change while the application runs")]
     Directories,
     /// A farm or light module is to be uninstalled.
     #[error("uninstalling it would cut off its clients")]
     Clients,
     /// Addresses or rules of a farm are to change.
     #[error(
-        "of <vip> only the weights can change while it runs, because all servers must sort packets alike"
+        "in <vip> only the weights can change while it runs, because all servers must distribute packets in the same way"
     )]
     Layout,
 }

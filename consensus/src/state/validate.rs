@@ -49,7 +49,7 @@ pub enum Violation {
         server: ServerId,
     },
     /// The primary is down although another may lead.
-    #[error("the primary of {module} counts as down although another server may lead")]
+    #[error("the primary of {module} counts as down although another server may be promoted")]
     SuccessorIdle {
         /// The module.
         module: ModuleName,

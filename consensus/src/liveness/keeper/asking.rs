@@ -208,13 +208,13 @@ impl VoteKeeper {
     fn silence(&self, now: BootTime) -> String {
         let other = self.view.other_name();
         if self.contact.has_left {
-            return format!("the daemon of {other} has said that it ends");
+            return format!("the daemon of {other} has announced that it is stopping");
         }
         let seconds = self.contact.ungranted_ns(now) as f64 / 1e9;
         let decided = match self.view.kind {
-            Some(TiebreakerKind::Switch) => "its switch says that it is off",
-            Some(TiebreakerKind::Router) => "the router answers",
-            Some(TiebreakerKind::Store) | None => "the store has taken the record",
+            Some(TiebreakerKind::Switch) => "its switch reports that it is off",
+            Some(TiebreakerKind::Router) => "the router responds",
+            Some(TiebreakerKind::Store) | None => "the store has accepted the record",
         };
         format!("{other} has granted no lease for {seconds:.1} s, and {decided}")
     }

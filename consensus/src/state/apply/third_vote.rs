@@ -59,7 +59,7 @@ impl ClusterState {
             (None, Some(Tiebreaker { name, .. })) => Note::new(
                 "tiebreaker_unset",
                 &[("name", name)],
-                format!("{name} is the tie-breaker no more"),
+                format!("{name} is no longer the tie-breaker"),
             ),
             (None, None) => return,
         };

@@ -49,8 +49,7 @@ impl ClusterState {
         let note = match living.and_then(|primary| Some((primary, record.peer_of(primary)?))) {
             Some((primary, peer)) => self.note_on_standby(primary, peer, in_sync.contains(&peer)),
             None => {
-                let text =
-                    "nothing is replicated: either server may lead once it is up and started";
+                let text = "nothing is replicated: either server may become primary once it is up and started";
                 Note::new(EITHER_MAY_LEAD, &[], text.to_owned())
             }
         };
@@ -73,7 +72,7 @@ impl ClusterState {
             let text = format!("{server} stands by, and takes over when {primary} is lost");
             Note::new("standby_ready", &fields, text)
         } else {
-            let text = format!("{primary} goes on alone until {server} is up and started");
+            let text = format!("{primary} continues alone until {server} is up and started");
             Note::new("standby_gone", &fields, text)
         }
     }

@@ -38,9 +38,9 @@ impl fmt::Display for FarmEvent {
             Self::PresenceChanged(server, Presence::Absent) => {
                 write!(f, "the application has stopped on {server}")
             }
-            Self::ServerLost(server) => write!(f, "the module goes on without {server}"),
+            Self::ServerLost(server) => write!(f, "the module continues without {server}"),
             Self::Drained(server) => write!(f, "{server} is drained: it takes no new clients"),
-            Self::Undrained(server) => write!(f, "{server} is not drained any more"),
+            Self::Undrained(server) => write!(f, "{server} is no longer drained"),
         }
     }
 }

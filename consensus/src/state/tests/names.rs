@@ -14,10 +14,10 @@ fn names_are_words_of_letters_digits_and_dashes() {
         assert_eq!(good.parse::<ModuleName>().unwrap().as_str(), good);
     }
     let refused = [
-        ("", "a name has at least one character"),
-        ("1db", "\"1db\" does not begin with a letter from a to z"),
-        ("-db", "\"-db\" does not begin with a letter from a to z"),
-        ("Db", "\"Db\" does not begin with a letter from a to z"),
+        ("", "a name must have at least one character"),
+        ("1db", "\"1db\" does not start with a letter from a to z"),
+        ("-db", "\"-db\" does not start with a letter from a to z"),
+        ("Db", "\"Db\" does not start with a letter from a to z"),
         (
             "d b",
             "\"d b\" contains ' '; allowed are a to z, 0 to 9 and '_' '-'",
