@@ -32,12 +32,12 @@ pub enum AttachError {
     BalancesByArp(String),
     /// An `ingress` qdisc has the place of `clsact`.
     #[error(
-        "the farm filter needs the qdisc clsact on {0}, but an ingress qdisc has its place; `tc filter show dev {0} ingress` shows what uses it"
+        "the farm filter needs the qdisc clsact on {0}, but an ingress qdisc is in its place; `tc filter show dev {0} ingress` shows what uses it"
     )]
     HookTaken(String),
     /// An operator or another module has the address on this server.
     #[error(
-        "this server already has the address {0}, so the farm cannot take it; `ip address show to {0}` says where"
+        "this server already has the address {0}, so the farm cannot use it; `ip address show to {0}` shows where"
     )]
     AddressPresent(IpAddr),
     /// The kernel did not load the programs.

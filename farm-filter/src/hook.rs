@@ -59,8 +59,8 @@ impl HookChoice {
 impl fmt::Display for Hook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Hook::Xdp => "native XDP, because the driver has it",
-            Hook::Tc(WhyTc::Chosen) => "tc, because it was asked for",
+            Hook::Xdp => "native XDP, because the driver supports it",
+            Hook::Tc(WhyTc::Chosen) => "tc, because it was requested",
             Hook::Tc(WhyTc::Directed) => "tc, because directed delivery gains nothing from XDP",
             Hook::Tc(WhyTc::VirtualDevice) => "tc, because the interface is not a network card",
             Hook::Tc(WhyTc::XdpTaken) => "tc, because the interface runs another XDP program",

@@ -103,7 +103,7 @@ pub enum OpenError {
     AlreadyMounted(PathBuf),
     /// Symbolic links lead two directories of a module into each other.
     #[error(
-        "the symbolic links of two replicated directories lead to {0} and {1}, which overlap; name only the outer one"
+        "the symbolic links of two replicated directories point to {0} and {1}, which overlap; name only the outer one"
     )]
     Overlap(PathBuf, PathBuf),
     /// The state would replicate itself.
@@ -132,11 +132,11 @@ pub enum OpenError {
     #[error("read the epoch of the copy")]
     Epoch(#[source] EpochError),
     /// The identity of the copy cannot be read or saved.
-    #[error("tell the copy from another directory")]
+    #[error("check the identity of the copy")]
     Identity(#[from] SealedError),
     /// The disk of the copy is not mounted, or is a new one.
     #[error(
-        "{directory} is empty, and is not the directory that has the copy of this server: mount its disk, and {module} goes on by itself; if the disk is new, fill it from the other server with `skcli module place {module}`, typed here"
+        "{directory} is empty, and is not the directory that holds this server's copy: mount its disk, and {module} continues automatically; if the disk is new, fill it from the other server by running `skcli module place {module}` on this server"
     )]
     EmptyDirectory {
         /// The directory that the path leads to.
@@ -147,7 +147,7 @@ pub enum OpenError {
     /// The same after an earlier release, which has not noted the directory of the copy. The copy may have been empty
     /// as well.
     #[error(
-        "{directory} is empty, so it is not taken for the directory that has the copy of this server: mount its disk, and {module} goes on by itself; when it is right that it is empty, make a file in it; if the disk is new, fill it from the other server with `skcli module place {module}`, typed here"
+        "{directory} is empty, so it is not accepted as the directory that holds this server's copy: mount its disk, and {module} continues automatically; if it is meant to be empty, create a file in it; if the disk is new, fill it from the other server by running `skcli module place {module}` on this server"
     )]
     EmptyAndUnmarked {
         /// The directory that the path leads to.
@@ -157,7 +157,7 @@ pub enum OpenError {
     },
     /// The directory of the copy was renamed, or something else was put in its place.
     #[error(
-        "{directory} is not the directory that has the copy of this server: mount its disk or move the directory back, and {module} goes on by itself; if it was moved or restored, run `skcli module adopt {module}` on this server"
+        "{directory} is not the directory that holds this server's copy: mount its disk or move the directory back, and {module} continues automatically; if it was moved or restored, run `skcli module adopt {module}` on this server"
     )]
     AnotherDirectory {
         /// The directory that the path leads to.
@@ -252,7 +252,7 @@ impl Copy {
         let mut aside = Aside::locate(&directory, &config.state_dir, Arc::clone(&custody), &root);
         aside.journal = Some(Arc::clone(&journal));
         opened::note(&config.run_dir, &config.state_dir).map_err(|source| OpenError::Io {
-            action: "note in",
+            action: "record the open copy in",
             path: config.run_dir,
             source,
         })?;
@@ -364,7 +364,7 @@ impl Copy {
         match self.search_for(&self.custody.foreign_now(), &|| false) {
             Ok(()) => self.custody.excuse(),
             Err(error) => {
-                tracing::warn!(module = self.module, %error, "could not remove the journal: changed files may be set aside")
+                tracing::warn!(module = self.module, %error, "could not remove the journal: changed files may be saved as diverged")
             }
         }
     }

@@ -273,7 +273,7 @@ impl Journal {
         JournalFile::remove(&self.directory)?;
         tracing::info!(
             module = self.module,
-            "a reintegration compares all files until the next checkpoint, because {reason}"
+            "a resync compares all files until the next checkpoint, because {reason}"
         );
         Ok(())
     }

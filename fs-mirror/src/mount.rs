@@ -93,7 +93,7 @@ pub enum UnmountError {
     #[error("{0} is still in use; stop the processes in it first")]
     Busy(PathBuf),
     /// Somebody else has unmounted it, or mounted something over it.
-    #[error("somebody else took the mirror off {0}")]
+    #[error("another process unmounted the mirror from {0}")]
     TakenOff(PathBuf),
     /// The system refused.
     #[error("unmount {directory}")]
@@ -315,7 +315,7 @@ impl Mount {
             abort_handle.abort();
         }
         if ended.recv_timeout(THREADS_END_WITHIN).is_err() {
-            tracing::error!(directory = %directory.display(), "threads of the mount did not end");
+            tracing::error!(directory = %directory.display(), "threads of the mount did not exit");
         }
     }
 }
@@ -368,7 +368,7 @@ fn mount_over(
 /// Takes off the mount that was just made, because nothing serves it.
 fn given_up(directory: &Path, error: MountError) -> MountError {
     if let Err(error) = mount_table::detach(directory) {
-        tracing::warn!(%error, "could not take off a mount that nothing serves");
+        tracing::warn!(%error, "could not remove a dead mount");
     }
     error
 }

@@ -305,7 +305,7 @@ impl Primary {
                     });
                 }
                 ResyncOutcome::SessionOver => {
-                    tracing::info!(session, "the resync stopped because its session ended")
+                    tracing::info!(session, "the resync stopped because its session was closed")
                 }
             })
     }
@@ -527,7 +527,7 @@ impl Drop for Primary {
         if let Err(error) = self.stop(Unmount::Abort) {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
-                "could not take the mount off"
+                "could not unmount the directory"
             );
         }
     }

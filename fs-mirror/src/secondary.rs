@@ -66,7 +66,7 @@ pub type SecondaryEventSink = Box<dyn Fn(SecondaryEvent) + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 pub enum SecondaryStartError {
     /// The real directory cannot be looked at.
-    #[error("look at the copy: {0}")]
+    #[error("inspect the copy: {0}")]
     Directory(Errno),
     /// The directory cannot be mounted over.
     #[error("mount the directory read-only")]
@@ -362,7 +362,7 @@ impl Drop for Secondary {
         if let Err(error) = self.end() {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
-                "could not take the read-only mount off"
+                "could not remove the read-only mount"
             );
         }
     }

@@ -21,7 +21,7 @@ pub enum ApplyError {
     NotSynced(Errno),
     /// Content that only this copy has cannot be set aside before it is changed.
     #[error(
-        "no room to set a diverged file aside: it needs {} MB, and {} MB may be used; make room, or give it up with `skcli module diverged --discard`",
+        "not enough free space to save a diverged file: it needs {} MB, and {} MB are available; free some space, or discard it with `skcli module diverged --discard`",
         .needed.div_ceil(1_000_000),
         .free / 1_000_000
     )]
@@ -32,16 +32,16 @@ pub enum ApplyError {
         free: u64,
     },
     /// An object that no journal has marked is missing, shorter or of another kind.
-    #[error("it was removed, cut short or replaced past the mirror; all files are compared next")]
+    #[error("it was removed, truncated or replaced outside the mirror; a full comparison follows")]
     Damaged,
     /// The primary names an object that it has not introduced.
     #[error("object {} is not known in this session", .0.0)]
     Unbound(FileId),
     /// The primary introduces an object twice, or under two names of its own.
-    #[error("object {} is known already", .0.0)]
+    #[error("object {} is already known", .0.0)]
     AlreadyBound(FileId),
     /// Bytes for a directory, an entry of a file.
-    #[error("object {} is of another kind", .0.0)]
+    #[error("object {} has a different type", .0.0)]
     WrongKind(FileId),
     /// An entry without the listing of its directory, or one listing within another.
     #[error("directory {} is not being listed", .0.0)]

@@ -240,7 +240,7 @@ impl Aside {
         if let Some(journal) = &self.journal
             && !self.custody.foreign_now().is_nothing()
         {
-            journal.give_up("changes by hand were given up")?;
+            journal.give_up("manual changes were discarded")?;
         }
         self.custody.give_up(since);
         let _idle = self.saver.abandon(since);
@@ -413,14 +413,14 @@ fn make_set(set: &Path, is_foreign: bool) -> io::Result<()> {
 fn tidy(set: &Path, tidying: &Mutex<()>) {
     let _tidying = tidying.lock();
     let removed = [PARTIAL, KEPT, SUSPECTED].map(|kind| fs::remove_dir_all(set.join(kind)));
-    tracing::debug!(?removed, "the copy is whole");
+    tracing::debug!(?removed, "the copy is in sync");
     let emptied = [REMOVED, OVERWRITTEN].map(|kind| fs::remove_dir(set.join(kind)).is_ok());
     if emptied == [true; 2] {
         // Not recursive: the set may have a saved tree.
         let removed = [fs::remove_file(set.join(FOREIGN)), fs::remove_dir(set)];
         // Other sets may be there.
         let place = set.parent().map(fs::remove_dir);
-        tracing::debug!(?removed, ?place, "nothing had to be set aside");
+        tracing::debug!(?removed, ?place, "no diverged files had to be saved");
     }
 }
 

@@ -208,7 +208,7 @@ impl Custody {
             let error = &error as &dyn std::error::Error;
             tracing::warn!(
                 error,
-                "could not read when this copy was out of use: changes by hand until now may go unnoticed"
+                "could not read when this copy was out of use: manual changes until now may go unnoticed"
             );
             None
         });
@@ -313,7 +313,7 @@ impl Custody {
             let error = &error as &dyn std::error::Error;
             tracing::warn!(
                 error,
-                "the next daemon may not know that the copy was changed by hand"
+                "the next daemon may not know that the copy was changed manually"
             );
         }
     }
@@ -536,7 +536,7 @@ impl CustodyFile {
             let error = &error as &dyn std::error::Error;
             tracing::warn!(
                 error,
-                "could not save which files are foreign: the next daemon may not know"
+                "could not record which files were changed outside the mirror: the next daemon may not know"
             );
         }
     }
@@ -550,7 +550,7 @@ impl CustodyFile {
 fn in_background(work: impl FnOnce() + Send + 'static) {
     let thread = thread::Builder::new().name("mirror-custody".into());
     if let Err(error) = thread.spawn(work) {
-        tracing::warn!(%error, "could not start a thread: files that replication changed may be set aside later");
+        tracing::warn!(%error, "could not start a thread: files that replication changed may later be saved as diverged");
     }
 }
 

@@ -69,6 +69,6 @@ fn warn(outcome: io::Result<()>) {
     if let Err(error) = outcome
         && error.kind() != io::ErrorKind::NotFound
     {
-        tracing::warn!(%error, "could not save for the next daemon whether this copy is doubted");
+        tracing::warn!(%error, "could not record for the next daemon whether this copy is suspect after a disk failure");
     }
 }

@@ -124,7 +124,7 @@ impl CopyIdentity {
     ) -> Result<Result<(), NotThisCopy>, SealedError> {
         let known = CopyIdentity::read(state_dir)?;
         let seen = look(root).map_err(|errno| SealedError::Io {
-            action: "look at the replicated directory for",
+            action: "inspect the replicated directory for",
             path: state_dir.to_owned(),
             source: errno.into(),
         })?;
@@ -146,7 +146,7 @@ impl CopyIdentity {
     ) -> Result<Option<NotThisCopy>, SealedError> {
         let known = CopyIdentity::read(state_dir)?;
         let seen = look(root).map_err(|errno| SealedError::Io {
-            action: "look at the replicated directory for",
+            action: "inspect the replicated directory for",
             path: state_dir.to_owned(),
             source: errno.into(),
         })?;
@@ -160,7 +160,7 @@ impl CopyIdentity {
     /// Makes the directory the copy from now on, whatever it was before.
     pub(super) fn replace(root: BorrowedFd<'_>, state_dir: &Path) -> Result<(), SealedError> {
         let seen = look(root).map_err(|errno| SealedError::Io {
-            action: "look at the replicated directory for",
+            action: "inspect the replicated directory for",
             path: state_dir.to_owned(),
             source: errno.into(),
         })?;

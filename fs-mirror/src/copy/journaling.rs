@@ -16,7 +16,7 @@ use super::{Copy, CopyConfig, Custody, opened};
 use crate::journal::marks::{Mark, Marks, Part};
 use crate::journal::{Generation, Journal};
 
-const MOUNT_LOST: &str = "somebody else took the mount off";
+const MOUNT_LOST: &str = "another process unmounted the directory";
 /// With more hard links to search, everything is marked.
 const LINKS_MAX: usize = 100_000;
 
@@ -35,7 +35,7 @@ pub(super) fn open(config: &CopyConfig, root: &OwnedFd, custody: &Custody) -> io
         local_files,
     )?;
     if !custody.is_on_disk() {
-        journal.give_up("nobody knows since when the directory is not mounted")?;
+        journal.give_up("it is unknown when the directory was unmounted")?;
     }
     if opened::mounted_note(config).exists() {
         journal.give_up(MOUNT_LOST)?;

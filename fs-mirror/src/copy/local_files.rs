@@ -202,13 +202,13 @@ impl Copy {
         let _tidying = self.aside.tidying.lock();
         Keeper::for_local_file(set.clone(), self.root())
             .map_err(errno_of)
-            .map_err(during("make a directory for what is set aside"))?
+            .map_err(during("create a directory for diverged files"))?
             .take_local(directory, name, stat, is_shared)?;
         tracing::info!(
             module = self.module,
             name = ?OsStr::from_bytes(name),
             set = %set.display(),
-            "set a local file aside, because the primary has no place for it; `skcli module diverged` lists it"
+            "saved a local file as diverged, because the primary has no place for it; `skcli module diverged` lists it"
         );
         Ok(())
     }

@@ -166,7 +166,7 @@ fn a_copy_without_a_mark_is_adopted_when_it_has_files() {
     std::fs::remove_file(state.join("copy")).unwrap();
     let error = open(&data, &state).unwrap_err();
     assert!(error.is_another_directory(), "{error}");
-    assert!(error.to_string().contains("make a file in it"), "{error}");
+    assert!(error.to_string().contains("create a file in it"), "{error}");
     std::fs::write(data.join("row"), "1").unwrap();
     open(&data, &state).unwrap();
     std::fs::remove_file(data.join("row")).unwrap();

@@ -77,7 +77,7 @@ impl<C: Completion> Fs<C> {
         });
         if let Err(errno) = bound {
             self.note_fault("find the name", errno);
-            tracing::info!(%errno, "could not find the name of a changed file: the secondary must synchronise again");
+            tracing::info!(%errno, "could not find the name of a changed file: the secondary must resync");
             self.shipping.abandon(session, "an object cannot be named");
             // A resync from the journals would meet the same object again.
             self.needs_whole_listing.store(true, Ordering::Release);

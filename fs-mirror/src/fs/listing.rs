@@ -183,7 +183,7 @@ impl<C: Completion> Fs<C> {
     }
 
     fn abandon_listing(&self, session: u64, errno: Errno) {
-        tracing::warn!(%errno, "could not list a directory for the secondary: the session ends");
+        tracing::warn!(%errno, "could not list a directory for the secondary: closing the session");
         self.shipping
             .abandon(session, "a directory cannot be listed");
     }

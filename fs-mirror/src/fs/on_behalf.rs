@@ -42,7 +42,7 @@ pub fn act_for(uid: u32) {
             // SAFETY: as above. Without its rights the thread could not go on.
             unsafe { libc::setfsuid(ROOT) };
             USER.set(ROOT);
-            tracing::debug!(%error, "could not apply the limits of the caller: this request takes room as root");
+            tracing::debug!(%error, "could not apply the limits of the caller: this request allocates space as root");
         }
     }
 }

@@ -75,7 +75,7 @@ impl<C: Completion> Fs<C> {
             Err(Errno::STALE) => {}
             Err(errno) => {
                 self.note_fault("stat", errno);
-                tracing::warn!(%errno, "could not read a modification time: the secondary must synchronise again");
+                tracing::warn!(%errno, "could not read a modification time: the secondary must resync");
                 let session = self.shipping.session();
                 self.shipping.abandon(session, "a time cannot be read");
             }

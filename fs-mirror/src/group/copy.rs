@@ -141,7 +141,7 @@ impl CopyGroup {
     pub fn give_up_journals(&self) -> std::io::Result<()> {
         self.copies
             .iter()
-            .try_for_each(|copy| copy.journal.give_up("an operator has asked for that"))
+            .try_for_each(|copy| copy.journal.give_up("an operator requested it"))
     }
 }
 

@@ -69,7 +69,7 @@ impl DatabaseRef {
 pub(super) enum JournalFileError {
     #[error("the journal is damaged at byte {0}")]
     Damaged(usize),
-    #[error("the journal has another format than version 1, 2 or 3")]
+    #[error("the format of the journal is not version 1, 2 or 3")]
     Version,
     #[error("the journal cannot be read: {0}")]
     Io(#[from] io::Error),

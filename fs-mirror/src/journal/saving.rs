@@ -70,7 +70,7 @@ impl Journal {
             Ok((_, version)) => self.rely_on(version),
             Err(error) => {
                 self.state.lock().since_cut = None;
-                tracing::info!(module = self.module, %error, "could not save the fine marks: after a crash a reintegration compares more");
+                tracing::info!(module = self.module, %error, "could not save the fine marks: after a crash, the resync compares more data");
                 false
             }
         };

@@ -129,7 +129,7 @@ impl Filesystem for Frontend {
                 .add_capabilities(InitFlags::FUSE_WRITEBACK_CACHE)
                 .is_err()
         {
-            tracing::warn!("this kernel cannot gather writes: each one waits for both servers");
+            tracing::warn!("this kernel cannot batch writes: each one waits for both servers");
         }
         // Kernels learnt both in 6.6. Before, files that are opened with `O_DIRECT` are served like others: the kernel's own
         // direct I/O drops the pages, and writes one at a time per file.

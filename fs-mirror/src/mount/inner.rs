@@ -28,7 +28,7 @@ impl Mount {
                 fs.while_mounting(|| program::run(bind.arg(&point).stdin(root), DONE_WITHIN))
             });
             if let Err(error) = &bound {
-                tracing::warn!(point = %point.display(), %error, "could not show a mount inside the mirror, so the application sees the directory below it: mend that mount, then stop and start the module on this server");
+                tracing::warn!(point = %point.display(), %error, "could not expose a mount inside the mirror, so the application sees the directory below it: fix that mount, then stop and start the module on this server");
             }
             // A program that took too long may still succeed.
             if bound
@@ -53,7 +53,7 @@ impl Mount {
                 ])
                 .arg(&point);
             if let Err(error) = program::run(&mut unbind, DONE_WITHIN) {
-                tracing::warn!(point = %point.display(), %error, "could not take off a mount inside the mirror");
+                tracing::warn!(point = %point.display(), %error, "could not remove a mount inside the mirror");
             }
         }
     }

@@ -82,7 +82,7 @@ impl MountState {
             if is_lost_below_overlay(&directory, connection)
                 && !self.is_leaving.load(Ordering::Acquire)
             {
-                tracing::error!(directory = %directory.display(), "somebody took the mirror off the directory, or mounted something over it");
+                tracing::error!(directory = %directory.display(), "another process unmounted the mirror from the directory, or mounted something over it");
                 return on_lost();
             }
             let mut events = [

@@ -135,7 +135,7 @@ impl<C: Completion> Journaling<C> {
                 Err(io::ErrorKind::ConnectionAborted.into())
             }
             None => journal
-                .give_up("the secondary has no journal that fits")
+                .give_up("the secondary has no matching journal")
                 .map(|()| None),
         }
     }
@@ -194,7 +194,7 @@ impl<C: Completion> Journaling<C> {
             }
         });
         if let Err(error) = spawned {
-            tracing::warn!(%error, "could not start a thread for checkpoints: the next reintegration takes longer");
+            tracing::warn!(%error, "could not start a thread for checkpoints: the next resync takes longer");
         }
     }
 

@@ -57,10 +57,10 @@ pub enum PrimaryStartError {
     #[error("a write from this server's last time as primary still waits for the disk")]
     FormerWrite,
     /// The epoch is old, or cannot be made durable.
-    #[error("make the epoch durable")]
+    #[error("persist the epoch")]
     Epoch(#[from] EpochError),
     /// The real directory cannot be looked at.
-    #[error("look at the copy: {0}")]
+    #[error("inspect the copy: {0}")]
     Directory(Errno),
     /// The system gives no thread.
     #[error("start a thread")]
@@ -74,7 +74,7 @@ pub enum PrimaryStartError {
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
     /// The epoch is old, or cannot be made durable.
-    #[error("make the epoch durable")]
+    #[error("persist the epoch")]
     Epoch(#[from] EpochError),
     /// A newer record is in force.
     #[error(transparent)]
@@ -109,9 +109,9 @@ pub enum DrainError {
 #[derive(Debug, thiserror::Error)]
 pub enum StopError {
     /// The mount did not come off cleanly.
-    #[error("take the mount off")]
+    #[error("unmount the directory")]
     Unmount(#[from] UnmountError),
     /// The secondary may not have applied the last changes, although they were acknowledged.
-    #[error("make what was changed last the same on both copies")]
+    #[error("sync the last changes to both copies")]
     NotDrained(#[from] DrainError),
 }

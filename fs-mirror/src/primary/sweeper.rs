@@ -74,7 +74,7 @@ pub(super) fn join_within(thread: JoinHandle<()>, patience: Duration) {
     }
     if !thread.is_finished() {
         let name = thread.thread().name();
-        tracing::info!(name, "a thread of the former primary has not ended yet");
+        tracing::info!(name, "a thread of the former primary has not exited yet");
     } else if thread.join().is_err() {
         tracing::error!("a thread of the primary panicked");
     }

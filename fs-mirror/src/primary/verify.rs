@@ -35,13 +35,13 @@ const STANDSTILL_ATTEMPTS: usize = 60;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum VerifyError {
     /// No session runs, or it has ended.
-    #[error("the stream to the secondary has ended")]
+    #[error("the stream to the secondary was closed")]
     SessionOver,
     /// The secondary speaks version 2 of the stream.
     #[error("the secondary runs an earlier release, which cannot verify: update it first")]
     OldPeer,
     /// The answer does not fit the question.
-    #[error("the secondary could not answer; its log says why")]
+    #[error("the secondary could not respond; its log shows why")]
     BadAnswer,
     /// There was no moment without a request.
     #[error("requests of the application hang on the disk of the primary")]

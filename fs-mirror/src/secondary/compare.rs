@@ -228,7 +228,7 @@ fn match_or_make(tree: &mut ObjectTree, entry: &ListedEntry<'_>) -> Result<(), A
             tree.make(entry.place, entry.file, entry.kind, entry.attributes.mode)?
         }
         None => {
-            let failed = during("leave room for this server's own records");
+            let failed = during("reserve free space for this server's own records");
             with_room_of_readers(|| leave_inodes(&tree.copy).map_err(&failed))?;
             tree.make(entry.place, entry.file, entry.kind, entry.attributes.mode)?
         }

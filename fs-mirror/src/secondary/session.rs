@@ -91,13 +91,13 @@ impl OnReceipt {
 #[derive(Debug, thiserror::Error)]
 pub enum EndCause {
     /// We ended it.
-    #[error("the secondary ended the session")]
+    #[error("the secondary closed the session")]
     Finished,
     /// The connection failed, or the primary broke the protocol.
     #[error(transparent)]
     Link(#[from] LinkError),
     /// Nothing was heard of the primary.
-    #[error("the primary was silent for {silent:?}")]
+    #[error("the primary sent nothing for {silent:?}")]
     Silent {
         /// For how long.
         silent: Duration,
@@ -166,7 +166,7 @@ pub enum AcceptError {
     #[error("open the copy")]
     Directory(#[source] ApplyError),
     /// The place for files that are set aside could not be made.
-    #[error("make {place} for what is set aside")]
+    #[error("create {place} for diverged files")]
     Aside {
         /// The directory.
         place: std::path::PathBuf,
@@ -175,7 +175,7 @@ pub enum AcceptError {
         source: io::Error,
     },
     /// The connection failed.
-    #[error("answer the primary")]
+    #[error("respond to the primary")]
     Link(#[from] LinkError),
     /// The system gives no thread.
     #[error("start a thread for the session")]
@@ -253,7 +253,7 @@ impl ApplySession {
         let counters = Arc::new(Counters::default());
         let has_notices = link.has_notices();
         let unmarked = match options.diverged_since {
-            Some(_) => Some("a force left this copy behind"),
+            Some(_) => Some("this copy diverged in a forced promotion"),
             None => (!has_notices).then_some("the primary runs a release without journals"),
         };
         let (sender, receiver) = link.split();

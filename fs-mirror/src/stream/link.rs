@@ -60,7 +60,7 @@ pub enum LinkError {
     #[error("mirror link without TLS 1.3")]
     NotTls13,
     /// The peer sent something that is not allowed.
-    #[error("peer of the mirror link broke the protocol")]
+    #[error("peer of the mirror link violated the protocol")]
     Wire(#[from] WireError),
     /// The peer closed the connection.
     #[error("peer closed the mirror link")]
@@ -72,7 +72,7 @@ pub enum LinkError {
         bytes: u64,
     },
     /// The peer did not answer in time.
-    #[error("no answer on the mirror link within {waited:?}")]
+    #[error("no response on the mirror link within {waited:?}")]
     TimedOut {
         /// How long we waited.
         waited: Duration,
@@ -199,7 +199,7 @@ impl Link {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                     return Err(LinkError::Closed);
                 }
-                Err(error) => return Err(from_io("shake hands on", error)),
+                Err(error) => return Err(from_io("complete the handshake on", error)),
             }
             // Looked at after every step: a peer that sends a byte now and then must not hold us up.
             if tls.is_handshaking() && Instant::now() >= deadline {

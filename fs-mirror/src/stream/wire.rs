@@ -58,7 +58,7 @@ pub enum WireError {
     #[error("unknown frame type {0}")]
     UnknownType(u8),
     /// The payload is shorter than its type needs.
-    #[error("frame of type {0} is cut short")]
+    #[error("frame of type {0} is truncated")]
     Truncated(u8),
     /// The payload is longer than its type allows.
     #[error("frame of type {kind} has {bytes} bytes too many")]

@@ -139,7 +139,7 @@ impl Keeper {
     }
 
     fn set(&self) -> Result<&OwnedFd, ApplyError> {
-        let failed = during("make a directory for what is set aside");
+        let failed = during("create a directory for diverged files");
         if self.set.get().is_none() {
             let made = self.make_set();
             made.map_err(|error| failed(Errno::from_io_error(&error).unwrap_or(Errno::IO)))?;
@@ -192,7 +192,7 @@ impl Keeper {
         let is_top = !is_regular(stat) && moved != above;
         let suspected = directory_below(self.set()?, Path::new(SUSPECTED))?;
         let noted = self.note(&suspected, stat.st_ino, is_top);
-        noted.map_err(during("note a file that may have to be set aside"))?;
+        noted.map_err(during("record a file that may have diverged"))?;
         self.suspected
             .lock()
             .insert(stat.st_ino, MovedIn::noted_now());
@@ -264,7 +264,7 @@ impl Keeper {
 
     fn forget_kept(&self, stat: &Stat) -> Result<(), ApplyError> {
         let kept = directory_below(self.set()?, Path::new(KEPT))?;
-        let failed = during("forget what was set aside of a file before");
+        let failed = during("remove the record of a saved diverged file");
         match rustix::fs::unlinkat(&kept, stat.st_ino.to_string(), AtFlags::empty()) {
             Ok(()) => rustix::fs::fsync(&kept).map_err(failed),
             Err(Errno::NOENT) => Ok(()),
@@ -304,8 +304,7 @@ impl Keeper {
         if rustix::fs::statat(&kept, number.as_str(), AtFlags::SYMLINK_NOFOLLOW).is_ok() {
             return Ok(());
         }
-        let source =
-            content::open_to_read(file).map_err(during("open a file that is to be set aside"))?;
+        let source = content::open_to_read(file).map_err(during("open a diverged file"))?;
         let partial = directory_below(self.set()?, Path::new(PARTIAL))?;
         let begun = begin_partial(&partial, &source).map_err(during("stat"))?;
         let path = self.path_of(file, inode, former);
@@ -313,9 +312,7 @@ impl Keeper {
             content::copy(&source, &partial, &begun, &self.is_stopped).map_err(
                 |error| match error {
                     CopyError::NoRoom { needed, free } => ApplyError::NoRoom { needed, free },
-                    CopyError::System(errno) => {
-                        during("copy a file that is to be set aside")(errno)
-                    }
+                    CopyError::System(errno) => during("copy a diverged file")(errno),
                 },
             )?;
         }
@@ -323,7 +320,7 @@ impl Keeper {
         let parent = self.under_free_name(&path, |parent, name| {
             rustix::fs::linkat(&partial, begun.as_str(), parent, name, AtFlags::empty())
         })?;
-        let failed = during("set a file aside");
+        let failed = during("save a diverged file");
         rustix::fs::fsync(&parent).map_err(&failed)?;
         rustix::fs::renameat(&partial, begun.as_str(), &kept, number.as_str()).map_err(&failed)?;
         rustix::fs::fsync(&kept).map_err(&failed)
@@ -367,7 +364,7 @@ impl Keeper {
         let file = match rustix::fs::openat(directory, name, flags, Mode::empty()) {
             Ok(file) => file,
             Err(Errno::NOENT) => return Ok(()),
-            Err(errno) => return Err(during("open a file that is to be set aside")(errno)),
+            Err(errno) => return Err(during("open a diverged file")(errno)),
         };
         let stat = rustix::fs::fstat(&file).map_err(during("stat"))?;
         if is_shared || !self.is_moved(directory, name, &file, &stat)? {
@@ -435,7 +432,7 @@ impl Keeper {
             let group = Some(Gid::from_raw(stat.st_gid));
             rustix::fs::chownat(parent, to, owner, group, AtFlags::SYMLINK_NOFOLLOW)
         })?;
-        rustix::fs::fsync(&parent).map_err(during("set a file aside"))
+        rustix::fs::fsync(&parent).map_err(during("save a diverged file"))
     }
 
     /// Remembers a directory that goes, should it have been empty.
@@ -464,7 +461,7 @@ impl Keeper {
         path: &Path,
         put: impl Fn(&OwnedFd, &[u8]) -> Result<(), Errno>,
     ) -> Result<OwnedFd, ApplyError> {
-        let failed = during("set a file aside");
+        let failed = during("save a diverged file");
         let name = path.file_name().ok_or_else(|| failed(Errno::INVAL))?;
         let parent = directory_below(self.set()?, path.parent().unwrap_or(Path::new("")))?;
         for number in 1..=NAMES_MAX {
@@ -534,7 +531,7 @@ fn name_of(file: BorrowedFd<'_>) -> io::Result<PathBuf> {
 
 /// Opens `path` below `top`, making what is missing, step by step: a path may be longer than the system takes at once.
 fn directory_below(top: &OwnedFd, path: &Path) -> Result<OwnedFd, ApplyError> {
-    let failed = during("make a directory for what is set aside");
+    let failed = during("create a directory for diverged files");
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let mut directory = rustix::fs::openat(top, c".", flags, Mode::empty()).map_err(&failed)?;
     for component in path.components() {

@@ -30,7 +30,7 @@ pub enum ReplicatorEvent {
 #[derive(Debug, thiserror::Error)]
 pub enum LossCause {
     /// Nothing was heard of the peer.
-    #[error("the secondary was silent for {silent:?}")]
+    #[error("the secondary did not respond for {silent:?}")]
     Silent {
         /// For how long.
         silent: Duration,
@@ -61,10 +61,10 @@ pub enum LossCause {
     #[error(transparent)]
     Link(#[from] LinkError),
     /// The peer acknowledged a change that is not in flight.
-    #[error("the secondary broke the protocol")]
+    #[error("the secondary violated the protocol")]
     Acknowledgement(#[from] NotInFlight),
     /// The peer answers in a later epoch: this server is not the primary any more.
-    #[error("the secondary answers in epoch {theirs}, ours is {ours}")]
+    #[error("the secondary is at epoch {theirs}, ours is {ours}")]
     NewerEpoch {
         /// Epoch of the frame.
         theirs: Epoch,
@@ -75,15 +75,15 @@ pub enum LossCause {
     #[error("{0}")]
     Abandoned(&'static str),
     /// The peer would not go on over another link.
-    #[error("the secondary did not take another link: {0}")]
+    #[error("the secondary did not accept another link: {0}")]
     NotResumed(RefusalReason),
     /// The link was silent, and no other one could be used in its place.
     #[error(
-        "the link to the secondary was silent, and the session could not go on over another one: {0}"
+        "the link to the secondary stopped responding, and the session could not continue over another one: {0}"
     )]
     NotMoved(String),
     /// We ended it.
-    #[error("the primary ended the session")]
+    #[error("the primary closed the session")]
     Ended,
 }
 
@@ -103,7 +103,7 @@ pub enum AttachError {
         session: u64,
     },
     /// The session that should go on over another link is over.
-    #[error("session {session} does not run")]
+    #[error("session {session} is not running")]
     NotRunning {
         /// Its number.
         session: u64,
@@ -125,10 +125,12 @@ pub enum AttachError {
         last: u64,
     },
     /// A session in sync was asked for and the copies may differ: attach with a resync.
-    #[error("the copies may differ: the session must resynchronise")]
+    #[error("the copies may differ: the session must resync")]
     Diverged,
     /// The record still counts the peer, although changes that were answered may have been lost with the last session.
-    #[error("the secondary may lack queued changes: the record must drop it first")]
+    #[error(
+        "the secondary may be missing queued changes: the cluster state must mark it out of date first"
+    )]
     NotDropped,
     /// This server may not serve any more.
     #[error("this server is not primary any more")]
@@ -160,7 +162,7 @@ pub enum WaitError {
 
 /// The record is older than the one in force.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("record of epoch {given}, in force is {current}")]
+#[error("record of epoch {given}, the current one is {current}")]
 pub struct StaleRecord {
     /// Epoch of the record.
     pub given: Epoch,

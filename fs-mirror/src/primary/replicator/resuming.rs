@@ -61,7 +61,7 @@ fn move_session(session: &Session, mut link: Link, mut hello: Hello) -> Result<(
             Err(AttachError::Refused(reason))
         }
         Ok(HelloReply::Accepted) => {
-            let why = "the secondary began another session".to_owned();
+            let why = "the secondary started another session".to_owned();
             session.end(LossCause::NotMoved(why));
             Err(AttachError::NotRunning {
                 session: hello.session,

@@ -400,7 +400,7 @@ impl<C: Completion> ResyncWork<'_, C> {
             && let Ok(path) = fs.path_below_root(&held.inode)
         {
             let (directory, path) = (copy.directory().display(), path.escape_ascii());
-            tracing::info!(module = %copy.module(), "reintegrating {directory}/{path}");
+            tracing::info!(module = %copy.module(), "resyncing {directory}/{path}");
         }
     }
 
@@ -518,7 +518,7 @@ impl<C: Completion> ResyncSource<C> {
 
     /// Without being read the file cannot be compared, so this session cannot succeed.
     fn unreadable(&self, errno: Errno) -> Over {
-        tracing::warn!(%errno, "could not read a file for the secondary: the session ends");
+        tracing::warn!(%errno, "could not read a file for the secondary: closing the session");
         self.fs.abandon(self.session, "a file cannot be read");
         Over
     }

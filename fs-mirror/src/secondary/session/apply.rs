@@ -377,7 +377,7 @@ impl Files {
             Err(Errno::NOSPC) => self.room.take_in(&*object.fd()?, end, bytes),
             outcome => outcome,
         };
-        taken.map_err(during("leave room for this server's own records"))
+        taken.map_err(during("reserve free space for this server's own records"))
     }
 
     fn compare(

@@ -281,7 +281,7 @@ impl Receiver {
         if let Err(error) = self
             .copy
             .journal
-            .give_up("this copy could not take a change")
+            .give_up("this copy could not apply a change")
         {
             tracing::warn!(module = self.copy.module(), %error, "could not remove the journal");
         }
