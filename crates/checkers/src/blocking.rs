@@ -30,7 +30,7 @@ impl Place {
             work()
         });
         job.await
-            .map_err(|error| Fault::Unclear(format!("the look failed: {error}")))
+            .map_err(|error| Fault::Unclear(format!("the check failed: {error}")))
     }
 }
 

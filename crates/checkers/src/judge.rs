@@ -208,7 +208,7 @@ impl Judge {
             })
             .map(|(rule, name)| Reason {
                 label: rule.label.clone(),
-                text: format!("the first look at {name} has not ended yet"),
+                text: format!("the first check of {name} has not finished yet"),
                 resources: vec![name],
             })
     }

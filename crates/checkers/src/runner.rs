@@ -136,7 +136,7 @@ async fn watch(look: &dyn Look, checker: &Checker, resources: &Resources, permit
     };
     if !delay.is_zero() {
         let delay = words::duration(delay);
-        let detail = format!("the first look comes {delay} after the start");
+        let detail = format!("the first check runs {delay} after the start");
         resources.remark(permit, name, &detail);
     }
     let mut ticks = interval_at(Instant::now() + delay, interval_of(checker));
@@ -182,7 +182,7 @@ async fn first_response(look: &dyn Look) -> String {
 fn unclear_for(looks: u64, why: String) -> String {
     match looks {
         ..UNCLEAR_MAX => why,
-        _ => format!("{why}; the last {looks} looks did not show whether it is up"),
+        _ => format!("{why}; the last {looks} checks did not show whether it is up"),
     }
 }
 

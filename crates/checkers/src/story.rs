@@ -121,7 +121,7 @@ async fn a_package_is_watched() {
     let verdict = agent.until(|verdict| verdict.waits.is_some()).await;
     let reason = verdict.waits.unwrap();
     assert_eq!(reason.label, "c_disk");
-    let said = "disk.sh ended: exit status 2; it starts again in 1 s";
+    let said = "disk.sh exited: exit status 2; it starts again in 1 s";
     assert!(reason.text.ends_with(said), "{}", reason.text);
     // The program starts again and says `up`.
     agent.until(|verdict| verdict.waits.is_none()).await;

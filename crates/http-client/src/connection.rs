@@ -197,13 +197,16 @@ async fn tunnel(stream: TcpStream, proxy: &Intercept, origin: &Origin) -> io::Re
     authorize(&mut request, proxy);
     let answer = exchange(stream, request).await?;
     if !answer.status().is_success() {
-        return Err(io::Error::other(format!("it answers {}", answer.status())));
+        return Err(io::Error::other(format!(
+            "it responds with {}",
+            answer.status()
+        )));
     }
     let tunnel = hyper::upgrade::on(answer.response).await;
     let tunnel = tunnel.map_err(io::Error::other)?;
     match tunnel.downcast::<TokioIo<TcpStream>>() {
         Ok(parts) if parts.read_buf.is_empty() => Ok(parts.io.into_inner()),
-        Ok(_) | Err(_) => Err(io::Error::other("it sends more than its answer")),
+        Ok(_) | Err(_) => Err(io::Error::other("it sends extra data after its response")),
     }
 }
 
@@ -219,7 +222,7 @@ async fn start_tls(
     origin: &Origin,
     trust: Option<Trust>,
 ) -> io::Result<Box<dyn Stream>> {
-    let trust = trust.ok_or_else(|| io::Error::other("no authority is trusted"))?;
+    let trust = trust.ok_or_else(|| io::Error::other("no certificate authority is trusted"))?;
     let name = ServerName::try_from(origin.name().to_owned()).map_err(io::Error::other)?;
     let stream = TlsConnector::from(trust).connect(name, stream).await?;
     Ok(Box::new(stream))

@@ -41,7 +41,7 @@ impl fmt::Display for Step {
             Step::Proxy(proxy) => write!(f, "connect through the proxy {proxy}"),
             Step::Tls(server) => write!(f, "start TLS with {server}"),
             Step::Send => f.write_str("send the request"),
-            Step::Read => f.write_str("read the answer"),
+            Step::Read => f.write_str("read the response"),
         }
     }
 }

@@ -30,7 +30,7 @@ impl Origin {
                 return Ok(Origin::new(scheme == "https", host, url.port_u16()));
             }
             (_, None) => "the URL has no host",
-            (_, Some(_)) => "the URL begins with neither https:// nor http://",
+            (_, Some(_)) => "the URL does not start with https:// or http://",
         };
         Err(io::Error::other(problem))
     }

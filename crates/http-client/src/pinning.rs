@@ -101,9 +101,11 @@ pub fn certificate_refusal(error: &io::Error) -> Option<String> {
         return None;
     };
     let why = match fault {
-        CertificateError::ApplicationVerificationFailure => "it has another fingerprint".to_owned(),
+        CertificateError::ApplicationVerificationFailure => {
+            "it has a different fingerprint".to_owned()
+        }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "another authority has signed it".to_owned()
+            "it is signed by a different authority".to_owned()
         }
         other => other.to_string(),
     };

@@ -58,7 +58,7 @@ impl Proxies {
         match self.for_origin(origin) {
             None => Ok(origin.clone()),
             Some(proxy) if proxy.uri().scheme_str() == Some("http") => Origin::of(proxy.uri()),
-            Some(_) => Err(io::Error::other("its URL must begin with http://")),
+            Some(_) => Err(io::Error::other("its URL must start with http://")),
         }
     }
 

@@ -167,8 +167,11 @@ async fn a_proxy_that_cannot_be_used_is_named_without_its_password() {
     let proxies = environment(&[("https_proxy", socks.as_str())]);
     let unknown = get("https://hooks.invalid/", &proxies, None).await;
     for (answer, cause) in [
-        (refused, "it answers 407 Proxy Authentication Required"),
-        (unknown, "its URL must begin with http://"),
+        (
+            refused,
+            "it responds with 407 Proxy Authentication Required",
+        ),
+        (unknown, "its URL must start with http://"),
     ] {
         let error = answer.unwrap_err();
         assert_eq!(error.step, Step::Proxy(address.to_string()));

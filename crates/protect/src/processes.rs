@@ -232,7 +232,7 @@ pub(crate) fn require_unused(
             );
             return Err(Error::new(
                 why,
-                "end that process, make it leave the directory, or name its unit too; then repeat the command",
+                "stop that process, make it leave the directory, or name its unit too; then repeat the command",
             ));
         }
     }

@@ -84,7 +84,7 @@ fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>> {
 /// The message of serde may quote a secret.
 fn unreadable(_: serde_json::Error) -> Error {
     Error::new(
-        "a task ended without a result, or the servers run different releases",
+        "a task exited without a result, or the servers run different releases",
         "skcli cluster state",
     )
 }

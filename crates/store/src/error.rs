@@ -25,7 +25,7 @@ pub enum OpenError {
     InUse(PathBuf),
     /// The content is damaged. It has been set aside; the directory is free for a new store.
     #[error(
-        "store {} is damaged and has been set aside as {}: this server must join again under a new id",
+        "store {} is damaged and has been moved to {}: this server must join again under a new id",
         directory.display(), quarantined.display()
     )]
     Damaged {
@@ -35,7 +35,7 @@ pub enum OpenError {
         quarantined: PathBuf,
     },
     /// The content is damaged and could not be moved away.
-    #[error("store {} is damaged and cannot be set aside", directory.display())]
+    #[error("store {} is damaged and cannot be moved away", directory.display())]
     DamagedInPlace {
         /// Directory of the store.
         directory: PathBuf,
@@ -65,7 +65,7 @@ pub enum StoreError {
     #[error("database operation failed")]
     Database(#[source] Arc<dyn std::error::Error + Send + Sync>),
     /// A flush or sync failed. From now on every commit fails: what reached the disk is unknown.
-    #[error("store failed earlier and acknowledges nothing any more")]
+    #[error("store failed earlier and accepts no more writes")]
     Failed(#[source] Arc<io::Error>),
     /// The key is longer than [`crate::KEY_BYTES_MAX`].
     #[error("key of {0} bytes is too long")]

@@ -60,7 +60,7 @@ fn check(digest: &Xxh3, expected: u128) -> io::Result<()> {
     }
     Err(io::Error::new(
         io::ErrorKind::InvalidData,
-        "the database is not as it was written",
+        "the database differs from what was written",
     ))
 }
 

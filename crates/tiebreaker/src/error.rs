@@ -20,12 +20,10 @@ pub enum Error {
     Settings(serde_json::Error),
     #[error("{} {problem}", .file.display())]
     SecretFile { file: PathBuf, problem: String },
-    #[error(
-        "cannot start a thread ({0}): look at the memory and the limit of tasks of this server"
-    )]
+    #[error("cannot start a thread ({0}): check the memory and the task limit of this server")]
     NoThread(io::Error),
     #[error(
-        "{what} did not answer within {seconds} s: check that it runs and that this server reaches it"
+        "{what} did not respond within {seconds} s: check that it is running and that this server can reach it"
     )]
     Silent { what: String, seconds: u64 },
 
@@ -38,20 +36,20 @@ pub enum Error {
         id: String,
         file: &'static str,
     },
-    #[error("{file} in {place} is no mark of Sidekick: choose another directory or prefix")]
+    #[error("{file} in {place} is not a Sidekick marker file: choose another directory or prefix")]
     ForeignMark { place: String, file: String },
     #[error(
-        "{place} lacks the folder {folder} or its mark, so it was emptied or is not the store that was set: make both servers reach the same store, or run `skcli cluster tiebreaker set` again"
+        "{place} is missing the folder {folder} or its marker file, so it was emptied or is not the store that was set: check that both servers reach the same store, or run `skcli cluster tiebreaker set` again"
     )]
     Unmarked { place: String, folder: String },
     #[error("{place} is full: free some space there, or raise its quota")]
     Full { place: String },
 
-    #[error("{} does not exist: mount the share on both servers, and make this directory in it", .directory.display())]
+    #[error("{} does not exist: mount the share on both servers, and create this directory in it", .directory.display())]
     NoDirectory { directory: PathBuf },
     #[error("{} is a local directory, not a network share: mount an NFS or SMB share of a third machine there, on both servers", .directory.display())]
     NoShare { directory: PathBuf },
-    #[error("the share at {} has no hard links, which pick the winner: use NFS, an SMB server that has them, or a bucket", .directory.display())]
+    #[error("the share at {} does not support hard links, which decide who gets the vote: use NFS, an SMB server that supports them, or a bucket", .directory.display())]
     NoLinks { directory: PathBuf },
     #[error("cannot {action} {}: {cause}; check that the share is mounted and that root of this server may write there", .path.display())]
     Share {
@@ -95,7 +93,7 @@ pub enum Error {
         code: String,
     },
     #[error(
-        "{place} refuses requests because its clock and that of this server differ: set both right, for example with NTP"
+        "{place} refuses requests because its clock differs from that of this server: synchronise both clocks, for example with NTP"
     )]
     WrongClock { place: String },
     #[error(
@@ -107,11 +105,11 @@ pub enum Error {
     )]
     Redirected { place: String },
     #[error(
-        "{place} has no conditional writes, which pick the winner: update it, or use another store"
+        "{place} does not support conditional writes, which decide who gets the vote: update it, or use another store"
     )]
     Unconditional { place: String },
     #[error(
-        "{place} answered with status {status} ({code}): check that this is the address of the store's API, and read its log"
+        "{place} responded with status {status} ({code}): check that this is the address of the store's API, and read its log"
     )]
     Answered {
         place: String,
@@ -134,7 +132,7 @@ pub enum Error {
         output: String,
         file: PathBuf,
     },
-    #[error("the switch says that {server} is off: if {server} runs, {} names another machine and must be corrected", .file.display())]
+    #[error("the switch reports that {server} is off: if {server} is running, {} names another machine and must be corrected", .file.display())]
     SwitchedOff { server: String, file: PathBuf },
 
     #[error(
@@ -142,7 +140,7 @@ pub enum Error {
     )]
     NoRouter { address: IpAddr, what: &'static str },
     #[error(
-        "the router {address} does not answer a ping ({cause}): check the cable of this server, and that the router answers pings"
+        "the router {address} does not respond to a ping ({cause}): check the cable of this server, and that the router responds to pings"
     )]
     NoEcho { address: IpAddr, cause: io::Error },
 }

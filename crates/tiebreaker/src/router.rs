@@ -28,7 +28,7 @@ impl Client {
 fn unfitness(address: IpAddr, own: &[IpAddr]) -> Option<&'static str> {
     match address {
         _ if address.is_loopback() => Some("a loopback address"),
-        _ if address.is_unspecified() => Some("the address of no host"),
+        _ if address.is_unspecified() => Some("the unspecified address"),
         _ if address.is_multicast() => Some("a multicast address"),
         _ if own.contains(&address) => Some("an address of this server"),
         IpAddr::V4(v4) if v4.is_broadcast() => Some("a broadcast address"),
@@ -84,14 +84,14 @@ mod tests {
             ));
             ping(address).await.unwrap();
             filter(&format!("{echo} type echo-request reject"));
-            refusal(ping(address).await, "does not answer");
+            refusal(ping(address).await, "does not respond");
             filter(&format!("{echo} type echo-request drop"));
             let asked = Instant::now();
-            refusal(ping(address).await, "does not answer");
+            refusal(ping(address).await, "does not respond");
             assert!(asked.elapsed() < Duration::from_secs(1));
         }
         run("ip link set lan down");
-        refusal(ping("10.0.1.1").await, "does not answer");
+        refusal(ping("10.0.1.1").await, "does not respond");
     }
 
     #[tokio::test]
@@ -102,7 +102,7 @@ mod tests {
         );
         for (addresses, what) in [
             ("127.0.0.9 ::1 ::ffff:127.0.0.1", "loopback"),
-            ("0.0.0.0 ::", "no host"),
+            ("0.0.0.0 ::", "the unspecified address"),
             ("224.0.0.1 ff02::1", "multicast"),
             ("255.255.255.255", "broadcast"),
             ("fe80::1", "link-local"),

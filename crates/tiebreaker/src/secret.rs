@@ -79,9 +79,9 @@ pub(crate) fn unquoted(value: &str) -> &str {
 fn private_text(path: &Path) -> Result<String, String> {
     let unreadable = |error: std::io::Error| match error.kind() {
         ErrorKind::NotFound => {
-            "does not exist on this server: create it, for root alone (chmod 600)".to_owned()
+            "does not exist on this server: create it, readable only by root (chmod 600)".to_owned()
         }
-        _ => format!("cannot be read ({error}): make it a text file of root"),
+        _ => format!("cannot be read ({error}): it must be a text file owned by root"),
     };
     // Opening a pipe would wait for a writer.
     let file = std::fs::File::options()
@@ -91,7 +91,7 @@ fn private_text(path: &Path) -> Result<String, String> {
         .map_err(unreadable)?;
     let facts = file.metadata().map_err(unreadable)?;
     if !facts.is_file() || facts.len() > FILE_BYTES_MAX {
-        return Err("is no small text file: name the file that holds the secret".to_owned());
+        return Err("is not a small text file: name the file that holds the secret".to_owned());
     }
     if facts.uid() != 0 {
         return Err(format!(
@@ -101,7 +101,7 @@ fn private_text(path: &Path) -> Result<String, String> {
     }
     if facts.mode() & 0o077 != 0 {
         return Err(format!(
-            "is open to others than root: run `chmod 600 {}`",
+            "is accessible to users other than root: run `chmod 600 {}`",
             path.display()
         ));
     }
@@ -153,7 +153,7 @@ mod tests {
             ("chmod 602 $F", "chmod 600"),
             ("chmod 600 $F; chown 1 $F", "chown root"),
             ("rm $F", "does not exist"),
-            ("mkfifo -m 600 $F", "no small text file"),
+            ("mkfifo -m 600 $F", "not a small text file"),
         ] {
             run(&format!("F={}; {change}", file.display()));
             refusal(SecretFile::read(&file), advice);

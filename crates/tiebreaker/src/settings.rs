@@ -184,7 +184,7 @@ fn bucket(
     let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
     if !path.split('/').all(is_plain) || path.len() > 512 {
         return Err(Error::invalid(
-            "the bucket or the prefix has no usable name",
+            "the name of the bucket or the prefix is not valid",
             "give s3://BUCKET/PREFIX with letters, digits, '-', '_' and '.' between the slashes",
         ));
     }
@@ -200,7 +200,7 @@ fn bucket(
         .unwrap_or(REGION_USUAL);
     if !is_plain(region) {
         return Err(Error::invalid(
-            "the region has no usable name",
+            "the name of the region is not valid",
             "give one such as eu-west-3",
         ));
     }
@@ -223,8 +223,8 @@ fn region_of(host: &str) -> Option<&str> {
 pub(crate) fn url(text: &str) -> Result<Uri, Error> {
     if text.contains(['?', '@', '#']) {
         return Err(Error::invalid(
-            "the URL has a query or a password, which everybody who sees the cluster could read",
-            "put the key or the SAS token (what follows the '?') into a file of root, and name that with --secret-file",
+            "the URL has a query or a password, which every user who can view the cluster could read",
+            "put the key or the SAS token (what follows the '?') into a file owned by root, and name that with --secret-file",
         ));
     }
     let is_usable = |url: &Uri| {
@@ -240,7 +240,7 @@ pub(crate) fn url(text: &str) -> Result<Uri, Error> {
     };
     text.parse().ok().filter(is_usable).ok_or_else(|| {
         Error::invalid(
-            "the address of the store is no usable URL",
+            "the address of the store is not a valid URL",
             "give https://HOST or https://HOST:PORT, and in a path only letters, digits, '-', '_' and '.'",
         )
     })
@@ -256,7 +256,7 @@ fn needed(secret_file: Option<&Path>) -> Result<PathBuf, Error> {
     absolute(secret_file.ok_or_else(|| {
         Error::invalid(
             "this store needs a key",
-            "put it into a file of root on both servers, and name that with --secret-file",
+            "put it into a file owned by root on both servers, and name that with --secret-file",
         )
     })?)
 }
@@ -269,8 +269,8 @@ pub(crate) fn absolute(path: &Path) -> Result<PathBuf, Error> {
     if !is_text || !path.is_absolute() || path.components().any(|part| part == Component::ParentDir)
     {
         return Err(Error::invalid(
-            format!("{path:?} is no plain absolute path"),
-            "give one that begins with '/' and has no '..'",
+            format!("{path:?} is not a plain absolute path"),
+            "give one that starts with '/' and has no '..'",
         ));
     }
     Ok(path.components().collect())
@@ -337,9 +337,24 @@ mod tests {
             ("/mnt/../etc", None, None, "no '..'"),
             ("/mnt/nas", nas, None, "only a bucket"),
             ("/mnt/nas", None, key, "no secret file"),
-            ("s3://", nas, key, "no usable name"),
-            ("s3://shops/../other", nas, key, "no usable name"),
-            ("s3://id:hush@shops", nas, key, "no usable name"),
+            (
+                "s3://",
+                nas,
+                key,
+                "the name of the bucket or the prefix is not valid",
+            ),
+            (
+                "s3://shops/../other",
+                nas,
+                key,
+                "the name of the bucket or the prefix is not valid",
+            ),
+            (
+                "s3://id:hush@shops",
+                nas,
+                key,
+                "the name of the bucket or the prefix is not valid",
+            ),
             ("s3://shops", None, key, "--endpoint"),
             ("s3://shops", nas, None, "--secret-file"),
             ("s3://shops", nas, Some("key"), "absolute path"),

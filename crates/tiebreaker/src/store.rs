@@ -177,7 +177,7 @@ impl Client {
             if self.ask(store, Lane::Upkeep, key, create).await? != Answer::Created {
                 return Err(Error::invalid(
                     format!("{} refuses to create a new name", store.place),
-                    "mend the store, or set another one",
+                    "repair the store, or set another one",
                 ));
             }
             self.remove(store, &name).await?;
@@ -266,7 +266,7 @@ impl Client {
             }
         };
         let what = match web::proxy_for(&store.place, &self.proxies) {
-            Some(proxy) => format!("{}, asked through the proxy {proxy},", store.place),
+            Some(proxy) => format!("{}, contacted through the proxy {proxy},", store.place),
             None => store.place.to_string(),
         };
         // Boxed, or each caller's future would hold several connections' worth of state.
@@ -285,7 +285,7 @@ impl Key {
     fn record(store: &Store, name: &str) -> Result<Key, Error> {
         if name == FOLDER_MARK {
             return Err(Error::invalid(
-                format!("{name} is the mark of the folder"),
+                format!("{name} is the marker file of the folder"),
                 "choose another name",
             ));
         }
@@ -298,7 +298,7 @@ impl Key {
             .find(|name| !is_plain(name))
         {
             return Err(Error::invalid(
-                format!("{odd:?} is no name in a store"),
+                format!("{odd:?} is not a valid name in a store"),
                 "use letters, digits, '-', '_' and '.'",
             ));
         }

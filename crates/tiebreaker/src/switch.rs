@@ -164,7 +164,7 @@ impl Device<'_> {
     async fn ask(&self, action: Action) -> Result<Power, Error> {
         let (word, purpose, limit) = match action {
             Action::Off => ("off", "switch off", RUN_MAX + self.off_timeout()),
-            Action::Status => ("status", "ask the switch of", RUN_MAX),
+            Action::Status => ("status", "query the switch of", RUN_MAX),
         };
         let asked = async {
             let (agent, input) = (
@@ -198,7 +198,7 @@ impl Device<'_> {
 fn options_file(switch: &Switch, server: &str) -> Result<PathBuf, Error> {
     switch.options.get(server).cloned().ok_or_else(|| {
         Error::invalid(
-            format!("no file says how to reach the switch of {server}"),
+            format!("there is no options file for the switch of {server}"),
             "set the tie-breaker with --options SERVER=FILE for both servers",
         )
     })
@@ -207,7 +207,7 @@ fn options_file(switch: &Switch, server: &str) -> Result<PathBuf, Error> {
 fn find(agent: &str) -> Result<PathBuf, Error> {
     if !agent.starts_with("fence_") || !is_plain(agent) || NO_SWITCHES.contains(&agent) {
         return Err(Error::invalid(
-            format!("{agent:?} is no fence agent that cuts the power"),
+            format!("{agent:?} is not a fence agent that cuts the power"),
             "give a name such as fence_ipmilan or fence_redfish, without a directory",
         ));
     }

@@ -234,7 +234,7 @@ fn a_start_does_not_wait_for_looks_that_come_later() {
         let waits = judge.look(at(0), &rules, &local, None).waits;
         waits.map(|reason| reason.text)
     };
-    let said = "the first look at ping.a has not ended yet".to_owned();
+    let said = "the first check of ping.a has not finished yet".to_owned();
     assert_eq!(waits_for(Init), Some(said));
     assert_eq!(waits_for(Up), None);
 }

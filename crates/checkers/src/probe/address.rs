@@ -30,14 +30,14 @@ impl Look for Address {
         let ask = move || programs.other_owner(address);
         match self.place.run(ask).await? {
             Some(story) => Err(Fault::Down(story)),
-            None => Ok(format!("nobody else has {address}")),
+            None => Ok(format!("no other machine has {address}")),
         }
     }
 
     fn silence(&self) -> Fault {
         let address = self.address;
         Fault::Unclear(format!(
-            "the search for other owners of {address} does not end"
+            "the search for other owners of {address} does not finish"
         ))
     }
 }

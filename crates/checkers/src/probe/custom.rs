@@ -92,7 +92,7 @@ impl Custom {
         let before = self.resources.news(&self.resource);
         tokio::select! {
             ended = self.programs.run(&self.program, &arguments) => match ended {
-                Ok(how) => format!("{} ended: {how}", self.program),
+                Ok(how) => format!("{} exited: {how}", self.program),
                 Err(why) => format!("{} cannot run: {why}", self.program),
             },
             why = self.falls_silent(permit, &arguments, before) => format!("{} {why}", self.program),
@@ -124,7 +124,7 @@ impl Custom {
             {
                 Meaning::Down(why) => return why,
                 Meaning::Overdue(why) => Some(format!(
-                    "{program} {why}; see whether the application hangs. With timeout=\"60s\" in <custom> silence counts as down, with timeout=\"0\" as nothing"
+                    "{program} {why}; check whether the application hangs. With timeout=\"60s\" in <custom> a missing report counts as down, with timeout=\"0\" it is ignored"
                 )),
                 Meaning::Nothing => None,
             };
@@ -200,7 +200,7 @@ mod tests {
     async fn the_pause_grows_to_its_limit() {
         let seen = details("quits", None, 1000).await;
         let said =
-            |pause| format!("down: quits ended: exit status 1; it starts again in {pause} ms");
+            |pause| format!("down: quits exited: exit status 1; it starts again in {pause} ms");
         assert_eq!(seen, [100, 200, 300].map(said));
     }
 

@@ -68,7 +68,7 @@ impl HealthUrl {
     async fn ask(&self, to: SocketAddr, tls: Option<&TlsConnector>) -> Result<(), Fault> {
         match self.status_at(to, tls).await {
             Ok(200) => Ok(()),
-            Ok(status) => Err(Fault::Down(format!("{} answers {status}", self.url))),
+            Ok(status) => Err(Fault::Down(format!("{} returns {status}", self.url))),
             Err(error) => Err(fault_of(&error, format!("{}: {error}", self.url))),
         }
     }
@@ -100,11 +100,11 @@ impl Look for HealthUrl {
                 .await?;
             *self.ready_at.lock() = Some(Instant::now());
         }
-        Ok(format!("{} answers 200", self.url))
+        Ok(format!("{} returns 200", self.url))
     }
 
     fn silence(&self) -> Fault {
-        self.host.silence(format!("{} does not answer", self.url))
+        self.host.silence(format!("{} does not respond", self.url))
     }
 }
 
@@ -117,7 +117,7 @@ fn connector(bundles: &[PathBuf]) -> Result<TlsConnector, Fault> {
     }
     if roots.is_empty() {
         return Err(Fault::Unclear(
-            "this server trusts no authority: install ca-certificates".to_owned(),
+            "this server trusts no certificate authority: install ca-certificates".to_owned(),
         ));
     }
     Ok(http_client::trusting(roots).into())
@@ -138,7 +138,7 @@ async fn status(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) 
             .parse()
             .ok()
     };
-    code().ok_or_else(|| io::Error::other("the answer is not HTTP"))
+    code().ok_or_else(|| io::Error::other("the response is not HTTP"))
 }
 
 #[cfg(test)]
@@ -173,7 +173,7 @@ mod tests {
         url.bundles = Some(vec![bundle.path().to_owned()]);
         for (trusted, answer, fault) in [
             (&own, "HTTP/1.1 200 OK", None),
-            (&own, "HTTP/1.0 404 Not Found", Some("answers 404")),
+            (&own, "HTTP/1.0 404 Not Found", Some("returns 404")),
             (&own, "SSH-2.0- 200", Some("not HTTP")),
             (&other, "HTTP/1.1 200 OK", Some("certificate")),
         ] {

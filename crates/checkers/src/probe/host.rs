@@ -116,7 +116,7 @@ impl Host {
         let Known { addresses, taken } = &*self.known.lock();
         let mut stories = addresses.iter().map(|address| taken.get(&address.ip()));
         match stories.next() {
-            None => Fault::Unclear(format!("nobody says which address {} has", self.name)),
+            None => Fault::Unclear(format!("the name {} has not been resolved", self.name)),
             Some(Some(story)) if stories.all(|story| story.is_some()) => {
                 unclear(Fault::Down(what), Some(story))
             }

@@ -72,7 +72,7 @@ impl Wanted {
         };
         let name = &entry.name;
         if !entry.is_up {
-            return Err(Fault::Down(format!("{name} is switched off")));
+            return Err(Fault::Down(format!("{name} is administratively down")));
         }
         if !entry.has_carrier {
             return Err(Fault::Down(format!("{name} has no carrier")));
@@ -151,7 +151,7 @@ mod tests {
         for (address, said) in [
             ("10.9.9.9", Ok("wide has a carrier")),
             ("10.1.2.9", Err("lan has no carrier")),
-            ("fd00::9", Err("six is switched off")),
+            ("fd00::9", Err("six is administratively down")),
             (
                 "fd01::9",
                 Ok("no interface has a subnet that contains fd01::9"),

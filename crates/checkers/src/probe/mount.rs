@@ -61,14 +61,14 @@ impl Look for Mount {
         if !status.success() {
             // The mirror itself reports a disk that fails and a mount that is lost.
             return Err(Fault::Unclear(format!(
-                "stat -f {name} ended with {status}"
+                "stat -f {name} failed with {status}"
             )));
         }
-        Ok(format!("{name} answers"))
+        Ok(format!("{name} responds"))
     }
 
     fn silence(&self) -> Fault {
-        let down = || Fault::Down(format!("{} does not answer", self.path.display()));
+        let down = || Fault::Down(format!("{} does not respond", self.path.display()));
         self.check_right().err().unwrap_or_else(down)
     }
 }

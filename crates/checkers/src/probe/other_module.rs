@@ -50,6 +50,8 @@ impl Look for OtherModule {
             return url.silence();
         }
         let (name, place) = (&self.name, self.place());
-        Fault::Unclear(format!("{place} does not say whether module {name} serves"))
+        Fault::Unclear(format!(
+            "{place} does not report whether module {name} serves"
+        ))
     }
 }

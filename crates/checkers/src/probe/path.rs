@@ -47,7 +47,7 @@ impl Look for Path {
 
     fn silence(&self) -> Fault {
         Fault::Unclear(format!(
-            "nobody says whether {} exists",
+            "the file system does not report whether {} exists",
             self.path.display()
         ))
     }

@@ -30,16 +30,16 @@ impl Look for Ping {
     }
 
     fn silence(&self) -> Fault {
-        let said = format!("{} does not answer", self.host.name());
+        let said = format!("{} does not respond", self.host.name());
         self.host.silence(said)
     }
 }
 
 async fn ask(to: SocketAddr) -> Found {
     match host_net::ping(to, u16::MAX, INTERVAL).await {
-        Ok(()) => Ok(format!("{} answers", to.ip())),
+        Ok(()) => Ok(format!("{} responds", to.ip())),
         Err(error) => {
-            let said = format!("{} cannot be asked: {error}", to.ip());
+            let said = format!("{} cannot be pinged: {error}", to.ip());
             Err(fault_of(&error, said))
         }
     }
@@ -65,7 +65,7 @@ impl AnyPing {
 impl Look for AnyPing {
     async fn look(&self) -> Found {
         if self.pings.is_empty() {
-            return Err(Fault::Down("there is no host to ask".to_owned()));
+            return Err(Fault::Down("there is no host to ping".to_owned()));
         }
         let found = select_ok(self.pings.iter().map(Ping::look)).await;
         found.map(|(answer, _)| answer)
@@ -74,8 +74,8 @@ impl Look for AnyPing {
     fn silence(&self) -> Fault {
         let names: Vec<&str> = self.pings.iter().map(|ping| ping.host.name()).collect();
         Fault::Down(match names.as_slice() {
-            [one] => format!("{one} does not answer"),
-            several => format!("none of {} answers", several.join(", ")),
+            [one] => format!("{one} does not respond"),
+            several => format!("none of {} responds", several.join(", ")),
         })
     }
 }
@@ -127,6 +127,6 @@ mod tests {
         let hosts = ["x".repeat(300), "127.0.0.1".to_owned()];
         let programs: Arc<dyn Programs> = Nobody::at_all();
         let found = once(&AnyPing::new(&hosts, &programs), LIMIT).await;
-        assert_eq!(found, Ok("127.0.0.1 answers".to_owned()));
+        assert_eq!(found, Ok("127.0.0.1 responds".to_owned()));
     }
 }

@@ -26,7 +26,7 @@ impl Look for Tcp {
 
     fn silence(&self) -> Fault {
         let host = self.host.name();
-        let said = format!("{host} port {} does not answer", self.port);
+        let said = format!("{host} port {} does not respond", self.port);
         self.host.silence(said)
     }
 }
@@ -100,7 +100,7 @@ mod tests {
         let tcp = Tcp::new(Host::new("127.0.0.1", Nobody::at_all()), address.port());
         let found = once(&tcp, Duration::from_millis(200)).await;
         let port = address.port();
-        let said = format!("127.0.0.1 port {port} does not answer within 200 ms");
+        let said = format!("127.0.0.1 port {port} does not respond within 200 ms");
         assert_eq!(found, Err(Fault::Down(said)));
     }
 }

@@ -72,7 +72,7 @@ impl Look for Unit {
 
     fn silence(&self) -> Fault {
         let name = &self.name;
-        Fault::Unclear(format!("systemd does not say whether {name} is active"))
+        Fault::Unclear(format!("systemd does not report whether {name} is active"))
     }
 }
 
@@ -122,14 +122,14 @@ fn judge(name: &str, answer: &str) -> Found {
     match value(answer, "ActiveState") {
         Some(state @ ("active" | "reloading" | "refreshing")) => Ok(format!("{name} is {state}")),
         Some(_) if value(answer, "LoadState") == Some("not-found") => {
-            Err(Fault::Down(format!("systemd knows no unit {name}")))
+            Err(Fault::Down(format!("systemd has no unit {name}")))
         }
         Some(state @ ("activating" | "deactivating")) => {
             Err(Fault::Unclear(format!("{name} is {state}")))
         }
         Some(state) => Err(Fault::Down(format!("{name} is {state}"))),
         None => Err(Fault::Unclear(format!(
-            "systemctl says nothing about {name}"
+            "systemctl reports nothing about {name}"
         ))),
     }
 }
@@ -200,9 +200,9 @@ mod tests {
             ("LoadState=loaded\nActiveState=failed", down("x is failed")),
             (
                 "LoadState=not-found\nActiveState=inactive",
-                down("systemd knows no unit x"),
+                down("systemd has no unit x"),
             ),
-            ("", unclear("systemctl says nothing about x")),
+            ("", unclear("systemctl reports nothing about x")),
         ] {
             assert_eq!(judge("x", answer), found, "{answer}");
         }
@@ -235,7 +235,7 @@ mod tests {
         for (systemctl, said) in [
             ("/nothing/systemctl", "systemctl cannot run: No such file"),
             ("false", "systemctl failed"),
-            ("true", "systemctl says nothing about x"),
+            ("true", "systemctl reports nothing about x"),
         ] {
             let found = Unit {
                 systemctl,

@@ -159,7 +159,7 @@ async fn detail_of_unclear(resources: &Resources, resource: &str) -> String {
     let until = async {
         loop {
             let detail = resources.snapshot()[&name(resource)].detail.clone();
-            if detail.ends_with(" looks did not show whether it is up") {
+            if detail.ends_with(" checks did not show whether it is up") {
                 return detail;
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -188,11 +188,11 @@ async fn looks_that_hang_leave_the_state_and_disturb_nobody() {
     for (resource, said) in [
         (
             "module.hangs",
-            "this server does not say whether module hangs serves within 100 ms; the last ",
+            "this server does not report whether module hangs serves within 100 ms; the last ",
         ),
         (
             "ip.a",
-            "the search for other owners of ::1 does not end within 100 ms; the last ",
+            "the search for other owners of ::1 does not finish within 100 ms; the last ",
         ),
     ] {
         let detail = detail_of_unclear(&resources, resource).await;
@@ -210,7 +210,7 @@ async fn looks_that_hang_leave_the_state_and_disturb_nobody() {
 fn the_third_look_that_says_nothing_is_told() {
     let said = |looks| unclear_for(looks, "no answer".to_owned());
     assert_eq!([said(1), said(2)], ["no answer", "no answer"]);
-    let third = "no answer; the last 3 looks did not show whether it is up";
+    let third = "no answer; the last 3 checks did not show whether it is up";
     assert_eq!(said(3), third);
 }
 
@@ -285,7 +285,7 @@ async fn a_process_that_died_is_seen_within_one_interval() {
     runner.arm(Moment::Waiting);
     tokio::time::sleep(interval / 2).await;
     let row = resources.snapshot()[&name("proc.a")].clone();
-    let said = "the first look comes 500 ms after the start";
+    let said = "the first check runs 500 ms after the start";
     assert_eq!((row.state, row.detail.as_str()), (Init, said));
     reaches(&resources, &[("proc.a", Up)]).await;
     child.kill().await.unwrap();
@@ -309,7 +309,7 @@ async fn a_program_gets_its_names_and_starts_again_when_it_ends() {
     let detail = resources.snapshot()[&name("custom.a")].detail.clone();
     assert_eq!(
         detail,
-        "check.sh ended: exit status: 3; it starts again in 1 s"
+        "check.sh exited: exit status: 3; it starts again in 1 s"
     );
     let words = || std::fs::read_to_string(daemon.file("words")).unwrap();
     let once = "app\ncustom.a\none\ntwo words\n";

@@ -111,8 +111,8 @@ impl Planner {
         let is_ours =
             SYSTEM_IDS.contains(&holder.id) || owners.contains(&(holder.kind, holder.name.clone()));
         let to = self.spare(account)?;
-        if let Some(why) = obstacle(&holder)
-            .or((!is_ours).then(|| "it is not the account of a service".to_owned()))
+        if let Some(why) =
+            obstacle(&holder).or((!is_ours).then(|| "it is not a service account".to_owned()))
         {
             require_movable(account, "primary")?;
             let why = format!(
@@ -177,7 +177,7 @@ impl Planner {
 fn obstacle(account: &Account) -> Option<String> {
     match &account.used_by {
         _ if !account.is_local => Some("it comes from a directory service".to_owned()),
-        user => user.as_ref().map(|it| format!("{it} runs with it")),
+        user => user.as_ref().map(|it| format!("{it} runs under it")),
     }
 }
 

@@ -254,7 +254,7 @@ impl Search<'_> {
                 }
                 Ok(())
             })?;
-            let why = format!("a link in {} leads there", directory.display());
+            let why = format!("a link in {} points there", directory.display());
             for (target, is_log) in targets {
                 // The write-ahead log of a database is data, wherever it is.
                 if self.synced.contains(&directory) && !is_shared(&target) && !is_log {

@@ -87,7 +87,7 @@ impl AwaitStart {
             for (now, before) in systemd.show(&application.units)?.iter().zip(&before) {
                 if !now.is_active() || now.get("InvocationID") != before.get("InvocationID") {
                     return Err(Error::new(
-                        format!("{} ended just after its start", now.id()),
+                        format!("{} exited just after its start", now.id()),
                         module::shell_words(&["journalctl", "-u", now.id()]),
                     ));
                 }

@@ -26,7 +26,7 @@ pub(super) fn resolve(
         .find(|name| !triggers.iter().any(|it| it.id() == *name))
     {
         return Err(Error::new(
-            format!("--without takes a timer, socket or path unit, and {name} is none"),
+            format!("--without takes a timer, socket or path unit, and {name} is not one"),
             "systemctl list-units --type=timer,socket,path",
         ));
     }
@@ -141,7 +141,7 @@ fn require_running(unit: &Unit, is_triggered: bool, processes: &[Process]) -> Re
         )
     } else if unit.is_service() && !processes.iter().any(|it| it.unit == name) {
         (
-            "has no process: what it started has ended, or runs outside the unit, where fencing cannot reach it",
+            "has no process: what it started has exited, or runs outside the unit, where fencing cannot reach it",
             LIST.to_owned(),
         )
     } else {

@@ -103,7 +103,7 @@ impl Directory {
     fn make(&self, name: &str) -> Result<(), Error> {
         match mkdirat(&self.handle, name, Mode::from(0o755)) {
             Ok(()) | Err(Errno::EXIST) => self.sync(),
-            Err(cause) => Err(failure("make a folder in", &self.path, cause)),
+            Err(cause) => Err(failure("create a folder in", &self.path, cause)),
         }
     }
 

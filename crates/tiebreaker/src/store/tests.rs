@@ -39,9 +39,15 @@ async fn serves_as_a_store(here: &Place, there: &Place) {
     }
     assert_eq!(client.read(&here, "empty").await.unwrap(), None);
     for name in ["", "..", "../1", "a?b"] {
-        refusal(client.remove(&here, name).await, "no name in a store");
+        refusal(
+            client.remove(&here, name).await,
+            "not a valid name in a store",
+        );
     }
-    refusal(client.remove(&here, "mark.json").await, "is the mark");
+    refusal(
+        client.remove(&here, "mark.json").await,
+        "is the marker file",
+    );
     client
         .check(&Settings::Store(there.clone()), "s1", true)
         .await

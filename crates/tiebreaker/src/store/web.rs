@@ -99,7 +99,9 @@ impl Call {
             draft.headers.insert("cache-control", "no-cache".to_owned());
         }
         let request = draft.finish().map_err(|_| {
-            secret.error("holds characters that no key has: copy the key into it again")
+            secret.error(
+                "contains characters that are not valid in a key: copy the key into it again",
+            )
         })?;
 
         let failed = |cause: io::Error| not_reached(&host, proxy.as_deref(), cause);
@@ -146,7 +148,7 @@ impl Call {
             body: answer.into_body(),
         };
         if proxy.is_some() && !self.origin.is_tls() && reply.is_refusal_of_a_proxy() {
-            let cause = io::Error::other(format!("it answers {status}"));
+            let cause = io::Error::other(format!("it responds with {status}"));
             return Err(not_reached(host, proxy, cause));
         }
         Ok(reply)

@@ -40,7 +40,7 @@ impl Options {
             let option = assignment(line)
                 .filter(|(name, value)| is_name(name) && !value.contains(char::is_control));
             let Some((name, value)) = option else {
-                return Err(file.error(format!("has no NAME=VALUE in line {number}: write one option a line, such as ip=10.0.0.9")));
+                return Err(file.error(format!("has no NAME=VALUE in line {number}: write one option per line, such as ip=10.0.0.9")));
             };
             let harm = match name.to_ascii_lowercase().as_str() {
                 // The other two are its former names.
@@ -48,7 +48,7 @@ impl Options {
                 "method" if !value.eq_ignore_ascii_case("onoff") => {
                     Some("a cycle does not confirm that the server was off")
                 }
-                "missing_as_off" => Some("a wrong name of a machine would count as switched off"),
+                "missing_as_off" => Some("a wrong machine name would count as switched off"),
                 "help" | "version" => Some("the agent would report success and do nothing"),
                 DELAY if value.parse::<u16>().is_err() => {
                     Some("its value is not a number of seconds")
@@ -135,7 +135,7 @@ impl Options {
             .filter(|word| !word.is_empty())
             .collect();
         if words.is_empty() {
-            return "it said nothing".to_owned();
+            return "no output".to_owned();
         }
         let line = words.join(" ");
         line.chars()

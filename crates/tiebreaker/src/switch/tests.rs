@@ -91,7 +91,7 @@ async fn a_server_is_switched_off_and_only_with_the_right_password() {
     client.check(&settings, "s2", false).await.unwrap();
     refusal(
         client.check(&settings, "s2", true).await,
-        "says that s2 is off",
+        "reports that s2 is off",
     );
 }
 
@@ -100,9 +100,9 @@ async fn no_agent_runs_with_what_would_not_switch_off() {
     let site = scripted("touch ran");
     let client = Client::default();
     for (agent, options, words) in [
-        ("true", "", "no fence agent"),
-        ("fence_script/../fence_script", "", "no fence agent"),
-        ("fence_scsi", "", "no fence agent"),
+        ("true", "", "not a fence agent"),
+        ("fence_script/../fence_script", "", "not a fence agent"),
+        ("fence_scsi", "", "not a fence agent"),
         ("fence_absent", "", "is not installed"),
         ("fence_script", "ip=a\n Action = reboot", "remove line 2"),
         ("fence_script", "method=\"Cycle\"", "sets method"),

@@ -59,7 +59,7 @@ async fn regression_the_last_addresses_count_while_the_name_server_is_down() {
     let silence = host.silence("no answer".to_owned());
     assert_eq!(
         silence,
-        not_clear("nobody says which address db.example has")
+        not_clear("the name db.example has not been resolved")
     );
 
     works.store(true, Ordering::SeqCst);

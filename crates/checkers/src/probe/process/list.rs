@@ -53,7 +53,7 @@ impl Processes {
         let number = self.begun.fetch_add(1, Ordering::SeqCst) + 1;
         let read = self.place.run(read_all).await?;
         let entries: Arc<[Entry]> = read
-            .map_err(|error| Fault::Unclear(format!("the processes are unknown: {error}")))?
+            .map_err(|error| Fault::Unclear(format!("the processes cannot be listed: {error}")))?
             .into();
         *last = Some(Reading {
             number,

@@ -105,7 +105,7 @@ async fn each_trouble_of_a_bucket_has_its_own_sentence() {
         (KEY.replace("sidekick", "hush"), "does not accept the key"),
         (
             KEY.replace("sidekick", "hu\u{1}sh"),
-            "characters that no key has",
+            "characters that are not valid in a key",
         ),
         ("hush".to_owned(), "holds no key"),
     ] {
@@ -213,7 +213,7 @@ async fn a_proxy_leads_to_a_bucket_and_is_named_when_it_does_not() {
     for scheme in ["http", "https"] {
         let far = at(&format!("{scheme}://store.invalid"));
         for (proxy, cause) in [
-            (proxy.as_str(), "it answers 407"),
+            (proxy.as_str(), "it responds with 407"),
             ("127.0.0.1:9001", "Connection refused"),
         ] {
             let client = behind(&format!("{scheme}_proxy"), &format!("bob:hush@{proxy}"));

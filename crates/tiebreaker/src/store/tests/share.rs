@@ -62,7 +62,10 @@ async fn stored_marks_are_read_and_written_as_ever() {
     }
     client.inspect(&store, "c1").await.unwrap();
     site.run("echo hush >here/sidekick-cluster.json");
-    refusal(client.inspect(&store, "c1").await, "no mark of Sidekick");
+    refusal(
+        client.inspect(&store, "c1").await,
+        "not a Sidekick marker file",
+    );
 }
 
 #[tokio::test]
@@ -109,7 +112,7 @@ async fn a_hung_share_costs_a_few_threads_and_leaves_some_for_a_take() {
     let reads = join_all((0..40).map(|_| client.read(&hung, "1")));
     let (checks, _) = tokio::join!(checks, reads);
     for check in checks {
-        refusal(check, "did not answer within 8 s");
+        refusal(check, "did not respond within 8 s");
     }
     assert_eq!(threads(), 16);
 
