@@ -241,7 +241,7 @@ fn read_replication(
     if !service.failover && rfs.ack == AckMode::Disk {
         // The cluster state then keeps the copy of a lost primary in the in-sync set, so that it can lead again.
         rfs.ack = AckMode::Receipt;
-        let works = "failover=\"off\" of <service> works with async=\"second\" alone: a write is answered when the secondary has received it, a sync when both disks have it; a primary that lost power leads again with what was synced";
+        let works = "failover=\"off\" of <service> implies async=\"second\": a write returns when the secondary has received it, a sync when both disks have it; a primary that lost power becomes primary again with what was synced";
         reading.notice(element.at, works);
     }
     Ok(rfs)
@@ -257,7 +257,7 @@ fn without_files(
         return Err(value::not_yet(
             element.at,
             "failover=\"off\" in a mirror without <rfs>".to_owned(),
-            "to move it by hand alone, leave the module stopped on the other server",
+            "to move it only manually, leave the module stopped on the other server",
         ));
     }
     let nothing = "this mirror has no <rfs>, so nothing is replicated: after a failover the application finds the files of the other server; if it keeps data, add <rfs><replicated dir=\"DIRECTORY\"/></rfs>";

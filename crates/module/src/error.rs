@@ -47,8 +47,8 @@ impl ConfigErrors {
     pub fn others_note(&self) -> String {
         match self.others.len() {
             0 => String::new(),
-            1 => " (and another mistake)".to_owned(),
-            more => format!(" (and {more} other mistakes)"),
+            1 => " (and 1 more error)".to_owned(),
+            more => format!(" (and {more} more errors)"),
         }
     }
 
@@ -114,7 +114,7 @@ pub enum Problem {
     Malformed(Malformed),
     /// A document type that defines something.
     #[error(
-        "of document types only <!DOCTYPE safe> is accepted: remove everything else from it; a configuration defines no entities"
+        "the only accepted document type is <!DOCTYPE safe>: remove everything else from it; a configuration cannot define entities"
     )]
     Doctype,
     /// A processing instruction such as `<?xml-stylesheet?>`.
@@ -144,7 +144,9 @@ pub enum Problem {
         found: String,
     },
     /// Bytes that the encoding of the file does not have.
-    #[error("the file is damaged or cut short: it begins as {encoding} and does not go on so")]
+    #[error(
+        "the file is damaged or truncated: it starts as {encoding}, but the rest is not valid in that encoding"
+    )]
     Undecodable {
         /// The encoding.
         encoding: &'static str,
@@ -251,7 +253,7 @@ pub enum Problem {
         within: String,
     },
     /// An element that may stand once stands twice.
-    #[error("<{name}> stands twice within <{within}>; the first one is in line {first_line}")]
+    #[error("<{name}> appears twice within <{within}>; the first one is in line {first_line}")]
     Repeated {
         /// The element.
         name: String,
@@ -288,7 +290,7 @@ pub enum Problem {
         first_line: u32,
     },
     /// Part of the language that Sidekick does not support yet. It is refused, because accepting it would promise an effect.
-    #[error("not yet: {what} ({because})")]
+    #[error("not supported yet: {what} ({because})")]
     NotYet {
         /// The element, attribute or value.
         what: String,
@@ -297,7 +299,7 @@ pub enum Problem {
     },
     /// No LAN of a `cluster.xml` has all servers.
     #[error(
-        "no <lan> lists all servers: \"{}\" is not on \"{}\"; add it there, because all servers must hear each other on one LAN at least",
+        "no <lan> lists all servers: \"{}\" is not on \"{}\"; add it there, because all servers must reach each other on at least one LAN",
         Shown(server),
         Shown(lan)
     )]
@@ -319,7 +321,7 @@ pub enum Problem {
         nearest: Option<String>,
     },
     /// A word of another kind of module.
-    #[error("<{name}> does not belong into a {mode} module: {instead}")]
+    #[error("<{name}> is not allowed in a {mode} module: {instead}")]
     OtherMode {
         /// The element.
         name: String,
@@ -338,7 +340,7 @@ pub enum Problem {
     },
     /// A group of a farm gives no server a share.
     #[error(
-        "no <host> of this <cluster> has a power above 0, so nobody would answer; give one of them power=\"1\""
+        "no <host> of this <cluster> has a power above 0, so no server would serve clients; give one of them power=\"1\""
     )]
     NoPower,
 }
@@ -374,10 +376,10 @@ pub enum Malformed {
     #[error("content after the root element")]
     Trailing,
     /// The XML declaration is not at the start.
-    #[error("the XML declaration must stand at the start of the file")]
+    #[error("the XML declaration must be at the start of the file")]
     LateDeclaration,
     /// `<!DOCTYPE safe>` again, or behind `<safe>`.
-    #[error("the document type must stand once, before the root element")]
+    #[error("the document type must appear only once, before the root element")]
     LateDoctype,
     /// A character that XML does not allow.
     #[error("control character U+{0:04X}")]
@@ -413,7 +415,7 @@ struct Allowed<'a> {
 impl fmt::Display for Allowed<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.words.is_empty() {
-            write!(f, "nothing may stand there")?;
+            write!(f, "nothing is allowed there")?;
         } else {
             write!(f, "allowed: {}", self.words.join(", "))?;
         }

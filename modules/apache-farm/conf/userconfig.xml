@@ -6,7 +6,7 @@
   <macro name="PORT" value="80"/> <!-- port for clients -->
   <macro name="FILTER" value="on_addr"/> <!-- on_addr keeps a client on one server, on_port spreads its connections -->
   <macro name="TYPE" value="vmac_directed"/> <!-- vmac_invisible saves a hop, where the switch floods -->
-  <macro name="DIR" value="/srv/@NAME@"/> <!-- directory with the pages, which each server has for itself -->
+  <macro name="DIR" value="/srv/@NAME@"/> <!-- directory with the pages, local to each server -->
   <service mode="farm">
     <farm><lan name="default"/></farm>
     <vip>

@@ -1,11 +1,11 @@
-<!-- Containers of Docker or Podman, as DIR/compose.yaml describes them. Their data belongs below DIR. For Podman, install podman-compose instead of Docker.
+<!-- Docker or Podman containers, defined in DIR/compose.yaml. Their data belongs below DIR. For Podman, install podman-compose instead of Docker.
      On each server: apt-get install docker.io docker-compose; mkdir -p %DIR%
      On the RHEL family: dnf install podman podman-compose; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with compose.yaml and the data -->
-  <macro name="PORT" value="80"/> <!-- port on which the containers answer -->
-  <macro name="ENGINE" value="any"/> <!-- docker, podman with podman-compose, or any for the first of them that a server has -->
+  <macro name="PORT" value="80"/> <!-- port on which the containers listen -->
+  <macro name="ENGINE" value="any"/> <!-- docker, podman with podman-compose, or any for the first one that is installed -->
   <service mode="mirror">
     <heart><heartbeat name="default"/></heart>
     <vip><interface_list><interface><real_interface>

@@ -1,4 +1,4 @@
-<!-- One address on all servers, which share its clients; you write how your application starts and stops.
+<!-- One virtual address whose clients are spread over all servers; you write the start and stop scripts.
      On each server: install your application -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that all servers share, such as 10.0.0.100 -->

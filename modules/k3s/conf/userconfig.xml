@@ -1,4 +1,4 @@
-<!-- A K3s cluster of one node that moves, with its datastore and its local volumes in DIR. Not tried with the application.
+<!-- A single-node K3s cluster that fails over, with its datastore and its local volumes in DIR. Not tested with the application.
      On each server: k3s -v; systemctl stop k3s; systemctl disable k3s; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->

@@ -1,4 +1,4 @@
-<!-- An application on one server or on several, watched and started again, without replication or address.
+<!-- An application on one or more servers, monitored and restarted, without replication or virtual address.
      On each server: install your application -->
 <safe>
   <service mode="light">

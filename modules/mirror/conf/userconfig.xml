@@ -1,4 +1,4 @@
-<!-- A directory on both servers and an address; you write how your application starts and stops.
+<!-- A replicated directory and a virtual address; you write the start and stop scripts.
      On each server: mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->

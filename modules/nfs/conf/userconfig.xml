@@ -5,7 +5,7 @@
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="CLIENTS" value=""/> <!-- network whose machines may read and write, such as 10.0.0.0/24 -->
   <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with the image that holds the files -->
-  <macro name="SIZE" value="10G"/> <!-- size of that image, which is made at the first start -->
+  <macro name="SIZE" value="10G"/> <!-- size of that image, which is created at the first start -->
   <macro name="GRACE" value="20"/> <!-- seconds after a failover in which clients reclaim their open files; new opens wait -->
   <service mode="mirror">
     <heart><heartbeat name="default"/></heart>

@@ -5,7 +5,7 @@
   <macro name="AGENT" value=""/> <!-- resource agent as ocf:PROVIDER:NAME, such as ocf:heartbeat:nginx -->
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->
   <macro name="DIR" value="/srv/@NAME@"/> <!-- replicated directory with the files of the application -->
-  <macro name="PARAMS" value="none"/> <!-- parameters of the agent as NAME=VALUE, with spaces between them and quotes as in a shell -->
+  <macro name="PARAMS" value="none"/> <!-- parameters of the agent as NAME=VALUE, separated by spaces and quoted as in a shell -->
   <macro name="INTERVAL" value="10"/> <!-- seconds between two calls of monitor -->
   <macro name="TIMEOUT" value="120"/> <!-- seconds that an action of the agent may take, 280 at most -->
   <service mode="mirror">

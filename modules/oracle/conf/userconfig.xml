@@ -1,4 +1,4 @@
-<!-- An Oracle database and its listener. Its data, control, redo and parameter files belong below DIR. Not tried with the application.
+<!-- An Oracle database and its listener. Its data, control, redo and parameter files belong below DIR. Not tested with the application.
      On each server: test -x %HOME%/bin/sqlplus; mkdir -p %DIR% -->
 <safe>
   <macro name="ADDRESS" value=""/> <!-- free address of your network that follows the application, such as 10.0.0.100 -->

@@ -1,4 +1,4 @@
-<!-- A Samba file server: the share files holds DIR/files. The user share has the password in DIR/password.
+<!-- A Samba file server: the share "files" exports DIR/files. The user share has the password in DIR/password.
      On each server: apt-get install samba; systemctl stop smbd nmbd; systemctl disable smbd nmbd; mkdir -p %DIR%
      On the RHEL family: dnf install samba; systemctl stop smb nmb; systemctl disable smb nmb; mkdir -p %DIR% -->
 <safe>

@@ -1,4 +1,4 @@
-<!-- Microsoft SQL Server, with all of /var/opt/mssql replicated; run mssql-conf setup on the first server before. Not tried with the application.
+<!-- Microsoft SQL Server, with all of /var/opt/mssql replicated; run mssql-conf setup on the first server beforehand. Not tested with the application.
      On each server: apt-get install mssql-server; systemctl stop mssql-server; systemctl disable mssql-server
      On the RHEL family: dnf install mssql-server; systemctl stop mssql-server; systemctl disable mssql-server -->
 <safe>

@@ -7,7 +7,7 @@
   <macro name="FORMAT" value="raw"/> <!-- format of disk.img: raw or qcow2 -->
   <macro name="MEMORY" value="1024"/> <!-- memory of the machine in MiB -->
   <macro name="CPUS" value="1"/> <!-- processors of the machine -->
-  <macro name="FIRMWARE" value="bios"/> <!-- bios, uefi, or secureboot for UEFI with the keys of Microsoft; the last two need the package ovmf -->
+  <macro name="FIRMWARE" value="bios"/> <!-- bios, uefi, or secureboot for UEFI with Microsoft's keys; the last two need the package ovmf -->
   <macro name="TPM" value="no"/> <!-- yes gives the machine a TPM 2.0, which needs the package swtpm -->
   <macro name="DEVICES" value="virtio"/> <!-- disk and network card: virtio, or emulated for a system without virtio drivers, such as Windows from Hyper-V -->
   <macro name="GRACE" value="120"/> <!-- seconds that the machine gets to shut down, 280 at most -->

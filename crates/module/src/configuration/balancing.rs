@@ -131,7 +131,7 @@ impl Balancing {
         for (index, element) in interfaces.enumerate() {
             within(
                 element.at,
-                "the number of <virtual_interface> (make one farm module for each network)",
+                "the number of <virtual_interface> (create one farm module for each network)",
                 index + 1,
                 1,
             )?;
@@ -294,9 +294,9 @@ fn read_rule(
         "on_port" => Spread::OnPort,
         _on_ipid if proto == "udp" => Spread::OnIpId,
         _on_ipid => {
-            return Err(
-                filter.wrong("on_addr or on_port, because on_ipid would tear a connection apart")
-            );
+            return Err(filter.wrong(
+                "on_addr or on_port, because on_ipid would split a connection between servers",
+            ));
         }
     };
     let named = |name| {

@@ -97,7 +97,7 @@ fn read_tcp(element: &Element, reading: &mut Reading) -> Result<Option<Read>, Co
     if reading.needed(to, "addr")?.text.is_empty() {
         reading.notice(
             to.at,
-            format!("addr of <to> is empty, so nobody watches {resource}"),
+            format!("addr of <to> is empty, so {resource} is not checked"),
         );
         return Ok(None);
     }
@@ -230,7 +230,11 @@ fn read_module(element: &Element, reading: &mut Reading) -> Result<Checker, Conf
 fn read_way(to: &Element, reading: &mut Reading) -> Result<(u16, bool), ConfigError> {
     if reading.value(to, "addr")?.is_none() {
         for name in ["port", "secure"] {
-            reading.without_effect(to, name, "without addr the daemon of this server answers");
+            reading.without_effect(
+                to,
+                name,
+                "without addr, the daemon of this server is queried",
+            );
         }
     }
     let (number, secure) = (reading.value(to, "port")?, reading.value(to, "secure")?);
@@ -261,13 +265,13 @@ fn read_split_brain(element: &Element, reading: &mut Reading) -> Result<Checker,
     let router = addresses.find(|host| host.parse::<std::net::IpAddr>().is_ok());
     let router = router.unwrap_or("ADDRESS");
     let text = format!(
-        "<splitbrain> does not decide who leads: the majority of the cluster does, so splitbrain.uptodate is never down; {resource} says whether a host answers, and rules may use it. To let a ping decide between two servers, as in SafeKit: skcli cluster tiebreaker set --router {router} --accept-split-brain"
+        "<splitbrain> does not decide which server is primary: the quorum does, so splitbrain.uptodate is never down; {resource} shows whether a host responds, and rules may use it. To let a ping decide between two servers, as in SafeKit: skcli cluster tiebreaker set --router {router} --accept-split-brain"
     );
     reading.notice(element.at, text);
     Ok(checker(resource, when, Probe::SplitBrain { hosts }))
 }
 
-const WITNESSES: &str = "1 to 16 addresses or names of hosts, with blanks between them";
+const WITNESSES: &str = "1 to 16 addresses or host names, separated by spaces";
 
 fn ident(
     class: &'static str,
@@ -351,7 +355,7 @@ fn arguments(value: &Value) -> Result<Vec<String>, ConfigError> {
     // Only a shell could say where such an argument ends.
     let has_quotes = value.text.contains(['"', '\'']);
     if has_quotes || arguments.len() > ARGUMENTS_MAX {
-        return Err(value.wrong("at most 64 arguments with blanks between them, without quotes"));
+        return Err(value.wrong("at most 64 arguments, separated by spaces, without quotes"));
     }
     Ok(arguments)
 }
@@ -368,7 +372,7 @@ fn target(to: &Element, reading: &mut Reading) -> Result<String, ConfigError> {
 }
 
 fn host(value: &Value) -> Result<String, ConfigError> {
-    let (text, usual) = (&value.text, "an address or the name of a host");
+    let (text, usual) = (&value.text, "an address or a host name");
     host_name(text).ok_or_else(|| value.wrong(hosts::expected(text, usual)))
 }
 

@@ -21,10 +21,10 @@ const SERVERS_MAX: usize = 64;
 /// Longest name of a member.
 const NAME_BYTES_MAX: usize = 32;
 
-const LEASE: &str = "a lost server is noticed within the lease of the cluster: skcli cluster init --lease fast, default or wide";
+const LEASE: &str = "a lost server is detected within the lease of the cluster: skcli cluster init --lease fast, default or wide";
 const PORT: &str = "all traffic between servers goes to TCP port 9453";
-const COMMAND: &str = "skcli asks the daemon of its own server, which uses every LAN";
-const NAT: &str = "a server listens at the address that the others use: give the servers a network without translation of addresses, such as a VPN";
+const COMMAND: &str = "skcli connects to the local daemon, which uses every LAN";
+const NAT: &str = "a server listens at the address that the others use: give the servers a network without NAT, such as a VPN";
 
 /// The content of a `cluster.xml`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -183,7 +183,7 @@ fn read_node(
     let is_new = known.iter().all(|lan| lan.address_of(&member).is_none());
     if member != name.text && is_new {
         let text = format!(
-            "name=\"{}\" of <node> becomes {member}: names of servers have small letters, digits and -",
+            "name=\"{}\" of <node> becomes {member}: server names have lower-case letters, digits and -",
             name.text
         );
         reading.notice(name.at, text);

@@ -142,7 +142,7 @@ fn processes(
     let kept = kept_name(&name.text);
     if name_regex.is_none() && kept != name.text {
         let text = format!(
-            "name of <proc> is longer than the {NAME_BYTES_MAX} characters that Linux keeps: processes called \"{kept}\" count"
+            "name of <proc> is longer than the {NAME_BYTES_MAX} characters that Linux keeps: it matches processes called \"{kept}\""
         );
         reading.notice(name.at, text);
     }
@@ -209,7 +209,7 @@ fn count_or_ignored(value: &Value) -> Result<Option<u32>, ConfigError> {
     let number = value.number(0..=COUNT_MAX);
     let number = number.map_err(|_| {
         value.wrong(format!(
-            "a whole number from 0 to {COUNT_MAX}, or -1 for any number"
+            "an integer from 0 to {COUNT_MAX}, or -1 for any number"
         ))
     })?;
     Ok(Some(small(number)))
@@ -228,7 +228,7 @@ fn class(value: &Value, reading: &mut Reading) -> Result<Option<When>, ConfigErr
     if !is_built_in {
         if let Some(near) = near {
             let text = format!(
-                "class=\"{name}\" of <proc> is a class of your own, which looks only after a script has enabled it; did you mean \"{near}\"?"
+                "class=\"{name}\" of <proc> is a custom class, which is checked only after a script has enabled it; did you mean \"{near}\"?"
             );
             reading.notice(value.at, text);
         }
@@ -278,7 +278,7 @@ mod tests {
             );
             let (configuration, notices) = Configuration::parse(&text).unwrap();
             assert!(configuration.watching.classes.contains_key(class));
-            assert!(format!("{notices:?}").contains("a class of your own"));
+            assert!(format!("{notices:?}").contains("a custom class"));
         }
     }
 }

@@ -156,7 +156,7 @@ fn steady(mut rule: Rule, at: Position, checkers: &[Checker], reading: &mut Read
         slowest.filter(|(least, _)| *least > rule.holds_for && !is_of_process)
     {
         let text = format!(
-            "the rule {} acts after {} ms instead of {} ms, because {} is looked at every {} ms, and one failed look may be chance",
+            "the rule {} acts after {} ms instead of {} ms, because {} is checked every {} ms, and a single failure may be transient",
             rule.label,
             least.as_millis(),
             rule.holds_for.as_millis(),
@@ -224,7 +224,7 @@ fn read_times(element: &Element, reading: &Reading) -> Result<(Duration, Duratio
     if held.as_micros() % every.as_micros() != 0 {
         let expected = match &handle_time {
             Some(_) => format!("a multiple of the period, {} ms", every.as_millis()),
-            None => format!("a part of the handle_time, {} ms", held.as_millis()),
+            None => format!("a divisor of the handle_time, {} ms", held.as_millis()),
         };
         if let Some(value) = handle_time.or(period) {
             return Err(value.wrong(expected));
@@ -315,7 +315,7 @@ fn check_resource(
         // Rules that are copied from module to module name classes that not every module has.
         Which::Any | Which::All if !exists => {
             let text =
-                format!("{operand} never holds: this module has no checker of the class {class}");
+                format!("{operand} is never true: this module has no checker of the class {class}");
             reading.notice(at, text);
             Ok(())
         }

@@ -30,7 +30,7 @@ pub(super) fn read(element: &Element, reading: &mut Reading) -> Result<Heart, Co
     reading.without_effect(
         element,
         "mlost_count",
-        "a farm has no master; pulse times slost_count says when a server counts as lost",
+        "a farm has no master; a server counts as lost after pulse times slost_count",
     );
     let has_times = pulse.is_some() || missed.is_some();
     let missed = u32::try_from(missed.unwrap_or(PULSES_MISSED)).unwrap_or(u32::MAX);

@@ -42,9 +42,8 @@ const TIMES: [&str; 2] = ["pulse", "timeout"];
 /// Most heartbeats: one per LAN of the cluster.
 const HEARTBEATS_MAX: usize = 8;
 
-const FLOW: &str = "ident of <heartbeat> counts by its place: for the second <heartbeat>, replication prefers the second address of each server";
-const TIMEOUT_LOWERS: &str = "lowers the lease of the module's servers where it is shorter than that of the cluster, to 500ms at the \
-                              least; skcli module install says which lease is in force";
+const FLOW: &str = "ident of <heartbeat> applies by position: for the second <heartbeat>, replication prefers the second address of each server";
+const TIMEOUT_LOWERS: &str = "lowers the lease of the module's servers if it is shorter than that of the cluster, but not below 500ms; skcli module install shows the active lease";
 
 impl Heart {
     pub(super) fn read(element: &Element, reading: &mut Reading) -> Result<Heart, ConfigError> {

@@ -98,7 +98,7 @@ impl Names {
             return Ok(address);
         }
         if !hosts::is_name(text) {
-            let usual = "an IPv4 or IPv6 address, or the name of a host";
+            let usual = "an IPv4 or IPv6 address, or a host name";
             return Err(value.wrong(hosts::expected(text, usual)));
         }
         if let Some(kept) = self.note(text, NameUse::Address).first() {

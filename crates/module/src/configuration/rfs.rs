@@ -84,7 +84,7 @@ enum Form {
     DurationOrZero(&'static str),
 }
 
-const CHOSEN: &str = "Sidekick chooses sizes and parallelism itself";
+const CHOSEN: &str = "sizes and parallelism are chosen automatically";
 const WINDOWS: &str = "it is for Windows only";
 
 /// Attributes that are checked and have no effect, with the reason that the notice gives.
@@ -119,7 +119,7 @@ const WITHOUT_EFFECT_UNLESS: &[(&str, Form, &[&str], &str)] = &[
         "syncdelta",
         Form::DurationOrZero("m"),
         &["0", "0m", "1", "1m"],
-        "a stale copy never starts by its age, because the cluster knows which copy counts",
+        "a stale copy is never promoted based on its age, because the cluster knows which copy is in sync",
     ),
 ];
 
@@ -333,7 +333,7 @@ fn directory(value: &Value) -> Result<PathBuf, ConfigError> {
         .iter()
         .any(|kernel| path.starts_with(kernel))
     {
-        return Err(value.wrong("a directory of a disk, not of the kernel"));
+        return Err(value.wrong("a directory on a disk, not in a kernel file system"));
     }
     if SYSTEM_DIRECTORIES
         .iter()

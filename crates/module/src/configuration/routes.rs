@@ -57,7 +57,7 @@ fn prefix_length(element: &Element, reading: &mut Reading) -> Result<Option<u8>,
         reading.without_effect(
             element,
             "netmask",
-            "no network has such a mask; write one like 255.255.255.0",
+            "it is not a valid netmask; write one like 255.255.255.0",
         );
         return Ok(None);
     }

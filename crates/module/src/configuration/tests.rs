@@ -119,10 +119,10 @@ fn a_full_configuration_means_what_it_says() {
     assert_eq!(labels.collect::<Vec<_>>(), expected);
     let told: Vec<String> = notices.iter().map(ToString::to_string).collect();
     let expected = [
-        "line 7, column 24: timeout of <heart> lowers the lease of the module's servers where it is shorter than that of the cluster, to 500ms at the least; skcli module install says which lease is in force",
-        "line 9, column 7: ident of <heartbeat> counts by its place: for the second <heartbeat>, replication prefers the second address of each server",
+        "line 7, column 24: timeout of <heart> lowers the lease of the module's servers if it is shorter than that of the cluster, but not below 500ms; skcli module install shows the active lease",
+        "line 9, column 7: ident of <heartbeat> applies by position: for the second <heartbeat>, replication prefers the second address of each server",
         "line 21, column 25: mountoversuffix of <rfs> has no effect: the directory itself is mounted over, nothing is renamed",
-        "line 21, column 68: packetsize of <rfs> has no effect: Sidekick chooses sizes and parallelism itself",
+        "line 21, column 68: packetsize of <rfs> has no effect: sizes and parallelism are chosen automatically",
         "line 21, column 99: acl of <rfs> has no effect: access control lists are always replicated",
     ];
     assert_eq!(told, expected);
@@ -224,7 +224,7 @@ fn attributes_without_effect_give_a_notice_each() {
             "",
             "netmask=\"255.0.255.0\"",
             "",
-            "netmask of <virtual_addr> has no effect: no network",
+            "netmask of <virtual_addr> has no effect: it is not a valid netmask",
         ),
         (
             "",

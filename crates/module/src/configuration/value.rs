@@ -77,7 +77,7 @@ impl Value {
             .filter(|number| range.contains(number));
         number.ok_or_else(|| {
             self.wrong(format!(
-                "a whole number from {} to {}",
+                "an integer from {} to {}",
                 range.start(),
                 range.end()
             ))

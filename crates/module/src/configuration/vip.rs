@@ -275,8 +275,8 @@ fn read_address(
     Ok(())
 }
 
-const NO_FARM_ADDRESS: &str = "addr of <virtual_addr> is empty: the servers share no address; write one that no machine has, or put a balancer in front of them";
-const NO_ADDRESS: &str = "addr of <virtual_addr> is empty: no address follows the primary; write one that no machine has, or clients must know which server leads";
+const NO_FARM_ADDRESS: &str = "addr of <virtual_addr> is empty: the servers share no address; set an unused address, or put a load balancer in front of them";
+const NO_ADDRESS: &str = "addr of <virtual_addr> is empty: no address follows the primary; set an unused address, or clients must know which server is primary";
 
 fn ownable(value: &Value, reading: &mut Reading) -> Result<IpAddr, ConfigError> {
     let addr = reading.names.address(value)?;

@@ -30,7 +30,7 @@ pub enum RuleProblem {
     },
     /// A resource or a state where a condition belongs.
     #[error(
-        "{} alone is no condition: compare a resource with up or down, such as {} == down",
+        "{} alone is not a condition: compare a resource with up or down, such as {} == down",
         Shown(found),
         Shown(example)
     )]

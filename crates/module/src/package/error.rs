@@ -56,7 +56,7 @@ pub enum PackageError {
         used_by: String,
     },
     /// The directory to extract to is there already.
-    #[error("{} exists already", path.display())]
+    #[error("{} already exists", path.display())]
     Exists {
         /// The directory.
         path: PathBuf,
@@ -93,16 +93,16 @@ pub enum EntryProblem {
     #[error("the name holds a control character or a backslash")]
     NameCharacters,
     /// Empty parts, `.`, `..`, a leading `/`.
-    #[error("the name leads out of the package or has empty parts")]
+    #[error("the name points outside the package or has empty components")]
     NameLeadsOut,
     /// Too long.
-    #[error("the name is too long (255 bytes for a part, 512 in all)")]
+    #[error("the name is too long (255 bytes per component, 512 in total)")]
     NameTooLong,
     /// Too many directories within each other.
-    #[error("the name is nested too deep (8 parts)")]
+    #[error("the name is nested too deep (8 components)")]
     NameTooDeep,
     /// Not below one of the allowed directories.
-    #[error("only conf/, bin/ and web/ belong into a package")]
+    #[error("only conf/, bin/ and web/ are allowed in a package")]
     OutsideAllowed,
     /// The same name again, or one that differs in case only.
     #[error("the name is used twice (upper and lower case count as the same)")]
@@ -123,7 +123,7 @@ pub enum EntryProblem {
     #[error("a directory with content")]
     DirectoryContent,
     /// The entry has another size than the directory of the archive says.
-    #[error("it unpacks to another size than the archive says")]
+    #[error("its unpacked size differs from the size in the archive")]
     SizeLies,
     /// Damaged content.
     #[error("it cannot be unpacked: {0}")]

@@ -83,7 +83,7 @@ fn collect(
         };
         let kind = entry
             .file_type()
-            .map_err(|source| failed("look at", &path, source))?;
+            .map_err(|source| failed("inspect", &path, source))?;
         let raw = [prefix.as_bytes(), entry.file_name().as_encoded_bytes()].concat();
         if is_left_over(&raw) {
             continue;

@@ -27,18 +27,18 @@ pub(super) fn notices(entries: &[PackageEntry], configuration: &Configuration) -
         }
         if entry.is_made_runnable() {
             texts.push(format!(
-                "bin/{name} was saved on Windows: it is unpacked with the line ends of Unix"
+                "bin/{name} was saved on Windows: it is unpacked with Unix line endings"
             ));
         }
         if entry
             .unpacked()
             .is_some_and(|content| utf16_text(&content).is_some())
         {
-            texts.push(format!("bin/{name} is in UTF-16 and does not begin with #!, so it is not converted and no shell can read it; save it as UTF-8"));
+            texts.push(format!("bin/{name} is in UTF-16 and does not start with #!, so it is not converted and no shell can read it; save it as UTF-8"));
         }
         if entry.has_windows_lines() {
             texts.push(format!(
-                "bin/{name} has the line ends of Windows and does not begin with #!, so it stays as it is: a script that reads it fails; save it with the line ends of Unix"
+                "bin/{name} has Windows line endings and does not start with #!, so it is not converted: a script that reads it fails; save it with Unix line endings"
             ));
         }
     }
@@ -49,7 +49,7 @@ pub(super) fn notices(entries: &[PackageEntry], configuration: &Configuration) -
         texts.push("the scripts in bin/ are not run, because the configuration has no <user/> within <service>".to_owned());
     }
     if start::of(entries, configuration) == Start::Outside {
-        texts.push("bin/start_prim starts a unit, a container or a virtual machine, which fencing cannot freeze: without <rfs> it may run on both servers at once; list the unit in <systemd>, or let the script run the program itself, in the background".to_owned());
+        texts.push("bin/start_prim starts a unit, a container or a virtual machine, which fencing cannot freeze: without <rfs> it may run on both servers at the same time; list the unit in <systemd>, or let the script run the program itself, in the background".to_owned());
     }
     texts.into_iter().map(|text| Notice { at, text }).collect()
 }
@@ -66,7 +66,7 @@ fn why_never(name: &str, configuration: &Configuration) -> Option<&'static str> 
     }
     if REPLICATION_SCRIPTS.contains(&name) {
         return (!configuration.rfs.calls_scripts)
-            .then_some("the configuration does not ask for it; write scripts=\"on\" into <rfs>");
+            .then_some("the configuration does not enable it; set scripts=\"on\" in <rfs>");
     }
     name.starts_with("_rfs_").then_some(
         "replication has no such event; it calls _rfs_in_sync, _rfs_out_of_sync and _rfs_failed",

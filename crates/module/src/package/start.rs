@@ -98,7 +98,8 @@ mod tests {
             ];
             let package = Package::read(&Package::pack_files(&files.into()).unwrap()).unwrap();
             let mut notices = package.notices().iter();
-            let is_warned = notices.any(|notice| notice.text.contains("both servers at once"));
+            let is_warned =
+                notices.any(|notice| notice.text.contains("both servers at the same time"));
             assert_eq!(is_warned, expected, "{text}");
         }
     }

@@ -237,7 +237,7 @@ fn what_a_package_must_hold() {
     );
     assert_eq!(
         text(&[("conf/userconfig.xml", "<safe>\n<x/></safe>")]),
-        "conf/userconfig.xml: line 1, column 1: <safe> needs an element <service> (and another mistake)"
+        "conf/userconfig.xml: line 1, column 1: <safe> needs an element <service> (and 1 more error)"
     );
     assert_eq!(
         text(&[
@@ -359,7 +359,7 @@ fn a_directory_packs_to_the_same_bytes_and_comes_back() {
     let again = package.extract(&into).unwrap_err();
     assert_eq!(
         again.to_string(),
-        format!("{} exists already", into.display())
+        format!("{} already exists", into.display())
     );
 }
 
@@ -391,7 +391,7 @@ fn scripts_get_the_line_ends_of_unix_and_data_keeps_its_own() {
     let starts = [
         "bin/a was saved",
         "bin/b was saved",
-        "bin/data has the line ends of Windows",
+        "bin/data has Windows line endings",
     ];
     assert_eq!(told.len(), starts.len(), "{told:?}");
     for (text, start) in told.iter().zip(starts) {
@@ -460,7 +460,7 @@ fn packing_refuses_what_does_not_belong() {
     );
     assert_eq!(
         refuse(&|place| std::fs::write(place.join("notes.txt"), "").unwrap()),
-        "DIR/notes.txt: only conf/, bin/ and web/ belong into a package"
+        "DIR/notes.txt: only conf/, bin/ and web/ are allowed in a package"
     );
     assert_eq!(
         refuse(&|place| std::fs::remove_file(place.join("conf/userconfig.xml")).unwrap()),

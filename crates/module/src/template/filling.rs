@@ -23,7 +23,10 @@ pub enum TemplateError {
         name: String,
     },
     /// The template does not know a word.
-    #[error("the template {template} has no word {word}; it has {}", names(known))]
+    #[error(
+        "the template {template} has no parameter {word}; it has {}",
+        names(known)
+    )]
     UnknownWord {
         /// Its name.
         template: &'static str,
@@ -41,7 +44,7 @@ pub enum TemplateError {
         words: Vec<Word>,
     },
     /// The values make a wrong configuration.
-    #[error("these words make no good module: {}", problems(errors))]
+    #[error("these parameters do not give a valid module: {}", problems(errors))]
     Configuration {
         /// Its mistakes.
         errors: ConfigErrors,

@@ -11,7 +11,7 @@ pub(super) fn is_none(value: &str) -> bool {
 
 /// The configuration for servers behind a balancer. Checkers look at their own server, and scripts get the address that stands for all.
 pub(super) fn without_address(configuration: &str) -> String {
-    let instead = "No virtual address: a balancer asks each server for http://SERVER:9010/var/modules/MODULE/ready.txt";
+    let instead = "No virtual address: a load balancer polls each server at http://SERVER:9010/var/modules/MODULE/ready.txt";
     without(configuration, ADDRESS, "vip", instead)
         .replace("addr=\"%ADDRESS%\"", "addr=\"127.0.0.1\"")
         .replace("%ADDRESS%", "0.0.0.0")

@@ -105,7 +105,7 @@ fn what_cannot_be_told_for_sure_names_the_cause() {
         ),
         (
             cut,
-            "line 1, column 1: the file is damaged or cut short: it begins as UTF-16LE and does not go on so".to_owned(),
+            "line 1, column 1: the file is damaged or truncated: it starts as UTF-16LE, but the rest is not valid in that encoding".to_owned(),
         ),
     ];
     for (bytes, expected) in cases {

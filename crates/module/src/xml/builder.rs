@@ -70,7 +70,7 @@ impl<'a> Builder<'a> {
         if !rest.is_empty() {
             self.notices.push(Notice {
                 at: self.lines.position(start),
-                text: "the file that <!DOCTYPE safe SYSTEM ...> names is never read: Sidekick knows the language itself".to_owned(),
+                text: "the file that <!DOCTYPE safe SYSTEM ...> names is never read: Sidekick has the grammar built in".to_owned(),
             });
         }
         Ok(())

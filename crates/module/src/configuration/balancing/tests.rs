@@ -44,7 +44,7 @@ fn a_farm_that_cannot_work_is_refused() {
         ),
         (
             group(&WEB.replace("on_port", "on_ipid")),
-            "would tear a connection apart",
+            "would split a connection between servers",
         ),
         (
             group(&WEB.replace("port=\"80", "virtual_addr=\"10.0.0.8")),
@@ -54,7 +54,7 @@ fn a_farm_that_cannot_work_is_refused() {
         (group(""), "needs an element <rule>"),
         (
             hosts(r#"<host name="a" power="0"/>"#),
-            "nobody would answer",
+            "no server would serve clients",
         ),
         (hosts(r#"<host name="a"/><host name="A"/>"#), "used twice"),
         (

@@ -90,7 +90,7 @@ fn what_is_refused_has_its_place_and_its_reason() {
         (node("addr=\"0.0.0.0\""), format!("line 2, column 17: addr=\"0.0.0.0\" of <node>: {literal}")),
         (
             node("addr=\"10.0.0.1\" laddr=\"192.168.0.1\""),
-            "line 2, column 33: not yet: laddr=\"192.168.0.1\" of <node> (a server listens at the address that the others use: give the servers a network without translation of addresses, such as a VPN)".to_owned(),
+            "line 2, column 33: not supported yet: laddr=\"192.168.0.1\" of <node> (a server listens at the address that the others use: give the servers a network without NAT, such as a VPN)".to_owned(),
         ),
         (
             lan("<node name=\"1\" addr=\"10.0.0.1\"/>"),
@@ -106,7 +106,7 @@ fn what_is_refused_has_its_place_and_its_reason() {
         ),
         (
             "<cluster><lans><lan name=\"a\"><node name=\"a\" addr=\"10.0.0.1\"/></lan>\n<lan name=\"b\"><node name=\"b\" addr=\"10.0.0.2\"/></lan></lans></cluster>".to_owned(),
-            "line 1, column 10: no <lan> lists all servers: \"a\" is not on \"b\"; add it there, because all servers must hear each other on one LAN at least".to_owned(),
+            "line 1, column 10: no <lan> lists all servers: \"a\" is not on \"b\"; add it there, because all servers must reach each other on at least one LAN".to_owned(),
         ),
         (
             "<cluster><lans pulse=\"0\" port=\"x\"><lan name=\"a\" command=\"yes\"/></lans></cluster>".to_owned(),

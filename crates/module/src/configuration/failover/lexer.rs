@@ -119,7 +119,7 @@ impl<'a> Lexer<'a> {
                 '=' => "== for \"equal\"",
                 '&' => "&& for \"and\"",
                 '|' => "|| for \"or\"",
-                _ => "a word, a parenthesis or an operator (== != && || !)",
+                _ => "a name, a parenthesis or an operator (== != && || !)",
             };
             let found = format!("\"{character}\"");
             let problem = Problem::Rule(RuleProblem::Unexpected { expected, found });

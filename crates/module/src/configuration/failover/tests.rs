@@ -143,15 +143,15 @@ fn mistakes_are_named_at_their_place() {
         ),
         named(
             "a: if (tcp.a) then stop();",
-            "8: tcp.a alone is no condition: compare a resource with up or down, such as tcp.a == down",
+            "8: tcp.a alone is not a condition: compare a resource with up or down, such as tcp.a == down",
         ),
         named(
             "a: if (!tcp.a == up) then stop();",
-            "9: tcp.a alone is no condition: compare a resource with up or down, such as tcp.a == down",
+            "9: tcp.a alone is not a condition: compare a resource with up or down, such as tcp.a == down",
         ),
         named(
             "a: if (tcp.a == up || down) then stop();",
-            "23: down alone is no condition: compare a resource with up or down, such as tcp.ID == down",
+            "23: down alone is not a condition: compare a resource with up or down, such as tcp.ID == down",
         ),
         named(
             "a: if (up == down) then stop();",
@@ -203,8 +203,8 @@ fn regression_a_rule_waits_for_a_second_look() {
     let told = notices.iter().map(ToString::to_string);
     let told: Vec<String> = told.filter(|text| text.contains("the rule")).collect();
     let expected = [
-        "line 5, column 11: the rule t_slow acts after 35000 ms instead of 5000 ms, because tcp.slow is looked at every 30000 ms, and one failed look may be chance",
-        "line 12, column 11: the rule process acts after 61000 ms instead of 5000 ms, because proc.db is looked at every 60000 ms, and one failed look may be chance",
+        "line 5, column 11: the rule t_slow acts after 35000 ms instead of 5000 ms, because tcp.slow is checked every 30000 ms, and a single failure may be transient",
+        "line 12, column 11: the rule process acts after 61000 ms instead of 5000 ms, because proc.db is checked every 60000 ms, and a single failure may be transient",
     ];
     assert_eq!(told, expected);
 }

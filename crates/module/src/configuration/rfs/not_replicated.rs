@@ -61,7 +61,7 @@ impl NotReplicated {
             .components()
             .all(|part| matches!(part, Component::Normal(_)));
         if !is_below || path.as_os_str().is_empty() {
-            return Err("path must be relative and lead below the replicated directory".to_owned());
+            return Err("path must be relative and stay below the replicated directory".to_owned());
         }
         self.paths.insert(path);
         Ok(())
@@ -73,7 +73,8 @@ impl NotReplicated {
                 "a directory has at most {EXPRESSIONS_MAX} expressions"
             ));
         }
-        compiled(text).map_err(|why| format!("regexpath is no regular expression ({why})"))?;
+        compiled(text)
+            .map_err(|why| format!("regexpath is not a valid regular expression ({why})"))?;
         self.expressions.insert(text.to_owned());
         Ok(())
     }

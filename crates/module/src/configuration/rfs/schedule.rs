@@ -8,7 +8,7 @@ use croner::Cron;
 use serde::Serialize;
 use std::time::SystemTime;
 
-const EXPECTED: &str = "none, or a cron expression whose time comes, such as 0 1 * * *";
+const EXPECTED: &str = "none, or a cron expression that can occur, such as 0 1 * * *";
 
 /// Minute, hour, day, month and day of the week, as in `crontab(5)`. A sixth field in front is the second.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -53,7 +53,7 @@ impl Schedule {
     /// The next time after `now`, for people.
     pub fn next_text(&self, now: SystemTime) -> String {
         self.next_after(now)
-            .map_or("a time that never comes".to_owned(), |next| {
+            .map_or("a time that never occurs".to_owned(), |next| {
                 next.to_string()
             })
     }

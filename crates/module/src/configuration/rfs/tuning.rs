@@ -35,7 +35,7 @@ const BLOCK_BYTES_MAX: u64 = 1 << 20;
 /// The unit of `reicommit` without `reipacketsize`.
 const SAFEKIT_PACKET_BYTES: u64 = 8 << 20;
 
-const FLOW: &str = "<flow> counts by the place of the <heartbeat> with its name: replication prefers that address of each server, or else the first";
+const FLOW: &str = "<flow> applies by the position of the <heartbeat> with its name: replication prefers that address of each server, or else the first";
 
 /// `None` leaves the choice to Sidekick.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

@@ -28,11 +28,11 @@ fn every_mistake_is_reported_in_the_order_of_the_file() {
         r#"line 2, column 19: unknown attribute "valu" of <macro>; allowed: name, value; did you mean "value"?"#,
         r#"line 3, column 1: unknown element <servise> within <safe>; allowed: macro, service; did you mean "service"?"#,
         r#"line 3, column 10: mode="miror" of <service>; allowed: mirror, farm, light; did you mean "mirror"?"#,
-        r#"line 3, column 23: maxloop="often" of <service>: expected a whole number from 0 to 1000"#,
+        r#"line 3, column 23: maxloop="often" of <service>: expected an integer from 0 to 1000"#,
         r#"line 4, column 8: pulse="1w" of <heart>: expected a duration, a number with unit d, h, m, s, ms or us (without: ms)"#,
         r#"line 4, column 30: unknown attribute "nam" of <heartbeat>; allowed: name, ident, pulse, timeout; did you mean "name"?"#,
         r#"line 4, column 39: heartbeat ident "a" is used twice; the first one is in line 4"#,
-        r#"line 6, column 15: addr="d?" of <virtual_addr>: expected an IPv4 or IPv6 address, or the name of a host"#,
+        r#"line 6, column 15: addr="d?" of <virtual_addr>: expected an IPv4 or IPv6 address, or a host name"#,
         r#"line 7, column 31: unknown attribute "chek" of <virtual_addr>; allowed: addr, where, check, connections, netmask; did you mean "check"?"#,
         r#"line 9, column 7: polltimer="often" of <errd>: expected a duration, a number with unit d, h, m, s, ms or us (without: s)"#,
         r#"line 10, column 1: unknown element <banana> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover, systemd, match"#,
@@ -91,7 +91,7 @@ fn no_more_than_twenty_mistakes_are_reported() {
     let message = errors.to_string();
     assert_eq!(
         message,
-        "line 1, column 36: <var> needs the attribute \"name\" (and 19 other mistakes)"
+        "line 1, column 36: <var> needs the attribute \"name\" (and 19 more errors)"
     );
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 /// Far more than any case needs, and far less than one that reads everything would take.
 const AT_ONCE: Duration = Duration::from_secs(5);
 
-const NO_DOCTYPE: &str = "1:1: of document types only <!DOCTYPE safe> is accepted";
+const NO_DOCTYPE: &str = "1:1: the only accepted document type is <!DOCTYPE safe>";
 
 fn mirror(inner: &str) -> String {
     format!(
@@ -28,7 +28,7 @@ fn bad_files_are_refused_at_once() {
             format!("&l{level};").repeat(10)
         )
     });
-    let maxloop = "expected a whole number from 0 to 1000";
+    let maxloop = "expected an integer from 0 to 1000";
     let cases: [(&str, Vec<u8>, String); 28] = [
         ("an entity of an external DTD", format!("<!DOCTYPE safe SYSTEM \"safe.dtd\">{}", with_maxloop("&x;")).into(), "unknown entity in a value".into()),
         ("an unknown tag", mirror("<hart/>").into(), "1:30: unknown element <hart> within <service>".into()),
@@ -49,7 +49,7 @@ fn bad_files_are_refused_at_once() {
         ("a zero as a number", mirror("").replace("/srv/a", "/srv/&#0;").into(), "1:47: unknown entity in a value".into()),
         ("a line feed as a number", mirror("").replace("/srv/a", "/srv/&#10;a").into(), "1:47: dir=\"/srv/\\na\" of <replicated>: expected a path of at most 1024 bytes without control characters".into()),
         ("a long form of UTF-8", b"<safe>\xc0\xbc</safe>".into(), "1:7: this character is not UTF-8".into()),
-        ("half a character of UTF-16", b"\xff\xfe<\0s\0\0\xd8>\0".into(), "1:1: the file is damaged or cut short".into()),
+        ("half a character of UTF-16", b"\xff\xfe<\0s\0\0\xd8>\0".into(), "1:1: the file is damaged or truncated".into()),
         ("UTF-7", b"<?xml version=\"1.0\" encoding=\"utf-7\"?>+ADw-safe/+AD4-".into(), "1:1: encoding \"utf-7\" is not supported".into()),
         ("a negative number", with_maxloop("-1").into(), maxloop.into()),
         ("a number beyond 64 bits", with_maxloop("18446744073709551619").into(), maxloop.into()),

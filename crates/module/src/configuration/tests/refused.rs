@@ -99,7 +99,7 @@ fn what_is_not_xml() {
         ),
         (
             " <?xml version=\"1.0\"?><safe/>".into(),
-            "line 1, column 2: not well-formed XML: the XML declaration must stand at the start of the file",
+            "line 1, column 2: not well-formed XML: the XML declaration must be at the start of the file",
         ),
         (
             "<safe><!-- never closed".into(),
@@ -108,7 +108,7 @@ fn what_is_not_xml() {
     ]);
 }
 
-const DOCTYPE_AT_START: &str = "line 1, column 1: of document types only <!DOCTYPE safe> is accepted: remove everything else from it; a configuration defines no entities";
+const DOCTYPE_AT_START: &str = "line 1, column 1: the only accepted document type is <!DOCTYPE safe>: remove everything else from it; a configuration cannot define entities";
 
 #[test]
 fn what_xml_allows_and_we_do_not() {
@@ -130,11 +130,11 @@ fn what_xml_allows_and_we_do_not() {
         ("<!DOCTYPE html>\n<safe/>".into(), DOCTYPE_AT_START),
         (
             "<!DOCTYPE safe>\n<!DOCTYPE safe><safe/>".into(),
-            "line 2, column 1: not well-formed XML: the document type must stand once, before the root element",
+            "line 2, column 1: not well-formed XML: the document type must appear only once, before the root element",
         ),
         (
             "<safe>\n<!DOCTYPE safe></safe>".into(),
-            "line 2, column 1: not well-formed XML: the document type must stand once, before the root element",
+            "line 2, column 1: not well-formed XML: the document type must appear only once, before the root element",
         ),
         (
             "<?php x ?><safe/>".into(),
@@ -192,7 +192,7 @@ fn unknown_words_are_named_with_the_nearest() {
         ),
         (
             "<safe><service mode=\"mirror\"/>\n<service mode=\"mirror\"/></safe>".into(),
-            "line 2, column 1: <service> stands twice within <safe>; the first one is in line 1",
+            "line 2, column 1: <service> appears twice within <safe>; the first one is in line 1",
         ),
         (
             "<safe>\n<service/></safe>".into(),
@@ -220,7 +220,7 @@ fn unknown_words_are_named_with_the_nearest() {
         ),
         (
             service("<user><var name=\"A\" value=\"1\"><x/></var></user>"),
-            "line 2, column 31: unknown element <x> within <var>; nothing may stand there",
+            "line 2, column 31: unknown element <x> within <var>; nothing is allowed there",
         ),
         (
             service("<user loging=\"userlog\"/>"),
@@ -236,7 +236,7 @@ fn unknown_words_are_named_with_the_nearest() {
         ),
         (
             service("<rfs/>"),
-            "line 3, column 1: <rfs> stands twice within <service>; the first one is in line 2",
+            "line 3, column 1: <rfs> appears twice within <service>; the first one is in line 2",
         ),
     ]);
 }
@@ -246,15 +246,15 @@ fn what_comes_later_is_refused_by_name() {
     check(&[
         (
             "<safe>\n<service mode=\"farm\"><rfs/></service></safe>".into(),
-            "line 2, column 22: <rfs> does not belong into a farm module: put the files into a mirror module, which may run on the same servers",
+            "line 2, column 22: <rfs> is not allowed in a farm module: put the files into a mirror module, which may run on the same servers",
         ),
         (
             "<safe>\n<service mode=\"light\"><vip/></service></safe>".into(),
-            "line 2, column 23: <vip> does not belong into a light module: remove it, or write mode=\"farm\"",
+            "line 2, column 23: <vip> is not allowed in a light module: remove it, or write mode=\"farm\"",
         ),
         (
             service("<farm/>"),
-            "line 2, column 1: <farm> does not belong into a mirror module: remove it, or write mode=\"farm\"",
+            "line 2, column 1: <farm> is not allowed in a mirror module: remove it, or write mode=\"farm\"",
         ),
         (
             service("<vhost><virtualhostname name=\"a b\"/></vhost>"),
@@ -262,11 +262,11 @@ fn what_comes_later_is_refused_by_name() {
         ),
         (
             service("<vip><loadbalancing_list/></vip>"),
-            "line 2, column 6: <loadbalancing_list> does not belong into a mirror module: remove it, or write mode=\"farm\"",
+            "line 2, column 6: <loadbalancing_list> is not allowed in a mirror module: remove it, or write mode=\"farm\"",
         ),
         (
             rfs("<rfs syncat=\"nightly\"/>"),
-            "line 2, column 6: syncat=\"nightly\" of <rfs>: expected none, or a cron expression whose time comes, such as 0 1 * * *",
+            "line 2, column 6: syncat=\"nightly\" of <rfs>: expected none, or a cron expression that can occur, such as 0 1 * * *",
         ),
         (
             rfs("<rfs><replicated dir=\"/srv/a\"><tocheck path=\"../x\"/></replicated></rfs>"),
@@ -279,7 +279,7 @@ fn what_comes_later_is_refused_by_name() {
                     .map(|n| format!("\n<replicated dir=\"/srv/{n}\"/>"))
                     .collect::<String>()
             )),
-            "line 19, column 13: not yet: one more <replicated dir=\"/srv/17\"> (a module has at most 16 directories: name one that holds several of them)",
+            "line 19, column 13: not supported yet: one more <replicated dir=\"/srv/17\"> (a module has at most 16 directories: name one that holds several of them)",
         ),
     ]);
 }
@@ -305,8 +305,11 @@ fn replicated_directories() {
         path("/srv/./a", "a path without empty parts, \".\" and \"..\""),
         path("//srv", "a path without empty parts, \".\" and \"..\""),
         path("//", "a path without empty parts, \".\" and \"..\""),
-        path("/proc/self", "a directory of a disk, not of the kernel"),
-        path("/dev", "a directory of a disk, not of the kernel"),
+        path(
+            "/proc/self",
+            "a directory on a disk, not in a kernel file system",
+        ),
+        path("/dev", "a directory on a disk, not in a kernel file system"),
         path("/usr", "a directory that the system does not run from"),
         path("/var/lib", "a directory that the system does not run from"),
     ];
@@ -322,7 +325,7 @@ fn replicated_directories() {
         ),
         (
             "<safe><service mode=\"mirror\" failover=\"off\"/></safe>".into(),
-            "line 1, column 7: not yet: failover=\"off\" in a mirror without <rfs> (to move it by hand alone, leave the module stopped on the other server)",
+            "line 1, column 7: not supported yet: failover=\"off\" in a mirror without <rfs> (to move it only manually, leave the module stopped on the other server)",
         ),
         (
             rfs("<rfs><replicated/></rfs>"),
@@ -342,7 +345,7 @@ fn replicated_directories() {
         ),
         (
             rfs("<rfs packetsize=\"big\"><replicated dir=\"/srv/a\"/></rfs>"),
-            "line 2, column 6: packetsize=\"big\" of <rfs>: expected a whole number from 0 to 4294967295",
+            "line 2, column 6: packetsize=\"big\" of <rfs>: expected an integer from 0 to 4294967295",
         ),
         (
             rfs("<rfs acl=\"yes\"><replicated dir=\"/srv/a\"/></rfs>"),
@@ -359,7 +362,7 @@ fn virtual_addresses() {
             format!("line 3, column 15: addr=\"{addr}\" of <virtual_addr>: expected {expected}"),
         )
     };
-    let literal = "an IPv4 or IPv6 address, or the name of a host";
+    let literal = "an IPv4 or IPv6 address, or a host name";
     let owned = "an address that one server can own";
     let cases = [
         bad("@VIP@", literal),
@@ -394,7 +397,7 @@ fn virtual_addresses() {
         ),
         (
             vip("\n<interface><virtual_interface/></interface>"),
-            "line 3, column 12: <virtual_interface> does not belong into a mirror module: write <real_interface>",
+            "line 3, column 12: <virtual_interface> is not allowed in a mirror module: write <real_interface>",
         ),
         (
             vip("\n<interface check=\"1\"/>"),
@@ -417,7 +420,7 @@ fn hearts_scripts_and_macros() {
         ),
         (
             service("<heart><heartbeat name=\"10.0.0.1\"/></heart>"),
-            "line 2, column 19: not yet: name=\"10.0.0.1\" of <heartbeat> (name a LAN, not an address)",
+            "line 2, column 19: not supported yet: name=\"10.0.0.1\" of <heartbeat> (name a LAN, not an address)",
         ),
         (
             service("<heart pulse=\"100us\"/>"),
@@ -429,7 +432,7 @@ fn hearts_scripts_and_macros() {
         ),
         (
             service("<heart port=\"0\"/>"),
-            "line 2, column 8: port=\"0\" of <heart>: expected a whole number from 1 to 65535",
+            "line 2, column 8: port=\"0\" of <heart>: expected an integer from 1 to 65535",
         ),
         (
             service("<user nicestoptimeout=\"soon\"/>"),

@@ -124,7 +124,7 @@ fn the_kernel_cuts_long_names() {
     assert_eq!(probe.name, "averylongproces");
     let resource = watching.checkers[0].resource.to_string();
     assert_eq!(resource, "proc.averylongprocess1");
-    let expected = "name of <proc> is longer than the 15 characters that Linux keeps: processes called \"averylongproces\" count";
+    let expected = "name of <proc> is longer than the 15 characters that Linux keeps: it matches processes called \"averylongproces\"";
     assert_eq!(notices, [expected]);
     one(&proc(&format!("{long} nameregex=\"averylong.*\"")));
 }
@@ -343,7 +343,7 @@ fn mistakes_in_process_checkers() {
         ),
         (
             proc("name=\"a\" class=\"prim\" atleast=\"few\""),
-            "line 3, column 29: atleast=\"few\" of <proc>: expected a whole number from 0 to 1000000, or -1 for any number",
+            "line 3, column 29: atleast=\"few\" of <proc>: expected an integer from 0 to 1000000, or -1 for any number",
         ),
         (
             proc("name=\"a\" class=\"prim\" nameregex=\"ora_(\""),
@@ -378,11 +378,11 @@ fn mistakes_in_checkers() {
         ),
         (
             one("<tcp ident=\"a\"><to addr=\"b\" port=\"1\"/>\n<to addr=\"c\" port=\"1\"/></tcp>"),
-            "line 4, column 1: <to> stands twice within <tcp>; the first one is in line 3",
+            "line 4, column 1: <to> appears twice within <tcp>; the first one is in line 3",
         ),
         (
             one("<tcp ident=\"a\"><to addr=\"10.0.0.256\" port=\"1\"/></tcp>"),
-            "line 3, column 20: addr=\"10.0.0.256\" of <to>: expected an address or the name of a host",
+            "line 3, column 20: addr=\"10.0.0.256\" of <to>: expected an address or a host name",
         ),
         (
             one("<tcp ident=\"a\" when=\"pre\" action=\"restart\"/>"),
@@ -402,15 +402,15 @@ fn mistakes_in_checkers() {
         ),
         (
             one("<custom ident=\"a\" exec=\"b\" arg=\"'c d'\"/>"),
-            "line 3, column 28: arg=\"'c d'\" of <custom>: expected at most 64 arguments with blanks between them, without quotes",
+            "line 3, column 28: arg=\"'c d'\" of <custom>: expected at most 64 arguments, separated by spaces, without quotes",
         ),
         (
             one("<splitbrain ident=\"a\" arg=\"\"/>"),
-            "line 3, column 23: arg=\"\" of <splitbrain>: expected 1 to 16 addresses or names of hosts, with blanks between them",
+            "line 3, column 23: arg=\"\" of <splitbrain>: expected 1 to 16 addresses or host names, separated by spaces",
         ),
         (
             one("<splitbrain ident=\"a\" arg=\"b\"/>\n<splitbrain ident=\"c\" arg=\"b\"/>"),
-            "line 4, column 1: <splitbrain> stands twice within <check>; the first one is in line 3",
+            "line 4, column 1: <splitbrain> appears twice within <check>; the first one is in line 3",
         ),
         (
             one(
@@ -464,7 +464,7 @@ fn written_rules_come_first_and_replace_others() {
 fn a_rule_about_a_class_without_checkers_gives_a_notice() {
     let (_, notices) =
         watching("<failover>module_failure: if (module.? == down) then wait();</failover>");
-    let expected = "module.? never holds: this module has no checker of the class module";
+    let expected = "module.? is never true: this module has no checker of the class module";
     assert_eq!(notices, [expected]);
 }
 
@@ -479,7 +479,7 @@ fn mistakes_in_failover() {
     check(&[
         (
             with("<failover period=\"7s\"/>"),
-            "line 3, column 11: period=\"7s\" of <failover>: expected a part of the handle_time, 15000 ms",
+            "line 3, column 11: period=\"7s\" of <failover>: expected a divisor of the handle_time, 15000 ms",
         ),
         (
             with("<failover handle_time=\"7000\"/>"),

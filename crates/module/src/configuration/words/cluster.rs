@@ -7,9 +7,9 @@ use crate::configuration::Cluster;
 const HEAD: &str = "
 ## `cluster.xml`
 
-`skcli cluster import` reads this file once, to make the cluster.
+`skcli cluster import` reads this file once, to create the cluster.
 
-| Word | Here | Why, and what else |
+| Setting | Support | Notes |
 |---|---|---|
 ";
 

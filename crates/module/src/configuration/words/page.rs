@@ -4,22 +4,22 @@ use super::table::{Answer, Row, rows};
 use super::trial::Trial;
 
 const HEAD: &str = "\
-# The words of `userconfig.xml` and `cluster.xml`
+# SafeKit settings in `userconfig.xml` and `cluster.xml`
 
 Every element and attribute of SafeKit's modules, and what Sidekick does with it. [configuration.md](configuration.md) describes
-those that work. A test makes this page from the answers of the program, and tries each word with the value that stands here.
+those that work. A test generates this page by trying each setting with the value shown.
 
-* **works**: it does what it does in SafeKit.
-* **notice**: it is accepted and has no effect. `skcli module check` says so.
-* **refused**: a module with it is not installed.
+* **works**: same effect as in SafeKit.
+* **notice**: accepted, but has no effect. `skcli module check` reports it.
+* **refused**: the module is not installed.
 
-An attribute whose values have different answers has several rows.
+An attribute has several rows if its values differ in support.
 ";
 
 /// Words that have no meaning on Linux with one port and without NFS: the reason, the elements and their attributes.
 const LEFT_OUT: &[(&str, &[&str], &[&str])] = &[
     (
-        "Only Windows has them",
+        "Windows only",
         &["rfs"],
         &["iotimeout", "roflags", "allocthreshold", "nfsbox_options"],
     ),
@@ -29,7 +29,7 @@ const LEFT_OUT: &[(&str, &[&str], &[&str])] = &[
         &["port"],
     ),
     (
-        "They set up SafeKit's transport and its renamed directory, which Sidekick does not have",
+        "Specific to SafeKit's transport and renamed directory",
         &["rfs"],
         &["mountoversuffix", "packetsize", "nbremconn"],
     ),
@@ -72,7 +72,7 @@ pub(super) fn summary() -> String {
         format!("{count} ({} %)", (count * 100 + all / 2) / all)
     };
     format!(
-        "Of {all} words {} work, {} give a notice, and {} are refused.",
+        "Of {all} settings, {} work, {} give a notice, and {} are refused.",
         part("works"),
         part("notice"),
         part("refused")
@@ -97,7 +97,7 @@ fn summary_of_meaningful() -> String {
     let working = rows().filter(|row| row.answer.word() == "works").count();
     let share = 100.0 * working as f64 / meaningful as f64;
     format!(
-        "Of the {meaningful} words that have a meaning on Linux with one port, {working} ({share:.1} %) work. That count leaves these out:\n\n{list}"
+        "Of the {meaningful} settings that apply on Linux with one port, {working} ({share:.1} %) work. That count excludes:\n\n{list}"
     )
 }
 
@@ -132,9 +132,7 @@ pub(super) fn page() -> String {
         let name = second.unwrap_or(first);
         if name != section {
             section = name;
-            page += &format!(
-                "\n## `<{name}>`\n\n| Word | Here | Why, and what else |\n|---|---|---|\n"
-            );
+            page += &format!("\n## `<{name}>`\n\n| Setting | Support | Notes |\n|---|---|---|\n");
         }
         page += &lines(&element);
     }

@@ -59,7 +59,7 @@ pub(super) fn rows() -> impl Iterator<Item = Row> {
 
 const EVERY_LAN: &str = "heartbeats use every LAN of the cluster";
 const READ_ONLY: &str = "the directory is always read-only on the secondary";
-const IN_ALL_STATES: &str = "it looks in all states";
+const IN_ALL_STATES: &str = "it is checked in all states";
 
 const TABLE: &[(&str, Answer, &[Attribute])] = &[
     (
@@ -172,7 +172,7 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
             (
                 "where",
                 "alias",
-                Always("every server has the address beside its own"),
+                Always("every server has the address in addition to its own"),
             ),
             ("check", "off", Works),
             ("connections", "on", Works),
@@ -415,7 +415,7 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
         Works,
         &[
             ("ident", "router", Works),
-            ("exec", "ping", Always("it is the only way to look")),
+            ("exec", "ping", Always("it is the only method")),
             ("arg", "10.0.0.7", Works),
             ("when", "pre", Always(IN_ALL_STATES)),
         ],

@@ -126,7 +126,7 @@ fn bad_archives_are_refused_at_once() {
         (
             "a larger size announced",
             lying(SIZE, &[99, 0, 0, 0]),
-            "entry \"bin/x\": it unpacks to another size than the archive says",
+            "entry \"bin/x\": its unpacked size differs from the size in the archive",
         ),
         (
             "an unknown compression",

@@ -262,7 +262,7 @@ fn regression_containers_are_removed_without_their_file() {
 
     let server = Server::with("compose", &[("docker", "exit 1"), ("podman", "exit 1")]);
     let (is_stopped, said) = server.run("stop_prim", &[]);
-    assert!(!is_stopped && said.contains("may run"), "{said}");
+    assert!(!is_stopped && said.contains("may be running"), "{said}");
 }
 
 /// Goal: after a change of UNIT the former unit does not go on beside the new one.

@@ -31,9 +31,11 @@ fn redirect(server: &Server, place: &str, name: &str) {
 
 #[test]
 fn templates_that_no_test_runs_with_their_application_say_so() {
-    let marked = ALL
-        .iter()
-        .filter(|template| template.about().contains("Not tried with the application."));
+    let marked = ALL.iter().filter(|template| {
+        template
+            .about()
+            .contains("Not tested with the application.")
+    });
     let names: Vec<&str> = marked.map(|template| template.name).collect();
     assert_eq!(names, ["k3s", "oracle", "sqlserver"]);
 }
@@ -68,8 +70,8 @@ exit "${OCF_RESKEY_status:-0}""#;
 
     for (agent, parameters, words) in [
         (ours, "status=6", "status 6 (not configured)"),
-        (ours, "a=x y", "no list of NAME=VALUE behind a"),
-        (ours, "a='x", "no list of NAME=VALUE behind a"),
+        (ours, "a=x y", "not a list of NAME=VALUE after a"),
+        (ours, "a='x", "not a list of NAME=VALUE after a"),
         ("app", "none", "ocf:PROVIDER:NAME"),
         ("ocf:ours:other", "none", "has no agent"),
     ] {
@@ -270,6 +272,6 @@ fn firmware_and_tpm_keep_their_state_in_the_directory() {
     run(&server, "start_prim", &modern);
     assert_eq!(server.read("data/uefi-vars.fd"), "taken");
     server.write("data/uefi-vars.fd", "of another size");
-    refuses(&server, "start_prim", &modern, "another firmware");
+    refuses(&server, "start_prim", &modern, "a firmware other than");
     refuses(&server, "prestart", &[("TPM", "on")], "write yes or no");
 }
