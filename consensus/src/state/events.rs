@@ -453,7 +453,10 @@ impl fmt::Display for EventKind {
                 )
             }
             Self::ModuleUninstalled => write!(f, "uninstalled; its files are untouched"),
-            Self::WantedChanged { server, wanted } => write!(f, "set to {wanted} on {server}"),
+            Self::WantedChanged { server, wanted } => match wanted {
+                Wanted::Started => write!(f, "start requested on {server}"),
+                Wanted::Stopped => write!(f, "stop requested on {server}"),
+            },
             Self::PrimaryClaimed { server } => {
                 write!(f, "{server} is primary by operator command")
             }

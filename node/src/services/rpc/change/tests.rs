@@ -141,7 +141,7 @@ fn regression_a_plan_is_compared_with_the_state_it_was_made_on() {
     let (planned, risks): (Vec<_>, Vec<_>) = lines
         .iter()
         .partition(|line| line.starts_with("would be: "));
-    assert_eq!(planned[0], "would be: db: shall be stopped on s2");
+    assert_eq!(planned[0], "would be: db: stop requested on s2");
     assert_eq!(
         risks,
         [
