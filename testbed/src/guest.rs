@@ -1,4 +1,4 @@
-//! Labs whose servers boot Debian with a systemd of their own, under QEMU or `systemd-nspawn` (docs/internals/guests.md).
+//! Labs whose servers boot Debian with a systemd of their own, under QEMU or `systemd-nspawn` (docs/internals/testing.md).
 //!
 //! Such a lab is a [`Lab`] without servers. The guests run inside its switch, so they reach nothing but each other and the client,
 //! and they end with the process that made the lab, however it dies. A file describes them, so any process can drive them.

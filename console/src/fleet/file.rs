@@ -105,7 +105,7 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<FleetSettings> {
     let folder = path.parent().unwrap_or(path);
     read_secret(path)
         .and_then(|text| parse(&text, folder))
-        .with_context(|| format!("cannot use {} (see docs/guide/fleet.md)", path.display()))
+        .with_context(|| format!("cannot use {} (see docs/guide/console.md)", path.display()))
 }
 
 fn read_text(path: &Path) -> anyhow::Result<String> {

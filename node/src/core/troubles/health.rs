@@ -1,4 +1,4 @@
-//! A module is healthy only while there is fresh evidence for each [`Condition`] (`docs/guide/health.md`).
+//! A module is healthy only while there is fresh evidence for each [`Condition`] (`docs/guide/monitoring.md`).
 //!
 //! A failed probe raises an alert, and every alert about a condition fails it, whichever file has raised it. So alerts and evidence agree.
 

@@ -1,4 +1,4 @@
-//! The programs and units that a package names (`docs/guide/readiness.md`). Scripts are read, never run, so only what is sure counts.
+//! The programs and units that a package names (`docs/reference/status.md`). Scripts are read, never run, so only what is sure counts.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -5,10 +5,7 @@ use testbed::lab::CLIENT;
 
 use super::{DEADLINE, Pair};
 
-const GUIDES: &str = concat!(
-    include_str!("../../../../../docs/guide/maintenance.md"),
-    include_str!("../../../../../docs/guide/backups.md")
-);
+const GUIDES: &str = include_str!("../../../../../docs/guide/maintenance.md");
 const SETUP: &str = "cd /; pg_conftool set listen_addresses '*'; echo 'host all all samenet trust' >>/etc/postgresql/17/main/pg_hba.conf
 systemctl restart postgresql; sudo -u postgres psql -c 'create table orders (number bigint)'";
 const WRITER: &str = r#"touch writing; (while [ -e writing ]; do n=$(date +%s%N); if timeout 5 psql -c "insert into orders values ($n)"; then echo $n >>acknowledged; fi; sleep 0.1; done; touch ended) >/dev/null 2>&1 &"#;
