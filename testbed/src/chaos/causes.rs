@@ -68,7 +68,7 @@ fn explain(change: &EventReply, by_id: &BTreeMap<u64, &EventReply>) -> anyhow::R
     })
 }
 
-/// `s1 no longer hears s2 (run 7)` becomes `X no longer hears X (run N)`.
+/// `s1 no longer reaches s2 (run 7)` becomes `X no longer reaches X (run N)`.
 fn without_names(text: &str) -> String {
     text.split(' ')
         .map(|word| {
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn the_chain_ends_with_what_was_seen() {
         let events = [
-            event(1, "w no longer hears s1", 0, "s1 not heard by w for 1.9 s"),
+            event(1, "w no longer reaches s1", 0, "w got no heartbeat from s1"),
             event(
                 2,
                 "s1 counts as down: declared by s2 and w, 2 of 3 votes",
@@ -119,10 +119,10 @@ mod tests {
         ];
         let changes = of_changes(&events, &events).expect("explained");
         assert_eq!(changes.len(), 1);
-        assert_eq!(changes[0].first_cause, "X no longer hears X");
+        assert_eq!(changes[0].first_cause, "X no longer reaches X");
         assert!(!changes[0].is_planned);
         let blind = [
-            event(1, "w no longer hears s1", 0, ""),
+            event(1, "w no longer reaches s1", 0, ""),
             event(
                 3,
                 "s2 took over: s1, which was primary, counts as down",

@@ -114,7 +114,7 @@ pub(super) fn boots_alone(mirror: &Mirror<'_>, roles: Roles<'_>) -> anyhow::Resu
     page(mirror)?;
     mirror.guests.power_cut(&[secondary, witness])?;
     stale.power_on()?;
-    mirror.verify_waiting(stale, "majority")?;
+    mirror.verify_waiting(stale, "quorum")?;
     witness.power_on()?;
     mirror.verify_waiting(stale, secondary.name())?;
     verify_stopped(stale)?;

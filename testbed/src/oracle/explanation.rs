@@ -42,11 +42,14 @@ fn verify_step(step: &Value) -> anyhow::Result<()> {
     // For a former primary that counts as down, the step names who missed it and its last LAN, or says that it restarted.
     let was_missed = what.contains("counts as down");
     let is_seen = |reason: &&str| {
-        let by_lan = reason.contains("not heard by") && reason.contains("LAN");
+        let has_any = |texts: [&str; 2]| texts.iter().any(|text| reason.contains(text));
+        // The second text of each pair is that of the earlier releases.
+        let by_lan = has_any(["got no heartbeat from", "not heard by"]) && reason.contains("LAN");
+        let is_dropped = has_any(["no longer stored", "not kept any more"]);
         let is_new_run = reason.contains("daemon of ") && reason.contains(" started");
         // A voter may hear the new run before its start is committed.
         let is_new_run = is_new_run || reason.contains("its start is not committed");
-        by_lan || is_new_run || reason.contains("not kept any more")
+        by_lan || is_new_run || is_dropped
     };
     ensure!(
         !was_missed || because.iter().any(is_seen),
@@ -77,9 +80,12 @@ mod tests {
     #[test]
     fn silence_about_who_heard_whom_is_found() {
         let down = "s1 counts as down: declared by s2 and w, 2 of 3 votes (entry 31)";
-        let heard = "s1 not heard by s2 for 1.9 s on any LAN; last on LAN 1 1.9 s ago";
+        let heard = "s2 got no heartbeat from s1 for 1.9 s on any LAN; last on LAN 1 1.9 s ago";
         verify("one line", &took_over(&[down, heard])).expect("explained");
-        let new_run = "w hears run 4 of s1 for 2.1 s, but its start is not committed";
+        let earlier = "s1 not heard by s2 for 1.9 s on any LAN; last on LAN 1 1.9 s ago";
+        verify("one line", &took_over(&[down, earlier])).expect("explained");
+        let new_run =
+            "w has had heartbeats from run 4 of s1 for 2.1 s, but its start is not committed";
         verify("one line", &took_over(&[down, new_run])).expect("explained");
         let error = verify("one line", &took_over(&[down])).expect_err("who heard it?");
         assert!(error.to_string().contains("heard last"), "{error}");

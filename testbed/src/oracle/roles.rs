@@ -220,8 +220,8 @@ mod tests {
     #[test]
     fn primaries_are_read_from_events() {
         let texts = [
-            "s1 is primary by an operator's word",
-            "s1 goes on alone: the copy on s2 is out of date from now on",
+            "s1 is primary by operator command",
+            "s1 continues alone: the copy on s2 is now out of date",
             "s2 took over: s1, which was primary, counts as down",
             "planned switchover: s1 is primary, s2 secondary",
         ];

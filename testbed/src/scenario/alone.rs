@@ -50,7 +50,9 @@ pub(super) fn alone_without_quorum(arena: &mut Arena) -> anyhow::Result<Figures>
                 let refused = skcli.try_run(&[&["module"], words, &module].concat())?;
                 ensure!(
                     refused.status.and_then(|status| status.code()) == Some(NO_ANSWER)
-                        && refused.stderr.contains("no majority of the voters"),
+                        && refused
+                            .stderr
+                            .contains("cannot reach a quorum of the voters"),
                     "{words:?} without a quorum: {}",
                     refused.summary()
                 );
@@ -103,7 +105,7 @@ pub(super) fn addition_open_over_restart(arena: &mut Arena) -> anyhow::Result<Fi
     let waits = |own: ServerModuleReply| -> Result<String, String> {
         let is_waiting = own.state() == ModuleState::Wait
             && own.quality() == Quality::NotReady
-            && own.detail.contains("waits for a majority");
+            && own.detail.contains("waits for quorum");
         let said = format!("{:?}: {}", own.state(), own.detail);
         if is_waiting { Ok(said) } else { Err(said) }
     };

@@ -228,7 +228,7 @@ fn packages(cluster: &Cluster) -> anyhow::Result<u32> {
                 &fine,
                 "bad",
                 "s1,w",
-                &["witness", "no server"],
+                &["witness", "not a server"],
             ),
             install("one server twice", &fine, "bad", "s1,s1", &["s1", "two"]),
         ],

@@ -225,7 +225,7 @@ pub(super) fn foreign_files(arena: &mut Arena) -> anyhow::Result<Figures> {
     let second = ["module", "second", "-m", MODULE, "--server", "s2"];
     let plan = skcli.run(&[&second[..], &["--dry-run"]].concat())?;
     ensure!(
-        plan.contains("1 file,") && plan.contains("of s2 will be set aside"),
+        plan.contains("1 file,") && plan.contains("of s2 will be saved"),
         "{plan}"
     );
     skcli.run(&second)?;

@@ -88,7 +88,7 @@ fn install(arena: &Arena) -> anyhow::Result<()> {
         .skcli("s1")?
         .run(&["module", "config", "-m", MODULE, &package]);
     let said = format!("{changed:?}");
-    ensure!(said.contains("<notreplicated> stays"), "{said}");
+    ensure!(said.contains("<notreplicated> cannot change"), "{said}");
     Ok(())
 }
 

@@ -323,13 +323,13 @@ fn verify_none_forgotten(skcli: &Skcli, cases: &[Case]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The verbs that a help lists.
+/// The verbs that a help lists, below "Commands:" or below several headings such as "Daily commands:".
 fn verbs_in(help: &str) -> Vec<String> {
     let list = help
-        .lines()
-        .skip_while(|line| *line != "Commands:")
-        .skip(1)
-        .take_while(|line| !line.is_empty());
+        .split("\n\n")
+        .filter_map(|section| section.split_once('\n'))
+        .filter(|(heading, _)| heading.to_lowercase().ends_with("commands:"))
+        .flat_map(|(_, list)| list.lines());
     let first = list.filter_map(|line| {
         let is_verb = line.starts_with("  ") && !line.starts_with("   ");
         line.split_whitespace().next().filter(|_| is_verb)

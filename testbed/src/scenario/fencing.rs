@@ -162,7 +162,7 @@ pub(super) fn watchdog_silent(arena: &mut Arena) -> anyhow::Result<Figures> {
     ensure!(
         events
             .iter()
-            .any(|event| event.evidence.contains("ended without a word")),
+            .any(|event| event.evidence.contains("did not shut down cleanly")),
         "nobody says how the daemon ended"
     );
     Ok(figures)

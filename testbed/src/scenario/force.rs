@@ -197,7 +197,7 @@ fn unknown_age_is_told(arena: &mut Arena) -> anyhow::Result<()> {
     arena.lab_mut().power_cut("s2")?;
     let prim = ["module", "prim", "-m", MODULE, "--dry-run"];
     let plan = wait::answer("the plan", || s1.run(&prim))?;
-    let is_told = plan.contains("risk: s2 does not say") && !plan.contains("none seen");
+    let is_told = plan.contains("risk: s2 does not report") && !plan.contains("none seen");
     ensure!(is_told, "{plan}");
     arena.mend()?;
     arena.wait_members()?;
@@ -269,8 +269,8 @@ fn misuse(arena: &Arena, s1: &str, s2: &str) -> anyhow::Result<u64> {
 fn without_quorum(arena: &mut Arena, s2: &str, epoch: u64) -> anyhow::Result<()> {
     arena.lab_mut().power_cut("w")?;
     let alone = try_force(arena.cluster(), s2, s2, &epoch.to_string(), "alone")?;
-    expect(&alone, NO_ANSWER, "majority")?;
-    ensure!(alone.stderr.contains("w (not heard)") || alone.stderr.contains("w (heard"));
+    expect(&alone, NO_ANSWER, "quorum")?;
+    ensure!(alone.stderr.contains("w (unreachable)") || alone.stderr.contains("w (last heartbeat"));
     arena.lab_mut().power_on("w")?;
     arena.lab_mut().start_daemon("w")?;
     wait::until("a majority", SOON, || {
@@ -338,19 +338,20 @@ fn discard(arena: &Arena, s1: &str, s2: &str, id: u64) -> anyhow::Result<()> {
         "--discard",
     ];
     let shown = skcli.run(&[&verb[..], &[number.as_str(), "--dry-run"]].concat())?;
-    ensure!(shown.contains("removed for good"), "{shown}");
+    ensure!(shown.contains("permanently removed"), "{shown}");
     listed(arena, s1)?;
     let wrong = skcli.try_run(&[&verb[..], &["99"]].concat())?;
-    expect(&wrong, REFUSED, "keeps no set 99")?;
+    expect(&wrong, REFUSED, "has no set 99")?;
     skcli.run(&[&verb[..], &[number.as_str()]].concat())?;
     let list = skcli.run(&["module", "diverged", "-m", MODULE])?;
-    ensure!(list.contains("nothing is set aside"), "{list}");
+    ensure!(list.contains("has no diverged files"), "{list}");
     let hidden = arena.lab().data_below(s1).join(".app.sidekick-diverged");
     ensure!(!hidden.exists(), "{} is still there", hidden.display());
     // s1 removes the files when s2 asks, and may apply the entry later.
     wait::answer("the events of force and discard", || {
         let events = arena.cluster().events_of(s1)?;
-        for said in ["by force instead of", "is discarded"] {
+        // The event of the force itself also says "are discarded".
+        for said in ["by force instead of", "the diverged files of"] {
             ensure!(
                 events.iter().any(|event| event.text.contains(said)),
                 "no event {said:?}"

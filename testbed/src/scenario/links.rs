@@ -26,7 +26,7 @@ const FLAP_MS: std::ops::RangeInclusive<u64> = 200..=5000;
 /// How long the link flaps when nothing else was asked for.
 const FLAPPING: Duration = Duration::from_secs(600);
 /// The primary logs this when its stream has moved.
-const GOES_ON_ELSEWHERE: &str = "the stream goes on over another connection";
+const GOES_ON_ELSEWHERE: &str = "the stream continues over another connection";
 /// A LAN on which something was heard so recently is alive.
 const HEARD_MS: u64 = 500;
 /// A daemon grows by less than this over minutes of flapping.

@@ -348,7 +348,7 @@ pub(super) fn server_replaced(arena: &mut Arena) -> anyhow::Result<Figures> {
         &["cluster", "remove", &secondary, "--dry-run"],
     )?;
     ensure!(
-        plan["lines"].to_string().contains("given up"),
+        plan["lines"].to_string().contains("is abandoned"),
         "a dry run should say what it costs: {plan}"
     );
     let lost = arena.lab().root(&secondary).join("var");

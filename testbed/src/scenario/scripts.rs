@@ -150,7 +150,7 @@ fn a_stale_copy_does_not_lead(arena: &Arena) -> anyhow::Result<()> {
         arena,
         "s2",
         "module set -m app -r rfs.uptodate -v up",
-        "nobody can set it",
+        "it cannot be set",
     )?;
     let primary = arena.cluster().module_state("s2")?.primary;
     ensure!(primary.is_empty(), "{primary} leads");

@@ -46,13 +46,13 @@ fn status_and_troubles(arena: &mut Arena) -> anyhow::Result<Figures> {
     })?;
     wait_status(
         arena,
-        "s2 took over app from s1. app has only one copy, on s2. s1 is silent.",
+        "s2 took over app from s1. app has only one copy, on s2. s1 is unreachable.",
     )?;
 
     arena.lab_mut().power_cut("w")?;
     let seen = watcher.until("no majority", |seen| seen["has_majority"] == false)?;
     ensure!(seen["modules"][0]["sign"] == "unknown", "{seen}");
-    wait_status(arena, "s2 hears no majority\n  next: skcli cluster state")?;
+    wait_status(arena, "s2 has no quorum\n  next: skcli cluster state")?;
 
     arena.mend()?;
     watcher.mirrored_by("s2")?;
@@ -85,7 +85,7 @@ fn an_outage_without_majority_has_its_whole_length(
     let cut = arena.lab_mut().power_cut_all(&["s1", "w"])?.done_ns;
     wait_status(
         arena,
-        "down: s2 hears no majority. not running on s2: app. to regain the majority",
+        "down: s2 has no quorum. not running on s2: app. to regain quorum",
     )?;
     hold(cut, WITHOUT_MAJORITY);
     let without_ms = (wait::boot_ns() - cut) / 1_000_000;

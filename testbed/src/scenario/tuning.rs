@@ -7,7 +7,7 @@ use anyhow::ensure;
 use std::fs;
 
 /// A daemon logs this when it has taken a configuration.
-const IN_FORCE: &str = "a new configuration is in force here";
+const IN_FORCE: &str = "a new configuration is active here";
 
 impl Arena {
     /// Adds an attribute to `<rfs>` unless it is there, and waits until both servers obey it.

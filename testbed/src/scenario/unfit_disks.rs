@@ -25,7 +25,7 @@ const NOTICED_DEADLINE: Duration = Duration::from_secs(60);
 /// Small enough to be filled at once, large enough for a log.
 const DISK_BYTES: &str = "16m";
 /// A daemon with a full disk logs this.
-const CANNOT_LOG: &str = "cannot keep its log";
+const CANNOT_LOG: &str = "cannot write its log";
 
 /// Goal: a full disk under a voter's log ends its daemon with a clear text, and nothing it had acknowledged is missing when
 /// there is room again; a state directory that is read-only is named at the start. Method: a small file system under the

@@ -33,7 +33,7 @@ pub(super) fn watch_words(arena: &mut Arena) -> anyhow::Result<Figures> {
             .resources
             .iter()
             .any(|each| each.name == "mount.1" && each.value == "up");
-        (is_mounted && said.contains("db/ready.txt answers 404"))
+        (is_mounted && said.contains("db/ready.txt returns 404"))
             .then_some(())
             .ok_or(said)
     })?;

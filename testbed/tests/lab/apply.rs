@@ -209,7 +209,7 @@ fn second_first_and_cut_off() {
     site.shell("s2", REFUSE_ONCE);
     let wrong = site.apply_with(&"ab".repeat(16));
     let raced = site.try_run("s1", &format!("{wrong} --wait 2"));
-    assert_says(&raced.stdout, "done: give up the new cluster");
+    assert_says(&raced.stdout, "done: discard the new cluster");
     assert_says(
         &site.try_run("s1", "cluster state").stderr,
         "belongs to no cluster",

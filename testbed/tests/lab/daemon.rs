@@ -104,7 +104,7 @@ fn regression_a_server_that_lags_asks_before_it_calls_a_module_unknown() {
     let state = ["module", "state", "-m", MODULE];
     let refused = cluster.skcli("w").unwrap().try_run(&state).unwrap();
     assert!(
-        !refused.is_success() && refused.stderr.contains("cannot ask a majority about it"),
+        !refused.is_success() && refused.stderr.contains("cannot confirm that with a quorum"),
         "{}",
         refused.summary()
     );

@@ -304,6 +304,7 @@ fn a_drill_returns_from_a_standby_with_other_settings() {
         assert!(
             output.contains(reason)
                 && !output.contains("not started")
+                && !output.contains("did not start within")
                 && output.contains("s1 serves again"),
             "{output}"
         );

@@ -77,7 +77,7 @@ fn regression_two_machines_never_act_as_one_member() {
     let before = starts(&cluster);
     for (original, keeps_addresses) in [("s1", false), ("s1", true), ("s2", true), ("w", false)] {
         boot_clone(&mut cluster, original, keeps_addresses);
-        wait_said(&cluster, SPARE, "takes part in nothing");
+        wait_said(&cluster, SPARE, "this server is inactive");
         assert_eq!(starts(&cluster), before, "the clone of {original} started");
     }
     assert_eq!(cluster.wait_mirrored(DEADLINE).unwrap(), "s1");
@@ -113,7 +113,7 @@ fn regression_the_clone_of_an_only_voter_disturbs_nobody() {
     })
     .unwrap();
     cluster.lab().heal().unwrap();
-    wait_said(&cluster, SPARE, "takes part in nothing");
+    wait_said(&cluster, SPARE, "this server is inactive");
     assert_eq!(cluster.wait_mirrored(DEADLINE).unwrap(), "s1");
     assert_eq!(cluster.module_state("s2").unwrap().epoch, epoch);
 }
@@ -125,7 +125,7 @@ fn a_clone_disturbs_no_pair_with_a_store() {
     let epoch = cluster.module_state("s2").unwrap().epoch;
     for original in ["s1", "s2"] {
         boot_clone(&mut cluster, original, true);
-        wait_said(&cluster, SPARE, "takes part in nothing");
+        wait_said(&cluster, SPARE, "this server is inactive");
     }
     assert_eq!(cluster.module_state("s2").unwrap().epoch, epoch);
     cluster.wait_tiebreaker().unwrap();
@@ -152,7 +152,7 @@ fn a_clone_that_reached_only_the_store_disturbs_nobody() {
     })
     .unwrap();
     cluster.lab().heal().unwrap();
-    wait_said(&cluster, SPARE, "takes part in nothing");
+    wait_said(&cluster, SPARE, "this server is inactive");
     assert_eq!(cluster.wait_mirrored(DEADLINE).unwrap(), "s1");
     assert_eq!(cluster.module_state("s2").unwrap().epoch, epoch);
     wait::until("the record of the clone to be found", DEADLINE, || {

@@ -70,7 +70,7 @@ pub(super) fn power_cut(arena: &mut Arena, delivery: Delivery) -> anyhow::Result
         arena,
         "s1",
         "module explain web",
-        &format!("goes on without {}", loss.victim),
+        &format!("continues without {}", loss.victim),
     )?;
     loss.end(arena)
 }
@@ -97,7 +97,7 @@ pub(in crate::scenario) fn either_of_two(arena: &mut Arena) -> anyhow::Result<Fi
 pub(super) fn cut_off(arena: &mut Arena, delivery: Delivery) -> anyhow::Result<Figures> {
     let mut loss = Loss::prepare(arena, delivery)?;
     loss.strike(arena, |arena, victim| arena.lab().isolate(victim))?;
-    wait_says(arena, loss.victim, "farm state", "hears no majority")?;
+    wait_says(arena, loss.victim, "farm state", "has no quorum")?;
     arena.lab().heal()?;
     loss.end(arena)
 }

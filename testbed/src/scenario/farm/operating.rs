@@ -30,7 +30,7 @@ pub(super) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figures> {
         (
             "<rule ",
             r#"<cluster><host name="s9"/></cluster><rule "#,
-            "no server of this cluster",
+            "not a server of this cluster",
         ),
         (
             "<interface>",
@@ -44,10 +44,10 @@ pub(super) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figures> {
         edit(&package, wrong, right)?;
     }
     let capture = web::start(arena, &package, &SERVERS[..2])?;
-    refused(arena, &install, "installed already")?;
+    refused(arena, &install, "already installed")?;
     refused(arena, "module swap web", "has no primary")?;
     refused(arena, "module uninstall web", "not stopped everywhere")?;
-    refused(arena, "farm explain nobody", "no IP address")?;
+    refused(arena, "farm explain nobody", "not an IP address")?;
     wait_says(
         arena,
         "s1",

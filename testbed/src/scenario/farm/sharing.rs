@@ -49,7 +49,7 @@ pub(super) fn shares(arena: &mut Arena) -> anyhow::Result<Figures> {
     for (number, server) in (0..10).zip(&first) {
         let said = skcli(arena, &format!("farm explain {}", of_crowd(number)))?;
         ensure!(
-            said.contains(&format!("{server} answers")),
+            said.contains(&format!("{server} serves the client")),
             "{server} answered, but: {said}"
         );
     }

@@ -117,12 +117,12 @@ impl Breakage {
                 "the stop script was not run"
             ),
             Rung::Mount => said.extend([
-                "stop_prim force neither starts nor ends",
-                "processes of the module survive",
+                "stop_prim force could not start or did not finish",
+                "processes of the module could not be killed",
             ]),
             Rung::Watchdog => said.extend([
-                "stop_prim force neither starts nor ends",
-                "processes of the module survive, and its mount cannot be aborted",
+                "stop_prim force could not start or did not finish",
+                "processes of the module could not be killed, and its mount cannot be aborted",
                 "the watchdog resets this server",
             ]),
         }

@@ -19,7 +19,11 @@ pub(super) fn second_loss(arena: &mut Arena) -> anyhow::Result<Figures> {
         &["mail"],
         "s4 refuses this module while it runs shop",
     )?;
-    wait_says(arena, &["wiki"], "s4 would take this module beside shop")?;
+    wait_says(
+        arena,
+        &["wiki"],
+        "s4 would run this module in addition to shop",
+    )?;
     let swap = arena
         .cluster()
         .skcli("s2")?

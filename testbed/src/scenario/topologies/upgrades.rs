@@ -45,9 +45,9 @@ const STEPS: [&str; 6] = [
     "is back",
     "waits until the cluster",
     "takes no new clients",
-    "hands its mirrors over",
+    "switches its mirrors over",
     "restarts its daemon",
-    "takes its mirrors back",
+    "switches its mirrors back",
 ];
 /// A slow client holds its connection this long before it asks, so the farm has a connection at nearly every moment.
 const THINKING: Duration = Duration::from_millis(100);

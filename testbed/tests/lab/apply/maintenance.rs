@@ -198,7 +198,7 @@ fn regression_apply_checks_first_and_names_what_is_pending() {
         let said = site.run(server, &apply);
         assert_says(
             &said,
-            "pending: app still runs with its former settings on s2",
+            "pending: app still runs with its previous settings on s2",
         );
         assert!(!said.contains("connect to"), "{said}");
     }

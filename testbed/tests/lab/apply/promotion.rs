@@ -120,7 +120,7 @@ fn regression_a_force_onto_a_restored_copy_saves_the_idle_primary() {
     let force = "module prim app --server s2 --force";
     let plan = site.run("s2", &format!("{force} --dry-run"));
     assert_says(&plan, "s1 saves its copy first");
-    assert!(!plan.contains("may be serving"), "{plan}");
+    assert!(!plan.contains("may still be serving"), "{plan}");
     let (_, epoch) = plan.split_once("--epoch ").unwrap();
     let (epoch, _) = epoch.split_once(' ').unwrap();
     site.run(
@@ -174,7 +174,7 @@ fn a_start_at_boot_without_the_last_primary_warns_in_its_event() {
     let mut site = Site::serving_from_boot();
     site.run("s1", STOP);
     site.lab.power_cut("s1").unwrap();
-    site.wait_says("s2", "status", "s1 is silent");
+    site.wait_says("s2", "status", "s1 is unreachable");
     site.reboot("s2");
     let warning = "risk: the copy of the last primary, s1, was not checked";
     site.wait_says("s2", "cluster events", warning);

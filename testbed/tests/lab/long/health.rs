@@ -45,7 +45,11 @@ fn alone_pgbench_on_saturated_cores_causes_no_restart_and_no_failover() {
         site.shell(CLIENT, &format!("for _ in $(seq $(nproc)); do timeout 30 sha256sum /dev/zero & done; {pgbench} -n -c 16 -T 30 && wait"));
     }
     assert_eq!(run(), before);
-    assert!(!site.run("cluster events").contains("interrupted"));
+    assert!(
+        !site
+            .run("cluster events")
+            .contains("service was interrupted")
+    );
 }
 
 /// It judges the programs of `SIDEKICK_BIN_DIR`, or else the release build.
