@@ -161,6 +161,6 @@ test("a server that must not take part says why, and does not pass for a fresh o
   fs.writeFileSync(`${lab.root("s2")}/var/lib/sidekick/identity/unfit`, "it was removed");
   await lab.powerOn("s2");
   const problem = await lab.until("the refusal", async () => refused(await lab.call("s2", "GET", "/login"), 409));
-  assert.match(problem.detail, /takes part in nothing: it was removed/);
+  assert.match(problem.detail, /does not take part in the cluster: it was removed/);
   assert.match(problem.next, /^skcli cluster leave --alone/);
 });

@@ -56,7 +56,7 @@ browserSuite("a pair", prepare, () => {
     await marie.type({ Reason: "its power supply is dead" });
     await inspect(marie);
     await marie.confirm("Take over on s2");
-    await marie.sees("s2 serves", marie.line("shop"));
+    await marie.sees("s2 serving", marie.line("shop"));
     marie.took(t, 3);
     assert.equal(await marie.page.getByRole("button", { name: TAKE_OVER }).count(), 0);
     assert.equal(await lab.shell("s2", `cat ${orders}`), "42\n");

@@ -94,7 +94,7 @@ browserSuite("faults", prepare, () => {
     await marie.open("cluster");
     await marie.sees(`${heir} does not replicate to ${lost} shop`);
     await marie.sees(`Down: s1 – s2, ${lost} – w`);
-    await following.sees(`${heir} serves`, following.line("shop"));
+    await following.sees(`${heir} serving`, following.line("shop"));
     await following.sees("marie", following.page.getByRole("banner"));
   });
 
@@ -107,7 +107,7 @@ browserSuite("faults", prepare, () => {
     await marie.sees(sentence, marie.headline);
     within(t, "from the cut to the sentence", Date.now() - cutAt, 3000);
     await marie.sees(
-      `start these members or mend the network to them: ${partnerOf(server)}, w.`,
+      `start these members or repair the network to them: ${partnerOf(server)}, w.`,
       marie.page.locator(".headline.down"),
     );
     await marie.seesSign("shop", "unknown");
@@ -118,7 +118,7 @@ browserSuite("faults", prepare, () => {
     await seesAgeGrow(marie, sentence);
     await inspect(await visit(server, { ticket, language: "fr" }));
     const { stderr } = await typed;
-    await marie.sees(/majority|no leader/, marie.dialog);
+    await marie.sees(/quorum|no leader/, marie.dialog);
     const parts = await marie.dialog.getByRole("alert").locator("[lang=en]").allTextContents();
     // Each call has measured its own wait, and an election may begin between the two.
     const alike = (text) => text.replace(/within [\d.]+s|last leader seen: [\w()]+/g, "");
@@ -131,7 +131,9 @@ browserSuite("faults", prepare, () => {
     const [marie, paul] = await Promise.all(["en", "fr"].map((language) => visit("s2", { ticket, language })));
     const folder = await lab.writeMirror("mill", { start: "/opt/mill/run &" });
     await lab.skcli("s1", "module", "install", folder, "-m", "mill", "--servers", "s1,s2");
-    await marie.sees(/s1 lacks what mill needs: .opt.mill.run. Next: .* skcli cluster accept program_missing:mill:s1/);
+    await marie.sees(
+      /s1 is missing what mill needs: .opt.mill.run. Next: .* skcli cluster accept program_missing:mill:s1/,
+    );
     await lab.skcli("s1", "cluster", "accept", "program_missing:mill:s1", "--reason", "<b>lundi");
     await paul.sees(/Il manque sur s1 ce dont mill a besoin.* Accepté par .* <b>lundi/);
     await inspect(paul);
@@ -172,7 +174,7 @@ browserSuite("faults", prepare, () => {
     await marie.type({ [label]: epoch, Reason: MARKUP });
     await inspect(marie);
     await marie.confirm("Force shop");
-    await marie.sees(`${behind} serves`);
+    await marie.sees(`${behind} serving`);
     marie.took(t, 3);
   });
 

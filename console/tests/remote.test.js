@@ -40,7 +40,7 @@ test("a reader's token reads and changes nothing, and an operator's swaps under 
   assert.match(await typed(4, `${to("wall")} module swap shop`), /role operator/);
   assert.match(await typed(4, `${to("night")} module uninstall shop`), /role administrator/);
   assert.match(await typed(4, `${to("boss")} console open`), /no token may do this/);
-  assert.match(await typed(2, `${to("boss")} apply cluster.yaml`), /cannot go through the console/);
+  assert.match(await typed(2, `${to("boss")} apply cluster.yaml`), /cannot be used through the console/);
   assert.match(await typed(0, `${to("boss")} export`), /name: shop/);
   assert.match(await typed(0, `${to("wall")} --json cluster state`), /"version": ?"\d/);
   assert.match(await typed(4, `${to("wall")} module verify shop`), /role operator/);
@@ -76,7 +76,7 @@ test("a current context leads no script of a module away", async () => {
   // Only the daemon of this server answers this verb; the console would refuse it.
   await typed(0, "console certificate");
   await typed(4, "--context site console certificate");
-  assert.match(await typed(2, "context use site", "SIDEKICK_ROOT= SK_MODULE=shop"), /script of a module/);
+  assert.match(await typed(2, "context use site", "SIDEKICK_ROOT= SK_MODULE=shop"), /runs in a module script/);
 });
 
 test("a current context leads root away only on a machine without a daemon", async () => {
@@ -92,7 +92,7 @@ test("the support file has the log from before a crash, and no secret", { skip: 
   const unzip = (option, name) => execFileSync("unzip", [option, file(name)], { encoding: "utf8", maxBuffer: 1 << 26 });
   const check = (name) => {
     const text = unzip("-p", name);
-    assert.match(text, /made a link to the console.*before-the-crash/, name);
+    assert.match(text, /created a link to the console.*before-the-crash/, name);
     for (const secret of [PASSWORD, ...Object.values(tokens), "PRIVATE KEY"]) assert(!text.includes(secret), name);
   };
   // The author puts a mark and the password into the log of the daemon.

@@ -254,7 +254,7 @@ test("check 21: wrong tickets, origins and links are refused and recorded", asyn
   await refusedOnRecord(() => ask("POST", "/modules/shop/swap", { headers }), 403, "", /another origin/);
   const json = { link: (await lab.link("s1")).split("#enter=")[1], ...login };
   await api("s1", "POST", "/enter", { json });
-  await refusedOnRecord(() => call("s1", "POST", "/enter", { json }), 401, "one-time link", /it was used/);
+  await refusedOnRecord(() => call("s1", "POST", "/enter", { json }), 401, "one-time link", /it was already used/);
 });
 
 test("a new password needs the present one, and ends the other tickets", async () => {

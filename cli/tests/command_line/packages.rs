@@ -173,8 +173,8 @@ fn a_good_configuration_is_explained() {
         "{directory} is valid\n  mode         mirror\n  replicated   /srv/a\n  \
          acknowledges when it is on the disks of both servers (async=\"none\")\n  scripts      start_prim stop_prim\n  \
          timeouts     start 300 s, stop 300 s, forced stop 300 s\n\
-         notice: {directory}/conf/userconfig.xml:3:6: packetsize of <rfs> has no effect: Sidekick chooses sizes and \
-         parallelism itself\n"
+         notice: {directory}/conf/userconfig.xml:3:6: packetsize of <rfs> has no effect: sizes and parallelism are \
+         chosen automatically\n"
     );
     assert_eq!(stdout(&output), expected, "{}", stderr(&output));
     let output = skcli(root.path(), &format!("--json module check {directory}"));
@@ -209,7 +209,7 @@ fn a_new_module_asks_for_what_it_needs_and_replaces_nothing() {
         (&["-t", "nothing"], "there is no template nothing"),
         (
             &["-t", "mirror", "--set", "PORT=1"],
-            "has no word PORT; it has ADDRESS, DIR",
+            "has no parameter PORT; it has ADDRESS, DIR",
         ),
         (
             &["-t", "mirror", "--set", "address=10.0.0.5/24"],

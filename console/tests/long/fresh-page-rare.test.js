@@ -64,7 +64,7 @@ browserSuite("rare changes", prepare, () => {
     await inspect(marie);
     await marie.press("s2…");
     await marie.press("Start shop");
-    await marie.sees("will be set aside", marie.dialog);
+    await marie.sees("will be saved where they differ", marie.dialog);
     await marie.confirm("Start on s1");
     await marie.sees(/s1 up to date.*s2 serving PRIM/);
   });

@@ -135,10 +135,10 @@ browserSuite("the page of a module", prepare, () => {
     await inspect(marie);
 
     await marie.press("Resync…");
-    await marie.sees("s2 cannot take over until that has ended", marie.dialog);
+    await marie.sees("s2 cannot take over until that has finished", marie.dialog);
     await marie.confirm("Resync shop");
     await until("the resync in the history", async () =>
-      (await get("/events?module=shop")).events.some(({ evidence }) => /marie.*whole comparison/.test(evidence)),
+      (await get("/events?module=shop")).events.some(({ evidence }) => /marie.*full comparison/.test(evidence)),
     );
     await atRest("shop", ticket);
     await hasCompared(/every block compared/);
@@ -183,7 +183,7 @@ browserSuite("the page of a module", prepare, () => {
     await leaveBehind("shop", 1);
     await startSecondary();
     await atRest("shop", ticket);
-    assert.doesNotMatch(await hasCompared(/what the journals had marked/), /every block/);
+    assert.doesNotMatch(await hasCompared(/the changes in the journals were compared/), /every block/);
   });
 
   it("a backup fails and is dismissed; an operator runs and cancels one, without seeing its command", async () => {

@@ -96,7 +96,7 @@ browserSuite("speed", prepare, () => {
     for (let round = 0; round < SWITCHOVERS; round += 1) {
       for (const person of both) {
         await person.sees("up to date");
-        await person.sees("serves");
+        await person.sees("serving");
         await person.page.evaluate(() => new Promise(requestAnimationFrame).then(() => (window.drawn = {})));
       }
       const { last_move: move, primary } = await switchOver("shop0", ticket);

@@ -142,7 +142,9 @@ mod tests {
         let module = &story.record().name;
         let stale = passed_on(check_epoch(&story.state, "not done", module, seen));
         assert!(
-            stale.why.contains("meanwhile: s2 started anew"),
+            stale
+                .why
+                .contains("meanwhile: s2 restarted and may have lost"),
             "{stale:?}"
         );
     }

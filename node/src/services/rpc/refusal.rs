@@ -250,7 +250,7 @@ mod tests {
             assert_eq!(refusal.code, Code::FailedPrecondition);
             assert_eq!(
                 refusal.why,
-                "server 3 says that this server was removed from the cluster for good"
+                "server 3 reports that this server was permanently removed from the cluster"
             );
             assert_eq!(refusal.next, REJOIN);
         }

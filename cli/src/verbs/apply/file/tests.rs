@@ -59,7 +59,7 @@ fn a_mistake_has_its_line_and_its_cause() {
             "TieBreaker:",
             "unknown field `TieBreaker`",
         ),
-        (YAML, "name: s2", "name: S2", "a small letter"),
+        (YAML, "name: s2", "name: S2", "a lowercase letter"),
         (
             YAML,
             "store: /mnt/nas",
@@ -67,7 +67,7 @@ fn a_mistake_has_its_line_and_its_cause() {
             "accept_split_brain",
         ),
         (TOML, "template =", "Template =", "unknown field `Template`"),
-        (TOML, "\"db\"", "\"my.db\"", "a small letter"),
+        (TOML, "\"db\"", "\"my.db\"", "a lowercase letter"),
     ];
     for (text, good, bad, cause) in cases {
         let line = text.lines().position(|line| line.contains(good)).unwrap() + 1;

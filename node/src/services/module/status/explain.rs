@@ -357,7 +357,10 @@ mod tests {
                 .for_each(|event| event.at_unix_ms = 1 << 40);
             let last = steps(&story.state, &story.record().name).pop().unwrap();
             assert_eq!(last.service_gap_ms / 1000, seconds.unwrap_or(0), "{last:?}");
-            assert_eq!(last.cost[1].ends_with("not known"), seconds.is_none());
+            assert_eq!(
+                last.cost[1].starts_with("it is not known"),
+                seconds.is_none()
+            );
         }
     }
 
