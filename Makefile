@@ -62,7 +62,8 @@ bench:
 	$(FAST)/testbed bench --earlier $(FAST)/../earlier/6e1c99f6/release/sknode
 
 # A Debian package of the release build, checked: dist/sidekick_VERSION_ARCHITECTURE.deb.
-deb: setup
+deb:
+	@tools/setup doc
 	$(CARGO) build --locked --release --workspace --bin sknode --bin skcli --bin skconsole
 	packaging/check-deb "$$(packaging/deb $(FAST) dist)"
 
@@ -88,7 +89,10 @@ lint:
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	cd console && npm run --silent lint
 
-doc: setup
+# The manual in target/book, and the documentation of the code in target/doc.
+doc:
+	@tools/setup doc
+	tools/build-manual $(or $(CARGO_TARGET_DIR),target)/book
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps
 
 clean:

@@ -61,7 +61,7 @@ fn typed_anew(verb: &Verb) -> Option<String> {
 
 fn needless(verb: &Verb) -> Option<String> {
     match &verb.answer {
-        Answer::Needless(why) => Some(row(&[names(verb), (*why).into()])),
+        Answer::Needless(why) => Some(row(&[names(verb), why.replace('<', "\\<")])),
         Answer::Runs(..) | Answer::Type(..) => None,
     }
 }
@@ -80,7 +80,7 @@ fn states() -> String {
         (ModuleState::Alone, "primary, and no secondary is in sync"),
         (ModuleState::Prim, "primary, with a secondary in sync"),
         (ModuleState::Second, "secondary"),
-        (ModuleState::Unknown, "the server does not answer"),
+        (ModuleState::Unknown, "the server does not respond"),
     ];
     let rows = states.map(|(state, meaning)| {
         row(&[
