@@ -4,7 +4,7 @@
 //! it: a total, deterministic function of the log (R1). It reads no clock, does no I/O and cannot panic. A refused command changes nothing.
 //!
 //! It calls no member, and it never relies on one server's word about another: "down" is the opinion of a majority of the voters (R7).
-//! `docs/internals/rules.md` has the rules R1 to R21.
+//! `docs/internals/rules.md` has the rules R1 to R23.
 
 mod apply;
 pub mod command;

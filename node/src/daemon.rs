@@ -2,6 +2,7 @@
 
 pub(crate) mod clones;
 pub mod covers;
+pub mod kernel;
 mod leftovers;
 pub mod log_buffer;
 mod own_record;

@@ -113,7 +113,7 @@ fn main() -> anyhow::Result<()> {
     let is_witness = arguments.witness
         || matches!(arguments.root.as_slice(), [root] if has_joined_as_witness(&Paths::new(root)));
     if !is_witness && let Some(root) = arguments.root.first() {
-        node::shell::kernel::require_supported(&Paths::new(root))?;
+        node::daemon::kernel::require_supported(&Paths::new(root))?;
         node::daemon::log_buffer::keep_in(Paths::new(root).daemon_log())?;
     }
     let daemons = arguments

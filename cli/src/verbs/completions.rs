@@ -136,7 +136,8 @@ fn awaited(words: &[String]) -> Option<Names> {
         .get_long()
         .or(placeholder.map(|name| name.as_str()))?;
     match (path.as_slice(), called) {
-        (["module", "new"], "NAME") | (["cluster", "init" | "join"], "server") => None,
+        (["module", "new" | "install"], "NAME" | "module")
+        | (["cluster", "init" | "join"], "server") => None,
         (_, "template") => Some(Names::Templates),
         (_, "module") | (["module" | "farm", _], "NAME") => Some(Names::Modules),
         (_, "server" | "servers" | "replaces" | "SERVER" | "MEMBER") => Some(Names::Members),

@@ -184,7 +184,8 @@ pub(super) fn named(name: &Calling) -> Result<String, Failure> {
 
 pub(super) fn no_module() -> Failure {
     Failure::Usage {
-        what: "the module name is missing: pass NAME or -m NAME, or set SK_MODULE in a script".to_owned(),
+        what: "the module name is missing: pass NAME or -m NAME, or set SK_MODULE in a script"
+            .to_owned(),
         next: "skcli module list".to_owned(),
     }
 }

@@ -54,7 +54,10 @@ fn the_way_to_a_console_leads_through_the_proxy() {
         .unwrap();
     let text = stderr(&output);
     assert_eq!(output.status.code(), Some(3), "{text}");
-    assert!(text.contains("the proxy failed: it answers 403"), "{text}");
+    assert!(
+        text.contains("the proxy failed: it responds with 403"),
+        "{text}"
+    );
     assert_eq!(proxy.join().unwrap()[0], "CONNECT s1.invalid:9454 HTTP/1.1");
 }
 

@@ -9,7 +9,6 @@ pub mod blocking;
 pub mod cgroup;
 pub(crate) mod durable_file;
 pub mod heap;
-pub mod kernel;
 pub mod open_files;
 pub mod process;
 pub mod resolver;

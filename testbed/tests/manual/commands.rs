@@ -103,6 +103,8 @@ fn pages(words: &[&str], global: &[String]) -> Vec<Help> {
 fn common(pages: &[Help]) -> BTreeSet<&Row> {
     let all = || pages.iter().flat_map(|help| &help.arguments);
     all()
+        // The default of a name differs between commands, and nothing in their usage shows which one applies.
+        .filter(|row| row.name.starts_with('-') || !row.meaning.contains("[default"))
         .filter(|row| all().filter(|other| other == row).count() >= COMMON_MIN)
         .collect()
 }
@@ -113,7 +115,7 @@ fn section(help: &Help, aliases: Option<&str>, common: &BTreeSet<&Row>) -> Strin
     let options = shared.iter().filter_map(|row| {
         let mut words = row.name.split([' ', ',']);
         let option = words.find(|word| word.starts_with("--") && *word != "--help")?;
-        Some(format!(" [{option}]"))
+        (!help.usage.contains(option)).then(|| format!(" [{option}]"))
     });
     let mut text = format!(
         "\n{} {}\n\n    {}{}\n\n{}.{}\n",
