@@ -1,7 +1,9 @@
 //! The sentences that a server keeps in its own files, and reads again after a restart or an upgrade. They are a stored format too.
 
 const STOPPED: &str = "stopped on this server: ";
-const REMEDY: &str = "; mend that, then type: ";
+const REMEDY: &str = "; fix that, then run: ";
+/// What earlier releases wrote instead.
+const FORMER_REMEDY: &str = "; mend that, then type: ";
 const CLONE: &str = "this machine is a clone or a restored snapshot of a member that runs";
 
 /// The note of a module that was stopped because its application has failed too often. `command` starts it again.
@@ -14,7 +16,8 @@ pub fn failure(reason: &str, command: &str) -> String {
 #[must_use]
 pub fn failure_reason(note: &str) -> &str {
     let note = note.strip_prefix(STOPPED).unwrap_or(note);
-    note.rsplit_once(REMEDY).map_or(note, |(reason, _)| reason)
+    let parts = note.rsplit_once(REMEDY).or(note.rsplit_once(FORMER_REMEDY));
+    parts.map_or(note, |(reason, _)| reason)
 }
 
 /// The note of a machine that has left its cluster because it is a clone.

@@ -109,7 +109,9 @@ fn the_least_age_of_a_declaration_counts() {
 
 #[test]
 fn the_notes_and_authors_of_0_2_are_written_and_read() {
-    let stored = "stopped on this server: exit status: 1; mend that, then type: skcli module start";
+    let former = "stopped on this server: exit status: 1; mend that, then type: skcli module start";
+    assert_eq!(notes::failure_reason(former), "exit status: 1");
+    let stored = "stopped on this server: exit status: 1; fix that, then run: skcli module start";
     assert_eq!(
         notes::failure("exit status: 1", "skcli module start"),
         stored
