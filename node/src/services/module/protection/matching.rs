@@ -162,7 +162,7 @@ fn require_safe(adjustment: &Adjustment, request: &MatchRequest) -> Result<(), R
             "the standby {target} has the more recent change of {}",
             joined(newer.iter().map(|it| it.display()))
         );
-        return Err(Refusal::not_now(WHAT, why).next(format!("skcli module match {module} --from {target}    # or --from {source}; both show the differences first")));
+        return Err(Refusal::not_now(WHAT, why).next(format!("skcli module match {module} --from {source}    # if {target} is new or was reinstalled; use --from {target} if you edited the files there. Both show the differences first")));
     }
     Ok(())
 }

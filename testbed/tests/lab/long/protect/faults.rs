@@ -184,7 +184,7 @@ fn compare_settings(pair: &Pair) {
     );
     pair.run("s1", "cd; skcli support support.zip; python3 -m zipfile -e support.zip support; ! grep -r swordfish support");
     pair.run("s1", "skcli module swap shop --wait 60");
-    pair.fails("s2", "skcli module match shop --yes", "--from s1");
+    pair.fails("s2", "skcli module match shop --yes", "use --from s1");
     pair.run("s2", "skcli module match shop --from s1 --yes; grep swordfish-3 /etc/shop/shop.env; grep -r swordfish-1 /var/lib/sidekick/replaced");
     pair.run("s1", "skcli module swap shop --wait 60");
     pair.run(
