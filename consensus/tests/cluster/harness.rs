@@ -361,7 +361,7 @@ impl Cluster {
         let mut addresses = Vec::new();
         let mut listeners = Vec::new();
         for _ in 0..LANS {
-            let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
+            let listener = TcpListener::bind((own_address(), 0)).await.unwrap();
             addresses.push(listener.local_addr().unwrap());
             listeners.push(listener);
         }
@@ -618,6 +618,13 @@ async fn start_when_closed(options: Options) -> Result<Consensus, StartError> {
             outcome => return outcome,
         }
     }
+}
+
+/// A loopback address that no other test process uses. On a shared one, another test could take the port of a server that is off, and
+/// without TLS the two clusters would take each other's heartbeats for their own.
+fn own_address() -> std::net::Ipv4Addr {
+    // A PID has at most 22 bits.
+    std::net::Ipv4Addr::from(0x7f40_0000 | std::process::id())
 }
 
 async fn serve(listener: TcpListener, consensus: Consensus) {
