@@ -9,6 +9,7 @@ mod own_record;
 mod participation;
 pub mod program;
 pub(crate) mod renumbering;
+mod reserve;
 mod retry;
 mod shutdown;
 pub mod stop_signal;
@@ -179,6 +180,7 @@ impl Daemon {
         if !rustix::process::geteuid().is_root() {
             return Err(StartError::NotRoot.into());
         }
+        store::reserve::make_room(&paths.state());
         let lock = take_lock(&paths)?;
         if !is_witness {
             // If this daemon cannot start, another server leads, and no application may live on here.
@@ -226,6 +228,7 @@ impl Daemon {
         let console = ControlSocket::bind_console(&self.paths.console_socket());
         let control = ControlSocket::bind(&self.paths.control_socket())?;
         self.spawn_for_server(self.watchdog.clone().keep_beating());
+        self.spawn_for_server(reserve::keep_filled(self.paths.state()));
         if let Some(identity) = Identity::load(&self.paths.identity())? {
             let author = format!("{} {}", identity.kind, identity.server);
             self.become_member_again(identity, &author).await?;

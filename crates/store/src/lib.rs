@@ -21,6 +21,7 @@ mod error;
 mod identity;
 mod isolated;
 mod open;
+pub mod reserve;
 mod sealed;
 mod store;
 mod tree;

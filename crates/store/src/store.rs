@@ -1,7 +1,7 @@
 //! The store: visible at once, durable when a commit returns.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::batch::Batch;
@@ -9,6 +9,7 @@ use crate::durability::Durability;
 use crate::error::{OpenError, StoreError};
 use crate::identity::FORMAT_VERSION;
 use crate::open::{CloseBarrier, open_database};
+use crate::reserve::make_room;
 use crate::tree::Tree;
 
 /// An open store. A cheap handle; the last one dropped closes it. All calls block: from async code call them on a thread
@@ -20,6 +21,7 @@ pub struct Store {
 
 struct Inner {
     database: sled::Db,
+    directory: PathBuf,
     durability: Durability,
     /// Last, because fields are dropped in order.
     _closed: CloseBarrier,
@@ -40,6 +42,7 @@ impl Store {
         let config = sled::Config::new()
             .path(directory)
             .cache_capacity(crate::open::CACHE_BYTES);
+        make_room(directory);
         let database = open_database(directory, &config)?;
         let io_error = |source| OpenError::Io {
             directory: directory.to_owned(),
@@ -49,6 +52,7 @@ impl Store {
         let store = Store {
             inner: Arc::new(Inner {
                 database,
+                directory: directory.to_owned(),
                 durability,
                 _closed: CloseBarrier::new(directory).map_err(io_error)?,
             }),
@@ -86,6 +90,7 @@ impl Store {
     /// As for [`Store::commit`].
     pub fn apply(&self, batch: Batch) -> Result<Pending, StoreError> {
         self.inner.durability.check()?;
+        make_room(&self.inner.directory);
         self.inner.database.apply_batch(batch.into_operations()?)?;
         Ok(Pending {
             store: self.clone(),

@@ -52,6 +52,7 @@ pub(super) fn replace(
     content: &[u8],
 ) -> Result<(), SealedError> {
     let (path, fresh) = (directory.join(name), directory.join(format!("{name}.new")));
+    store::reserve::make_room(directory);
     let mut file = File::create(&fresh).map_err(failed("create", &fresh))?;
     file.write_all(&seal(magic, content))
         .map_err(failed("write", &fresh))?;

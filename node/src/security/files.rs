@@ -36,6 +36,7 @@ pub(crate) fn write(folder: &Path, name: &str, content: &[u8]) -> Result<(), Sec
 fn replace(folder: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
     let fresh = path.with_extension("new");
     remove_if_exists(&fresh)?;
+    store::reserve::make_room(folder);
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)

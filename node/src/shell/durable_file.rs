@@ -11,6 +11,7 @@ use std::path::Path;
 pub(crate) fn replace_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     let directory = path.parent().unwrap_or(Path::new("."));
     let fresh = path.with_extension("new");
+    store::reserve::make_room(directory);
     let mut file = fs::File::create(&fresh)?;
     file.write_all(content)?;
     file.sync_all()?;

@@ -35,6 +35,7 @@ pub(super) struct ScriptLog {
 impl ScriptLog {
     /// Creates `userlog_<date>T<time>_<script>.ulog`, with the time in UTC.
     pub(super) fn create(directory: &Path, script: &str, bytes_max: u64) -> io::Result<ScriptLog> {
+        store::reserve::make_room(directory);
         fs::create_dir_all(directory)?;
         let time = utc(SystemTime::now());
         for number in 1..=SAME_SECOND_MAX {
