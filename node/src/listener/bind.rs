@@ -14,6 +14,9 @@ const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
 const KEEPALIVE_RETRIES: u32 = 3;
 /// A connection whose other end acknowledges nothing for this long is over.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// The largest TCP payload, which fits every IPv6 path and the usual tunnels. With larger ones, a switch that silently drops jumbo frames
+/// would pass the heartbeats and stall every resync. Segmentation offload makes the additional packets cheap.
+pub(super) const SEGMENT_BYTES_MAX: u32 = 1220;
 
 /// A listening socket. The address need not be on this machine yet: a LAN that is down when the
 /// daemon starts must not keep it from starting.
@@ -24,6 +27,7 @@ pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
         Some(Protocol::TCP),
     )?;
     socket.set_reuse_address(true)?;
+    socket.set_tcp_mss(SEGMENT_BYTES_MAX)?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
         socket.set_freebind_v6(true)?;

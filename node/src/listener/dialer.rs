@@ -26,7 +26,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
-use super::bind::tune;
+use super::bind::{SEGMENT_BYTES_MAX, tune};
 use super::dial_error::DialError;
 use crate::security::{
     ALPN_GRPC, ALPN_MIRROR, JoinToken, Security, join_config, sha256, stranger_config,
@@ -289,6 +289,9 @@ async fn connect(address: SocketAddr, own: Option<SocketAddr>) -> Result<TcpStre
         TcpSocket::new_v6()
     }
     .map_err(failed)?;
+    socket2::SockRef::from(&socket)
+        .set_tcp_mss(SEGMENT_BYTES_MAX)
+        .map_err(failed)?;
     let leaves_by =
         own.filter(|own| own.is_ipv4() == address.is_ipv4() && !own.ip().is_unspecified());
     if let Some(mut own) = leaves_by {

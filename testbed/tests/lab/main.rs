@@ -11,6 +11,7 @@ mod console;
 mod daemon;
 mod faults;
 mod health;
+mod hosts;
 mod identity;
 mod life;
 mod long;
