@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use consensus::state::ModuleName;
 use module::{Configuration, Mode, User};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
 use crate::core::app::script_order::{ScriptState, StopAction};
 use crate::core::mirror::planner::ScriptActivity;
@@ -359,7 +359,14 @@ impl Application {
         let (mark, limit) = (self.mark.clone(), self.stop_limit);
         self.state = ScriptState::Wait;
         self.begin(Work::Stop, async move {
+            // On a server that is short of memory, merely starting a script can take minutes. Only the kill frees that memory.
+            let mut kill = JoinSet::new();
+            if let Some(limit) = limit {
+                let runner = runner.clone();
+                kill.spawn(async move { runner.kill_application_after(2 * limit).await });
+            }
             let has_stopped = runner.leave(from, ScriptState::Wait, limit).await;
+            drop(kill);
             if matches!(from, ScriptState::Alone | ScriptState::Prim) {
                 runner.record_stop(&mark, has_stopped);
             }

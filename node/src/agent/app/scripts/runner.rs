@@ -325,6 +325,15 @@ impl Runner {
         }
     }
 
+    /// Kills the units and what the start scripts left running, unless the future is dropped within `delay`.
+    pub(super) async fn kill_application_after(&self, delay: Duration) {
+        tokio::time::sleep(delay).await;
+        let runs = self.kill_runs(entered(ScriptState::Wait, ScriptState::Alone));
+        if let ((), Err(error)) = tokio::join!(runs, self.units.kill(KILL_DEADLINE)) {
+            tracing::warn!(%error, "could not kill the units");
+        }
+    }
+
     async fn kill_runs(&self, pairs: impl Iterator<Item = Pair>) {
         for pair in pairs {
             for run in self

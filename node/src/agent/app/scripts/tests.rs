@@ -53,6 +53,24 @@ async fn what_the_start_script_left_running_is_missed_when_it_has_ended() {
     assert_eq!(end_of(&mut application).await, ScriptEnd::Died);
 }
 
+/// Goal: an unresponsive application is killed in time although its stop scripts are delayed, as on a server that is out of memory.
+#[tokio::test]
+async fn regression_a_late_stop_script_does_not_delay_the_kill() {
+    let module = Module::new(LOG_BYTES);
+    module.script("start_prim", "sleep 999 & echo $! >$SAFE/pid");
+    module.script("stop_prim", "");
+    let until_dead = "while grep -qs sleep /proc/$(cat $SAFE/pid)/cmdline; do sleep 0.01; done";
+    let transition = format!("[ $2 = WAIT ] || exit 0; {until_dead}; touch $SAFE/killed");
+    module.script("transition", &transition);
+    let mut application = Application::with(Arc::clone(&module.scripts), Some(user()));
+    application.start(ScriptState::Prim);
+    assert_eq!(end_of(&mut application).await, ScriptEnd::Started);
+    application.stop_limit = Some(Duration::from_millis(100));
+    application.stop();
+    assert_eq!(end_of(&mut application).await, ScriptEnd::Stopped);
+    assert!(module.folder().join("killed").exists());
+}
+
 /// A directory, and a service in another control group that writes there.
 async fn service_beside(module: &Module) -> (PathBuf, Module) {
     let data = module.folder().join("data");
