@@ -10,8 +10,6 @@
       <virtual_addr addr="%ADDRESS%"/>
     </real_interface></interface></interface_list></vip>
     <rfs verifyat="0 3 1 * *"><replicated dir="%DIR%"/></rfs>
-    <user><var name="UNIT" value="%UNIT%"/></user>
-    <!-- Systemd runs the application, so Sidekick checks whether the unit is active. -->
-    <errd polltimer="10s"><proc name="%UNIT%" service="yes" class="prim" action="restart"/></errd>
+    <systemd><unit name="%UNIT%"/></systemd>
   </service>
 </safe>
