@@ -209,6 +209,9 @@ kinds! {
     UnitUnguarded "unit_unguarded" Warning
         en "units of {module} could start on {member} while it is the standby, because their drop-in was removed or edited: {names}"
         fr "des unités de {module} pourraient démarrer sur {member} lorsqu'il est en secours, car leur drop-in a été supprimé ou modifié : {names}"
+    UnitEnabled "unit_enabled" Warning
+        en "{module} may not start after a reboot of {member}, because conflicting units start at boot: {names}"
+        fr "{module} risque de ne pas démarrer après un redémarrage de {member}, car des unités en conflit démarrent au boot : {names}"
     NfsExport "nfs_export" Warning
         en "clients of the kernel's NFS server on {member} do not survive a failover of {module}: {names}"
         fr "les clients du serveur NFS du noyau sur {member} ne survivent pas à une bascule de {module} : {names:en}"

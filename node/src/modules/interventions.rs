@@ -31,6 +31,14 @@ pub(crate) fn is_updating_packages(root: &Path) -> bool {
     })
 }
 
+/// Waits for the package manager to release its lock. Call it from dpkg's hook, which runs before the lock is taken.
+pub(crate) async fn package_update_ended(root: &Path) {
+    sleep(POLL_INTERVAL).await;
+    while is_updating_packages(root) {
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
 /// The clock of systemd's timestamps.
 pub(crate) fn monotonic() -> Duration {
     rustix::time::clock_gettime(rustix::time::ClockId::Monotonic)

@@ -192,7 +192,7 @@ impl Units {
 }
 
 /// Dropping the future ends systemctl, but not the job that it has queued.
-pub(super) async fn run(command: std::process::Command) -> Result<String, String> {
+pub(crate) async fn run(command: std::process::Command) -> Result<String, String> {
     let mut command = tokio::process::Command::from(command);
     let output = command
         .kill_on_drop(true)

@@ -23,6 +23,9 @@ const SOON: Duration = Duration::from_secs(30);
 const PATH: &str =
     "PATH=/usr/sbin:/usr/bin:/sbin:/bin:$(echo /usr/lib/postgresql/*/bin | tr ' ' :)";
 
+/// As after a boot, `/run` lacks the directories that the installation of a package created.
+const EMPTY_RUN: &str = "mount -t tmpfs -o mode=755 none /run";
+
 /// Gives a server an `/etc` of its own.
 const OWN_ETC: &str = "E=$DIR.etc; mkdir -p $E && mount -t tmpfs none $E && mkdir $E/upper $E/work && mount -t overlay -o lowerdir=/etc,upperdir=$E/upper,workdir=$E/work none /etc";
 
@@ -205,7 +208,7 @@ const STORIES: &[Story] = &[
         write: "echo \"CREATE DATABASE '$ADDRESS:d.fdb'; CREATE TABLE t (a CHAR(4)); COMMIT; INSERT INTO t VALUES ('kept'); COMMIT;\" | ISC_USER=SYSDBA ISC_PASSWORD=$PASSWORD isql-fb -q -b",
         read: "echo 'SET HEADING OFF; SELECT a FROM t;' | ISC_USER=SYSDBA ISC_PASSWORD=$PASSWORD isql-fb -q -b $ADDRESS:d.fdb",
     },
-    // The servers of a lab share `/run`, and each has its own `/dev/shm`.
+    // Each server of a lab has its own `/dev/shm`.
     Story {
         template: "ocf",
         among: Applications::Further,
@@ -265,7 +268,7 @@ pub(super) fn templates(arena: &mut Arena, applications: Applications) -> anyhow
 }
 
 fn boot(arena: &Arena, story: &Story, server: &str) -> anyhow::Result<()> {
-    for script in story.boot {
+    for script in [EMPTY_RUN].iter().chain(story.boot) {
         let (is_done, said) = shell(arena, server, "", script)?;
         ensure!(
             is_done,

@@ -26,8 +26,10 @@ fn condition_of(kind: Kind) -> Option<Condition> {
         CutOff | ClientsBlocked | PortClosed | NfsExport => Condition::Clients,
         DataOutside | LinkOutside => Condition::Data,
         StandbyUnwritable | PortTaken | PortWasClosed | DrillFailed | ProgramMissing
-        | OwnersDiffer | SettingsDiffer | UnitUnguarded | LabelsDiffer | SelinuxDiffers
-        | VersionsDiffer | DiskSmaller | StopFailed | Unchecked => Condition::Standby,
+        | OwnersDiffer | SettingsDiffer | UnitUnguarded | UnitEnabled | LabelsDiffer
+        | SelinuxDiffers | VersionsDiffer | DiskSmaller | StopFailed | Unchecked => {
+            Condition::Standby
+        }
         CopiesDiffer | ReplicationSlow | OneCopy | DiskFailed | FileSystemsDiffer => {
             Condition::Copies
         }

@@ -242,6 +242,14 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
                 format!("skcli module match {module}"),
             ),
             (
+                Kind::UnitEnabled,
+                &survey.enabled_conflicts,
+                format!(
+                    "systemctl disable {}    # on {server}",
+                    survey.enabled_conflicts.join(" ")
+                ),
+            ),
+            (
                 Kind::NfsExport,
                 &survey.exported,
                 format!(

@@ -23,6 +23,7 @@ use tonic::{Request, Response, Status};
 use crate::core::cluster::maintenance::{self, Window};
 use crate::daemon::Daemon;
 use crate::member::unix_ms;
+use crate::modules::interventions;
 use crate::services::rpc::refusal::Refusal;
 
 const REASON_BYTES_MAX: usize = 200;
@@ -109,6 +110,12 @@ impl Maintenance for MaintenanceService {
                 ready
             });
         futures_util::future::join_all(asked).await;
+        if let Some(member) = self.daemon.member() {
+            tokio::spawn(async move {
+                interventions::package_update_ended(member.paths.root()).await;
+                member.packages_updated.notify_one();
+            });
+        }
         Ok(Response::new(ChangeReply::empty(0)))
     }
 }

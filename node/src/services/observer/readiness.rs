@@ -4,6 +4,7 @@
 //! asks for, `machine` looks whether it is there, and `accepting` records the findings that an operator lives with.
 
 pub(super) mod accept;
+mod conflicts;
 mod exports;
 pub(in crate::services) mod findings;
 mod machine;
@@ -43,6 +44,9 @@ const SURVEY_EVERY: Duration = Duration::from_secs(120);
 const SETTLE: Duration = Duration::from_millis(300);
 /// While the agent of a module has not opened it, the survey tries this often.
 const OPEN_AGAIN: Duration = Duration::from_secs(1);
+/// A survey that fails is repeated for this long before the failure is reported. systemd refuses connections while a package update
+/// executes it again.
+const FAILURE_GRACE: Duration = Duration::from_secs(10);
 /// The time for which one survey reads directories, for all modules together. The next one goes on from there.
 const WALK_MAX: Duration = Duration::from_millis(200);
 /// The same when an operator waits for the result.
@@ -63,6 +67,7 @@ struct Known {
     tablespaces: Tablespaces,
     /// The newest event of the module at its last survey.
     surveyed_after: Option<EventId>,
+    failing_since: Option<Instant>,
 }
 
 struct Surveyor {
@@ -112,6 +117,7 @@ pub(super) async fn keep_surveyed(daemon: Arc<Daemon>) {
                 Err(_ended) => return,
             },
             _ = asked.changed() => {}
+            () = surveyor.member.packages_updated.notified() => all_at = Instant::now(),
             () = sleep(OPEN_AGAIN), if !is_whole => {}
             () = sleep_until(all_at) => {}
         }
@@ -151,7 +157,7 @@ impl Surveyor {
             {
                 last.cloned()
             } else {
-                let now = self.of_module(record, newest, walk_max).await;
+                let now = self.of_module(record, newest, walk_max, is_asked).await;
                 is_whole &= now.is_some();
                 // A copy closes for a moment at some changes, which mends nothing.
                 now.or(last.filter(|_| !is_asked).cloned())
@@ -170,12 +176,13 @@ impl Surveyor {
         is_whole
     }
 
-    /// `None` while the agent has not fetched the package or opened the copy.
+    /// `None` while the agent has not fetched the package or opened the copy, and while a failure may still be transient.
     async fn of_module(
         &mut self,
         record: &Outline,
         newest: Option<EventId>,
         walk_max: Duration,
+        is_asked: bool,
     ) -> Option<ModuleSurvey> {
         if !self.known.contains_key(&record.name) {
             let path = self.member.paths.package(&record.package);
@@ -202,6 +209,7 @@ impl Surveyor {
                 machine: Machine::default(),
                 tablespaces: Tablespaces::default(),
                 surveyed_after: None,
+                failing_since: None,
             };
             self.known.insert(record.name.clone(), known);
         }
@@ -216,6 +224,13 @@ impl Surveyor {
         let mut survey = known.machine.survey(&known.needs, roots, walk_max).await?;
         if let Some(wanted) = known.matching.clone() {
             matching::add_to(&mut survey, &self.member, &record.name, wanted).await;
+        }
+        survey.enabled_conflicts =
+            conflicts::enabled(self.member.paths.root(), &known.needs.conflicts).await;
+        let since = known.failing_since.unwrap_or_else(Instant::now);
+        known.failing_since = survey.failure.is_some().then_some(since);
+        if survey.failure.is_some() && !is_asked && since.elapsed() < FAILURE_GRACE {
+            return None;
         }
         let started = self
             .member

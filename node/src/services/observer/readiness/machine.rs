@@ -301,7 +301,7 @@ mod tests {
             programs: ["sh", "no|/bin/sh", "no|such-program", &server, &text]
                 .map(str::to_owned)
                 .into(),
-            units: Vec::new(),
+            ..Needs::default()
         };
         let machine = Machine::default();
         let survey = machine

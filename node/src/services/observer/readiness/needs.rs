@@ -15,6 +15,7 @@ const INSTALLED: [&str; 4] = ["/usr/", "/opt/", "/bin/", "/sbin/"];
 struct Named {
     programs: BTreeSet<String>,
     units: BTreeSet<String>,
+    conflicts: BTreeSet<String>,
 }
 
 pub(super) fn of(package: &Package) -> Needs {
@@ -43,18 +44,21 @@ pub(super) fn of(package: &Package) -> Needs {
         directories: Vec::from_iter(directories.iter().map(|each| each.display().to_string())),
         programs: named.programs.into_iter().collect(),
         units: named.units.into_iter().collect(),
+        conflicts: named.conflicts.into_iter().take(NAMES_MAX).collect(),
     }
 }
 
 impl Named {
     fn read(&mut self, script: &str, is_start: bool) {
-        let declared = script
-            .lines()
-            .filter_map(|line| line.strip_prefix("# needs:"));
+        let declared = |label: &'static str| {
+            let lines = script.lines().filter_map(move |it| it.strip_prefix(label));
+            lines.flat_map(str::split_whitespace).map(str::to_owned)
+        };
         // Only here `|` means that either program will do.
-        let declared = declared.flat_map(str::split_whitespace);
-        let declared = declared.filter(|word| word.split('|').all(is_literal));
-        self.programs.extend(declared.map(str::to_owned));
+        self.programs
+            .extend(declared("# needs:").filter(|word| word.split('|').all(is_literal)));
+        self.conflicts
+            .extend(declared("# conflicts:").filter(|word| is_literal(word)));
         let Some(first) = script
             .lines()
             .next()
