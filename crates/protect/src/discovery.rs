@@ -66,6 +66,7 @@ impl Discover {
             .collect();
         let hints = settings::find(&subject, &mut found)?;
         data::find(&subject, &hints, &mut found)?;
+        settings::add_housekeeping(&mut found)?;
         settings::finish(&subject, &mut found);
         settings::add_links(&subject, &hints, &mut found);
         found.age_s = found

@@ -19,6 +19,7 @@ const UNIT_DIRECTORY: &str = "etc/systemd/system";
 const RUN_DIRECTORY: &str = "run/sidekick/units";
 const UNCOVER_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MODULE_NAME_MAX: usize = 32;
 /// systemd ignores keys that begin with `X-`.
 const MODULE_KEY: &str = "X-Sidekick-Module=";
 
@@ -72,6 +73,18 @@ impl Guard {
             }
             None => Ok(()),
         }
+    }
+
+    /// Keeps the units of an uninstalled module of this name blocked, under another name, because their data is stale.
+    pub(crate) fn retire_all_but(&self, units: &[String]) -> Result<()> {
+        let mut name = format!("former-{}", self.module);
+        name.truncate(MODULE_NAME_MAX);
+        let former = Guard::new(&self.root, &name);
+        let before = blocked(&self.root).remove(&self.module).unwrap_or_default();
+        for unit in before.iter().filter(|it| !units.contains(it)) {
+            tree::replace(&drop_in(&self.root, unit), former.text(unit).as_bytes())?;
+        }
+        Ok(())
     }
 
     pub(crate) fn write_drop_ins(&self, units: &[String]) -> Result<()> {

@@ -174,7 +174,9 @@ impl Vacate {
         self.units.extend(Vec::from_iter(
             related.into_iter().filter(|it| !is_among(it, &self.units)),
         ));
-        Guard::new(root, &self.module).write_drop_ins(&self.units)?;
+        let guard = Guard::new(root, &self.module);
+        guard.retire_all_but(&self.units)?;
+        guard.write_drop_ins(&self.units)?;
         Systemd::of(root).stop(&self.units)?;
         for own in &self.data {
             if let Some(saved) = &own.saved_as {

@@ -21,6 +21,8 @@ const COMMANDS: [&str; 5] = [
     "ExecReload",
     "ExecStop",
 ];
+const HOUSEKEEPING: [&str; 2] = ["/etc/logrotate.d", "/etc/tmpfiles.d"];
+
 /// Paths that may lead to data.
 #[derive(Default)]
 pub(super) struct Hints {
@@ -227,6 +229,25 @@ fn follow_references(subject: &Subject<'_>, hints: &mut Hints, places: &mut Plac
         for (path, by) in files.references(&subject.accounts)? {
             add(places, path, &format!("named in {}", by.display()));
         }
+    }
+    Ok(())
+}
+
+/// Adds the rules that rotate, create or clean the application's files. A package installs its own rules on the standby.
+pub(super) fn add_housekeeping(found: &mut Application) -> Result<()> {
+    let own = Vec::from_iter(found.replicated.keys().chain(found.local.keys()).cloned());
+    let concerns = |path: &PathBuf| {
+        let text = fs::read_to_string(path).unwrap_or_default();
+        let lines = text.lines().filter(|it| !it.trim_start().starts_with('#'));
+        lines.flat_map(paths_in).any(|it| tree::is_below(&it, &own))
+    };
+    let files = HOUSEKEEPING
+        .iter()
+        .flat_map(|it| tree::children(Path::new(it)));
+    let files = BTreeSet::from_iter(files.filter(concerns));
+    let packaged = Manager::detect().owners(&files)?;
+    for path in files.iter().filter(|it| !packaged.contains_key(*it)) {
+        add(&mut found.compared, path, "names its files");
     }
     Ok(())
 }

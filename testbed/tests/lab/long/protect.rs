@@ -2,6 +2,7 @@
 
 mod databases;
 mod faults;
+mod housekeeping;
 mod second_year;
 mod services;
 

@@ -1,0 +1,80 @@
+//! Log rotation, package updates, a major upgrade and forgotten units.
+
+use testbed::guest::Image;
+
+use super::Pair;
+
+const LOGGER: &str = r"mkdir -p /srv/logger
+printf '#!/bin/sh\nexec 3>>/srv/logger/audit; exec sleep infinity\n' | install /dev/stdin /usr/local/bin/logger-app
+printf '[Service]\nExecStart=/usr/local/bin/logger-app\n' >/etc/systemd/system/logger.service
+printf '/srv/logger/audit {\nrotate 3\ncopytruncate\n}\n' >/etc/logrotate.d/logger
+systemctl start logger; pg_conftool set listen_addresses '*'; systemctl restart postgresql";
+const STATUS_IS_WELL: &str = "skcli status | grep 'all is well'";
+
+#[test]
+fn alone_rotation_updates_and_a_new_database_instance() {
+    let pair = Pair::boot(Image::Debian13, "postgresql", LOGGER);
+    pair.run("s1", "skcli protect logger --address 10.77.1.101 --yes");
+    pair.run("s1", "skcli protect postgresql --address 10.77.1.100 --yes");
+    pair.wait_healthy();
+    pair.run("s2", "skcli module swap logger --wait 60; logrotate -f /etc/logrotate.d/logger; ls /srv/logger/audit.1");
+
+    // Only `skcli status` is used, because `cluster check` would start a survey.
+    pair.wait_healthy();
+    let update = "apt-get install --reinstall ssl-cert";
+    pair.run(
+        "s2",
+        &format!("echo '#' >>/usr/local/bin/logger-app; {update}"),
+    );
+    pair.run("s1", "timeout 15 sh -c 'until skcli status | grep logger-app; do sleep 0.2; done'; skcli module match logger --from s1 --yes");
+    pair.wait_healthy();
+
+    // The survey that follows the update cannot reach systemd.
+    pair.run(
+        "s1",
+        &format!(
+            "{update}; mount --bind /bin/false /usr/bin/systemctl
+        for _ in $(seq 20); do {STATUS_IS_WELL}; sleep 0.2; done; umount /usr/bin/systemctl"
+        ),
+    );
+
+    // As after pg_upgradecluster, the new instance has another unit and directory, and the same port.
+    pair.run("s1", "skcli unprotect postgresql --yes; pg_dropcluster --stop 17 main
+        pg_createcluster 17 next --port 5432 -o listen_addresses='*'; systemctl daemon-reload; systemctl start postgresql@17-next
+        skcli protect postgresql --address 10.77.1.100 --yes");
+    pair.guest("s2").reboot().unwrap();
+    pair.wait_healthy();
+    pair.run(
+        "s2",
+        "skcli unprotect former-postgresql --force --dry-run; ! pgrep -a postgres",
+    );
+}
+
+#[test]
+fn alone_units_that_compete_with_a_template() {
+    let pair = Pair::boot(Image::Debian13, "nginx-light redis-server", "true");
+    for server in ["s1", "s2"] {
+        pair.run(
+            server,
+            "systemctl stop nginx redis-server; mkdir /srv/web /srv/cache",
+        );
+    }
+    pair.run(
+        "s1",
+        "cd /root; skcli module new web --template nginx-farm --set ADDRESS=10.77.1.101
+        skcli module install web; skcli module start web --all --wait 60",
+    );
+    for server in ["s1", "s2"] {
+        let advice = format!("systemctl disable nginx.service    # on {server}");
+        pair.fails("s1", "skcli cluster check", &advice);
+        pair.run(server, &advice);
+    }
+    pair.wait_healthy();
+
+    pair.run("s1", "cd /root; skcli module new cache --template service --unit redis-server --set ADDRESS=10.77.1.102
+        skcli module install cache; skcli module prim cache --wait 60; skcli module second cache --server s2 --wait 60
+        redis-cli ping");
+    pair.run("s2", "systemctl start redis-server; ! pgrep -a redis");
+    pair.run("s2", "skcli module swap cache --wait 60; redis-cli ping");
+    pair.run("s1", "! pgrep -a redis");
+}
