@@ -6,6 +6,7 @@
 
 mod causes;
 mod fault;
+mod growth;
 mod report;
 mod step;
 
@@ -20,6 +21,7 @@ use crate::wait;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use fault::Fault;
+use growth::Sample;
 use report::Campaign;
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -42,6 +44,8 @@ const EXCUSED_PERCENT_MAX: usize = 1;
 const FAILOVERS_PER_MINUTE_MIN: f64 = 2.5;
 /// Shorter runs draw too few faults for this limit.
 const COUNTED_FROM_MINUTES: f64 = 30.0;
+/// The server whose daemon runs throughout a soak test, because a restart would hide a leak.
+const SPARED: &str = "s1";
 
 /// Options of `testbed chaos`.
 #[derive(Debug, Clone, Args)]
@@ -61,6 +65,12 @@ pub struct Options {
     /// A bucket in place of the witness
     #[arg(long)]
     pub store: bool,
+    /// Application in the module
+    #[arg(long, value_enum, default_value = "ledger")]
+    pub app: Application,
+    /// Never end the daemon of s1, and require that memory, descriptors, threads and state stop growing; needs 30 minutes or more
+    #[arg(long)]
+    pub soak: bool,
     /// Stop after so many faults
     #[arg(long, value_name = "COUNT")]
     pub faults: Option<u32>,
@@ -93,6 +103,9 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     if let Some(why) = crate::cluster::missing_for(topology(options.store).tiebreaker) {
         return crate::skipped("chaos", &why, options.json);
     }
+    if !options.app.is_installed() {
+        return crate::skipped("chaos", "PostgreSQL is not installed", options.json);
+    }
     let campaign = perform(options);
     if let Some(path) = &options.report {
         std::fs::write(path, campaign.for_people())
@@ -101,6 +114,9 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     if let Some(failure) = &campaign.failure {
         writeln!(out, "chaos failed: {failure}")?;
         writeln!(out, "replay: {}", campaign.command())?;
+    }
+    for (server, growth) in &campaign.growth {
+        writeln!(out, "{}", growth.describe(server))?;
     }
     writeln!(out, "{}", campaign.summary())?;
     if options.json {
@@ -119,7 +135,7 @@ pub fn perform(options: &Options) -> Campaign {
     let mut campaign = Campaign::new(options, seed);
     match Arena::formed_with(
         topology(options.store),
-        Application::Ledger,
+        options.app,
         seed,
         Profile::default(),
     ) {
@@ -154,16 +170,15 @@ fn all_steps(options: &Options, arena: &mut Arena, campaign: &mut Campaign) -> a
         if is_last || ms_since(began) >= end_ms {
             break;
         }
-        let fault = Fault::choose(&mut arena.random);
-        let fault = if options.store {
-            fault.with_store()
-        } else {
-            fault
-        };
         let step_began = wait::boot_ns();
         arena.stood_still();
-        one_step(arena, fault, campaign)
-            .with_context(|| format!("step {number}, minute {:.1}: {fault}", minutes(began)))?;
+        let at = || format!("step {number}, minute {:.1}", minutes(began));
+        let cast = cast(arena).with_context(at)?;
+        let fault = choose(options, arena, &cast);
+        one_step(arena, fault, &cast, campaign).with_context(|| format!("{}: {fault}", at()))?;
+        if options.soak {
+            sample(arena, campaign).with_context(at)?;
+        }
         campaign.took(ms_since(began));
         hold(step_began, options.every);
     }
@@ -174,18 +189,47 @@ fn minutes(since_ns: u64) -> f64 {
     ms_since(since_ns) / 60_000.0
 }
 
-fn one_step(arena: &mut Arena, fault: Fault, campaign: &mut Campaign) -> anyhow::Result<()> {
+fn choose(options: &Options, arena: &mut Arena, cast: &Cast) -> Fault {
+    loop {
+        let mut fault = Fault::choose(&mut arena.random);
+        if options.store {
+            fault = fault.with_store();
+        }
+        if !options.soak || !cast.ends_daemon_of(SPARED, fault) {
+            return fault;
+        }
+    }
+}
+
+fn sample(arena: &Arena, campaign: &mut Campaign) -> anyhow::Result<()> {
+    let primary = arena.primary()?;
+    for server in arena.cluster().server_names() {
+        let sample = Sample::take(arena.lab(), &server, server == primary)?;
+        campaign.growth.entry(server).or_default().0.push(sample);
+    }
+    Ok(())
+}
+
+fn cast(arena: &Arena) -> anyhow::Result<Cast> {
     let primary = arena.ready()?;
-    let cast = Cast {
+    Ok(Cast {
         secondary: arena.cluster().other(&primary)?,
         leader: wait::until("a leader", step::CONVERGE_DEADLINE, || {
             arena.cluster().leader().map_err(|e| format!("{e:#}"))
         })?,
         primary,
         third: arena.cluster().third(),
-    };
+    })
+}
+
+fn one_step(
+    arena: &mut Arena,
+    fault: Fault,
+    cast: &Cast,
+    campaign: &mut Campaign,
+) -> anyhow::Result<()> {
     let before = arena.all_events()?.len();
-    let cut = step::inject(arena, fault, &cast)?;
+    let cut = step::inject(arena, fault, cast)?;
     let lifted = wait::boot_ns();
     arena.wait_settled(lifted, step::CONVERGE_DEADLINE)?;
     let converged = ms_since(lifted);
@@ -199,8 +243,8 @@ fn one_step(arena: &mut Arena, fault: Fault, campaign: &mut Campaign) -> anyhow:
     order.extend(roles::primaries(crate::cluster::MODULE, new));
     order.dedup();
     let causes = causes::of_changes(new, &events)?;
-    let judged =
-        step::verify_moves(fault, &cast, &order).and_then(|()| step::verify_gap(fault, &cast, gap));
+    let judged = step::verify_moves(fault, cast, &order)
+        .and_then(|()| step::verify_gap(fault, cast, gap, arena.application()));
     match judged {
         Err(error) if starved >= STOOD_STILL => campaign.excuse(format!(
             "{error:#}; the machine had stood still for {} ms",
@@ -244,5 +288,8 @@ fn finish(arena: &mut Arena, campaign: &mut Campaign) -> anyhow::Result<()> {
     );
     campaign.verify_enough_happened()?;
     arena.verify_trees()?;
+    for (server, growth) in &campaign.growth {
+        growth.verify().with_context(|| server.clone())?;
+    }
     Ok(())
 }

@@ -56,6 +56,7 @@ use crate::cluster::profile::Profile;
 use crate::lab::{Tiebreaker, Topology};
 pub use arena::Arena;
 pub(crate) use arena::{hold, ms_since};
+pub(crate) use failover::own_start_ms;
 use figures::{Bound, Figures, Percentile};
 use machine::Starter;
 use templates::Applications;

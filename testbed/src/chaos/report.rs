@@ -2,8 +2,10 @@
 
 use super::causes::Change;
 use super::fault::Fault;
+use super::growth::Growth;
 use super::{COUNTED_FROM_MINUTES, EXCUSED_PERCENT_MAX, FAILOVERS_PER_MINUTE_MIN, Options};
 use crate::cluster::package::Mode;
+use crate::oracle::Application;
 use crate::oracle::recorder::Report;
 use anyhow::ensure;
 use std::collections::BTreeMap;
@@ -25,6 +27,10 @@ pub struct Campaign {
     minutes: u32,
     mode: Mode,
     has_store: bool,
+    application: Application,
+    is_soak: bool,
+    /// By server; empty unless this is a soak test.
+    pub(super) growth: BTreeMap<String, Growth>,
     every: Duration,
     seed: u64,
     steps: u32,
@@ -46,6 +52,9 @@ impl Campaign {
             minutes: options.minutes,
             mode: options.mode,
             has_store: options.store,
+            application: options.app,
+            is_soak: options.soak,
+            growth: BTreeMap::new(),
             every: options.every,
             seed,
             steps: 0,
@@ -137,12 +146,14 @@ impl Campaign {
 
     pub(super) fn command(&self) -> String {
         format!(
-            "testbed chaos --minutes {} --every {}s {} --seed {}{}",
+            "testbed chaos --minutes {} --every {}s {} --app {} --seed {}{}{}",
             self.minutes,
             self.every.as_secs(),
             self.mode,
+            self.application.name(),
             self.seed,
-            if self.has_store { " --store" } else { "" }
+            if self.has_store { " --store" } else { "" },
+            if self.is_soak { " --soak" } else { "" }
         )
     }
 
@@ -210,7 +221,7 @@ impl Campaign {
             self.command(),
             self.summary()
         );
-        page += "Two servers and a witness or a store in namespaces of one machine, two LANs, the ledger behind its virtual address, four \
+        page += "Two servers and a witness or a store in namespaces of one machine, two LANs, the application behind its virtual address, four \
                  writers at a steady pace.\nAfter every fault: mirrored again by itself (P7), then acknowledged rows read back \
                  (P1), owners of the address at\nthe switch (P2), both trees compared (P3), promotions (P4), causes (P10), \
                  leftovers (P11), load (P12).\n\n";

@@ -6,7 +6,8 @@ use crate::lab::{Direction, LANS};
 use crate::matrix::expectation::{Service, State, expected};
 use crate::matrix::links::VoterPlace;
 use crate::matrix::{MOVE_MS_MAX, STALL_MS_MAX};
-use crate::scenario::{Arena, hold};
+use crate::oracle::Application;
+use crate::scenario::{Arena, hold, own_start_ms};
 use crate::wait;
 use anyhow::{Context as _, ensure};
 use rand::seq::SliceRandom as _;
@@ -38,6 +39,20 @@ impl Cast {
             FaultTarget::Secondary => &self.secondary,
             FaultTarget::Witness | FaultTarget::Store => self.third,
             FaultTarget::Leader => &self.leader,
+        }
+    }
+
+    pub(super) fn ends_daemon_of(&self, server: &str, fault: Fault) -> bool {
+        match fault {
+            Fault::PowerCut(target) | Fault::Kill(target) | Fault::Restart(target) => {
+                self.name(target) == server
+            }
+            Fault::Blackout => true,
+            Fault::Freeze(..)
+            | Fault::Isolate(..)
+            | Fault::Links(..)
+            | Fault::LanLost(..)
+            | Fault::Swap => false,
         }
     }
 
@@ -225,10 +240,17 @@ pub(super) fn verify_moves(fault: Fault, cast: &Cast, order: &[String]) -> anyho
 }
 
 /// The client waited no longer than the promise allows (default profile).
-pub(super) fn verify_gap(fault: Fault, cast: &Cast, gap_ms: f64) -> anyhow::Result<()> {
+pub(super) fn verify_gap(
+    fault: Fault,
+    cast: &Cast,
+    gap_ms: f64,
+    application: Application,
+) -> anyhow::Result<()> {
+    // The limit of a move includes the start of the ledger.
+    let slower_start_ms = own_start_ms(application) - own_start_ms(Application::Ledger);
     let limit = match must_do(fault, cast) {
         Some(Service::Stays) => STALL_MS_MAX,
-        Some(Service::Moves) | None => MOVE_MS_MAX,
+        Some(Service::Moves) | None => MOVE_MS_MAX + slower_start_ms,
         // The gap has no limit while no server may serve or none has power. The step has already waited for the service to return.
         Some(Service::Waits | Service::Somewhere) => return Ok(()),
     };

@@ -31,7 +31,7 @@ const LEASE_AND_MORE: Duration = Duration::from_secs(4);
 const ISOLATED: Duration = Duration::from_secs(3);
 
 /// Allowance for the application's own start after a crash, or stop and start in a switchover, on a busy machine.
-pub(super) fn own_start_ms(application: Application) -> f64 {
+pub(crate) fn own_start_ms(application: Application) -> f64 {
     match application {
         Application::Ledger => 300.0,
         Application::Postgresql => 5000.0,

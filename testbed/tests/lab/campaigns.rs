@@ -42,6 +42,8 @@ pub(crate) fn two_faults(seed: u64, store: bool) {
         every: std::time::Duration::ZERO,
         mode: Mode::default(),
         store,
+        app: testbed::oracle::Application::Ledger,
+        soak: false,
         faults: Some(2),
         json: false,
         report: None,
