@@ -3,6 +3,7 @@
 //! A thread of its own copies them to the disk for the next daemon. Only a daemon that dies waits for that thread, and not for a disk that hangs.
 
 mod disk;
+mod output;
 mod patience;
 
 use std::collections::VecDeque;
@@ -45,6 +46,8 @@ static COPIER: OnceLock<Copier> = OnceLock::new();
 static UNWRITTEN: AtomicUsize = AtomicUsize::new(0);
 /// The last lines of earlier daemons.
 static EARLIER: OnceLock<Ring> = OnceLock::new();
+
+static STDERR: Mutex<output::Output> = Mutex::new(output::Output::new());
 
 static RING: Mutex<Ring> = Mutex::new(Ring {
     lines: VecDeque::new(),
@@ -123,7 +126,17 @@ impl Write for LogWriter {
         {
             copier.send(line, None);
         }
-        io::stderr().write_all(line).map(|()| line.len())
+        let notice = |count| {
+            let text = format!("{count} lines were dropped, because nothing read the log");
+            match line.first() {
+                Some(b'{') => {
+                    format!(r#"{{"level":"WARN","fields":{{"message":"{text}"}}}}"#) + "\n"
+                }
+                _ => text + "\n",
+            }
+        };
+        STDERR.lock().write(io::stderr(), line, notice)?;
+        Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
