@@ -1,9 +1,11 @@
 //! `<tcp protocol="...">`: the application responds to a request. The kernel accepts connections even for a frozen process.
 //!
 //! No probe needs a password, and any response counts, including an error or a closed connection. A restart would not fix crash recovery, a full
-//! connection limit or a changed password. The requests are chosen so that the servers do not log them.
+//! connection limit or a changed password. A recognized refusal of new clients is only reported. The requests are chosen so that the servers do
+//! not log them.
 
 mod mysql_socket;
+mod refusal;
 
 use super::host::Host;
 use super::tcp;
@@ -35,6 +37,8 @@ pub(super) struct Request {
     has_responded: AtomicBool,
     /// MariaDB has rejected root on its Unix socket, which is not tried again.
     is_root_rejected: AtomicBool,
+    /// PostgreSQL has logged the beginning of a login as a failure, so that is not tried again.
+    is_login_logged: AtomicBool,
 }
 
 impl Request {
@@ -51,10 +55,12 @@ impl Request {
             programs,
             has_responded: AtomicBool::new(false),
             is_root_rejected: AtomicBool::new(false),
+            is_login_logged: AtomicBool::new(false),
         }
     }
 
     async fn send(&self, to: SocketAddr) -> Found {
+        let mut response = Vec::new();
         if self.protocol == ProbeProtocol::Mysql
             && !self.is_root_rejected.load(Ordering::Relaxed)
             && let Some(stream) = mysql_socket::connect(to).await
@@ -64,13 +70,41 @@ impl Request {
                 Ordering::Relaxed,
             );
         } else {
-            self.send_over_tcp(to).await?;
+            response = self.send_over_tcp(to).await?;
         }
         self.has_responded.store(true, Ordering::Relaxed);
-        Ok(format!("{} port {} responds", to.ip(), to.port()))
+        if self.protocol == ProbeProtocol::Postgresql {
+            response = self.begin_login(to).await.unwrap_or_default();
+        }
+        let place = format!("{} port {}", to.ip(), to.port());
+        match refusal::of(self.protocol, &response) {
+            Some(why) => Err(Fault::Unclear(format!(
+                "{place} refuses new clients: {why}"
+            ))),
+            None => Ok(format!("{place} responds")),
+        }
     }
 
-    async fn send_over_tcp(&self, to: SocketAddr) -> Result<(), Fault> {
+    /// PostgreSQL refuses a client only after its startup packet. The probe leaves at the request for a password, which is not logged.
+    /// A late response proves nothing, because a login reads the catalog.
+    async fn begin_login(&self, to: SocketAddr) -> Option<Vec<u8>> {
+        if self.is_login_logged.load(Ordering::Relaxed) {
+            return None;
+        }
+        let login = async {
+            let (mut stream, mut buffer) = (TcpStream::connect(to).await?, [0; 1024]);
+            stream.write_all(refusal::POSTGRESQL_STARTUP).await?;
+            let length = stream.read(&mut buffer).await?;
+            io::Result::Ok(buffer[..length].to_vec())
+        };
+        let response = timeout(OPTIONAL_STEP_MAX, login).await.ok()?.ok()?;
+        let is_logged = refusal::is_failed_login(&response);
+        self.is_login_logged.store(is_logged, Ordering::Relaxed);
+        Some(response)
+    }
+
+    /// Returns the beginning of the response.
+    async fn send_over_tcp(&self, to: SocketAddr) -> Result<Vec<u8>, Fault> {
         let local = match self.protocol {
             ProbeProtocol::Mysql => from_loopback(to).await.ok(),
             _ => None,
@@ -80,8 +114,9 @@ impl Request {
             None => tcp::open(to).await?,
         };
         // An error means that the application has closed the connection, which is a response.
-        let _ = exchange(&mut stream, self.protocol).await;
-        Ok(())
+        let mut response = Vec::new();
+        let _ = exchange(&mut stream, self.protocol, &mut response).await;
+        Ok(response)
     }
 
     /// Why a missing response does not prove a hang.
@@ -116,6 +151,7 @@ impl Look for Request {
 
     fn reset(&self) {
         self.has_responded.store(false, Ordering::Relaxed);
+        self.is_login_logged.store(false, Ordering::Relaxed);
     }
 }
 
@@ -132,7 +168,11 @@ async fn from_loopback(to: SocketAddr) -> io::Result<TcpStream> {
     timeout(OPTIONAL_STEP_MAX, socket.connect(to)).await?
 }
 
-async fn exchange(stream: &mut TcpStream, protocol: ProbeProtocol) -> io::Result<()> {
+async fn exchange(
+    stream: &mut TcpStream,
+    protocol: ProbeProtocol,
+    response: &mut Vec<u8>,
+) -> io::Result<()> {
     let mut buffer = [0; 1024];
     match protocol {
         ProbeProtocol::Generic => stream.shutdown().await?,
@@ -140,7 +180,8 @@ async fn exchange(stream: &mut TcpStream, protocol: ProbeProtocol) -> io::Result
         _ => {}
     }
     stream.write_all(&request(protocol)).await?;
-    _ = stream.read(&mut buffer).await?;
+    let length = stream.read(&mut buffer).await?;
+    response.extend(&buffer[..length]);
     // Closing with unread data would send a reset, which servers log.
     stream.shutdown().await?;
     timeout(
@@ -239,6 +280,37 @@ mod tests {
             assert!(matches!(once(&probe, SHORT).await, Err(Fault::Down(_))));
             probe.reset();
             assert!(matches!(once(&probe, SHORT).await, Err(Fault::Unclear(_))));
+        }
+    }
+
+    #[tokio::test]
+    async fn regression_a_server_that_refuses_clients_is_neither_well_nor_hung() {
+        let too_many = b"E\0\0\0\x14SFATAL\0C53300\0\0";
+        for (protocol, responses) in [
+            (ProbeProtocol::Postgresql, &[&b"N"[..], too_many][..]),
+            (ProbeProtocol::Redis, &[b"-LOADING Redis is loading\r\n"]),
+            (
+                ProbeProtocol::Redis,
+                &[b"-MISCONF Redis is configured to save"],
+            ),
+        ] {
+            let (listener, probe) = after_one_response(protocol).await;
+            let port = listener.local_addr().unwrap();
+            // It may hold the connection of an unanswered login.
+            drop(listener);
+            let listener = TcpListener::bind(port).await.unwrap();
+            let respond = async {
+                for response in responses {
+                    let (mut client, _) = listener.accept().await.unwrap();
+                    _ = client.read(&mut [0; 64]).await.unwrap();
+                    client.write_all(response).await.unwrap();
+                }
+            };
+            let (found, ()) = tokio::join!(once(&probe, Duration::from_secs(10)), respond);
+            assert!(
+                matches!(&found, Err(Fault::Unclear(why)) if why.contains("refuses new clients")),
+                "{found:?}"
+            );
         }
     }
 
