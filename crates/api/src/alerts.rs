@@ -164,6 +164,9 @@ kinds! {
     PortTaken "port_taken" Warning
         en "{module} could not start on {member}, where another program listens on {detail}"
         fr "{module} ne pourrait pas démarrer sur {member}, où un autre programme écoute sur {detail:en}"
+    DependencyMissing "dependency_missing" Warning
+        en "{member} lacks what {module} may need after a failover: {names}"
+        fr "il manque sur {member} ce dont {module} peut avoir besoin après une bascule : {names:en}"
     StopFailed "stop_failed" Warning
         en "the application of {module} may still be running on {member}, because its stop script failed"
         fr "l'application de {module} tourne peut-être encore sur {member}, car son script d'arrêt a échoué"
@@ -212,6 +215,12 @@ kinds! {
     UnitEnabled "unit_enabled" Warning
         en "{module} may not start after a reboot of {member}, because conflicting units start at boot: {names}"
         fr "{module} risque de ne pas démarrer après un redémarrage de {member}, car des unités en conflit démarrent au boot : {names}"
+    DaemonDisabled "daemon_disabled" Warning
+        en "the daemon would not start after a reboot of {member}, because its unit is disabled"
+        fr "le démon ne démarrerait pas après un redémarrage de {member}, car son unité est désactivée"
+    ScriptsForbidden "scripts_forbidden" Warning
+        en "the scripts of {module} cannot run on {member}, because {names} is mounted with noexec"
+        fr "les scripts de {module} ne peuvent pas s'exécuter sur {member}, car {names} est monté avec noexec"
     NfsExport "nfs_export" Warning
         en "clients of the kernel's NFS server on {member} do not survive a failover of {module}: {names}"
         fr "les clients du serveur NFS du noyau sur {member} ne survivent pas à une bascule de {module} : {names:en}"

@@ -4,6 +4,7 @@
 //! the directory at another path, and another mount may cover it.
 
 pub(crate) mod footprint;
+pub(crate) mod plugins;
 mod volumes;
 
 use std::collections::HashSet;

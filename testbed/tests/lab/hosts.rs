@@ -73,3 +73,21 @@ fn regression_a_resync_passes_a_switch_that_drops_jumbo_frames() {
     site.arena.lab_mut().start_daemon("s2").unwrap();
     site.wait_replicated("s1");
 }
+
+/// Goal: a standby whose `/var` is mounted with `noexec` is not reported as ready, and the suggested command fixes that.
+#[test]
+fn regression_a_standby_that_cannot_run_scripts_is_reported() {
+    let site = Site::with_files();
+    let state = site.arena.lab().root("s2").join("var/lib/sidekick");
+    let state = state.display();
+    site.shell(
+        "s2",
+        &format!("mount --bind {state} {state}; mount -o remount,bind,noexec {state}"),
+    );
+    site.wait_for(&["scripts_forbidden:files:s2"]);
+    site.shell(
+        "s2",
+        r#"eval "$(skcli status | sed -n 's/^ *next: mount/mount/p')""#,
+    );
+    site.wait_for(&[]);
+}

@@ -10,7 +10,7 @@ use api::health::{Condition, State};
 use api::peer::v1::{ModuleProbes, ProbeOutcome, ProbeResult};
 use consensus::state::{MirrorRecord, Outline, ServerId, THIRD_VOTER, Wanted};
 
-use super::readiness::{acceptances, offer_acceptance};
+use super::readiness::{acceptances, listed, offer_acceptance};
 use super::test_results::test_results_of;
 use super::{Course, Finding, Findings, HealthInput, Sign};
 
@@ -26,10 +26,9 @@ fn condition_of(kind: Kind) -> Option<Condition> {
         CutOff | ClientsBlocked | PortClosed | NfsExport => Condition::Clients,
         DataOutside | LinkOutside => Condition::Data,
         StandbyUnwritable | PortTaken | PortWasClosed | DrillFailed | ProgramMissing
-        | OwnersDiffer | SettingsDiffer | UnitUnguarded | UnitEnabled | LabelsDiffer
-        | SelinuxDiffers | VersionsDiffer | DiskSmaller | StopFailed | Unchecked => {
-            Condition::Standby
-        }
+        | OwnersDiffer | SettingsDiffer | UnitUnguarded | UnitEnabled | DependencyMissing
+        | ScriptsForbidden | LabelsDiffer | SelinuxDiffers | VersionsDiffer | DiskSmaller
+        | StopFailed | Unchecked => Condition::Standby,
         CopiesDiffer | ReplicationSlow | OneCopy | DiskFailed | FileSystemsDiffer => {
             Condition::Copies
         }
@@ -185,6 +184,13 @@ impl<'a> Assessment<'a> {
                     "ss -ltnp    # on {member}; then stop that program and keep it from starting"
                 ),
             ),
+            Kind::DependencyMissing => (
+                true,
+                MINUTE_MS,
+                format!(
+                    "skcli cluster check    # after installing the package of each file on {member}, and adding each locale with locale-gen"
+                ),
+            ),
             Kind::StopFailed => {
                 let start = format!("skcli module start {module} --server {member}");
                 let command = match server.map(|it| self.record.wanted_on(it)) {
@@ -313,10 +319,27 @@ impl<'a> Assessment<'a> {
                 Kind::PortTaken,
                 standby,
             );
+            let missing = service.missing_plugins.iter().cloned();
+            if let Some(names) = listed(missing.chain(self.missing_locales(primary, standby))) {
+                self.raise(Kind::DependencyMissing, Some(standby), &[("names", &names)]);
+            }
             if self.probes(primary).is_some_and(|it| it.is_secondary_slow) {
                 self.raise(Kind::ReplicationSlow, Some(standby), &[]);
             }
         }
+    }
+
+    fn missing_locales(&self, primary: ServerId, standby: ServerId) -> Vec<String> {
+        let of = |server| {
+            let survey = self.input.live(server)?.survey.as_ref()?;
+            let locales = &survey.modules.get(self.record.name.as_str())?.locales;
+            Some(locales).filter(|it| !it.is_empty())
+        };
+        let Some((used, installed)) = of(primary).zip(of(standby)) else {
+            return Vec::new();
+        };
+        let missing = used.iter().filter(|it| !installed.contains(it));
+        missing.map(|it| format!("locale {it}")).collect()
     }
 
     fn standby(&mut self, mirror: &MirrorRecord) {

@@ -101,10 +101,13 @@ fn disk_full(name: &str, report: &MemberReport) -> Option<Finding> {
             .saturating_mul(100)
             .checked_div(room.free_bytes.saturating_add(room.used_bytes))?;
         // A small disk that is half empty is not full.
-        (percent < 10 || percent < 50 && room.free_bytes < 1 << 30)
-            .then(|| (percent, room.directory.clone()))
+        let bytes = (percent < 10 || percent < 50 && room.free_bytes < 1 << 30)
+            .then_some((percent, "df -h"));
+        let inodes = room.free_inodes_percent.filter(|it| *it < 10);
+        let (percent, command) = bytes.or(inodes.map(|it| (it, "df -i")))?;
+        Some((percent, room.directory.clone(), command))
     };
-    let (percent, directory) = report
+    let (percent, directory, command) = report
         .disks
         .as_ref()?
         .rooms
@@ -116,7 +119,7 @@ fn disk_full(name: &str, report: &MemberReport) -> Option<Finding> {
         ("percent", &percent.to_string()),
         ("directory", &directory),
     ];
-    let next = format!("df -h    # on {name}");
+    let next = format!("{command}    # on {name}");
     Some(Finding::new(Kind::DiskFull, name, &fields, &next))
 }
 

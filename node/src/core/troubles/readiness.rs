@@ -28,6 +28,13 @@ pub type Surveyed<'a> = (&'a str, &'a ModuleSurvey);
 pub(super) fn judge(input: &HealthInput<'_>, is_check: bool, found: &mut Findings) {
     let mut findings = Vec::from_iter(single_voter(input.state));
     findings.extend(clocks(input));
+    findings.extend(
+        input
+            .state
+            .members
+            .keys()
+            .filter_map(|it| daemon_disabled(input, *it)),
+    );
     findings.extend(super::tiebreaker::findings(input));
     findings.extend(console_certificate(input));
     findings.extend(super::names::judge(input));
@@ -164,6 +171,22 @@ fn clocks(input: &HealthInput<'_>) -> Vec<Finding> {
     clocks.into_iter().filter_map(differs).collect()
 }
 
+fn daemon_disabled(input: &HealthInput<'_>, member: ServerId) -> Option<Finding> {
+    input
+        .live(member)?
+        .survey
+        .as_ref()
+        .filter(|it| it.is_daemon_disabled)?;
+    let name = input.state.name_of(member);
+    let next = format!("systemctl enable sidekick    # on {name}");
+    Some(Finding::new(
+        Kind::DaemonDisabled,
+        &name,
+        &[("member", &name)],
+        &next,
+    ))
+}
+
 fn console_certificate(input: &HealthInput<'_>) -> Option<Finding> {
     let surveys = input.state.members.keys();
     let surveys = surveys.filter_map(|id| input.live(*id)?.survey.as_ref());
@@ -250,6 +273,11 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
                 ),
             ),
             (
+                Kind::ScriptsForbidden,
+                &Vec::from_iter(survey.noexec_directory.clone()),
+                allow_scripts(server, survey),
+            ),
+            (
                 Kind::NfsExport,
                 &survey.exported,
                 format!(
@@ -276,6 +304,13 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
         findings.extend(disk_smaller(module, second, first));
     }
     findings
+}
+
+fn allow_scripts(server: &str, survey: &ModuleSurvey) -> String {
+    let directory = module::shell_words(&[survey.noexec_directory.as_deref().unwrap_or_default()]);
+    format!(
+        "mount --bind {directory} {directory} && mount -o remount,bind,exec {directory}    # on {server}, while its daemon is stopped; also add it to /etc/fstab"
+    )
 }
 
 /// It names no server, so that its acceptance outlasts a failover. A watchdog or a power switch does not end it: the one resets the server long

@@ -439,6 +439,7 @@ fn unheard(member: &str, lan: u32, age_ms: u64) -> Hearing {
 
 fn room(used_mib: u64, free_mib: u64) -> Room {
     Room {
+        free_inodes_percent: None,
         directory: "/srv".to_owned(),
         used_bytes: used_mib << 20,
         free_bytes: free_mib << 20,
@@ -515,6 +516,16 @@ fn members_have_troubles_of_their_own() {
         (
             |scene| scene.disks().rooms = vec![room(4_000, 1_000)],
             "at_risk: /srv on s1 has 20% free | ready | disk_full:s1!",
+        ),
+        (
+            |scene| {
+                let free_inodes_percent = Some(2);
+                scene.disks().rooms = vec![Room {
+                    free_inodes_percent,
+                    ..room(10, 90_000)
+                }];
+            },
+            "at_risk: /srv on s1 has 2% free | ready | disk_full:s1!",
         ),
     ]);
 }

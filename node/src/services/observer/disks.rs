@@ -94,6 +94,7 @@ fn room(directory: &Path, open: BorrowedFd<'_>) -> Option<(u64, Room)> {
             .saturating_sub(disk.f_bfree)
             .saturating_mul(disk.f_frsize),
         free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+        free_inodes_percent: disk.f_ffree.saturating_mul(100).checked_div(disk.f_files),
     };
     Some((rustix::fs::fstat(open).ok()?.st_dev, room))
 }

@@ -226,7 +226,7 @@ fn unknown(why: &str) -> ServiceProbes {
         listening: result.clone(),
         files: result.clone(),
         standby_ports: result,
-        is_cut_off: false,
+        ..ServiceProbes::default()
     }
 }
 

@@ -4,13 +4,13 @@
 //! asks for, `machine` looks whether it is there, and `accepting` records the findings that an operator lives with.
 
 pub(super) mod accept;
-mod conflicts;
 mod exports;
 pub(in crate::services) mod findings;
 mod machine;
 pub(in crate::services) mod matching;
 mod names;
 mod needs;
+mod system;
 mod walk;
 
 use std::collections::BTreeMap;
@@ -75,6 +75,7 @@ struct Surveyor {
     member: Arc<Member>,
     known: BTreeMap<ModuleName, Known>,
     names: NameWatch,
+    is_daemon_disabled: bool,
 }
 
 /// Surveys each module after each of its events, and all of them every few minutes and on request.
@@ -87,6 +88,7 @@ pub(super) async fn keep_surveyed(daemon: Arc<Daemon>) {
         member,
         known: BTreeMap::new(),
         names: NameWatch::default(),
+        is_daemon_disabled: false,
     };
     let (mut answered, mut all_at) = (0, Instant::now());
     loop {
@@ -97,6 +99,7 @@ pub(super) async fn keep_surveyed(daemon: Arc<Daemon>) {
         }
         if is_asked || Instant::now() >= all_at {
             all_at = Instant::now() + SURVEY_EVERY;
+            surveyor.is_daemon_disabled = system::is_daemon_disabled(&surveyor.member.paths).await;
             for known in surveyor.known.values_mut() {
                 known.surveyed_after = None;
             }
@@ -137,6 +140,7 @@ impl Surveyor {
         let before = Arc::clone(&self.member.survey.borrow());
         let mut survey = ServerSurvey {
             round,
+            is_daemon_disabled: self.is_daemon_disabled,
             console_certificate_until_unix_ms: console_certificate_until(&self.member, state),
             ..ServerSurvey::default()
         };
@@ -225,8 +229,7 @@ impl Surveyor {
         if let Some(wanted) = known.matching.clone() {
             matching::add_to(&mut survey, &self.member, &record.name, wanted).await;
         }
-        survey.enabled_conflicts =
-            conflicts::enabled(self.member.paths.root(), &known.needs.conflicts).await;
+        system::add_to(&mut survey, &self.member.paths, &known.needs).await;
         let since = known.failing_since.unwrap_or_else(Instant::now);
         known.failing_since = survey.failure.is_some().then_some(since);
         if survey.failure.is_some() && !is_asked && since.elapsed() < FAILURE_GRACE {
@@ -305,7 +308,9 @@ pub(super) async fn try_out(member: &Member, needs: &Needs) -> Option<ModuleSurv
         return None;
     }
     let machine = Machine::default();
-    machine.survey(needs, Roots::ByPath, WALK_MAX).await
+    let mut survey = machine.survey(needs, Roots::ByPath, WALK_MAX).await?;
+    system::add_to(&mut survey, &member.paths, needs).await;
+    Some(survey)
 }
 
 /// The findings that `package` would have on `servers`, each with its remedy. The status tells those of a server that does not answer now.

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use protect::paths::{is_data, is_local_disk};
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
-use super::about;
+use super::{about, plugins};
 use crate::shell::cgroup::Cgroup;
 
 /// After this time the remaining processes, which are the youngest, are left out.
@@ -46,6 +46,8 @@ pub(crate) struct Footprint {
     pub(crate) foreign: Vec<SocketAddr>,
     /// Directories and volumes with data that is not replicated.
     pub(crate) outside: BTreeSet<String>,
+    /// See [`plugins::loaded_by`].
+    pub(crate) plugins: BTreeSet<String>,
     pub(crate) has_processes: bool,
 }
 
@@ -123,6 +125,8 @@ impl Scope {
                     .flatten(),
             );
         }
+        // Before the containers are added, because their images bring their own files.
+        footprint.plugins = plugins::loaded_by(&processes, &self.mirrored);
         for (mounts, members) in machine
             .containers
             .iter()
@@ -229,10 +233,7 @@ impl Scope {
 
 /// Whether `path` exists on a local disk. One that leads through a symbolic link counts, because following that could block.
 pub(crate) fn exists_locally(path: &Path, mounts: &[Mount]) -> bool {
-    let mut crossed = mounts
-        .iter()
-        .filter(|it| path.starts_with(&it.point) && it.point != Path::new("/"));
-    crossed.all(|it| is_local_disk(&it.kind))
+    is_on_local_disk(path, mounts)
         && openat2(
             CWD,
             path,
@@ -242,6 +243,13 @@ pub(crate) fn exists_locally(path: &Path, mounts: &[Mount]) -> bool {
         )
         .err()
             != Some(rustix::io::Errno::NOENT)
+}
+
+pub(super) fn is_on_local_disk(path: &Path, mounts: &[Mount]) -> bool {
+    let mut crossed = mounts
+        .iter()
+        .filter(|it| path.starts_with(&it.point) && it.point != Path::new("/"));
+    crossed.all(|it| is_local_disk(&it.kind))
 }
 
 /// Docker and Podman keep a volume in `volumes/NAME/_data`.

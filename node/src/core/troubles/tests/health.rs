@@ -20,7 +20,7 @@ fn probed() -> Scene {
         listening: fine(),
         files: fine(),
         standby_ports: fine(),
-        is_cut_off: false,
+        ..ServiceProbes::default()
     });
     scene
 }

@@ -244,6 +244,7 @@ impl Prober {
             files: Some(self.files(configuration)),
             standby_ports: Some(standby_ports),
             is_cut_off,
+            missing_plugins: reply.missing_plugins,
         }
     }
 
@@ -320,6 +321,7 @@ impl Prober {
             endpoints: texts(endpoints.iter().collect()),
             listeners: texts(listeners.collect()),
             lans: self.lans.clone(),
+            plugins: Vec::from_iter(self.footprint.plugins.iter().cloned()),
         }
     }
 

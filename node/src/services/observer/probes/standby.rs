@@ -17,6 +17,7 @@ use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::shell::addresses::{Interface, VirtualAddress, find_interface, lan_contact, responds};
 use crate::shell::blocking::blocking;
+use crate::shell::open_files::plugins;
 
 const ATTEMPTS: u16 = 3;
 const RETRY_AFTER: Duration = Duration::from_millis(300);
@@ -40,6 +41,7 @@ pub(in crate::services) async fn probe(
     let mut reply = StandbyProbeReply {
         served_ports: served::ports(&member.probes.entry(&module).served, report.package?).to_vec(),
         taken_ports: taken_ports(member, &module, &report, parse(&request.listeners)).await,
+        missing_plugins: missing_plugins(&request.plugins).await,
         ..StandbyProbeReply::default()
     };
     let (endpoints, mut unreachable) = (parse(&request.endpoints), Vec::new());
@@ -72,6 +74,14 @@ pub(in crate::services) async fn probe(
     )
     .await;
     Some(reply)
+}
+
+async fn missing_plugins(paths: &[String]) -> Vec<String> {
+    if paths.is_empty() {
+        return Vec::new();
+    }
+    let paths = paths.to_vec();
+    blocking(move || plugins::missing(paths)).await
 }
 
 fn parse(texts: &[String]) -> Vec<SocketAddr> {

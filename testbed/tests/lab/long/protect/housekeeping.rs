@@ -78,3 +78,42 @@ fn alone_units_that_compete_with_a_template() {
     pair.run("s2", "skcli module swap cache --wait 60; redis-cli ping");
     pair.run("s1", "! pgrep -a redis");
 }
+
+#[test]
+fn alone_what_would_fail_later_is_reported() {
+    let setup = "cd /; pg_conftool set listen_addresses '*'; pg_conftool set max_connections 10
+        echo 'host all postgres samenet trust\nhost all all samenet scram-sha-256' >>/etc/postgresql/17/main/pg_hba.conf; systemctl restart postgresql";
+    let pair = Pair::boot(Image::Debian13, "postgresql", setup);
+    pair.run("s1", "skcli protect postgresql --address 10.77.1.100 --yes");
+    pair.wait_healthy();
+    let is_reported = |text: &str| {
+        pair.until(
+            "s1",
+            &format!("(skcli cluster check 2>&1 || true) | grep -F '{text}'"),
+        )
+    };
+
+    pair.run("s2", "systemctl disable sidekick");
+    is_reported("systemctl enable sidekick    # on s2");
+    pair.run("s2", "systemctl enable sidekick");
+
+    let install = "cd /usr/lib/postgresql/17/lib; cp auto_explain.so extra.so; localedef -i de_DE -f UTF-8 de_DE.UTF-8";
+    pair.run("s1", &format!("{install}; cd /; sudo -u postgres psql -c 'alter system set shared_preload_libraries = extra'; systemctl restart postgresql@17-main"));
+    is_reported(
+        "s2 lacks what postgresql may need after a failover: /usr/lib/postgresql/17/lib/extra.so, locale de_DE.utf8",
+    );
+    pair.run("s2", install);
+    pair.wait_healthy();
+
+    pair.run(
+        "s1",
+        "! grep -E 'sidekick_probe.*(authentication|exist|pg_hba)' /var/log/postgresql/*.log",
+    );
+    pair.run("s2", "systemd-run -u clients bash -c 'for _ in {1..12}; do psql -h 10.77.1.100 -U postgres -c \"select pg_sleep(999)\" & done; wait'");
+    is_reported("its connection limit is reached");
+    pair.run(
+        "s1",
+        "skcli module failures postgresql | grep ': 0;'; pkill -u postgres -f SELECT",
+    );
+    pair.wait_healthy();
+}
