@@ -233,22 +233,23 @@ impl Report {
             let detail = format!("refused, because {other} of the same exclusive group runs here");
             return (ModuleState::Wait, Quality::NotReady, detail);
         }
+        // Another server may already be primary, and scripts ask for this state before they run a job.
+        if self.right_is_lost {
+            let detail = "no lease from a quorum: serves nothing until it returns";
+            return (ModuleState::Wait, Quality::NotReady, detail.to_owned());
+        }
         let is_alone = record.in_sync.len() < 2;
         let state = if is_alone {
             ModuleState::Alone
         } else {
             ModuleState::Prim
         };
-        let is_serving = stage == Stage::Serving && !self.is_leaving && !self.right_is_lost;
+        let is_serving = stage == Stage::Serving && !self.is_leaving;
         if let Some(rule) = self.waits.as_ref().filter(|_| is_serving) {
             let detail = format!("should not be primary, but no other server can: {rule}");
             return (state, Quality::NotReady, detail);
         }
         let (quality, detail) = match stage {
-            _ if self.right_is_lost => (
-                Quality::NotReady,
-                "no lease from a quorum: serves nothing until it returns",
-            ),
             _ if self.is_leaving => (Quality::Transient, "stopping"),
             Stage::Mounted | Stage::Reachable => (
                 Quality::Transient,
@@ -371,6 +372,17 @@ mod tests {
             running: Running::Following,
             ..Report::default()
         }
+    }
+
+    #[test]
+    fn regression_a_primary_without_a_lease_is_not_shown_as_primary() {
+        let report = Report {
+            running: Running::Leading(Stage::Serving),
+            right_is_lost: true,
+            ..Report::default()
+        };
+        let (state, quality, _) = shown(&report, &record(7, Some(ME), &[ME, PEER]));
+        assert_eq!((state, quality), (ModuleState::Wait, Quality::NotReady));
     }
 
     /// Goal: a failure that was mended disappears from the state. `start --wait` never succeeded where an application had failed once.
