@@ -175,8 +175,9 @@ impl Application {
             Some(_) => scripts.present(),
             None => BTreeSet::new(),
         };
-        let uses_manager = present.contains("start_prim")
-            && module::start_of(&scripts.text_of("start_prim")) == module::Start::Outside;
+        let start = present
+            .contains("start_prim")
+            .then(|| module::start_of(&scripts.text_of("start_prim")));
         Self {
             directories: scripts.directories().to_vec(),
             runner: Runner {
@@ -188,7 +189,8 @@ impl Application {
                 helpers: Arc::default(),
                 has_tried_preparing: Arc::default(),
                 action: StopAction::Stop,
-                uses_manager,
+                uses_manager: start == Some(module::Start::Outside),
+                starts_nothing: start == Some(module::Start::Harmless),
                 is_application_outside: false,
             },
             state: ScriptState::Stop,
@@ -355,7 +357,8 @@ impl Application {
     /// abandoned.
     pub(crate) fn stop(&mut self) {
         let (mut runner, from) = (self.runner.clone(), self.state);
-        runner.is_application_outside = self.has_left_nothing || runner.uses_manager;
+        runner.is_application_outside =
+            runner.uses_manager || self.has_left_nothing && !runner.starts_nothing;
         let (mark, limit) = (self.mark.clone(), self.stop_limit);
         self.state = ScriptState::Wait;
         self.begin(Work::Stop, async move {

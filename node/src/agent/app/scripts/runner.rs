@@ -40,6 +40,8 @@ pub(super) struct Runner {
     pub(super) action: StopAction,
     /// The text of `start_prim` has a command that starts a unit, a container or a virtual machine.
     pub(super) uses_manager: bool,
+    /// `start_prim` has no command.
+    pub(super) starts_nothing: bool,
     /// The application runs outside the cgroup, so only the exit status of its stop script shows that it has stopped.
     pub(super) is_application_outside: bool,
 }

@@ -425,6 +425,19 @@ async fn regression_a_stop_that_outlasts_the_fencing_is_completed() {
     assert!(module.folder().join("stopped").exists());
 }
 
+#[tokio::test]
+async fn regression_a_stop_is_not_forced_when_nothing_was_started() {
+    for (start, expected) in [("exit 0", "PRIM\n"), ("true", "PRIM\nforce\n")] {
+        let (module, mut application) = application(start, "exit 1");
+        application.start(ScriptState::Prim);
+        end_of(&mut application).await;
+        application.stop();
+        end_of(&mut application).await;
+        let stops = fs::read_to_string(module.folder().join("stops")).unwrap();
+        assert_eq!(stops, expected);
+    }
+}
+
 /// Goal: a stop that was cut off or has failed is still due, and the next daemon gives it the module's own time.
 #[tokio::test]
 async fn regression_a_stop_that_has_not_succeeded_is_still_due() {
