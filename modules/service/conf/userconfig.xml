@@ -10,6 +10,8 @@
       <virtual_addr addr="%ADDRESS%"/>
     </real_interface></interface></interface_list></vip>
     <rfs verifyat="0 3 1 * *"><replicated dir="%DIR%"/></rfs>
-    <systemd><unit name="%UNIT%"/></systemd>
+    <user><var name="UNIT" value="%UNIT%"/></user>
+    <!-- Systemd runs the application, so Sidekick checks whether the unit is active. -->
+    <errd polltimer="10s"><proc name="%UNIT%" service="yes" class="prim" action="restart"/></errd>
   </service>
 </safe>

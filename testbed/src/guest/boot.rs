@@ -141,14 +141,14 @@ pub(super) fn disk_not_mounted(mirror: &Mirror<'_>, roles: Roles<'_>) -> anyhow:
         .map(drop)
 }
 
-/// Goal: a unit that the module does not know does not damage the copy of a secondary. Method: it starts before the daemon, removes the
-/// cover and writes.
+/// Goal: a unit that was left enabled does not damage the copy of a secondary. Method: it starts before the daemon, removes the cover and writes.
 pub(super) fn started_at_boot(mirror: &Mirror<'_>, roles: Roles<'_>) -> anyhow::Result<()> {
-    const EARLY: &str = "/etc/systemd/system/early.service";
+    const EARLY: &str = "/etc/systemd/system/nginx.service.d";
     let Roles { secondary, .. } = roles;
     secondary.run(&format!(
-        r#"printf '[Unit]\nAfter=sidekick-cover.service\nBefore=sidekick.service\n[Service]\nType=oneshot\nExecStartPre=sknode --uncover\nExecStart=sh -c "echo garbage >/srv/unit/index.html && touch /run/damaged"\n[Install]\nWantedBy=multi-user.target\n' >{EARLY}
-        systemctl --no-reload enable early nginx"#
+        r#"mkdir -p {EARLY}
+        printf '[Unit]\nBefore=sidekick.service\n[Service]\nExecStartPre=sknode --uncover\nExecStartPost=sh -c "echo garbage >/srv/unit/index.html && touch /run/damaged"\n' >{EARLY}/early.conf
+        systemctl --no-reload enable nginx"#
     ))?;
     secondary.suffer(Fault::Shutdown)?;
     secondary.wait_off()?;
@@ -157,7 +157,7 @@ pub(super) fn started_at_boot(mirror: &Mirror<'_>, roles: Roles<'_>) -> anyhow::
     mirror.wait_mirrored()?;
     secondary
         .run(&format!(
-            "systemctl disable early nginx; rm /run/damaged {EARLY}; sync"
+            "rm -r /run/damaged {EARLY}; systemctl disable nginx; sync"
         ))
         .map(drop)
 }

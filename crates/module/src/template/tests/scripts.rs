@@ -220,6 +220,31 @@ fn regression_the_secondary_fetches_images() {
     }
 }
 
+/// Goal: `UNIT=postgresql` is refused on Debian, where that unit is active whatever the databases do.
+#[test]
+fn regression_a_unit_that_only_starts_others_is_refused() {
+    let systemctl = |kind: &str| {
+        format!(
+            "case \"$*\" in
+            *=Type*) echo {kind} ;;
+            *=ConsistsOf*) echo postgresql@15-main.service ;;
+            is-enabled*) exit 1 ;;
+            esac"
+        )
+    };
+    for (kind, is_accepted) in [("oneshot", false), ("notify", true)] {
+        let server = Server::with("service", &[("systemctl", &systemctl(kind))]);
+        for script in ["prestart", "start_prim"] {
+            let (is_done, said) = server.run(script, &[("UNIT", "postgresql")]);
+            assert_eq!(is_done, is_accepted, "{script}: {said}");
+            assert_eq!(!said.contains("postgresql@15-main.service"), is_accepted);
+        }
+        let calls = server.read("state/calls");
+        assert_eq!(calls.contains("systemctl start"), is_accepted, "{calls}");
+        assert!(server.run("stop_prim", &[("UNIT", "postgresql")]).0);
+    }
+}
+
 /// Goal: no container outlives a fencing, and a start takes none over. Method: the directory is gone, and the engine lists two containers.
 #[test]
 fn regression_containers_are_removed_without_their_file() {
@@ -238,6 +263,16 @@ fn regression_containers_are_removed_without_their_file() {
     let server = Server::with("compose", &[("docker", "exit 1"), ("podman", "exit 1")]);
     let (is_stopped, said) = server.run("stop_prim", &[]);
     assert!(!is_stopped && said.contains("may be running"), "{said}");
+}
+
+/// Goal: after a change of UNIT the former unit does not go on beside the new one.
+#[test]
+fn regression_the_unit_that_was_started_is_stopped() {
+    let server = Server::with("service", &[("systemctl", "")]);
+    assert!(server.run("start_prim", &[("UNIT", "old")]).0);
+    assert!(server.run("stop_prim", &[("UNIT", "new")]).0);
+    let calls = server.read("state/calls");
+    assert!(calls.ends_with("systemctl stop old\n"), "{calls}");
 }
 
 #[test]

@@ -98,7 +98,7 @@ pub(super) fn needed_features(package: &Package) -> Vec<(Feature, String, &'stat
         (
             Feature::Units,
             "<systemd> and <match>".to_owned(),
-            "scripts can start and stop the units instead",
+            "the template service works without them",
         )
     });
     units

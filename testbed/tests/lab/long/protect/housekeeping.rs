@@ -52,12 +52,9 @@ fn alone_rotation_updates_and_a_new_database_instance() {
 
 #[test]
 fn alone_units_that_compete_with_a_template() {
-    let pair = Pair::boot(Image::Debian13, "nginx-light redis-server", "true");
+    let pair = Pair::boot(Image::Debian13, "nginx-light", "true");
     for server in ["s1", "s2"] {
-        pair.run(
-            server,
-            "systemctl stop nginx redis-server; mkdir /srv/web /srv/cache",
-        );
+        pair.run(server, "systemctl stop nginx; mkdir /srv/web");
     }
     pair.run(
         "s1",
@@ -70,13 +67,6 @@ fn alone_units_that_compete_with_a_template() {
         pair.run(server, &advice);
     }
     pair.wait_healthy();
-
-    pair.run("s1", "cd /root; skcli module new cache --template service --unit redis-server --set ADDRESS=10.77.1.102
-        skcli module install cache; skcli module prim cache --wait 60; skcli module second cache --server s2 --wait 60
-        redis-cli ping");
-    pair.run("s2", "systemctl start redis-server; ! pgrep -a redis");
-    pair.run("s2", "skcli module swap cache --wait 60; redis-cli ping");
-    pair.run("s1", "! pgrep -a redis");
 }
 
 #[test]
