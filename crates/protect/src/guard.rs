@@ -84,6 +84,9 @@ impl Guard {
         for unit in before.iter().filter(|it| !units.contains(it)) {
             tree::replace(&drop_in(&self.root, unit), former.text(unit).as_bytes())?;
         }
+        if before.iter().any(|it| !units.contains(it)) {
+            self.systemd().reload()?;
+        }
         Ok(())
     }
 

@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::{Flock, FlockType, fcntl_getlk};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::units::run;
 use crate::core::app::intervention::{UnitState, patience};
+use crate::shell::blocking::blocking;
 
 const LOCKS: [&str; 4] = [
     "var/lib/dpkg/lock-frontend",
@@ -32,10 +34,18 @@ pub(crate) fn is_updating_packages(root: &Path) -> bool {
 }
 
 /// Waits for the package manager to release its lock. Call it from dpkg's hook, which runs before the lock is taken.
-pub(crate) async fn package_update_ended(root: &Path) {
-    sleep(POLL_INTERVAL).await;
-    while is_updating_packages(root) {
+/// Returns false immediately if another call is already waiting.
+pub(crate) async fn package_update_ended(root: &Path) -> bool {
+    static WAITER: Semaphore = Semaphore::const_new(1);
+    let Ok(_only) = WAITER.try_acquire() else {
+        return false;
+    };
+    loop {
         sleep(POLL_INTERVAL).await;
+        let root = root.to_owned();
+        if !blocking(move || is_updating_packages(&root)).await {
+            return true;
+        }
     }
 }
 

@@ -188,7 +188,7 @@ impl<'a> Assessment<'a> {
                 true,
                 MINUTE_MS,
                 format!(
-                    "skcli cluster check    # after installing the package of each file on {member}, and adding each locale with locale-gen"
+                    "skcli cluster check    # after installing the packages of these files on {member}; for a locale, run dpkg-reconfigure locales or install its glibc-langpack"
                 ),
             ),
             Kind::StopFailed => {
@@ -332,13 +332,16 @@ impl<'a> Assessment<'a> {
     fn missing_locales(&self, primary: ServerId, standby: ServerId) -> Vec<String> {
         let of = |server| {
             let survey = self.input.live(server)?.survey.as_ref()?;
-            let locales = &survey.modules.get(self.record.name.as_str())?.locales;
-            Some(locales).filter(|it| !it.is_empty())
+            let survey = survey.modules.get(self.record.name.as_str());
+            survey.filter(|it| !it.locales.is_empty())
         };
-        let Some((used, installed)) = of(primary).zip(of(standby)) else {
+        let Some((ours, theirs)) = of(primary).zip(of(standby)) else {
             return Vec::new();
         };
-        let missing = used.iter().filter(|it| !installed.contains(it));
+        let missing = ours
+            .used_locales
+            .iter()
+            .filter(|it| !theirs.locales.contains(it));
         missing.map(|it| format!("locale {it}")).collect()
     }
 

@@ -268,7 +268,7 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
                 Kind::UnitEnabled,
                 &survey.enabled_conflicts,
                 format!(
-                    "systemctl disable {}    # on {server}",
+                    "systemctl disable {}    # on {server}, unless it is needed and uses other ports",
                     survey.enabled_conflicts.join(" ")
                 ),
             ),

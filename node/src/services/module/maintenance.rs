@@ -112,8 +112,9 @@ impl Maintenance for MaintenanceService {
         futures_util::future::join_all(asked).await;
         if let Some(member) = self.daemon.member() {
             tokio::spawn(async move {
-                interventions::package_update_ended(member.paths.root()).await;
-                member.packages_updated.notify_one();
+                if interventions::package_update_ended(member.paths.root()).await {
+                    member.packages_updated.notify_one();
+                }
             });
         }
         Ok(Response::new(ChangeReply::empty(0)))

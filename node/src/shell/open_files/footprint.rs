@@ -125,8 +125,11 @@ impl Scope {
                     .flatten(),
             );
         }
-        // Before the containers are added, because their images bring their own files.
-        footprint.plugins = plugins::loaded_by(&processes, &self.mirrored);
+        // The image of a container brings its own files.
+        let is_contained =
+            |process: &u32| machine.containers.iter().any(|it| it.1.contains(process));
+        let on_host = processes.iter().copied().filter(|it| !is_contained(it));
+        footprint.plugins = plugins::loaded_by(on_host, &self.mirrored);
         for (mounts, members) in machine
             .containers
             .iter()

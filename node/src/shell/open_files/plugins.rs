@@ -12,10 +12,13 @@ const PROCESSES_MAX: usize = 8;
 const PLUGINS_MAX: usize = 128;
 
 /// The paths of the plugins outside the `mirrored` directories. Blocks.
-pub(super) fn loaded_by(processes: &BTreeSet<u32>, mirrored: &[PathBuf]) -> BTreeSet<String> {
+pub(super) fn loaded_by(
+    processes: impl Iterator<Item = u32>,
+    mirrored: &[PathBuf],
+) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
-    for process in processes.iter().take(PROCESSES_MAX) {
-        let maps = about(*process, "maps").unwrap_or_default();
+    for process in processes.take(PROCESSES_MAX) {
+        let maps = about(process, "maps").unwrap_or_default();
         let paths = maps.lines().filter_map(|it| it.get(it.find('/')?..));
         let is_mirrored = |path: &str| mirrored.iter().any(|it| Path::new(path).starts_with(it));
         let plugins = paths.filter(|it| is_plugin(it) && !is_mirrored(it));

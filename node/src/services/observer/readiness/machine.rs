@@ -169,6 +169,9 @@ fn read_files(
         let disk = rustix::fs::fstatvfs(&root).ok()?;
         let content = walk.advance(root.as_fd(), Instant::now() + share);
         numbers.extend(content.owners);
+        survey
+            .used_locales
+            .extend(super::system::catalog_words(root.as_fd()));
         if !content.links.is_empty() {
             let mounts = mountinfo::read("self").ok()?;
             let links = content

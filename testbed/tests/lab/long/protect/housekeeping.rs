@@ -88,7 +88,9 @@ fn alone_what_would_fail_later_is_reported() {
     pair.run("s2", "systemctl enable sidekick");
 
     let install = "cd /usr/lib/postgresql/17/lib; cp auto_explain.so extra.so; localedef -i de_DE -f UTF-8 de_DE.UTF-8";
-    pair.run("s1", &format!("{install}; cd /; sudo -u postgres psql -c 'alter system set shared_preload_libraries = extra'; systemctl restart postgresql@17-main"));
+    pair.run("s1", &format!("{install}; cd /; sudo -u postgres psql -c 'alter system set shared_preload_libraries = extra'
+        localedef -i fr_FR -f UTF-8 fr_FR.UTF-8; systemctl restart postgresql@17-main
+        sudo -u postgres createdb --template template0 --locale de_DE.UTF-8 german; sudo -u postgres psql -c checkpoint"));
     is_reported(
         "s2 lacks what postgresql may need after a failover: /usr/lib/postgresql/17/lib/extra.so, locale de_DE.utf8",
     );
