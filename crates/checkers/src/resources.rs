@@ -50,6 +50,17 @@ struct Rows {
     brought: BTreeSet<ResourceName>,
 }
 
+/// When the last check of each resource began.
+#[derive(Debug, Default)]
+pub struct CheckTimes(BTreeMap<ResourceName, Instant>);
+
+impl CheckTimes {
+    /// True when each of these resources was checked after `since`.
+    pub fn are_after(&self, names: &[ResourceName], since: Instant) -> bool {
+        names.iter().all(|name| self.0.get(name) > Some(&since))
+    }
+}
+
 /// A resource and its past.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resource {
@@ -59,7 +70,7 @@ pub struct Resource {
     pub since: SystemTime,
     /// When somebody last said what the state is, changed or not.
     pub looked_at: Option<SystemTime>,
-    /// The same by a clock that nobody can set.
+    /// When that check began, by a clock that nobody can set.
     news_at: Option<Instant>,
     /// The state is too old to be trusted; the detail says why.
     is_overdue: bool,
@@ -206,11 +217,12 @@ impl Resources {
         Some(format!("{name} is overdue: {}", row.detail))
     }
 
-    /// True when somebody has said since what the state of each of these resources is.
-    pub fn have_news(&self, names: &[ResourceName], since: Instant) -> bool {
+    /// The ages of the current states. Read them before the states, so that no state appears newer than it is.
+    pub fn check_times(&self) -> CheckTimes {
         let rows = self.table.rows.lock();
-        let news_at = |name| rows.known.get(name).and_then(|row: &Resource| row.news_at);
-        names.iter().all(|name| news_at(name) > Some(since))
+        let known = rows.known.iter();
+        let times = known.filter_map(|(name, row)| Some((name.clone(), row.news_at?)));
+        CheckTimes(times.collect())
     }
 
     /// All resources with their past.
@@ -257,8 +269,21 @@ impl Resources {
         state: ResourceState,
         detail: &str,
     ) {
+        self.report_check(permit, name, state, detail, Instant::now());
+    }
+
+    /// The same for a check that `began` earlier, and so may not reflect what has happened since.
+    pub(crate) fn report_check(
+        &self,
+        permit: &Permit,
+        name: &ResourceName,
+        state: ResourceState,
+        detail: &str,
+        began: Instant,
+    ) {
         let is_changed = self.change(permit, name, |row| {
             row.note_look();
+            row.news_at = Some(began);
             row.take(state, CHECKER, detail)
         });
         self.tell(is_changed);
@@ -470,12 +495,24 @@ mod tests {
         let resources = Resources::new(names.clone());
         let set = |name| resources.set(name, Down, "me", "").unwrap();
         names.iter().for_each(set);
-        assert!(resources.have_news(&names, since));
+        assert!(resources.check_times().are_after(&names, since));
         let since = Instant::now();
         set(&names[0]);
-        assert!(!resources.have_news(&names, since));
+        let earlier = resources.check_times();
         set(&names[1]);
-        assert!(resources.have_news(&names, since));
+        assert!(!earlier.are_after(&names, since));
+        assert!(resources.check_times().are_after(&names, since));
+    }
+
+    /// Goal: a check that overlaps a restart does not count as a second failure.
+    #[test]
+    fn regression_a_check_is_as_old_as_its_beginning() {
+        let names = [name("a")];
+        let resources = Resources::new(names.clone());
+        let permit = resources.permit(&names[0]).unwrap();
+        let (began, restarted) = (Instant::now(), Instant::now());
+        resources.report_check(&permit, &names[0], Down, "", began);
+        assert!(!resources.check_times().are_after(&names, restarted));
     }
 
     #[test]

@@ -150,6 +150,7 @@ async fn watch(look: &dyn Look, checker: &Checker, resources: &Resources, permit
     }
     loop {
         ticks.tick().await;
+        let began = std::time::Instant::now();
         let (state, found) = match once(look, checker.timeout).await {
             Ok(found) => (ResourceState::Up, found),
             Err(Fault::Down(found)) => (ResourceState::Down, found),
@@ -164,7 +165,7 @@ async fn watch(look: &dyn Look, checker: &Checker, resources: &Resources, permit
             }
         };
         (unclear, clear_at) = (0, Instant::now());
-        resources.report(permit, name, state, &found);
+        resources.report_check(permit, name, state, &found, began);
     }
 }
 

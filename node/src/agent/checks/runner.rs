@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use checkers::{Judge, Moment, Reason, Resources, RuleState, Runner, States, Verdict};
+use checkers::{CheckTimes, Judge, Moment, Reason, Resources, RuleState, Runner, States, Verdict};
 use consensus::state::ModuleName;
 use fs_mirror::stream::stats::ReplicationStats;
 use module::{Action, BuiltIn, Checker, Origin, Package, Probe, ResourceName, Rule, When};
@@ -45,6 +45,8 @@ pub(crate) struct CheckRunner {
     judge: Judge,
     /// What the rules said at the last look.
     verdict: Verdict,
+    /// The ages of the states behind `verdict`. A result that arrives later must not make an old one count again.
+    check_times: CheckTimes,
     /// When the module came into its present state, or when the last action was taken.
     settled_at: Instant,
     handling: Handling,
@@ -116,6 +118,7 @@ impl CheckRunner {
             judge: Judge::new().with_checkers(&checkers),
             checkers,
             verdict: Verdict::default(),
+            check_times: CheckTimes::default(),
             settled_at: Instant::now(),
             handling: Handling::default(),
             restarts: Restarts::default(),
@@ -327,6 +330,7 @@ impl CheckRunner {
             self.settled_at = Instant::now();
         }
         self.moment = moment;
+        self.check_times = self.resources.check_times();
         let verdict = self
             .judge
             .look(now, &self.rules, &self.resources.states(), remote);
@@ -430,9 +434,10 @@ impl CheckRunner {
                 .of_helpers(reason)
                 .filter(|checker| !matches!(checker.probe, Probe::Custom { .. }));
             let polled: Vec<_> = polled.map(|checker| checker.resource.clone()).collect();
-            return self.resources.have_news(&polled, self.settled_at);
+            return self.check_times.are_after(&polled, self.settled_at);
         }
-        self.resources.have_news(&reason.resources, self.settled_at)
+        self.check_times
+            .are_after(&reason.resources, self.settled_at)
     }
 }
 
