@@ -87,7 +87,8 @@ impl Site {
     }
 
     pub(crate) fn run(&self, command: &str) -> String {
-        self.skcli.run(&Vec::from_iter(command.split(' '))).unwrap()
+        let output = self.skcli.run(&Vec::from_iter(command.split(' ')));
+        output.unwrap_or_else(|error| panic!("{error}\n{}", self.arena.evidence()))
     }
 
     pub(crate) fn fails(&self, command: &str) -> String {

@@ -58,6 +58,21 @@ fn regression_roles_change_while_the_state_disks_are_full() {
     site.until("s1", "date 2>/dev/null >>files/a");
 }
 
+/// Goal: a standby that restarts with an old record does not call its outdated copy up to date.
+#[test]
+fn regression_a_restarted_standby_is_not_ready_before_it_reaches_a_quorum() {
+    let mut site = Site::with_files();
+    site.arena.lab_mut().kill_daemon("s2").unwrap();
+    site.shell("s1", "date >>files/a");
+    site.arena.lab().isolate("s2").unwrap();
+    site.arena.lab_mut().start_daemon("s2").unwrap();
+    site.until("s2", "skcli module state files 2>&1 | grep -q SECOND");
+    let state = site.shell("s2", "skcli module state files 2>&1 || true");
+    assert!(state.contains("SECOND (Transient)"), "{state}");
+    site.arena.lab().heal().unwrap();
+    site.wait_replicated("s1");
+}
+
 /// Goal: a switch that silently drops jumbo frames does not stall the resync. Method: only the servers get a large MTU, without offload.
 #[test]
 fn regression_a_resync_passes_a_switch_that_drops_jumbo_frames() {

@@ -20,6 +20,20 @@ pub struct ShownState {
     pub detail: String,
 }
 
+impl ShownState {
+    /// Until a new daemon has the current record, it cannot know whether the primary has continued without its copy.
+    pub(crate) fn given_record(self, is_current: bool) -> ShownState {
+        if is_current || (self.state, self.quality) != (ModuleState::Second, Quality::Ready) {
+            return self;
+        }
+        ShownState {
+            state: ModuleState::Second,
+            quality: Quality::Transient,
+            detail: "may be out of date: no quorum since the daemon started".to_owned(),
+        }
+    }
+}
+
 impl Report {
     /// True when only the next time of `syncat` keeps this secondary from its resync.
     pub fn waits_for_schedule(

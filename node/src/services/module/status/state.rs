@@ -299,7 +299,9 @@ pub(crate) fn of_report(
     let mirror = state.modules.get(&record.name);
     let shown = match mirror {
         None => report.shown_of_farm(record.wanted_on(member.id())),
-        Some(_) => report.shown(mirror, member.id(), |server| state.name_of(server), is_down),
+        Some(_) => report
+            .shown(mirror, member.id(), |server| state.name_of(server), is_down)
+            .given_record(*member.start_is_applied().borrow()),
     };
     let verifications = report
         .peer_commands
