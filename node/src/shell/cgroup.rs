@@ -22,7 +22,7 @@ mod watch;
 
 pub use watch::Watch;
 
-/// How often processes are signalled again where `cgroup.kill` does not exist (kernels before 5.14).
+/// How often processes are signalled again: kernels before 5.14 lack `cgroup.kill`, and none reports that another thread removed the cgroup.
 const KILL_AGAIN: Duration = Duration::from_millis(20);
 /// How soon the removal of a cgroup is tried again while its last process is leaving it.
 const BUSY_AGAIN: Duration = Duration::from_millis(5);
@@ -209,13 +209,8 @@ impl Cgroup {
             if left.is_zero() {
                 return Err(self.still_populated(start.elapsed()));
             }
-            let has_one_call = self.kill_once()?;
-            let wait = if has_one_call {
-                left
-            } else {
-                left.min(KILL_AGAIN)
-            };
-            self.wait_for_change(wait)?;
+            self.kill_now()?;
+            self.wait_for_change(left.min(KILL_AGAIN))?;
         }
     }
 
@@ -224,7 +219,14 @@ impl Cgroup {
     /// # Errors
     /// `Io`.
     pub fn kill_now(&self) -> Result<(), CgroupError> {
-        self.kill_once().map(|_| ())
+        let path = self.path.join("cgroup.kill");
+        match OpenOptions::new().write(true).open(&path) {
+            Ok(file) => rustix::io::write(&file, b"1")
+                .map(drop)
+                .map_err(|error| failed("write", &path)(error.into())),
+            Err(error) if is_gone(&error) => self.signal_each(),
+            Err(error) => Err(failed("open", &path)(error)),
+        }
     }
 
     /// As [`kill_blocking`](Cgroup::kill_blocking), on a thread that may block.
@@ -256,7 +258,7 @@ impl Cgroup {
     pub fn remove(&self) -> Result<(), CgroupError> {
         for path in self.with_descendants()?.iter().rev() {
             match fs::remove_dir(path) {
-                Ok(()) => {}
+                Ok(()) => watch::REMOVED.notify_waiters(),
                 Err(error) if is_gone(&error) => {}
                 Err(error) => return Err(failed("remove", path)(error)),
             }
@@ -327,23 +329,6 @@ impl Cgroup {
             }
         }
         Ok(())
-    }
-
-    /// Signals all processes; true when one call killed them all and could not miss any.
-    fn kill_once(&self) -> Result<bool, CgroupError> {
-        let path = self.path.join("cgroup.kill");
-        match OpenOptions::new().write(true).open(&path) {
-            Ok(file) => {
-                rustix::io::write(&file, b"1")
-                    .map_err(|error| failed("write", &path)(error.into()))?;
-                Ok(true)
-            }
-            Err(error) if is_gone(&error) => {
-                self.signal_each()?;
-                Ok(false)
-            }
-            Err(error) => Err(failed("open", &path)(error)),
-        }
     }
 
     /// The method for kernels before 5.14. A process may fork in between, so the caller repeats this.

@@ -1,4 +1,4 @@
-//! Tests that need no process; `scripts` has the tests with processes.
+//! Tests that need no script; `scripts` has the others.
 
 use super::*;
 
@@ -37,6 +37,31 @@ fn cgroup_that_does_not_exist_is_empty_and_removed() {
     };
     assert!(gone.is_empty().unwrap());
     gone.kill_blocking(Duration::ZERO).unwrap();
+}
+
+/// Goal: a watcher ends, and releases its descriptors, although the cgroup is removed before the kernel has reported it empty. Method:
+/// the process ends within the kernel's notification interval.
+#[tokio::test]
+async fn regression_a_watch_ends_when_its_cgroup_is_removed() {
+    let root = tempfile::tempdir().unwrap();
+    let top = needs::made(Cgroup::of_root(root.path()), "cgroups");
+    for _ in 0..20 {
+        let run = top.child("run").unwrap();
+        let mut process = std::process::Command::new("sleep")
+            .arg("99")
+            .spawn()
+            .unwrap();
+        fs::write(run.path.join("cgroup.procs"), process.id().to_string()).unwrap();
+        let watched = run.clone();
+        let watch = tokio::spawn(async move { watched.emptied().await });
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        process.kill().unwrap();
+        process.wait().unwrap();
+        run.kill_blocking(Duration::from_secs(5)).unwrap();
+        let ended = tokio::time::timeout(Duration::from_secs(5), watch).await;
+        ended.unwrap().unwrap().unwrap();
+    }
+    top.remove().unwrap();
 }
 
 /// Goal: the limits of the unit hold for the applications, and those that an earlier release has left are ended first. Method: a cgroup of

@@ -7,11 +7,16 @@ use std::time::Duration;
 
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
+use tokio::sync::Notify;
 
 use super::{Cgroup, CgroupError, failed, is_gone};
 
 /// A process that a script left behind only to read its output ends within this time after the script.
 const READERS_END: Duration = Duration::from_secs(1);
+
+/// This process has removed a cgroup. The kernel delays notifications by up to 10 ms, and discards those of a cgroup that is removed
+/// meanwhile.
+pub(super) static REMOVED: Notify = Notify::const_new();
 
 /// Watches a cgroup that has processes.
 #[derive(Debug)]
@@ -22,9 +27,17 @@ pub struct Watch {
 impl Watch {
     /// Returns when no process is left in the cgroup or below it, also when the cgroup itself is gone.
     pub async fn emptied(&self) {
-        while is_populated(self.events.get_ref()) {
+        loop {
+            let removed = REMOVED.notified();
+            if !is_populated(self.events.get_ref()) {
+                return;
+            }
             // A change after the check above wakes this.
-            match self.events.ready(Interest::PRIORITY).await {
+            let ready = tokio::select! {
+                ready = self.events.ready(Interest::PRIORITY) => ready,
+                () = removed => continue,
+            };
+            match ready {
                 Ok(mut changed) => changed.clear_ready(),
                 Err(error) => {
                     tracing::warn!(%error, "could not watch the application: its exit would go unnoticed");
