@@ -330,6 +330,10 @@ impl Runner {
     /// Kills the units and what the start scripts left running, unless the future is dropped within `delay`.
     pub(super) async fn kill_application_after(&self, delay: Duration) {
         tokio::time::sleep(delay).await;
+        self.note(&format!(
+            "warning: killing the unresponsive application, because its stop did not end within {} s",
+            delay.as_secs()
+        ));
         let runs = self.kill_runs(entered(ScriptState::Wait, ScriptState::Alone));
         if let ((), Err(error)) = tokio::join!(runs, self.units.kill(KILL_DEADLINE)) {
             tracing::warn!(%error, "could not kill the units");
