@@ -12,6 +12,7 @@ pub(crate) mod renumbering;
 mod reserve;
 mod retry;
 mod shutdown;
+mod state_directory;
 pub mod stop_signal;
 mod streams;
 pub(crate) mod thread_safe;
@@ -21,7 +22,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,6 +37,7 @@ use tonic::service::Routes;
 
 use self::leftovers::{end_processes, remove_filters, take_lock};
 use self::participation::{Arrival, check_run};
+use self::state_directory::make_state_dirs;
 use crate::agent::{self, AgentHandle, AskServer, CheckStart, Request};
 use crate::listener::{ControlSocket, Listener, ListenerError, MemberDialer, MirrorConnection};
 use crate::member::Member;
@@ -685,23 +686,4 @@ pub(crate) fn end_without_log(paths: &Paths, why: &str) -> ! {
     end_processes(paths.root(), LAST_KILL_MAX);
     fs_mirror::mount::abort_all();
     std::process::exit(LOG_FAILED);
-}
-
-/// Creates missing directories below the state directory.
-fn make_state_dirs(paths: &Paths) -> anyhow::Result<()> {
-    // The scripts of a module may run as another user in their own directory, so that user may pass through, but not list.
-    make_dir(&paths.state(), 0o711)?;
-    make_dir(&paths.raft(), 0o700)?;
-    make_dir(&paths.packages(), 0o700)?;
-    make_dir(&paths.modules(), 0o711)
-}
-
-/// Makes a directory with exactly `mode`.
-fn make_dir(dir: &Path, mode: u32) -> anyhow::Result<()> {
-    let made = fs::DirBuilder::new()
-        .recursive(true)
-        .mode(mode)
-        .create(dir)
-        .and_then(|()| fs::set_permissions(dir, fs::Permissions::from_mode(mode)));
-    made.with_context(|| format!("create {}", dir.display()))
 }
