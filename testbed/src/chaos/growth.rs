@@ -38,7 +38,8 @@ impl Sample {
             is_primary,
             values: [
                 held.resident_kib,
-                u64::try_from(held.descriptors)?,
+                // Those of replicated files follow the application, and the audit after each fault limits them.
+                u64::try_from(held.descriptors - held.replicated.len())?,
                 status_kib(pid, "Threads:"),
                 allocated_kib(&state).saturating_sub(history_kib),
             ],

@@ -3,6 +3,7 @@
 use crate::lab::{LANS, Lab, cgroup, topology};
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// `ip` answers in this time.
@@ -23,8 +24,19 @@ pub struct Holdings {
     pub addresses: BTreeSet<String>,
     /// Open descriptors of its daemon; 0 when it does not run.
     pub descriptors: usize,
+    /// The replicated file of each descriptor that has one.
+    pub replicated: Vec<PathBuf>,
     /// Resident memory of its daemon in KiB; 0 when it does not run.
     pub resident_kib: u64,
+}
+
+impl Holdings {
+    /// Omits one descriptor for each replicated file, because a primary may keep one for every file that the kernel has cached.
+    #[must_use]
+    pub fn without_cached_files(mut self) -> Holdings {
+        self.descriptors -= BTreeSet::from_iter(&self.replicated).len();
+        self
+    }
 }
 
 /// Looks at a server that has power.
@@ -39,13 +51,12 @@ pub fn holdings(lab: &Lab, name: &str) -> anyhow::Result<Holdings> {
     let mounts = std::fs::read_to_string(format!("/proc/{init}/mounts"))?;
     let listed = lab.exec(name, &["ip", "-o", "addr"], TOOL_DEADLINE)?;
     ensure!(listed.is_success(), "ip addr: {}", listed.summary());
-    let (descriptors, resident_kib) = match server.daemon_pid() {
-        Some(pid) => (
-            std::fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count),
-            resident_kib(pid),
-        ),
-        None => (0, 0),
-    };
+    let pid = server.daemon_pid();
+    let mut open = pid.map(open_files).unwrap_or_default();
+    let descriptors = open.len();
+    open.retain(|path| {
+        path.starts_with(lab.data_path()) && !path.to_string_lossy().ends_with(" (deleted)")
+    });
     Ok(Holdings {
         mounts: mounts
             .lines()
@@ -67,8 +78,15 @@ pub fn holdings(lab: &Lab, name: &str) -> anyhow::Result<Holdings> {
             .map(str::to_owned)
             .collect(),
         descriptors,
-        resident_kib,
+        replicated: open,
+        resident_kib: pid.map_or(0, resident_kib),
     })
+}
+
+fn open_files(pid: u32) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter();
+    let entries = entries.flatten().flatten();
+    Vec::from_iter(entries.filter_map(|it| std::fs::read_link(it.path()).ok()))
 }
 
 /// Loopback, link-local, or the address the lab gave to this host.
@@ -153,8 +171,21 @@ mod tests {
             cgroups: 1,
             addresses: addresses.iter().map(|a| (*a).to_owned()).collect(),
             descriptors: 50,
+            replicated: Vec::new(),
             resident_kib: 0,
         }
+    }
+
+    #[test]
+    fn a_cached_file_is_no_leak_but_its_second_descriptor_is() {
+        let clean = holdings(&[], &[]);
+        let with = |copies: usize| Holdings {
+            descriptors: clean.descriptors + 100 * copies,
+            replicated: Vec::from_iter((0..100 * copies).map(|it| (it % 100).to_string().into())),
+            ..clean.clone()
+        };
+        verify_same(&clean, &with(1).without_cached_files()).unwrap();
+        verify_same(&clean, &with(2).without_cached_files()).unwrap_err();
     }
 
     #[test]

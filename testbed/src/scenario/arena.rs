@@ -518,7 +518,7 @@ impl Arena {
         let primary = self.primary()?;
         let secondary = self.cluster.other(&primary)?;
         Ok([
-            leaks::holdings(self.lab(), &primary)?,
+            leaks::holdings(self.lab(), &primary)?.without_cached_files(),
             leaks::holdings(self.lab(), &secondary)?,
         ])
     }
