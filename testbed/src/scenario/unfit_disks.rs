@@ -35,10 +35,7 @@ pub(super) fn unfit_disks(arena: &mut Arena) -> anyhow::Result<Figures> {
     let state = arena.lab().root("w").join("var/lib/sidekick");
     let dir = state.display().to_string();
     arena.lab_mut().kill_daemon("w")?;
-    let small = format!(
-        "cp -a {dir} {dir}.before && mount -t tmpfs -o size={DISK_BYTES},mode=0711 none {dir} && cp -a {dir}.before/. {dir}/"
-    );
-    shell(arena, "w", &small)?;
+    shell(arena, "w", &onto_small_disk(&dir))?;
     start(arena)?;
     fill(arena, "w", &dir)?;
     wait::until(
@@ -79,6 +76,14 @@ pub(super) fn unfit_disks(arena: &mut Arena) -> anyhow::Result<Figures> {
     start(arena)?;
     figures.set("cases", 3.0);
     Ok(figures)
+}
+
+/// The script that moves a state directory onto a small disk. The reserve does not fit there, so the disk is full as soon as it is filled.
+fn onto_small_disk(dir: &str) -> String {
+    format!(
+        "rm -rf {dir}/space-reserve && cp -a {dir} {dir}.before && mount -t tmpfs -o size={DISK_BYTES},mode=0711 none {dir} \
+        && cp -a {dir}.before/. {dir}/"
+    )
 }
 
 /// Commits an entry through `server`. It is large, because the store first uses up the room that its file has already.

@@ -1,7 +1,7 @@
 //! State directories of data servers that are full or read-only while the module serves. The replicated data are elsewhere.
 
 use super::{
-    CANNOT_LOG, DISK_BYTES, NOTICED_DEADLINE, fill, log_of, refused_start, shell, wait_down,
+    CANNOT_LOG, NOTICED_DEADLINE, fill, log_of, onto_small_disk, refused_start, shell, wait_down,
 };
 use crate::cluster::MODULE;
 use crate::scenario::arena::Arena;
@@ -37,10 +37,7 @@ fn full_then_read_only(arena: &mut Arena, role: Role) -> anyhow::Result<Figures>
     let victim = arena.cluster().other(&survivor)?;
     let state = arena.lab().root(&victim).join("var/lib/sidekick");
     let dir = state.display().to_string();
-    let small = format!(
-        "cp -a {dir} {dir}.before && mount -t tmpfs -o size={DISK_BYTES},mode=0711 none {dir} && cp -a {dir}.before/. {dir}/"
-    );
-    restarted(arena, &victim, &small, &mut figures)?;
+    restarted(arena, &victim, &onto_small_disk(&dir), &mut figures)?;
 
     give_role(arena, &survivor, &victim, role)?;
     let full = wait::boot_ns();

@@ -1,7 +1,7 @@
 //! Each fault of the fault layer, below the copy and the state directory of either server.
 
 use super::data::{Role, give_role};
-use super::{NOTICED_DEADLINE, log_of};
+use super::{NOTICED_DEADLINE, lengthen_log, log_of};
 use crate::cluster::{MODULE, package};
 use crate::lab::disk_faults::{DiskFault, DiskFaults};
 use crate::scenario::arena::{Arena, ms_since};
@@ -130,7 +130,7 @@ pub(in crate::scenario) fn disk_faults(
             "as expected"
         );
         layer.heal();
-        if arena.lab_mut().daemon_has_ended(&victim)? {
+        if daemon_exits(arena, &victim)? {
             ensure!(matches!(below, Below::State), "{fault:?} ended the daemon");
             layer = DiskFaults::start_daemon(arena.lab_mut(), &victim)?;
         }
@@ -140,6 +140,21 @@ pub(in crate::scenario) fn disk_faults(
             .with_context(|| format!("after {fault:?}"))?;
     }
     Ok(figures)
+}
+
+/// Waits until the daemon has exited or has written its log again, because it may still be stopping when the fault ends.
+fn daemon_exits(arena: &mut Arena, server: &str) -> anyhow::Result<bool> {
+    let mut exited_or_wrote = || -> anyhow::Result<bool> {
+        if arena.lab_mut().daemon_has_ended(server)? {
+            return Ok(true);
+        }
+        lengthen_log(arena, server).map(|()| false)
+    };
+    Ok(wait::until(
+        "the daemon to exit or to write its log",
+        CALL_DEADLINE,
+        || exited_or_wrote().map_err(|error| format!("{error:#}")),
+    )?)
 }
 
 struct Trial<'a> {
