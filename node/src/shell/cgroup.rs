@@ -220,12 +220,12 @@ impl Cgroup {
     /// `Io`.
     pub fn kill_now(&self) -> Result<(), CgroupError> {
         let path = self.path.join("cgroup.kill");
-        match OpenOptions::new().write(true).open(&path) {
-            Ok(file) => rustix::io::write(&file, b"1")
-                .map(drop)
-                .map_err(|error| failed("write", &path)(error.into())),
+        let opened = OpenOptions::new().write(true).open(&path);
+        match opened.and_then(|file| Ok(rustix::io::write(&file, b"1")?)) {
+            Ok(_) => Ok(()),
+            // The kernel lacks the file, or the cgroup was removed, possibly after the file was opened.
             Err(error) if is_gone(&error) => self.signal_each(),
-            Err(error) => Err(failed("open", &path)(error)),
+            Err(error) => Err(failed("write", &path)(error)),
         }
     }
 
