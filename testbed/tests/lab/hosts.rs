@@ -58,13 +58,17 @@ fn regression_roles_change_while_the_state_disks_are_full() {
     site.until("s1", "date 2>/dev/null >>files/a");
 }
 
-/// Goal: a standby that restarts with an old record does not call its outdated copy up to date.
+/// Goal: an isolated standby does not call its outdated copy up to date, before or after a restart.
 #[test]
-fn regression_a_restarted_standby_is_not_ready_before_it_reaches_a_quorum() {
+fn regression_a_standby_without_a_quorum_is_not_ready() {
     let mut site = Site::with_files();
-    site.arena.lab_mut().kill_daemon("s2").unwrap();
-    site.shell("s1", "date >>files/a");
     site.arena.lab().isolate("s2").unwrap();
+    site.shell("s1", "date >>files/a");
+    site.until(
+        "s2",
+        "skcli module state files 2>&1 | grep -qF 'SECOND (Transient)'",
+    );
+    site.arena.lab_mut().kill_daemon("s2").unwrap();
     site.arena.lab_mut().start_daemon("s2").unwrap();
     site.until("s2", "skcli module state files 2>&1 | grep -q SECOND");
     let state = site.shell("s2", "skcli module state files 2>&1 || true");

@@ -21,7 +21,7 @@ pub struct ShownState {
 }
 
 impl ShownState {
-    /// Until a new daemon has the current record, it cannot know whether the primary has continued without its copy.
+    /// Without the current record, a secondary cannot know whether the primary has continued without its copy.
     pub(crate) fn given_record(self, is_current: bool) -> ShownState {
         if is_current || (self.state, self.quality) != (ModuleState::Second, Quality::Ready) {
             return self;
@@ -29,7 +29,7 @@ impl ShownState {
         ShownState {
             state: ModuleState::Second,
             quality: Quality::Transient,
-            detail: "may be out of date: no quorum since the daemon started".to_owned(),
+            detail: "may be out of date: this server has no quorum".to_owned(),
         }
     }
 }

@@ -301,7 +301,9 @@ pub(crate) fn of_report(
         None => report.shown_of_farm(record.wanted_on(member.id())),
         Some(_) => report
             .shown(mirror, member.id(), |server| state.name_of(server), is_down)
-            .given_record(*member.start_is_applied().borrow()),
+            .given_record(
+                member.lease_remaining().is_some() && *member.start_is_applied().borrow(),
+            ),
     };
     let verifications = report
         .peer_commands
