@@ -4,7 +4,7 @@ CARGO ?= cargo
 BIN   := $(or $(CARGO_TARGET_DIR),target)/debug
 FAST  := $(or $(CARGO_TARGET_DIR),target)/release
 
-.PHONY: setup build demo check test test-long test-templates bench deb dist lint doc clean
+.PHONY: setup build demo check test test-long test-templates soak bench deb dist lint doc clean
 
 setup:
 	@tools/setup
@@ -54,6 +54,12 @@ test-templates:
 	$(BIN)/testbed scenario run templates_rhel
 	$(BIN)/testbed scenario run farm_of_apache
 	$(BIN)/testbed scenario run virtual_machine_with_uefi
+
+# Two hours of random faults under PostgreSQL. A debug build would exceed the memory limit of the audit.
+soak:
+	@tools/setup test
+	$(CARGO) build --locked --release --workspace --bin sknode --bin skcli --bin testbed
+	$(FAST)/testbed chaos --soak --store --app postgresql --minutes 120 --every 5
 
 bench:
 	@tools/setup bench
