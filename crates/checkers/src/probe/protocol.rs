@@ -5,6 +5,7 @@
 //! not log them.
 
 mod mysql_socket;
+mod postgresql_slots;
 mod refusal;
 
 use super::host::Host;
@@ -14,6 +15,8 @@ use crate::look::{Fault, Found, Look};
 use async_trait::async_trait;
 use host_net::SocketTable;
 use module::ProbeProtocol;
+use parking_lot::Mutex;
+use postgresql_slots::Slots;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -39,6 +42,7 @@ pub(super) struct Request {
     is_root_rejected: AtomicBool,
     /// PostgreSQL has logged the beginning of a login as a failure, so that is not tried again.
     is_login_logged: AtomicBool,
+    slots: Mutex<Slots>,
 }
 
 impl Request {
@@ -56,6 +60,7 @@ impl Request {
             has_responded: AtomicBool::new(false),
             is_root_rejected: AtomicBool::new(false),
             is_login_logged: AtomicBool::new(false),
+            slots: Mutex::default(),
         }
     }
 
@@ -73,11 +78,14 @@ impl Request {
             response = self.send_over_tcp(to).await?;
         }
         self.has_responded.store(true, Ordering::Relaxed);
-        if self.protocol == ProbeProtocol::Postgresql {
+        let is_postgresql = self.protocol == ProbeProtocol::Postgresql;
+        if is_postgresql {
             response = self.begin_login(to).await.unwrap_or_default();
         }
         let place = format!("{} port {}", to.ip(), to.port());
-        match refusal::of(self.protocol, &response) {
+        let at_limit =
+            || (is_postgresql && self.slots.lock().are_taken(to)).then_some(refusal::AT_LIMIT);
+        match refusal::of(self.protocol, &response).or_else(at_limit) {
             Some(why) => Err(Fault::Unclear(format!(
                 "{place} refuses new clients: {why}"
             ))),

@@ -32,6 +32,8 @@ pub struct TcpSocket {
     pub remote: SocketAddr,
     /// The timer that runs for it: `idiag_timer`.
     pub timer: u8,
+    /// The user that created it.
+    pub uid: u32,
     /// The number in `/proc/PID/fd`; 0 until the application has accepted the connection.
     pub inode: u32,
     /// The time since it last sent data, or was connected.
@@ -112,6 +114,7 @@ fn read_socket(body: &[u8]) -> Option<TcpSocket> {
         .find(|attribute| attribute.kind() == INET_DIAG_INFO)
         .and_then(|info| bytes_at(info.value(), LAST_DATA_SENT));
     Some(TcpSocket {
+        uid: u32::from_ne_bytes(bytes_at(body, MESSAGE_BYTES - 8)?),
         inode: u32::from_ne_bytes(bytes_at(body, MESSAGE_BYTES - 4)?),
         idle: idle_ms.map(|ms| Duration::from_millis(u32::from_ne_bytes(ms).into())),
         local: end(4, 8)?,

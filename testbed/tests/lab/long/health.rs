@@ -4,6 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use testbed::lab::CLIENT;
+use testbed::wait;
 
 use crate::health::{self, Site};
 
@@ -15,6 +16,65 @@ fn from_template(site: &Site, name: &str, template: &str, words: &str) {
         data.display()
     ));
     site.install(name);
+}
+
+/// Goal: a database that refuses ordinary users is reported while its superuser slots are free, and a raised limit ends the alert.
+#[test]
+fn regression_postgresql_at_the_limit_for_ordinary_users_is_reported() {
+    needs::programs(&["psql"]);
+    let site = Site::empty();
+    from_template(&site, "db", "postgresql", "ADDRESS=10.77.1.100");
+    let psql = "psql -h 10.77.1.100 -d postgres";
+    let password = site.shell("s1", "cat db/password");
+    let as_superuser = |sql: &str| {
+        let login = format!("PGPASSWORD={} {psql} -U postgres", password.trim());
+        site.shell(CLIENT, &format!("{login} -c \"{sql}\""))
+    };
+    let restart_with_clients = |max_connections: u32| {
+        as_superuser(&format!(
+            "alter system set max_connections = {max_connections}"
+        ));
+        site.shell("s1", "skcli module restart db");
+        site.wait_for(&[]);
+        let client = format!("PGPASSWORD=shop {psql} -U shop -c 'select pg_sleep(300)'");
+        site.shell(
+            CLIENT,
+            &format!("for _ in 1 2 3; do {client} >/dev/null 2>&1 & done"),
+        );
+    };
+    as_superuser("create user shop password 'shop'");
+    restart_with_clients(6);
+    let is_reported =
+        "(skcli cluster check 2>&1 || true) | grep -F 'its connection limit is reached'";
+    wait::until("the alert", Duration::from_secs(120), || {
+        let found = site.shell("s1", &format!("{is_reported} || true"));
+        (!found.is_empty())
+            .then_some(())
+            .ok_or("no alert".to_owned())
+    })
+    .unwrap();
+    site.shell(
+        CLIENT,
+        &format!("PGPASSWORD=shop {psql} -U shop -c '' 2>&1 | grep reserved"),
+    );
+    restart_with_clients(7);
+    let status = || Ok(site.run("cluster check"));
+    wait::stays("the health", Duration::from_secs(90), status, |_| Ok(())).unwrap();
+}
+
+/// Goal: the template's Redis accepts writes after a failed snapshot. Method: a directory has the name of the snapshot.
+#[test]
+fn regression_redis_accepts_writes_after_a_failed_snapshot() {
+    needs::programs(&["redis-server"]);
+    let site = Site::empty();
+    from_template(&site, "cache", "redis", "ADDRESS=10.77.1.100");
+    let cli = "REDISCLI_AUTH=$(cat cache/password) redis-cli";
+    site.shell("s1", &format!("mkdir cache/data/dump.rdb; {cli} bgsave"));
+    site.until(
+        "s1",
+        &format!("{cli} info | grep rdb_last_bgsave_status:err"),
+    );
+    assert_eq!(site.shell("s1", &format!("{cli} set a 1")).trim(), "OK");
 }
 
 #[test]

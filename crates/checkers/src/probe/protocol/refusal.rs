@@ -5,7 +5,7 @@ use module::ProbeProtocol;
 /// Protocol 3.0, for the user `sidekick_probe`.
 pub(super) const POSTGRESQL_STARTUP: &[u8] = b"\0\0\0\x1d\0\x03\0\0user\0sidekick_probe\0\0";
 
-const AT_LIMIT: &str = "its connection limit is reached";
+pub(super) const AT_LIMIT: &str = "its connection limit is reached";
 const NOT_OPEN: &str = "it is starting, recovering or shutting down";
 const NOT_SAVING: &str = "it cannot save its data, and so takes no writes";
 
