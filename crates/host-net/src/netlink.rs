@@ -3,10 +3,12 @@
 pub(crate) mod route;
 pub(crate) mod socket_table;
 
-use std::io::{self, Read};
+use std::io;
 
 use netlink_packet_core::{NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NetlinkBuffer};
 use parking_lot::{Mutex, MutexGuard};
+use rustix::buffer::spare_capacity;
+use rustix::net::{RecvFlags, recv};
 use socket2::{Domain, Socket, Type};
 
 const HEADER_BYTES: usize = 16;
@@ -51,10 +53,16 @@ impl Client {
         mut each: impl FnMut(u16, &[u8]),
     ) -> io::Result<()> {
         let sequence = self.send(kind, flags, body)?;
-        let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
+        // Not zeroed, which would cost as much as the renewal of an address.
+        let mut buffer = Vec::with_capacity(DATAGRAM_BYTES_MAX);
         loop {
-            let size = (&self.socket).read(&mut buffer)?;
-            let mut rest = &buffer[..size];
+            buffer.clear();
+            recv(
+                &self.socket,
+                spare_capacity(&mut buffer),
+                RecvFlags::empty(),
+            )?;
+            let mut rest = &buffer[..];
             while !rest.is_empty() {
                 let answer = NetlinkBuffer::new_checked(rest).map_err(io::Error::other)?;
                 match answer.message_type() {

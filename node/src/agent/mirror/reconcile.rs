@@ -46,6 +46,9 @@ use events::{Inbox, Wakeup};
 
 /// The agent looks again after this time at the latest.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The same after [`IDLE_AFTER`] without an event or a step.
+const IDLE_LOOK_EVERY: Duration = Duration::from_secs(1);
+const IDLE_AFTER: Duration = Duration::from_secs(10);
 
 /// The one task that owns everything a mirror module has on this server. [`events::Event`] lists what wakes it, and what follows.
 pub(super) struct MirrorAgent {
@@ -71,6 +74,8 @@ pub(super) struct MirrorAgent {
     promotion_began: Option<Instant>,
     /// From the check of a start at boot.
     start_warning: Option<StartWarning>,
+    /// The time of the last event or step.
+    active_at: Instant,
 }
 
 /// What follows one turn of the loop.
@@ -119,6 +124,7 @@ impl MirrorAgent {
             shutdown: Shutdown::default(),
             promotion_began: None,
             start_warning: None,
+            active_at: Instant::now(),
         }
     }
 
@@ -133,9 +139,12 @@ impl MirrorAgent {
         self.health.watch_disks(&self.cx, &self.installed);
         loop {
             match self.turn(&mut inbox).await {
-                Turn::Again => {}
+                Turn::Again => self.active_at = Instant::now(),
                 Turn::Wait(wakeup) => {
                     let event = self.next_event(&mut inbox, wakeup).await;
+                    if !matches!(event, events::Event::TimePassed) {
+                        self.active_at = Instant::now();
+                    }
                     if self.on_event(event).is_break() {
                         break;
                     }
@@ -336,6 +345,10 @@ impl MirrorAgent {
             // The lease has run out during this look.
             return now;
         }
+        let period = match now < self.active_at + IDLE_AFTER {
+            true => LOOK_EVERY,
+            false => IDLE_LOOK_EVERY,
+        };
         let of_planner = self.planner.wake_at(self.cx.member.lease_length());
         of_planner
             .chain(self.installed.checks.look_again_at())
@@ -343,6 +356,6 @@ impl MirrorAgent {
             .chain(lease_ends)
             .chain(self.sessions.wake_at())
             .filter(|at| *at > now)
-            .fold(now + until_tick(LOOK_EVERY), Instant::min)
+            .fold(now + until_tick(period), Instant::min)
     }
 }

@@ -60,7 +60,7 @@ struct Summary {
 }
 
 impl Subject {
-    /// The next report of the agent with another [`Summary`], or any after `UNCHANGED_MAX`. Evaluating all of them, two a second, would be
+    /// The next report of the agent with another [`Summary`], or any after `UNCHANGED_MAX`. Evaluating all of them would be
     /// costly with many modules. Cancel safe.
     pub(in crate::services) async fn next_report(&mut self) -> Report {
         loop {

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fs_mirror::tick::until_tick;
 use host_net::Mac;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -273,7 +274,7 @@ impl AddressHolding {
             let add_at = self
                 .add_at(&state)
                 .filter(|at| state.is_wanted || *at > now);
-            let look_at = now + LISTEN_MAX;
+            let look_at = now + until_tick(LISTEN_MAX);
             state
                 .inquiry
                 .ask_at()

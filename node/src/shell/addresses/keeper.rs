@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use fs_mirror::tick::until_tick;
 use host_net::Netlink;
 use parking_lot::{Condvar, Mutex};
 use tracing::{info, warn};
@@ -194,7 +195,8 @@ impl Keeping {
         while held.is_wanted {
             // Check this first, because a thread that slept for long must not announce anything.
             if Instant::now() >= renew_at {
-                renew_at = Instant::now() + self.renew(&mut held, &may_renew);
+                let pause = self.renew(&mut held, &may_renew);
+                renew_at = Instant::now() + pause;
                 continue;
             }
             self.announce_if_due();
@@ -222,7 +224,7 @@ impl Keeping {
                 } else {
                     self.on_renewed(held.ip, outcome, had_expired);
                 }
-                RENEW_EVERY
+                until_tick(RENEW_EVERY)
             }
             Renewal::Skip => ASK_AGAIN,
             Renewal::Drop => {

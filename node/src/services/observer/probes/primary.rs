@@ -33,7 +33,7 @@ const RETRY_MIN: Duration = Duration::from_millis(250);
 const REUSE_WITHIN: Duration = Duration::from_millis(1500);
 const TICK: Duration = Duration::from_secs(1);
 const STANDBY_DEADLINE: Duration = Duration::from_secs(6);
-/// The pause after a scan of the processes is this many times its duration, up to `SCAN_PAUSE_MAX`.
+/// The pause after a scan of the processes is this many times its duration for each module of the server, up to `SCAN_PAUSE_MAX`.
 const SCAN_PAUSE_FACTOR: u32 = 200;
 const SCAN_PAUSE_MAX: Duration = Duration::from_secs(50);
 
@@ -261,7 +261,8 @@ impl Prober {
         let scope = scope_of(&subject.member, &subject.module, report);
         let since = if is_urgent { began } else { began - INTERVAL };
         self.footprint = blocking(move || scope.scan(since.into_std())).await?;
-        self.scan_at = began + (began.elapsed() * SCAN_PAUSE_FACTOR).min(SCAN_PAUSE_MAX);
+        let modules = subject.member.probes.modules.borrow().len().max(1) as u32;
+        self.scan_at = began + (began.elapsed() * SCAN_PAUSE_FACTOR * modules).min(SCAN_PAUSE_MAX);
         self.outside.append(&mut self.footprint.outside);
         while self.outside.len() > PLACES_MAX {
             self.outside.pop_last();

@@ -24,6 +24,8 @@ use crate::shell::blocking::blocking;
 
 /// How often the clock is read while the module has a schedule. The clock may be set at any time.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The same with `verifyat` alone, which has no window that must close in time.
+const VERIFY_LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// The orders and schedules of one tenure.
 pub(crate) struct PeerJobs {
@@ -67,11 +69,15 @@ impl PeerJobs {
     /// Waits for an order, or until the schedules need a look.
     pub(super) async fn next(&mut self) -> Option<Order> {
         let has_schedule = *self.schedules.borrow() != Schedules::default();
+        let period = match self.schedules.borrow().sync_at {
+            Some(_) => LOOK_EVERY,
+            None => VERIFY_LOOK_EVERY,
+        };
         tokio::select! {
             order = self.orders.recv() => order,
             () = self.scan.changed() => None,
             Ok(()) = self.schedules.changed() => None,
-            () = tokio::time::sleep(LOOK_EVERY), if has_schedule => None,
+            () = tokio::time::sleep(fs_mirror::tick::until_tick(period)), if has_schedule => None,
         }
     }
 
