@@ -23,7 +23,7 @@ async function prepare() {
 function noteProgress() {
   window.seen = [];
   new MutationObserver(() => {
-    const bar = document.querySelector("progress");
+    const bar = document.querySelector(".progress > progress");
     const text = bar?.parentElement.textContent;
     if (text !== window.seen.at(-1)?.text) window.seen.push({ at: Date.now(), percent: bar?.value ?? 100, text });
   }).observe(document.body, { subtree: true, childList: true, characterData: true });
