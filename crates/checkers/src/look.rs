@@ -14,6 +14,8 @@ pub(crate) enum Fault {
     Down(String),
     /// The look could not be made, or the thing is between two states. That must not move a service.
     Unclear(String),
+    /// The application responds, but refuses new clients. A restart would not fix that.
+    Refusing(String),
 }
 
 impl Fault {
@@ -22,6 +24,7 @@ impl Fault {
         match self {
             Fault::Down(what) => Fault::Down(said(what)),
             Fault::Unclear(what) => Fault::Unclear(said(what)),
+            Fault::Refusing(what) => Fault::Refusing(said(what)),
         }
     }
 }

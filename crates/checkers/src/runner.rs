@@ -151,10 +151,20 @@ async fn watch(look: &dyn Look, checker: &Checker, resources: &Resources, permit
     loop {
         ticks.tick().await;
         let began = std::time::Instant::now();
-        let (state, found) = match once(look, checker.timeout).await {
+        let result = once(look, checker.timeout).await;
+        // A module that depends on the application must keep waiting for it.
+        if let Err(Fault::Refusing(why)) = &result
+            && checker.when != When::Pre
+            && resources
+                .news(name)
+                .is_some_and(|(_, state)| state == ResourceState::Down)
+        {
+            resources.report_check(permit, name, ResourceState::Init, why, began);
+        }
+        let (state, found) = match result {
             Ok(found) => (ResourceState::Up, found),
             Err(Fault::Down(found)) => (ResourceState::Down, found),
-            Err(Fault::Unclear(why)) => {
+            Err(Fault::Unclear(why) | Fault::Refusing(why)) => {
                 unclear += 1;
                 let said = unclear_for(unclear, why);
                 resources.remark(permit, name, &said);

@@ -101,6 +101,9 @@ impl Host {
         while let Some((ip, answer)) = attempts.next().await {
             match (answer, taken.get(&ip)) {
                 (Ok(answer), _) => return Ok(answer),
+                // It is a response, so it outweighs the failure of another address.
+                (Err(Fault::Refusing(what)), None) => worst = Fault::Refusing(what),
+                (Err(_), _) if matches!(worst, Fault::Refusing(_)) => {}
                 (Err(Fault::Down(what)), None) => worst = Fault::Down(what),
                 (Err(fault), story) if matches!(worst, Fault::Unclear(_)) => {
                     worst = unclear(fault, story);
@@ -180,7 +183,7 @@ fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
 
 /// The same failure, when it says nothing about the host. `story` says why the address is not here.
 fn unclear(fault: Fault, story: Option<&String>) -> Fault {
-    let (Fault::Down(what) | Fault::Unclear(what)) = fault;
+    let (Fault::Down(what) | Fault::Unclear(what) | Fault::Refusing(what)) = fault;
     Fault::Unclear(match story {
         Some(story) => format!("{story}; {what}"),
         None => what,

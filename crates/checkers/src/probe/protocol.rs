@@ -86,7 +86,7 @@ impl Request {
         let at_limit =
             || (is_postgresql && self.slots.lock().are_taken(to)).then_some(refusal::AT_LIMIT);
         match refusal::of(self.protocol, &response).or_else(at_limit) {
-            Some(why) => Err(Fault::Unclear(format!(
+            Some(why) => Err(Fault::Refusing(format!(
                 "{place} refuses new clients: {why}"
             ))),
             None => Ok(format!("{place} responds")),
@@ -316,7 +316,7 @@ mod tests {
             };
             let (found, ()) = tokio::join!(once(&probe, Duration::from_secs(10)), respond);
             assert!(
-                matches!(&found, Err(Fault::Unclear(why)) if why.contains("refuses new clients")),
+                matches!(&found, Err(Fault::Refusing(why)) if why.contains("refuses new clients")),
                 "{found:?}"
             );
         }

@@ -410,3 +410,35 @@ async fn a_class_looks_until_it_is_disabled_or_its_role_ends() {
         reaches(&resources, &[("module.up", early), ("module.app", late)]).await;
     }
 }
+
+/// Goal: a server that has missed a check and then refuses clients is not restarted, also if its other address is closed. A module that depends
+/// on it keeps waiting.
+#[tokio::test]
+async fn regression_a_refusal_ends_the_failure_of_the_application() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let tcp = |host: &str| Probe::Tcp {
+        host: host.to_owned(),
+        port: socket.local_addr().unwrap().port(),
+        protocol: Some(module::ProbeProtocol::Redis),
+    };
+    let checkers = vec![
+        checker("tcp.one", When::Prim, tcp("127.0.0.1")),
+        checker("tcp.two", When::Prim, tcp("127.0.0.1,127.0.0.2")),
+        checker("tcp.needed", When::Pre, tcp("127.0.0.1")),
+    ];
+    let (mut runner, resources) = runner(checkers, &Daemon::new(&[]));
+    runner.arm(Moment::Prim);
+    let states = |own| [("tcp.one", own), ("tcp.two", own), ("tcp.needed", Down)];
+    reaches(&resources, &states(Down)).await;
+    let listener = socket.listen(16).unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            _ = client.read(&mut [0; 64]).await;
+            _ = client.write_all(b"-LOADING Redis is loading\r\n").await;
+        }
+    });
+    detail_of_unclear(&resources, "tcp.needed").await;
+    reaches(&resources, &states(Init)).await;
+}
