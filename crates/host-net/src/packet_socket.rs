@@ -5,7 +5,7 @@
 )]
 
 use std::io::{self, Read};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::Instant;
 
 use etherparse::EtherType;
@@ -22,6 +22,12 @@ const FRAME_BYTES_MAX: usize = 2048;
 pub struct PacketSocket {
     socket: Socket,
     interface: i32,
+}
+
+impl AsFd for PacketSocket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
 }
 
 impl PacketSocket {

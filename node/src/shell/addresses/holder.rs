@@ -4,6 +4,8 @@
 //! It is a thread of its own, so that no step of the agent delays the address, and no silent neighbour delays the agent. It starts before
 //! the copy is mounted, so that the answer is known when the address is wanted.
 
+mod wakeup;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,10 +23,11 @@ use super::{
 };
 use crate::core::vip::conflict::{Inquiry, Reaction};
 use crate::core::vip::lifetime::Renewal;
+use wakeup::Wakeup;
 
 /// Pause before an address that could not be added is tried again.
 const RETRY: Duration = Duration::from_millis(100);
-/// How long the thread listens before it checks whether it is still needed.
+/// The longest wait while the address is missing, or has routes or repeated announcements.
 const LISTEN_MAX: Duration = Duration::from_millis(250);
 
 /// A problem with an address that a primary should have to itself.
@@ -62,6 +65,7 @@ struct AddressHolding {
     from: Instant,
     state: Mutex<InquiryState>,
     settled: watch::Sender<bool>,
+    wakeup: Arc<Wakeup>,
 }
 
 #[derive(Default)]
@@ -105,6 +109,7 @@ impl AddressHolder {
             from,
             state: Mutex::default(),
             settled,
+            wakeup: Arc::new(Wakeup::new().map_err(AddressError::during("create an eventfd"))?),
         });
         let of_thread = Arc::clone(&shared);
         std::thread::Builder::new()
@@ -124,6 +129,7 @@ impl AddressHolder {
     /// Sets what happens beside holding the address, from now on.
     pub fn set_manners(&self, manners: VipOptions) {
         self.shared.state.lock().manners = manners;
+        self.shared.wakeup.notify();
     }
 
     /// Notes that the address belongs here, and adds it at once when it is known to be free.
@@ -156,7 +162,6 @@ impl AddressHolder {
 
 impl Drop for AddressHolder {
     fn drop(&mut self) {
-        // The thread ends at its next check; nobody waits for that.
         let mut state = self.shared.state.lock();
         state.has_ended = true;
         state.is_wanted = false;
@@ -208,6 +213,7 @@ impl AddressHolding {
             }
         }
         state.lose_keeper();
+        self.wakeup.notify();
     }
 
     /// Announces the address once more when the module wants that for longer than usual.
@@ -274,7 +280,13 @@ impl AddressHolding {
             let add_at = self
                 .add_at(&state)
                 .filter(|at| state.is_wanted || *at > now);
-            let look_at = now + until_tick(LISTEN_MAX);
+            let is_idle = state.keeper.is_some()
+                && state.manners.repeats.is_none()
+                && state.manners.routes == module::Routes::default();
+            let look_at = match is_idle {
+                true => Duration::MAX,
+                false => now + until_tick(LISTEN_MAX),
+            };
             state
                 .inquiry
                 .ask_at()
@@ -282,13 +294,13 @@ impl AddressHolding {
                 .min(look_at)
         };
         let wait = wake_at.saturating_sub(self.now());
-        let Some(lan) = lan else {
-            // No machine on this interface could answer.
-            std::thread::sleep(wait);
-            return Ok(());
-        };
-        let heard = lan
-            .hear(wait)
+        let heard = self
+            .wakeup
+            .wait(lan.map(Lan::socket), wait)
+            .and_then(|is_ready| {
+                lan.filter(|_| is_ready)
+                    .map_or(Ok(None), |it| it.hear(Duration::ZERO))
+            })
             .map_err(AddressError::during("listen for the owner of an address"))?;
         match heard {
             Some(LanMessage::Claim(mac)) => self.on_claim(mac),
@@ -340,8 +352,16 @@ impl AddressHolding {
         {
             state.failure = None;
             state.retry_at = Some(Instant::now() + RETRY);
-            let may_renew = Arc::clone(&self.may_renew);
-            match AddressKeeper::start(&place, self.ip(), move || may_renew()) {
+            let (may_renew, wakeup) = (Arc::clone(&self.may_renew), Arc::clone(&self.wakeup));
+            let may_renew = move || {
+                let renewal = may_renew();
+                if renewal != Renewal::Renew {
+                    // The address may be lost, and then this thread must add it again.
+                    wakeup.notify();
+                }
+                renewal
+            };
+            match AddressKeeper::start(&place, self.ip(), may_renew) {
                 Ok(keeper) => {
                     state.keeper = Some(keeper);
                     state.routes = RouteKeeper::default();

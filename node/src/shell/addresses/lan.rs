@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::time::{Duration, Instant};
 
 use host_net::{Mac, Netlink, PacketSocket, frames};
@@ -45,6 +46,10 @@ impl Lan {
             question: frames::question(address, own, link_local(interface.index)?),
             probe: frames::probe(address, own),
         }))
+    }
+
+    pub(super) fn socket(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
     }
 
     /// Asks who has the address, without waiting for an answer.

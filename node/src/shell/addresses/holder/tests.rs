@@ -201,3 +201,36 @@ fn an_address_returns_with_the_right_to_it() {
         eventually("told", PATIENCE, || text(&holder).contains("is down"));
     });
 }
+
+/// Goal: an idle holder reacts to the loss of its address before its next probe, which is 2 s away.
+#[test]
+fn an_idle_holder_is_woken_when_its_address_is_removed() {
+    in_own_network(|| {
+        cable();
+        let may_renew = Arc::new(AtomicBool::new(true));
+        let asked = Arc::clone(&may_renew);
+        let wanted = VirtualAddress {
+            ip: ip(FOUR),
+            interface: None,
+        };
+        let renewal = move || asked.swap(true, Ordering::Relaxed).into();
+        let holder = AddressHolder::ask(wanted, Instant::now(), renewal).unwrap();
+        holder.want();
+        let deny_once = || may_renew.store(false, Ordering::Relaxed);
+        let release = || {
+            holder.let_go();
+            holder.want();
+        };
+        for remove in [&deny_once as &dyn Fn(), &release] {
+            let state = || holder.shared.state.lock();
+            eventually("idle", PATIENCE, || {
+                state().inquiry.ask_at() > holder.shared.now() + Duration::from_millis(1800)
+            });
+            let probe_at = state().inquiry.ask_at();
+            let added_at = state().added_at;
+            remove();
+            eventually("added again", PATIENCE, || state().added_at > added_at);
+            assert!(state().added_at < probe_at);
+        }
+    });
+}
