@@ -167,6 +167,9 @@ kinds! {
     DependencyMissing "dependency_missing" Warning
         en "{member} lacks what {module} may need after a failover: {names}"
         fr "il manque sur {member} ce dont {module} peut avoir besoin après une bascule : {names:en}"
+    UnitRunning "unit_running" Warning
+        en "units of {module} are also running on the standby {member}: {names}"
+        fr "des unités de {module} tournent aussi sur le serveur de secours {member} : {names}"
     StopFailed "stop_failed" Warning
         en "the application of {module} may still be running on {member}, because its stop script failed"
         fr "l'application de {module} tourne peut-être encore sur {member}, car son script d'arrêt a échoué"

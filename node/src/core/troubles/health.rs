@@ -28,7 +28,7 @@ fn condition_of(kind: Kind) -> Option<Condition> {
         StandbyUnwritable | PortTaken | PortWasClosed | DrillFailed | ProgramMissing
         | OwnersDiffer | SettingsDiffer | UnitUnguarded | UnitEnabled | DependencyMissing
         | ScriptsForbidden | LabelsDiffer | SelinuxDiffers | VersionsDiffer | DiskSmaller
-        | StopFailed | Unchecked => Condition::Standby,
+        | StopFailed | UnitRunning | Unchecked => Condition::Standby,
         CopiesDiffer | ReplicationSlow | OneCopy | DiskFailed | FileSystemsDiffer => {
             Condition::Copies
         }
@@ -191,6 +191,11 @@ impl<'a> Assessment<'a> {
                     "skcli cluster check    # after installing the packages of these files on {member}; for a locale, run dpkg-reconfigure locales or install its glibc-langpack"
                 ),
             ),
+            Kind::UnitRunning => (
+                true,
+                CONFIRMED_MS,
+                format!("systemctl disable --now UNIT    # on {member}, for each of these units"),
+            ),
             Kind::StopFailed => {
                 let start = format!("skcli module start {module} --server {member}");
                 let command = match server.map(|it| self.record.wanted_on(it)) {
@@ -322,6 +327,9 @@ impl<'a> Assessment<'a> {
             let missing = service.missing_plugins.iter().cloned();
             if let Some(names) = listed(missing.chain(self.missing_locales(primary, standby))) {
                 self.raise(Kind::DependencyMissing, Some(standby), &[("names", &names)]);
+            }
+            if let Some(names) = listed(service.running_units) {
+                self.raise(Kind::UnitRunning, Some(standby), &[("names", &names)]);
             }
             if self.probes(primary).is_some_and(|it| it.is_secondary_slow) {
                 self.raise(Kind::ReplicationSlow, Some(standby), &[]);

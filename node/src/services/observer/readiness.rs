@@ -10,7 +10,7 @@ mod machine;
 pub(in crate::services) mod matching;
 mod names;
 mod needs;
-mod system;
+pub(super) mod system;
 mod walk;
 
 use std::collections::BTreeMap;

@@ -245,6 +245,7 @@ impl Prober {
             standby_ports: Some(standby_ports),
             is_cut_off,
             missing_plugins: reply.missing_plugins,
+            running_units: reply.running_units,
         }
     }
 

@@ -8,13 +8,14 @@ use api::peer::v1::{LanContact, StandbyProbeReply, StandbyProbeRequest};
 use consensus::state::{ModuleName, ServerId};
 use futures_util::future::join_all;
 use host_net::{PortState, SocketTable};
-use module::Configuration;
+use module::{Configuration, Probe, When};
 
 use super::{scope_of, served};
 use crate::agent::Report;
 use crate::core::troubles::probes::network::{PORTS_MAX, conflicts, is_cut_off};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::observer::readiness::system::units_with;
 use crate::shell::addresses::{Interface, VirtualAddress, find_interface, lan_contact, responds};
 use crate::shell::blocking::blocking;
 use crate::shell::open_files::plugins;
@@ -42,6 +43,7 @@ pub(in crate::services) async fn probe(
         served_ports: served::ports(&member.probes.entry(&module).served, report.package?).to_vec(),
         taken_ports: taken_ports(member, &module, &report, parse(&request.listeners)).await,
         missing_plugins: missing_plugins(&request.plugins).await,
+        running_units: running_units(member, &report, configuration).await,
         ..StandbyProbeReply::default()
     };
     let (endpoints, mut unreachable) = (parse(&request.endpoints), Vec::new());
@@ -82,6 +84,29 @@ async fn missing_plugins(paths: &[String]) -> Vec<String> {
     }
     let paths = paths.to_vec();
     blocking(move || plugins::missing(paths)).await
+}
+
+/// The active units that only the primary monitors. Those of `<systemd>` cannot start here.
+async fn running_units(
+    member: &Member,
+    report: &Report,
+    configuration: &Configuration,
+) -> Vec<String> {
+    let (mut units, mut exempt) = (Vec::new(), configuration.units.names.clone());
+    for checker in configuration
+        .watching
+        .checkers
+        .iter()
+        .filter(|_| !report.in_maintenance)
+    {
+        match &checker.probe {
+            Probe::Unit { name } if checker.when == When::Prim => units.push(name.clone()),
+            Probe::Unit { name } => exempt.push(name.clone()),
+            _ => {}
+        }
+    }
+    units.retain(|it| !exempt.contains(it));
+    units_with(member.paths.root(), &units, "ActiveState", "active").await
 }
 
 fn parse(texts: &[String]) -> Vec<SocketAddr> {

@@ -24,7 +24,8 @@ const UNIT: &str = "sidekick.service";
 const DEADLINE: Duration = Duration::from_secs(10);
 
 pub(super) async fn add_to(survey: &mut ModuleSurvey, paths: &Paths, needs: &Needs) {
-    survey.enabled_conflicts = units_in(paths.root(), &needs.conflicts, "enabled").await;
+    survey.enabled_conflicts =
+        units_with(paths.root(), &needs.conflicts, "UnitFileState", "enabled").await;
     // A unit of another module starts only on that module's primary.
     survey
         .enabled_conflicts
@@ -53,9 +54,14 @@ pub(super) async fn add_to(survey: &mut ModuleSurvey, paths: &Paths, needs: &Nee
 pub(super) async fn is_daemon_disabled(paths: &Paths) -> bool {
     let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     cgroups.contains(UNIT)
-        && !units_in(paths.root(), &[UNIT.to_owned()], "disabled")
-            .await
-            .is_empty()
+        && !units_with(
+            paths.root(),
+            &[UNIT.to_owned()],
+            "UnitFileState",
+            "disabled",
+        )
+        .await
+        .is_empty()
 }
 
 /// The words in PostgreSQL's `pg_database` below `root`, among which are the locales that its databases cannot be opened without.
@@ -107,13 +113,18 @@ async fn output_of(command: Command) -> String {
     output.ok().and_then(Result::ok).unwrap_or_default()
 }
 
-/// Those of `units` whose unit file is in `state`; none without systemd. An alias is reported under the name of its unit.
-async fn units_in(root: &Path, units: &[String], state: &str) -> Vec<String> {
+/// Those of `units` whose `property` has `value`; none without systemd. An alias is reported under the name of its unit.
+pub(in crate::services) async fn units_with(
+    root: &Path,
+    units: &[String],
+    property: &str,
+    value: &str,
+) -> Vec<String> {
     if units.is_empty() {
         return Vec::new();
     }
-    let command = Systemd::of(root).command(&["show", "--property=Id,UnitFileState"], units);
-    let (shown, wanted) = (output_of(command).await, format!("UnitFileState={state}"));
+    let command = Systemd::of(root).command(&["show", &format!("--property=Id,{property}")], units);
+    let (shown, wanted) = (output_of(command).await, format!("{property}={value}"));
     let mut names = Vec::from_iter(
         shown
             .split("\n\n")

@@ -109,3 +109,30 @@ fn alone_what_would_fail_later_is_reported() {
     );
     pair.wait_healthy();
 }
+
+/// The unit has no port, so `port_taken` does not reveal it.
+#[test]
+fn alone_regression_a_unit_that_also_runs_on_the_standby_is_reported() {
+    let pair = Pair::boot(Image::Debian13, "", "true");
+    for server in ["s1", "s2"] {
+        pair.run(server, r"mkdir /srv/worker; printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/worker.service");
+    }
+    pair.run(
+        "s1",
+        "cd /root; skcli module new worker --template service --unit worker --set ADDRESS=10.77.1.101
+        skcli module install worker --servers s1,s2; skcli module prim worker --server s1 --wait 60; skcli module second worker --server s2",
+    );
+    for standby in ["s2", "s1"] {
+        pair.wait_healthy();
+        pair.run(standby, "systemctl start worker");
+        pair.until(
+            "s1",
+            &format!("(skcli status || true) | grep -F 'on the standby {standby}: worker.service'"),
+        );
+        pair.run(standby, "systemctl disable --now worker.service");
+        pair.run(
+            "s1",
+            "skcli cluster check; skcli module swap worker --wait 60",
+        );
+    }
+}
