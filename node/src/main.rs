@@ -75,6 +75,7 @@ const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(1);
 
 fn main() -> anyhow::Result<()> {
     node::shell::heap::bound();
+    node::daemon::kernel::use_global_futex_table();
     fs_mirror::serve_if_journal_process();
     let arguments = Arguments::parse();
     if let Some(directory) = &arguments.manual {

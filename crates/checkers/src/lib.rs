@@ -24,5 +24,5 @@ pub use condition::{acts_if_down, set_by_programs};
 pub use judge::{Judge, Reason, RuleState, Verdict};
 pub use moment::Moment;
 pub use programs::{Programs, Started};
-pub use resources::{Change, CheckTimes, Class, Resource, Resources, States, UnknownResource};
+pub use resources::{Change, Class, Observation, Resource, Resources, States, UnknownResource};
 pub use runner::Runner;

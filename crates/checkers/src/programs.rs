@@ -48,6 +48,6 @@ pub trait Programs: Send + Sync {
         false
     }
 
-    /// Why the virtual address is not here alone, in words that name it; `None`: it is. It may block: a thread for blocking work calls it.
+    /// Why the virtual address is not here alone, in words that name it; `None`: it is. It must not block.
     fn other_owner(&self, address: IpAddr) -> Option<String>;
 }

@@ -1,8 +1,10 @@
 //! The table of resources: what the checkers of one module have found on this server.
 
 mod classes;
+mod observation;
 
 pub use classes::Class;
+pub use observation::Observation;
 
 use crate::words::shortened;
 use module::{ResourceName, ResourceState};
@@ -48,17 +50,6 @@ struct Rows {
     known: BTreeMap<ResourceName, Resource>,
     /// Those that a program has brought along; no configuration lists them.
     brought: BTreeSet<ResourceName>,
-}
-
-/// When the last check of each resource began.
-#[derive(Debug, Default)]
-pub struct CheckTimes(BTreeMap<ResourceName, Instant>);
-
-impl CheckTimes {
-    /// True when each of these resources was checked after `since`.
-    pub fn are_after(&self, names: &[ResourceName], since: Instant) -> bool {
-        names.iter().all(|name| self.0.get(name) > Some(&since))
-    }
 }
 
 /// A resource and its past.
@@ -217,12 +208,9 @@ impl Resources {
         Some(format!("{name} is overdue: {}", row.detail))
     }
 
-    /// The ages of the current states. Read them before the states, so that no state appears newer than it is.
-    pub fn check_times(&self) -> CheckTimes {
-        let rows = self.table.rows.lock();
-        let known = rows.known.iter();
-        let times = known.filter_map(|(name, row)| Some((name.clone(), row.news_at?)));
-        CheckTimes(times.collect())
+    /// Reads all resources without a copy. `read` must not use this table.
+    pub fn inspect<T>(&self, read: impl FnOnce(&BTreeMap<ResourceName, Resource>) -> T) -> T {
+        read(&self.table.rows.lock().known)
     }
 
     /// All resources with their past.
@@ -488,6 +476,27 @@ mod tests {
         assert!(!resources.states().contains_key(&custom(1)));
     }
 
+    fn observed(resources: &Resources) -> Observation {
+        let mut observation = Observation::default();
+        observation.update(resources);
+        observation
+    }
+
+    #[test]
+    fn an_observation_follows_changed_and_replaced_resources() {
+        let resources = Resources::new([name("a"), name("b")]);
+        let mut observation = observed(&resources);
+        for (other, state) in [("b", Up), ("b", Down), ("c", Up)] {
+            let since = Instant::now();
+            resources.replace([name("a"), name(other)]);
+            resources.set(&name(other), state, "me", "").unwrap();
+            observation.update(&resources);
+            assert_eq!(*observation.states(), resources.states());
+            assert!(observation.are_after(&[name(other)], since));
+            assert!(!observation.are_after(&[name("a")], since));
+        }
+    }
+
     /// Goal: a finding counts once, whatever happens to the clock of the wall.
     #[test]
     fn old_findings_are_no_news() {
@@ -495,13 +504,13 @@ mod tests {
         let resources = Resources::new(names.clone());
         let set = |name| resources.set(name, Down, "me", "").unwrap();
         names.iter().for_each(set);
-        assert!(resources.check_times().are_after(&names, since));
+        assert!(observed(&resources).are_after(&names, since));
         let since = Instant::now();
         set(&names[0]);
-        let earlier = resources.check_times();
+        let earlier = observed(&resources);
         set(&names[1]);
         assert!(!earlier.are_after(&names, since));
-        assert!(resources.check_times().are_after(&names, since));
+        assert!(observed(&resources).are_after(&names, since));
     }
 
     /// Goal: a check that overlaps a restart does not count as a second failure.
@@ -512,7 +521,7 @@ mod tests {
         let permit = resources.permit(&names[0]).unwrap();
         let (began, restarted) = (Instant::now(), Instant::now());
         resources.report_check(&permit, &names[0], Down, "", began);
-        assert!(!resources.check_times().are_after(&names, restarted));
+        assert!(!observed(&resources).are_after(&names, restarted));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::resources::Permit;
 use crate::silence::AGE_MAX;
 use crate::{Moment, Programs, Resources, words};
 use module::{Checker, Probe, ResourceState, When};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
@@ -20,6 +20,10 @@ const INTERVAL_MAX: Duration = Duration::from_secs(24 * 3600);
 const INTERVAL_OF_MODULES_MAX: Duration = Duration::from_secs(1);
 
 const RETRY_WHILE_STARTING: Duration = Duration::from_millis(250);
+
+/// The checkers of all modules share this many ticks in each interval, because waking an idle processor costs more than a check.
+const TICKS_PER_INTERVAL: u32 = 5;
+static TICK_ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// So many looks in a row that leave the state open are worth a word.
 const UNCLEAR_MAX: u64 = 3;
@@ -174,9 +178,23 @@ async fn watch(look: &dyn Look, checker: &Checker, resources: &Resources, permit
                 continue;
             }
         };
+        // After a failure, the application gets a full interval to recover.
+        if state == ResourceState::Up {
+            ticks.reset_at(next_common_tick(
+                *TICK_ORIGIN,
+                began.into(),
+                interval_of(checker),
+            ));
+        }
         (unclear, clear_at) = (0, Instant::now());
         resources.report_check(permit, name, state, &found, began);
     }
+}
+
+/// The last common tick within `interval` after `last`.
+fn next_common_tick(origin: Instant, last: Instant, interval: Duration) -> Instant {
+    let past = (last - origin).as_nanos() % (interval / TICKS_PER_INTERVAL).as_nanos();
+    last + interval - Duration::from_nanos(u64::try_from(past).unwrap_or(0))
 }
 
 /// Failures do not count while the application starts, but the status should not wait a whole interval for a success.

@@ -1,4 +1,4 @@
-//! Refuses a kernel on which a failover would fail. The packages do that at installation, but `cargo install` and a copied image do not.
+//! What depends on the release of the kernel.
 
 use std::fs;
 
@@ -9,6 +9,7 @@ use crate::security::Identity;
 
 const RELEASE_MIN: [u32; 2] = [5, 10];
 
+/// Refuses a kernel on which a failover would fail. The packages do that at installation, but `cargo install` and a copied image do not.
 /// A member starts on any kernel, because its cluster may need its vote.
 ///
 /// # Errors
@@ -22,6 +23,17 @@ pub fn require_supported(paths: &Paths) -> anyhow::Result<()> {
         release.trim()
     );
     Ok(())
+}
+
+/// Since Linux 6.17 a process has its own futex table, with 16 slots on a small server. Each wakeup would search the many sleeping
+/// threads of all modules, so this selects the global table, which earlier kernels always use.
+#[expect(unsafe_code, reason = "rustix does not know this option of `prctl`")]
+pub fn use_global_futex_table() {
+    const PR_FUTEX_HASH: libc::c_int = 78;
+    const SET_SLOTS: libc::c_ulong = 1;
+    const NONE: libc::c_ulong = 0;
+    // SAFETY: all arguments are integers. An earlier kernel returns EINVAL.
+    unsafe { libc::prctl(PR_FUTEX_HASH, SET_SLOTS, NONE, NONE, NONE) };
 }
 
 /// False for a release that cannot be parsed.

@@ -1,7 +1,6 @@
 //! `<ip>`: no other machine has the virtual address.
 
 use crate::Programs;
-use crate::blocking::Place;
 use crate::look::{Fault, Found, Look};
 use async_trait::async_trait;
 use std::net::IpAddr;
@@ -10,25 +9,19 @@ use std::sync::Arc;
 pub(super) struct Address {
     address: IpAddr,
     programs: Arc<dyn Programs>,
-    place: Place,
 }
 
 impl Address {
     pub(super) fn new(address: IpAddr, programs: Arc<dyn Programs>) -> Address {
-        Address {
-            address,
-            programs,
-            place: Place::new(),
-        }
+        Address { address, programs }
     }
 }
 
 #[async_trait]
 impl Look for Address {
     async fn look(&self) -> Found {
-        let (programs, address) = (self.programs.clone(), self.address);
-        let ask = move || programs.other_owner(address);
-        match self.place.run(ask).await? {
+        let address = self.address;
+        match self.programs.other_owner(address) {
             Some(story) => Err(Fault::Down(story)),
             None => Ok(format!("no other machine has {address}")),
         }

@@ -31,7 +31,6 @@ pub(super) struct Host {
     lookup: Lookup,
     programs: Arc<dyn Programs>,
     lookups: Place,
-    searches: Place,
     known: Arc<Mutex<Known>>,
 }
 
@@ -58,7 +57,6 @@ impl Host {
             lookup,
             programs,
             lookups: Place::new(),
-            searches: Place::new(),
             known: Arc::new(Mutex::new(Known::default())),
         }
         .at(&given)
@@ -88,7 +86,7 @@ impl Host {
         F: Future<Output = Result<T, Fault>>,
     {
         let addresses = self.addresses().await?;
-        let taken = self.taken(&addresses).await?;
+        let taken = self.taken(&addresses);
         let attempt = &attempt;
         let mut attempts: FuturesUnordered<_> = addresses
             .into_iter()
@@ -163,16 +161,12 @@ impl Host {
     }
 
     /// Those of the addresses that another machine has although they belong to this module.
-    async fn taken(&self, addresses: &[SocketAddr]) -> Result<BTreeMap<IpAddr, String>, Fault> {
-        let (programs, addresses) = (Arc::clone(&self.programs), addresses.to_vec());
-        let search = move || {
-            let ips = addresses.iter().map(SocketAddr::ip);
-            ips.filter_map(|ip| Some((ip, programs.other_owner(ip)?)))
-                .collect::<BTreeMap<_, _>>()
-        };
-        let taken = self.searches.run(search).await?;
+    fn taken(&self, addresses: &[SocketAddr]) -> BTreeMap<IpAddr, String> {
+        let ips = addresses.iter().map(SocketAddr::ip);
+        let taken =
+            BTreeMap::from_iter(ips.filter_map(|ip| Some((ip, self.programs.other_owner(ip)?))));
         self.known.lock().taken.clone_from(&taken);
-        Ok(taken)
+        taken
     }
 }
 

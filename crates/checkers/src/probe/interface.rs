@@ -7,6 +7,8 @@ use async_trait::async_trait;
 use host_net::InterfaceEntry;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::Mutex;
 
 pub(super) struct Interface {
     wanted: Wanted,
@@ -14,7 +16,6 @@ pub(super) struct Interface {
     programs: Arc<dyn Programs>,
 }
 
-#[derive(Clone)]
 struct Wanted {
     name: Option<String>,
     address: Option<IpAddr>,
@@ -37,24 +38,20 @@ impl Interface {
 #[async_trait]
 impl Look for Interface {
     async fn look(&self) -> Found {
-        let wanted = self.wanted.clone();
-        let programs = Arc::clone(&self.programs);
-        let look = move || {
-            let entries = entries()?;
-            let found = wanted.look_at(&entries)?;
-            // An address may have a label such as `eth0:1`.
-            let name = wanted
-                .find(&entries)
-                .ok()
-                .and_then(|it| it.name.split(':').next());
-            match name.filter(|name| programs.is_cut_off(name)) {
-                Some(name) => Err(Fault::Down(format!(
-                    "{name} has a carrier, but only the other server reaches its network"
-                ))),
-                None => Ok(found),
-            }
-        };
-        self.place.run(look).await?
+        let entries = entries(&self.place).await?;
+        let found = self.wanted.look_at(&entries)?;
+        // An address may have a label such as `eth0:1`.
+        let name = self
+            .wanted
+            .find(&entries)
+            .ok()
+            .and_then(|it| it.name.split(':').next());
+        match name.filter(|name| self.programs.is_cut_off(name)) {
+            Some(name) => Err(Fault::Down(format!(
+                "{name} has a carrier, but only the other server reaches its network"
+            ))),
+            None => Ok(found),
+        }
     }
 
     fn silence(&self) -> Fault {
@@ -114,9 +111,20 @@ fn prefix_length_for((own, mask): (IpAddr, IpAddr), wanted: IpAddr) -> Option<u3
     (length < width && own & mask == wanted & mask).then_some(length)
 }
 
-pub(super) fn entries() -> Result<Vec<InterfaceEntry>, Fault> {
-    host_net::interfaces()
-        .map_err(|error| Fault::Unclear(format!("the interfaces are unknown: {error}")))
+/// Simultaneous checks share one list, because its cost grows with the number of virtual IPs. It is never older than this call.
+pub(super) async fn entries(place: &Place) -> Result<Arc<[InterfaceEntry]>, Fault> {
+    static LAST: Mutex<Option<(Instant, Arc<[InterfaceEntry]>)>> = Mutex::const_new(None);
+    let called_at = Instant::now();
+    let mut last = LAST.lock().await;
+    if let Some((_, entries)) = last.as_ref().filter(|(at, _)| *at > called_at) {
+        return Ok(Arc::clone(entries));
+    }
+    let (at, listed) = place
+        .run(|| (Instant::now(), host_net::interfaces()))
+        .await?;
+    let entries =
+        listed.map_err(|error| Fault::Unclear(format!("the interfaces are unknown: {error}")))?;
+    Ok(Arc::clone(&last.insert((at, entries.into())).1))
 }
 
 #[cfg(test)]

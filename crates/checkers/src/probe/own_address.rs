@@ -24,7 +24,7 @@ impl OwnAddress {
 impl Look for OwnAddress {
     async fn look(&self) -> Found {
         let address = self.address;
-        let entries = self.place.run(entries).await??;
+        let entries = entries(&self.place).await?;
         let is_wanted = |(own, _)| own == address;
         match entries.iter().find(|it| it.subnet.is_some_and(is_wanted)) {
             Some(entry) => Ok(format!("{address} is on {}", entry.name)),

@@ -53,12 +53,8 @@ impl Programs for Daemon {
         }
     }
 
-    fn other_owner(&self, address: IpAddr) -> Option<String> {
-        if address.is_ipv6() {
-            // Longer than the limit of the look.
-            std::thread::sleep(Duration::from_millis(300));
-        }
-        address.is_ipv6().then(|| "02:00:00:00:00:01".to_owned())
+    fn other_owner(&self, _: IpAddr) -> Option<String> {
+        None
     }
 }
 
@@ -185,20 +181,10 @@ async fn looks_that_hang_leave_the_state_and_disturb_nobody() {
         .set(&name("module.hangs"), Up, "me", "words")
         .unwrap();
     runner.arm(Moment::Waiting);
-    for (resource, said) in [
-        (
-            "module.hangs",
-            "this server does not report whether module hangs serves within 100 ms; the last ",
-        ),
-        (
-            "ip.a",
-            "the search for other owners of ::1 does not finish within 100 ms; the last ",
-        ),
-    ] {
-        let detail = detail_of_unclear(&resources, resource).await;
-        assert!(detail.starts_with(said), "{detail}");
-    }
-    let states = [("module.hangs", Up), ("module.up", Up), ("ip.a", Init)];
+    let said = "this server does not report whether module hangs serves within 100 ms; the last ";
+    let detail = detail_of_unclear(&resources, "module.hangs").await;
+    assert!(detail.starts_with(said), "{detail}");
+    let states = [("module.hangs", Up), ("module.up", Up), ("ip.a", Up)];
     assert_eq!(resources.states(), crate::testing::states(&states));
     let asked = daemon.asked.load(Ordering::SeqCst);
     while daemon.asked.load(Ordering::SeqCst) < asked + 5 {
@@ -441,4 +427,18 @@ async fn regression_a_refusal_ends_the_failure_of_the_application() {
     });
     detail_of_unclear(&resources, "tcp.needed").await;
     reaches(&resources, &states(Init)).await;
+}
+
+#[test]
+fn checks_move_to_common_ticks_and_are_never_late() {
+    let (origin, interval) = (Instant::now(), Duration::from_secs(10));
+    let at = |ms| origin + Duration::from_millis(ms);
+    for (last_ms, next_ms) in [
+        (0, 10_000),
+        (1_999, 10_000),
+        (2_300, 12_000),
+        (12_000, 22_000),
+    ] {
+        assert_eq!(next_common_tick(origin, at(last_ms), interval), at(next_ms));
+    }
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use checkers::{CheckTimes, Judge, Moment, Reason, Resources, RuleState, Runner, States, Verdict};
+use checkers::{Judge, Moment, Observation, Reason, Resources, RuleState, Runner, States, Verdict};
 use consensus::state::ModuleName;
 use fs_mirror::stream::stats::ReplicationStats;
 use module::{Action, BuiltIn, Checker, Origin, Package, Probe, ResourceName, Rule, When};
@@ -45,8 +45,8 @@ pub(crate) struct CheckRunner {
     judge: Judge,
     /// What the rules said at the last look.
     verdict: Verdict,
-    /// The ages of the states behind `verdict`. A result that arrives later must not make an old one count again.
-    check_times: CheckTimes,
+    /// The states behind `verdict`, with their ages. A result that arrives later must not make an old one count again.
+    observed: Observation,
     /// When the module came into its present state, or when the last action was taken.
     settled_at: Instant,
     handling: Handling,
@@ -118,7 +118,7 @@ impl CheckRunner {
             judge: Judge::new().with_checkers(&checkers),
             checkers,
             verdict: Verdict::default(),
-            check_times: CheckTimes::default(),
+            observed: Observation::default(),
             settled_at: Instant::now(),
             handling: Handling::default(),
             restarts: Restarts::default(),
@@ -330,12 +330,12 @@ impl CheckRunner {
             self.settled_at = Instant::now();
         }
         self.moment = moment;
-        self.check_times = self.resources.check_times();
+        self.observed.update(&self.resources);
         let verdict = self
             .judge
-            .look(now, &self.rules, &self.resources.states(), remote);
+            .look(now, &self.rules, self.observed.states(), remote);
         self.verdict = match self.is_off() {
-            true => without_consequences(verdict, &self.rules, &self.resources.states()),
+            true => without_consequences(verdict, &self.rules, self.observed.states()),
             false => verdict,
         }
         .with_details(|| self.resources.snapshot());
@@ -434,10 +434,9 @@ impl CheckRunner {
                 .of_helpers(reason)
                 .filter(|checker| !matches!(checker.probe, Probe::Custom { .. }));
             let polled: Vec<_> = polled.map(|checker| checker.resource.clone()).collect();
-            return self.check_times.are_after(&polled, self.settled_at);
+            return self.observed.are_after(&polled, self.settled_at);
         }
-        self.check_times
-            .are_after(&reason.resources, self.settled_at)
+        self.observed.are_after(&reason.resources, self.settled_at)
     }
 }
 

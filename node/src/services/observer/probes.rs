@@ -211,12 +211,8 @@ fn application_result(report: &Report) -> Option<ProbeResult> {
     if report.at.elapsed() > AGE_MAX {
         return Some(Unknown.with("the daemon has stopped supervising the application"));
     }
-    let resources = report.resources.as_ref()?.snapshot();
-    Some(application::evaluate(
-        configuration,
-        &report.checkers,
-        &resources,
-    ))
+    let resources = report.resources.as_ref()?;
+    Some(resources.inspect(|all| application::evaluate(configuration, &report.checkers, all)))
 }
 
 fn unknown(why: &str) -> ServiceProbes {

@@ -19,7 +19,8 @@ use tracing::{info, warn};
 use super::lan::{Lan, LanMessage};
 use super::routes::RouteKeeper;
 use super::{
-    AddressError, AddressKeeper, Interface, VipOptions, VirtualAddress, connections, find_interface,
+    AddressError, AddressKeeper, Interface, RENEW_EVERY, VipOptions, VirtualAddress, connections,
+    find_interface,
 };
 use crate::core::vip::conflict::{Inquiry, Reaction};
 use crate::core::vip::lifetime::Renewal;
@@ -293,7 +294,12 @@ impl AddressHolding {
                 .min(add_at.unwrap_or(look_at))
                 .min(look_at)
         };
-        let wait = wake_at.saturating_sub(self.now());
+        let mut wait = wake_at.saturating_sub(self.now());
+        if wait > RENEW_EVERY {
+            // Round up to a renewal, for which the processor wakes anyway.
+            let first = until_tick(RENEW_EVERY);
+            wait = first + RENEW_EVERY * (wait - first).div_duration_f32(RENEW_EVERY).ceil() as u32;
+        }
         let heard = self
             .wakeup
             .wait(lan.map(Lan::socket), wait)

@@ -1,5 +1,6 @@
 //! What the checkers of a module prove about its application.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
@@ -33,10 +34,12 @@ pub(crate) fn evaluate(
     checkers: &[Checker],
     resources: &BTreeMap<ResourceName, Resource>,
 ) -> ProbeResult {
-    let states = resources
-        .iter()
-        .map(|(name, it)| (name.clone(), it.state))
-        .collect();
+    let states = LazyCell::new(|| {
+        resources
+            .iter()
+            .map(|(name, it)| (name.clone(), it.state))
+            .collect::<checkers::States>()
+    });
     let addresses = configuration.addresses();
     let has_consequences = |checker: &Checker| {
         let mut rules = configuration.watching.rules.iter();

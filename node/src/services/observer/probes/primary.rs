@@ -263,7 +263,9 @@ impl Prober {
         let since = if is_urgent { began } else { began - INTERVAL };
         self.footprint = blocking(move || scope.scan(since.into_std())).await?;
         let modules = subject.member.probes.modules.borrow().len().max(1) as u32;
-        self.scan_at = began + (began.elapsed() * SCAN_PAUSE_FACTOR * modules).min(SCAN_PAUSE_MAX);
+        // On a common tick, so that many modules share one list of processes.
+        let pause_max = until_tick(SCAN_PAUSE_MAX);
+        self.scan_at = began + (began.elapsed() * SCAN_PAUSE_FACTOR * modules).min(pause_max);
         self.outside.append(&mut self.footprint.outside);
         while self.outside.len() > PLACES_MAX {
             self.outside.pop_last();
