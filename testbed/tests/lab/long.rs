@@ -276,7 +276,6 @@ mod console {
         page_pictures
         page_reintegration
         page_screens
-        page_speed
         page_tasks
         page_together
         page_topology
@@ -295,11 +294,20 @@ mod console {
             .arg(skcli));
     }
 
-    /// It measures memory and processor time.
+    /// Limits of speed and memory apply to the programs that are shipped.
+    fn with_release_build(name: &str) {
+        let file = crate::console::path_of(name);
+        run(Command::new(built("release/testbed")).args(["console", "--", "node", &file]));
+    }
+
+    #[test]
+    fn page_speed() {
+        with_release_build("long/page-speed");
+    }
+
     #[test]
     fn rest_tabs() {
-        let file = crate::console::path_of("long/rest-tabs");
-        run(Command::new(built("release/testbed")).args(["console", "--", "node", &file]));
+        with_release_build("long/rest-tabs");
     }
 }
 
