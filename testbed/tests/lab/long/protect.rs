@@ -5,6 +5,7 @@ mod faults;
 mod housekeeping;
 mod second_year;
 mod services;
+mod upgrade;
 
 use std::time::{Duration, Instant};
 

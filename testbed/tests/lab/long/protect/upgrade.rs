@@ -1,0 +1,90 @@
+//! From the package of the last release to this one, under load.
+
+use std::time::Instant;
+
+use testbed::guest::{self, Guests, Image};
+use testbed::lab::CLIENT;
+use testbed::topology::Topology;
+
+use super::{DEADLINE, Pair};
+use crate::long::built;
+
+/// As in the README of that release.
+const CLUSTER: &str = "cluster: shop
+servers: [{name: s1, address: 10.77.1.1}, {name: s2, address: 10.77.1.2}]
+tiebreaker: {store: /mnt/nas}
+modules: [{name: db, template: postgresql, set: {ADDRESS: 10.77.1.100, PORT: 5432}}]";
+const APPLY: &str =
+    "SIDEKICK_SECRET=6d1f0c9be2a44785a3c0f17d5e8b92c4 skcli apply /root/cluster.yaml";
+const RUNS_INSTALLED: &str = "cmp /proc/$(systemctl show -P MainPID sidekick)/exe /usr/bin/sknode";
+/// Runs until the file `stop` exists, and then creates `stopped`.
+const WRITER: &str = r#"for row in $(seq 20000); do
+    [ ! -e stop ] || break
+    if timeout 10 psql -qc "insert into rows values ($row)"; then echo $row >>acknowledged; fi
+done; touch stopped"#;
+
+#[test]
+fn alone_a_loaded_pair_of_the_last_release_is_upgraded() {
+    needs::programs(&["psql"]);
+    needs::skip_if(guest::missing_for_containers());
+    let earlier = built("earlier/6e1c99f6/sidekick.deb");
+    let (lab, guests) =
+        Guests::boot_containers(Topology::load("pair").unwrap(), Image::Debian13).unwrap();
+    let pair = Pair {
+        guests,
+        lab,
+        began: Instant::now(),
+    };
+    let share = pair.lab.site().directory().join("share");
+    std::fs::copy(earlier, share.join("earlier.deb")).unwrap();
+    let on_both = |script: &str| pair.guests.on_all(|it| it.run(script).map(drop)).unwrap();
+    on_both(&format!(
+        "apt-get install --no-install-recommends /mnt/nas/earlier.deb postgresql; echo '{CLUSTER}' >/root/cluster.yaml; {APPLY}"
+    ));
+    pair.until(
+        "s1",
+        "skcli module state -q -m db --server s2 | grep SECOND",
+    );
+
+    let password = pair.until("s1", "cat /srv/db/password");
+    let client = |script: &str| {
+        let script = format!(
+            "cd {}; export PGHOST=10.77.1.100 PGUSER=postgres PGPASSWORD={password}; {script}",
+            share.display()
+        );
+        let finished = pair
+            .lab
+            .exec(CLIENT, &["bash", "-ec", &script], DEADLINE)
+            .unwrap();
+        assert!(finished.is_success(), "{script}: {}", finished.stderr);
+        finished.stdout
+    };
+    let wait_for_rows = || {
+        client(
+            "rows=$(wc -l <acknowledged); until (($(wc -l <acknowledged) > rows + 20)); do sleep 0.1; done",
+        )
+    };
+    client(&format!(
+        "psql -c 'create table rows (id int)'; touch acknowledged; ({WRITER}) >/dev/null 2>&1 &"
+    ));
+    wait_for_rows();
+
+    on_both(&format!(
+        "apt-get install /vagrant/sidekick.deb; ! {RUNS_INSTALLED}"
+    ));
+    pair.run("s1", "skcli cluster upgrade --settle 5 --back");
+    on_both(RUNS_INSTALLED);
+    wait_for_rows();
+    pair.wait_healthy();
+    pair.cut("s1");
+    wait_for_rows();
+    pair.power_on("s1");
+    pair.wait_healthy();
+    pair.run("s1", APPLY);
+    pair.run("s1", "skcli module restart db");
+    wait_for_rows();
+
+    client("touch stop; until [ -e stopped ]; do sleep 0.1; done; psql -Atc 'table rows' >stored");
+    assert_eq!(client("comm -23 <(sort acknowledged) <(sort stored)"), "");
+    pair.run("s1", "skcli module verify db; wc -l /mnt/nas/acknowledged");
+}
