@@ -41,10 +41,7 @@ fn alone_a_loaded_pair_of_the_last_release_is_upgraded() {
     on_both(&format!(
         "apt-get install --no-install-recommends /mnt/nas/earlier.deb postgresql; echo '{CLUSTER}' >/root/cluster.yaml; {APPLY}"
     ));
-    pair.until(
-        "s1",
-        "skcli module state -q -m db --server s2 | grep SECOND",
-    );
+    pair.until("s1", "skcli module state db | grep 'SECOND (Ready)'");
 
     let password = pair.until("s1", "cat /srv/db/password");
     let client = |script: &str| {
@@ -81,7 +78,7 @@ fn alone_a_loaded_pair_of_the_last_release_is_upgraded() {
     pair.power_on("s1");
     pair.wait_healthy();
     pair.run("s1", APPLY);
-    pair.run("s1", "skcli module restart db");
+    pair.run("s1", "skcli module restart db --wait 60");
     wait_for_rows();
 
     client("touch stop; until [ -e stopped ]; do sleep 0.1; done; psql -Atc 'table rows' >stored");
