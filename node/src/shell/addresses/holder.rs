@@ -281,7 +281,9 @@ impl AddressHolding {
             let add_at = self
                 .add_at(&state)
                 .filter(|at| state.is_wanted || *at > now);
+            // Only the socket reports that the interface is gone.
             let is_idle = state.keeper.is_some()
+                && lan.is_some()
                 && state.manners.repeats.is_none()
                 && state.manners.routes == module::Routes::default();
             let look_at = match is_idle {
