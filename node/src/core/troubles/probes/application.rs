@@ -67,7 +67,7 @@ pub(crate) fn evaluate(
             ResourceState::Up | ResourceState::Init | ResourceState::Unknown => return None,
         };
         let detail = match resource.detail.as_str() {
-            _ if outcome == Pending => format!("{} has had no response yet", checker.resource),
+            _ if outcome == Pending => format!("{} has not succeeded yet", checker.resource),
             "" => format!("{} is {}", checker.resource, resource.state),
             detail => detail.to_owned(),
         };

@@ -9,6 +9,7 @@ use consensus::state::{ModuleName, ServerId};
 use futures_util::future::join_all;
 use host_net::{PortState, SocketTable};
 use module::{Configuration, Probe, When};
+use tokio::time::timeout;
 
 use super::{scope_of, served};
 use crate::agent::Report;
@@ -22,6 +23,8 @@ use crate::shell::open_files::plugins;
 
 const ATTEMPTS: u16 = 3;
 const RETRY_AFTER: Duration = Duration::from_millis(300);
+/// A stalled systemd must not cost the primary the other results. The survey reports it.
+const SYSTEMD_DEADLINE: Duration = Duration::from_secs(2);
 
 /// `None` unless `caller` is the other server of a mirror that is loaded here. Only the module's own addresses are probed.
 pub(in crate::services) async fn probe(
@@ -106,7 +109,8 @@ async fn running_units(
         }
     }
     units.retain(|it| !exempt.contains(it));
-    units_with(member.paths.root(), &units, "ActiveState", "active").await
+    let active = units_with(member.paths.root(), &units, "ActiveState", "active");
+    timeout(SYSTEMD_DEADLINE, active).await.unwrap_or_default()
 }
 
 fn parse(texts: &[String]) -> Vec<SocketAddr> {
