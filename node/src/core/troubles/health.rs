@@ -139,6 +139,8 @@ impl<'a> Assessment<'a> {
     fn raise(&mut self, kind: Kind, server: Option<ServerId>, fields: &[(&str, &str)]) {
         let (state, module) = (self.input.state, self.record.name.as_str());
         let member = server.map(|it| state.name_of(it)).unwrap_or_default();
+        let units = fields.iter().find(|it| it.0 == "units");
+        let units = units.map_or("", |it| it.1);
         // An alert that is about the module alone keeps its acceptance across a failover.
         let (is_per_server, delay_ms, next) = match kind {
             Kind::Unresponsive => (
@@ -194,7 +196,9 @@ impl<'a> Assessment<'a> {
             Kind::UnitRunning => (
                 true,
                 CONFIRMED_MS,
-                format!("systemctl disable --now UNIT    # on {member}, for each of these units"),
+                format!(
+                    "systemctl disable --now {units}    # on {member}; if they must run on both servers, accept this finding instead"
+                ),
             ),
             Kind::StopFailed => {
                 let start = format!("skcli module start {module} --server {member}");
@@ -328,8 +332,10 @@ impl<'a> Assessment<'a> {
             if let Some(names) = listed(missing.chain(self.missing_locales(primary, standby))) {
                 self.raise(Kind::DependencyMissing, Some(standby), &[("names", &names)]);
             }
+            let units = module::shell_words(&service.running_units);
             if let Some(names) = listed(service.running_units) {
-                self.raise(Kind::UnitRunning, Some(standby), &[("names", &names)]);
+                let fields = [("names", names.as_str()), ("units", &units)];
+                self.raise(Kind::UnitRunning, Some(standby), &fields);
             }
             if self.probes(primary).is_some_and(|it| it.is_secondary_slow) {
                 self.raise(Kind::ReplicationSlow, Some(standby), &[]);

@@ -23,7 +23,7 @@ use crate::shell::open_files::plugins;
 
 const ATTEMPTS: u16 = 3;
 const RETRY_AFTER: Duration = Duration::from_millis(300);
-/// A stalled systemd must not cost the primary the other results. The survey reports it.
+/// A stalled systemd must not cost the primary the other results. Its units are then left out until the next probe.
 const SYSTEMD_DEADLINE: Duration = Duration::from_secs(2);
 
 /// `None` unless `caller` is the other server of a mirror that is loaded here. Only the module's own addresses are probed.

@@ -129,7 +129,12 @@ fn alone_regression_a_unit_that_also_runs_on_the_standby_is_reported() {
             "s1",
             &format!("(skcli status || true) | grep -F 'on the standby {standby}: worker.service'"),
         );
-        pair.run(standby, "systemctl disable --now worker.service");
+        let advice = "systemctl disable --now worker.service";
+        pair.run(
+            "s1",
+            &format!("(skcli status || true) | grep -F '{advice}'"),
+        );
+        pair.run(standby, advice);
         pair.run(
             "s1",
             "skcli cluster check; skcli module swap worker --wait 60",
