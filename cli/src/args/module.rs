@@ -25,6 +25,10 @@ pub(crate) enum ModuleVerb {
     /// Restart the application on the primary, without failover; for a farm or light module, on this server
     Restart(Waited),
     /// Suspend supervision while you work on the application; mount, replication and address stay
+    // clap would print the name first.
+    #[command(
+        override_usage = "skcli module maintenance [OPTIONS] <SWITCH> <--module <MODULE>|NAME>"
+    )]
     Maintenance(super::maintenance::ModuleMaintenance),
     /// Create a module directory from a template; needs no cluster
     New(New),
