@@ -23,8 +23,8 @@ Suggests: net-snmp-utils
 
 %description
 Mirrors directories between two servers in real time, moves a virtual address
-and an application from one to the other when a server fails, and never lets
-two servers act at once. A witness on a third machine decides with them.
+and an application from one to the other when a server fails, and prevents
+split-brain with a tie-breaker such as a share, a bucket or a witness.
 Farms share the clients of one address among all servers, without a balancer.
 A web console shows the cluster, moves its modules and sends notifications.
 

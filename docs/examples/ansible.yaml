@@ -3,7 +3,7 @@
   hosts: sidekick
   become: true
   tasks:
-    - name: Make the directory of the settings
+    - name: Create the configuration directory
       ansible.builtin.file: {path: /etc/sidekick, state: directory, mode: "0755"}
     - name: Copy the package
       ansible.builtin.copy: {src: sidekick.deb, dest: /var/cache/sidekick.deb, mode: "0644"}

@@ -115,7 +115,7 @@ impl Units {
         {
             tracing::warn!(
                 why,
-                "a shutdown will stop the units before the switchover begins"
+                "a shutdown will stop the units before the switchover starts"
             );
         }
         Ok(())
