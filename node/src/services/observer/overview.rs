@@ -146,6 +146,19 @@ impl<'a> HealthWatch<'a> {
         HealthWatch(builder)
     }
 
+    /// Does not wait for pending probes, so that a change is not delayed.
+    pub(in crate::services) async fn current(
+        daemon: &'a Arc<Daemon>,
+        member: &Arc<Member>,
+    ) -> Self {
+        let mut builder =
+            OverviewBuilder::new(daemon, Arc::clone(member), None, Troubles::default());
+        let state = member.state();
+        builder.following.update(daemon, member, &state);
+        let _ = timeout(FIRST_WORD_MAX, builder.following.first_reports(&state)).await;
+        HealthWatch(builder)
+    }
+
     /// The report of `server` from which [`HealthWatch::module`] was last computed.
     pub(in crate::services) fn report(
         &self,

@@ -75,19 +75,24 @@ pub(super) async fn here(
                 to: record.peer_of(member.id()).unwrap_or(VACANT),
             }))
             .await?;
-        let health = HealthWatch::start(daemon, &member)
-            .await
-            .module(&record.name);
-        let faults = health.evidence_in(&[Condition::Data, Condition::Standby], &[State::Failed]);
-        let risks = faults.iter().map(|it| Line::risk(&it.detail));
+        let risks = risks(HealthWatch::start(daemon, &member).await, &record.name);
         return Ok(ChangeReply::new(change.lines(), record.epoch.0).followed_by(risks));
     }
+    let mut risks = risks(HealthWatch::current(daemon, &member).await, &record.name);
     let epoch = hand_over(daemon, &member, &record.name, request)
         .await
         .map_err(|refusal| refusal.next(state_command))?;
     let state = member.state();
     let reply = ChangeReply::new([swapped(&state, &record.name, epoch)], epoch.0);
-    Ok(reply.followed_by(risk_of_differences(&state, &record).map(Line::risk)))
+    risks.extend(risk_of_differences(&state, &record).map(Line::risk));
+    Ok(reply.followed_by(risks))
+}
+
+/// The findings that may keep the application from working on the standby.
+fn risks(mut watch: HealthWatch<'_>, module: &ModuleName) -> Vec<Line> {
+    let health = watch.module(module);
+    let faults = health.evidence_in(&[Condition::Data, Condition::Standby], &[State::Failed]);
+    faults.iter().map(|it| Line::risk(&it.detail)).collect()
 }
 
 /// Asks the agent, which takes one switchover for each epoch. Returns the new epoch.
