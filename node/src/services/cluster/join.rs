@@ -18,6 +18,7 @@ use crate::daemon::Daemon;
 use crate::listener::{is_here, try_listen};
 use crate::membership::leave;
 use crate::security::{Enrolment, Identity, JoinToken};
+use crate::services::module::protection::matching::after_replacement;
 use crate::services::rpc::arguments::parse;
 use crate::services::rpc::lookup::require_member;
 use crate::services::rpc::refusal::{Refusal, chain};
@@ -213,12 +214,16 @@ async fn enter(daemon: &Arc<Daemon>, request: Request<JoinRequest>) -> Result<Jo
     } else {
         Some(not_found(member.name().as_ref(), &request.addresses))
     };
+    let mut notices = Vec::from_iter(notice);
+    if hears && !is_addition {
+        notices.extend(after_replacement(&member).await);
+    }
     Ok(JoinReply {
         server_id: member.id().0,
         cluster,
         plan: Vec::new(),
         typed: None,
-        notices: notice.into_iter().collect(),
+        notices,
         lacks_tiebreaker: is_addition
             && is_second_server(&reply)
             && member.state().tiebreaker().is_none(),

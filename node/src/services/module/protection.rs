@@ -3,7 +3,7 @@
 //! The crate `protect` reads and changes the servers. The verbs here put its tasks in order with the ordinary verbs of a module.
 
 mod adjustment;
-mod matching;
+pub(in crate::services) mod matching;
 mod proposal;
 mod protecting;
 mod unprotecting;

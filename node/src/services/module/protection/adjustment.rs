@@ -121,6 +121,14 @@ impl Adjustment {
         newer.map(PathBuf::as_path).collect()
     }
 
+    /// The files that would be replaced or removed although the source has not changed them since `unix_ms`.
+    pub(super) fn unchanged_on_source(&self, unix_ms: i64) -> Vec<&Path> {
+        let unchanged = self.update.paths().filter(|it| {
+            self.versions(it)[1].is_some() && self.source.has.snapshot.changed_unix_ms(it) < unix_ms
+        });
+        unchanged.map(PathBuf::as_path).collect()
+    }
+
     pub(super) fn has_files(&self) -> bool {
         self.update.paths().next().is_some()
     }

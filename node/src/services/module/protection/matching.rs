@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, MatchRequest};
-use consensus::state::{ClusterState, MirrorRecord, ServerId};
+use consensus::state::{ClusterState, EventKind, MirrorRecord, ServerId};
 use protect::accounts::{Kind, Names};
 use protect::inventory::Inspect;
 use protect::standby::Adjust;
@@ -13,9 +13,10 @@ use super::adjustment::{Adjustment, Numbers};
 use super::joined;
 use crate::core::mirror::start_choice::last_primary;
 use crate::daemon::Daemon;
+use crate::member::Member;
 use crate::services::module::setup::config;
 use crate::services::observer::readiness::{matching, renewed_everywhere};
-use crate::services::rpc::lookup::{newest_mirror, require_member};
+use crate::services::rpc::lookup::{newest_mirror, newest_state, require_member};
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
 
@@ -55,7 +56,7 @@ pub(super) async fn run(
     };
     let adjustment = Adjustment::plan(&member, WHAT, servers, wanted, numbers).await?;
     adjustment.require_software(WHAT)?;
-    require_safe(&adjustment, &request)?;
+    require_safe(&adjustment, &request, joined_late(&state, &record, source))?;
 
     let mut steps = adjustment.steps();
     for server in servers {
@@ -106,6 +107,9 @@ pub(super) async fn run(
         Plan::from_iter(steps)
     };
     lines.extend(needs_restart.then(|| {
+        Line::risk(format!("{module} runs with the files that are replaced; if it failed on {} because of the new ones, neither server can start it", state.name_of(source)))
+    }));
+    lines.extend(needs_restart.then(|| {
         Line::advice(format!(
             "the application reads the new files at its next start: skcli module restart {module}"
         ))
@@ -140,7 +144,36 @@ fn direction(
         })
 }
 
-fn require_safe(adjustment: &Adjustment, request: &MatchRequest) -> Result<(), Refusal> {
+/// When `server` joined the cluster, if that was after the installation of the module and the event is still kept.
+fn joined_late(state: &ClusterState, record: &MirrorRecord, server: ServerId) -> Option<i64> {
+    let event = state.events.iter().find(|it| {
+        it.entry > record.installation
+            && matches!(&it.kind, EventKind::MemberAdded { member, .. } if member.id == server)
+    })?;
+    event.at_unix_ms.try_into().ok()
+}
+
+/// The commands that a server still needs after it has replaced another one. The resync copies only the data.
+pub(in crate::services) async fn after_replacement(member: &Arc<Member>) -> Vec<String> {
+    // The join has succeeded, and the status reports the differences too, so a failure only omits the notice.
+    let state = newest_state(member, WHAT).await.unwrap_or_default();
+    let mut notices = Vec::new();
+    for (module, record) in &state.modules {
+        if let Some(peer) = record.peer_of(member.id())
+            && let Ok(package) = config::read_package(member, WHAT, &record.package).await
+            && matching::of(package.configuration()).is_some()
+        {
+            notices.push(format!("{module} needs its accounts and configuration files on this server: skcli module match {module} --from {}", state.name_of(peer)));
+        }
+    }
+    notices
+}
+
+fn require_safe(
+    adjustment: &Adjustment,
+    request: &MatchRequest,
+    source_joined_unix_ms: Option<i64>,
+) -> Result<(), Refusal> {
     let (module, source, target) = (
         &request.module,
         &adjustment.source.name,
@@ -155,6 +188,17 @@ fn require_safe(adjustment: &Adjustment, request: &MatchRequest) -> Result<(), R
             "on {target}, stop that process or renumber that account; then repeat the command"
         )));
     }
+    // The defaults of a replacement are newer than the edited files of the surviving server.
+    let defaults = source_joined_unix_ms
+        .map(|it| adjustment.unchanged_on_source(it))
+        .unwrap_or_default();
+    if request.from.is_empty() && !defaults.is_empty() {
+        let why = format!(
+            "the primary {source} joined the cluster later, and may still have the default version of {}",
+            joined(defaults.iter().map(|it| it.display()))
+        );
+        return Err(Refusal::not_now(WHAT, why).next(format!("skcli module match {module} --from {target}    # use --from {source} if its files are the right ones. Both show the differences first")));
+    }
     // After a failover, the last edit is on the standby.
     let newer = adjustment.newer_on_target();
     if request.from.is_empty() && !newer.is_empty() {
@@ -162,7 +206,7 @@ fn require_safe(adjustment: &Adjustment, request: &MatchRequest) -> Result<(), R
             "the standby {target} has the more recent change of {}",
             joined(newer.iter().map(|it| it.display()))
         );
-        return Err(Refusal::not_now(WHAT, why).next(format!("skcli module match {module} --from {source}    # if {target} is new or was reinstalled; use --from {target} if you edited the files there. Both show the differences first")));
+        return Err(Refusal::not_now(WHAT, why).next(format!("skcli module match {module} --from {source}    # if {target} is new, or to undo a faulty edit there; use --from {target} to keep the edit. Both show the differences first")));
     }
     Ok(())
 }

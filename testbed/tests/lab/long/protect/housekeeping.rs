@@ -141,3 +141,43 @@ fn alone_regression_a_unit_that_also_runs_on_the_standby_is_reported() {
         );
     }
 }
+
+#[test]
+fn alone_regression_the_defaults_of_a_replacement_do_not_overwrite_the_settings() {
+    const MATCH: &str = "skcli module match postgresql --from s1";
+    let pair = Pair::boot(Image::Debian13, "postgresql", LOGGER);
+    pair.run(
+        "s1",
+        "pg_conftool set work_mem 12MB; skcli protect postgresql --address 10.77.1.100 --yes",
+    );
+    pair.wait_healthy();
+    pair.run("s2", "systemctl stop sidekick; sknode --uncover; rm -r /var/lib/sidekick/*; pg_conftool remove work_mem; systemctl start sidekick");
+    pair.until("s1", "(skcli cluster state || true) | grep 's2.*DOWN'");
+    let token = pair.run("s1", "skcli cluster token");
+    let token = token.lines().next().unwrap();
+    let joined = pair.run(
+        "s2",
+        &format!("skcli cluster join 10.77.1.1 {token} --replaces s2 --server s2"),
+    );
+    pair.until(
+        "s1",
+        "skcli module swap postgresql --dry-run | grep 'risk: .*postgresql.conf'",
+    );
+    let switched = pair.run("s1", "skcli module swap postgresql --wait 60");
+
+    pair.fails("s2", "skcli module match postgresql --yes", MATCH);
+    assert!(joined.contains(MATCH), "{joined}");
+    assert!(switched.contains("postgresql.conf"), "{switched}");
+    let matched = pair.run(
+        "s2",
+        &format!("{MATCH} --yes; pg_conftool show work_mem | grep 12MB"),
+    );
+    assert!(matched.contains("neither server can start it"), "{matched}");
+
+    // A later edit on the replacement needs no --from.
+    pair.run(
+        "s2",
+        "pg_conftool set work_mem 16MB; skcli module match postgresql --yes",
+    );
+    pair.run("s1", "pg_conftool show work_mem | grep 16MB");
+}
