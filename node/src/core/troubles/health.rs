@@ -19,7 +19,7 @@ const MINUTE_MS: u64 = 60_000;
 const CONFIRMED_MS: u64 = 10_000;
 
 /// The condition that an alert disproves.
-fn condition_of(kind: Kind) -> Option<Condition> {
+pub fn condition_of(kind: Kind) -> Option<Condition> {
     use Kind::*;
     Some(match kind {
         NoPrimary | ApplicationFailed | Unresponsive => Condition::Application,

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use api::alerts::Kind;
 use api::console::v1::{Headline, ModuleView, Overview};
+use api::health::Condition;
 use api::peer::v1::{ModuleProbes, ModuleReport, ProbeOutcome, ServerSurvey, TiebreakerReport};
-use consensus::state::{ClusterState, ModuleName, ServerId};
+use consensus::state::{ClusterState, MirrorRecord, ModuleName, ServerId};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::figures::{self, Figures};
@@ -17,7 +18,7 @@ use super::recorder::Recorder;
 use super::{probes, readiness, views};
 use crate::core::cluster::tiebreaker;
 use crate::core::troubles::past::Past;
-use crate::core::troubles::{HealthInput, Sign, Troubles};
+use crate::core::troubles::{HealthInput, Sign, Troubles, condition_of};
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
 use crate::on_demand::Publisher;
@@ -91,6 +92,34 @@ pub(super) async fn checked(
         .overview
 }
 
+/// The unaccepted findings that may keep a mirror from working on one of its servers. Waits only for the reports of those two.
+pub(in crate::services) async fn switchover_risks(
+    daemon: &Arc<Daemon>,
+    member: &Arc<Member>,
+    record: &MirrorRecord,
+) -> Vec<String> {
+    let mut builder = OverviewBuilder::new(daemon, Arc::clone(member), None, Troubles::default());
+    let following = &mut builder.following;
+    following.update(daemon, member, &member.state());
+    let reported = async {
+        while !record
+            .servers
+            .iter()
+            .all(|it| following.reports.contains_key(it))
+        {
+            following.news().await;
+        }
+    };
+    let _ = timeout(FIRST_WORD_MAX, reported).await;
+    let troubles = builder.draw(None).overview.troubles.into_iter();
+    troubles
+        .filter(|it| it.module == record.name.as_str() && it.accepted.is_none())
+        .filter_map(|it| it.what)
+        .filter(|it| Kind::named(&it.kind).and_then(condition_of) == Some(Condition::Standby))
+        .map(|it| it.text)
+        .collect()
+}
+
 /// The picture of a server that has no cluster, or must not take part in it.
 fn of_outsider(daemon: &Daemon) -> Picture {
     let member = daemon.member().filter(|_| daemon.unfit().is_some());
@@ -143,19 +172,6 @@ impl<'a> HealthWatch<'a> {
         let mut builder =
             OverviewBuilder::new(daemon, Arc::clone(member), None, Troubles::default());
         builder.wait_for_first_words(FIRST_WORD_MAX).await;
-        HealthWatch(builder)
-    }
-
-    /// Does not wait for pending probes, so that a change is not delayed.
-    pub(in crate::services) async fn current(
-        daemon: &'a Arc<Daemon>,
-        member: &Arc<Member>,
-    ) -> Self {
-        let mut builder =
-            OverviewBuilder::new(daemon, Arc::clone(member), None, Troubles::default());
-        let state = member.state();
-        builder.following.update(daemon, member, &state);
-        let _ = timeout(FIRST_WORD_MAX, builder.following.first_reports(&state)).await;
         HealthWatch(builder)
     }
 

@@ -18,7 +18,7 @@ use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::maintenance;
 use crate::services::module::status::state::excluded_on_peer;
-use crate::services::observer::overview::HealthWatch;
+use crate::services::observer::overview::{HealthWatch, switchover_risks};
 use crate::services::rpc::agents::ask_agent;
 use crate::services::rpc::change::{VerbChange, risk_of_differences};
 use crate::services::rpc::lookup::{newest_mirror_heard_of, require_member};
@@ -75,24 +75,22 @@ pub(super) async fn here(
                 to: record.peer_of(member.id()).unwrap_or(VACANT),
             }))
             .await?;
-        let risks = risks(HealthWatch::start(daemon, &member).await, &record.name);
+        let health = HealthWatch::start(daemon, &member)
+            .await
+            .module(&record.name);
+        let faults = health.evidence_in(&[Condition::Data, Condition::Standby], &[State::Failed]);
+        let risks = faults.iter().map(|it| Line::risk(&it.detail));
         return Ok(ChangeReply::new(change.lines(), record.epoch.0).followed_by(risks));
     }
-    let mut risks = risks(HealthWatch::current(daemon, &member).await, &record.name);
     let epoch = hand_over(daemon, &member, &record.name, request)
         .await
         .map_err(|refusal| refusal.next(state_command))?;
     let state = member.state();
     let reply = ChangeReply::new([swapped(&state, &record.name, epoch)], epoch.0);
-    risks.extend(risk_of_differences(&state, &record).map(Line::risk));
-    Ok(reply.followed_by(risks))
-}
-
-/// The findings that may keep the application from working on the standby.
-fn risks(mut watch: HealthWatch<'_>, module: &ModuleName) -> Vec<Line> {
-    let health = watch.module(module);
-    let faults = health.evidence_in(&[Condition::Data, Condition::Standby], &[State::Failed]);
-    faults.iter().map(|it| Line::risk(&it.detail)).collect()
+    // A wait before the handover would outdate the checks above.
+    let mut risks = switchover_risks(daemon, &member, &record).await;
+    risks.extend(risk_of_differences(&state, &record));
+    Ok(reply.followed_by(risks.into_iter().map(Line::risk)))
 }
 
 /// Asks the agent, which takes one switchover for each epoch. Returns the new epoch.
