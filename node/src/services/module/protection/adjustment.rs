@@ -121,10 +121,10 @@ impl Adjustment {
         newer.map(PathBuf::as_path).collect()
     }
 
-    /// The files that would be replaced or removed although the source has not changed them since `unix_ms`.
-    pub(super) fn unchanged_on_source(&self, unix_ms: i64) -> Vec<&Path> {
+    /// The files that would be replaced or removed and that the target has had since before `unix_ms`.
+    pub(super) fn unchanged_on_target(&self, unix_ms: i64) -> Vec<&Path> {
         let unchanged = self.update.paths().filter(|it| {
-            self.versions(it)[1].is_some() && self.source.has.snapshot.changed_unix_ms(it) < unix_ms
+            self.versions(it)[1].is_some() && self.target.has.snapshot.changed_unix_ms(it) < unix_ms
         });
         unchanged.map(PathBuf::as_path).collect()
     }

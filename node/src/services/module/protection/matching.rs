@@ -107,7 +107,7 @@ pub(super) async fn run(
         Plan::from_iter(steps)
     };
     lines.extend(needs_restart.then(|| {
-        Line::risk(format!("{module} runs with the files that are replaced; if it failed on {} because of the new ones, neither server can start it", state.name_of(source)))
+        Line::risk(format!("the files of the running primary are replaced; if those of {} are faulty, neither server can start {module}", state.name_of(source)))
     }));
     lines.extend(needs_restart.then(|| {
         Line::advice(format!(
@@ -188,16 +188,16 @@ fn require_safe(
             "on {target}, stop that process or renumber that account; then repeat the command"
         )));
     }
-    // The defaults of a replacement are newer than the edited files of the surviving server.
+    // The defaults of a replacement are newer than the edited files of the surviving server, so they look like an edit.
     let defaults = source_joined_unix_ms
-        .map(|it| adjustment.unchanged_on_source(it))
+        .map(|it| adjustment.unchanged_on_target(it))
         .unwrap_or_default();
     if request.from.is_empty() && !defaults.is_empty() {
         let why = format!(
             "the primary {source} joined the cluster later, and may still have the default version of {}",
             joined(defaults.iter().map(|it| it.display()))
         );
-        return Err(Refusal::not_now(WHAT, why).next(format!("skcli module match {module} --from {target}    # use --from {source} if its files are the right ones. Both show the differences first")));
+        return Err(Refusal::not_now(WHAT, why).next(format!("skcli module match {module} --from {target}    # if {source} has the defaults; use --from {source} if you edited the files there. Both show the differences first")));
     }
     // After a failover, the last edit is on the standby.
     let newer = adjustment.newer_on_target();

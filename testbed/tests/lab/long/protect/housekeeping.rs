@@ -172,12 +172,14 @@ fn alone_regression_the_defaults_of_a_replacement_do_not_overwrite_the_settings(
         "s2",
         &format!("{MATCH} --yes; pg_conftool show work_mem | grep 12MB"),
     );
-    assert!(matched.contains("neither server can start it"), "{matched}");
+    assert!(matched.contains("neither server can start"), "{matched}");
 
-    // A later edit on the replacement needs no --from.
-    pair.run(
-        "s2",
-        "pg_conftool set work_mem 16MB; skcli module match postgresql --yes",
-    );
-    pair.run("s1", "pg_conftool show work_mem | grep 16MB");
+    // Only the first edit of a file on the replacement needs --from.
+    for (size, from) in [("16MB", "--from s2"), ("20MB", "")] {
+        pair.run(
+            "s2",
+            &format!("pg_conftool set work_mem {size}; skcli module match postgresql --yes {from}"),
+        );
+        pair.run("s1", &format!("pg_conftool show work_mem | grep {size}"));
+    }
 }
