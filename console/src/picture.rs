@@ -16,6 +16,11 @@ const SILENT_AFTER: Duration = Duration::from_millis(3500);
 const SILENCE_TOLD_EVERY: Duration = Duration::from_millis(500);
 /// A stream that is further behind gets the whole picture instead.
 const BATCHES_BEHIND_MAX: usize = 64;
+/// One change arrives as several batches, and each costs a write to every stream. So the more streams are open, the longer they wait for
+/// the rest: 100 ms with 200 streams.
+const DELAY_PER_STREAM: Duration = Duration::from_micros(500);
+/// One TLS record. Larger batches are not copied for each stream.
+const MERGED_BYTES_MAX: usize = 16 << 10;
 const EVENTS_KEPT: usize = 50;
 
 /// What the daemon said last.
@@ -86,6 +91,16 @@ impl Picture {
         (frames.into(), batches)
     }
 
+    /// The writes for `first` and the batches that closely follow it. `None` if the stream has fallen behind.
+    pub(crate) async fn burst(
+        &self,
+        first: Bytes,
+        batches: &mut broadcast::Receiver<Bytes>,
+    ) -> Option<Vec<Bytes>> {
+        tokio::time::sleep(DELAY_PER_STREAM * self.batches.receiver_count() as u32).await;
+        merged(first, batches)
+    }
+
     async fn keep_watching(self, daemon: Daemon) {
         loop {
             if let Err(error) = self.copy(&daemon).await {
@@ -137,6 +152,17 @@ impl Picture {
         // It fails only when no stream is open.
         let _ = self.batches.send(frames.into());
     }
+}
+
+fn merged(first: Bytes, batches: &mut broadcast::Receiver<Bytes>) -> Option<Vec<Bytes>> {
+    let mut writes = vec![first];
+    for _ in 0..batches.len() {
+        writes.push(batches.try_recv().ok()?);
+    }
+    if writes.len() > 1 && writes.iter().map(Bytes::len).sum::<usize>() <= MERGED_BYTES_MAX {
+        writes = vec![writes.concat().into()];
+    }
+    Some(writes)
 }
 
 fn frame_of(change: &Change) -> String {
@@ -201,6 +227,21 @@ fn apply(overview: &mut Overview, change: Change) {
 mod tests {
     use super::*;
     use api::console::v1::{Event, Gone, ModuleView};
+
+    #[test]
+    fn small_batches_become_one_write_and_a_gap_is_detected() {
+        let writes = |pending: &[&str]| {
+            let (sender, mut batches) = broadcast::channel(2);
+            for batch in pending {
+                sender.send(Bytes::from(batch.to_string())).unwrap();
+            }
+            merged("a".into(), &mut batches)
+        };
+        let large = "x".repeat(MERGED_BYTES_MAX);
+        assert_eq!(writes(&["b", "c"]).unwrap(), ["abc"]);
+        assert_eq!(writes(&[&large]).unwrap(), ["a", large.as_str()]);
+        assert_eq!(writes(&["b", "c", "d"]), None);
+    }
 
     #[test]
     fn objects_replace_their_namesakes_and_stay_in_order() {

@@ -50,22 +50,33 @@ async fn watch(State(app): State<Arc<App>>, person: Person) -> Result<Response, 
 async fn copy_changes(app: Arc<App>, frames: Frames) {
     let mut setups = app.setup.subscribe();
     let mut known = setups.borrow_and_update().clone();
-    let (mut next, mut batches) = app.picture.frames();
-    while frames.send(next).await.is_ok() {
+    let (overview, mut batches) = app.picture.frames();
+    let mut writes = vec![overview];
+    loop {
+        for write in writes {
+            if frames.send(write).await.is_err() {
+                return;
+            }
+        }
         let other = setups.wait_for(|setup| {
             people(setup) != people(&known) || setup.notifications != known.notifications
         });
         let other = async { other.await.map(|setup| setup.clone()) };
-        tokio::select! {
+        let next = tokio::select! {
             batch = batches.recv() => match batch {
-                Ok(batch) => next = batch,
-                Err(_behind) => (next, batches) = app.picture.frames(),
+                Ok(batch) => app.picture.burst(batch, &mut batches).await,
+                Err(_behind) => None,
             },
             Ok(setup) = other => {
                 known = setup;
-                next = frame("setup", &serde_json::json!({})).into();
+                Some(vec![frame("setup", &serde_json::json!({})).into()])
             }
-        }
+        };
+        writes = next.unwrap_or_else(|| {
+            let overview;
+            (overview, batches) = app.picture.frames();
+            vec![overview]
+        });
     }
 }
 
