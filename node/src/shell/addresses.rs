@@ -23,6 +23,7 @@ mod probe;
 mod routes;
 #[cfg(test)]
 mod tests;
+mod timer;
 
 pub use configure::{Removed, remove_all, remove_configured, remove_leftovers};
 pub(crate) use connections::reset as reset_connections;

@@ -1,16 +1,16 @@
-//! Holds one virtual address: its own thread renews it while the server has the right to it, and announces it.
+//! Holds one virtual address: a thread of [`super::timer`] renews it while the server has the right to it, and announces it.
 
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use fs_mirror::tick::until_tick;
 use host_net::Netlink;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use tracing::{info, warn};
 
+use super::timer::{Slot, Timers};
 use super::{AddressError, Interface, configure};
 use crate::core::vip::lifetime::{EXPIRY_ALONE, EXPIRY_MAX, Renewal};
 use crate::shell::announce::{Announcer, Schedule};
@@ -21,32 +21,31 @@ const LIFETIME_S: u32 = 1;
 pub const RENEW_EVERY: Duration = Duration::from_millis(300);
 /// How soon the thread tries again when too little of the right was left for a renewal, because the next heartbeat may extend it.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
-/// The thread has a higher priority than ordinary ones, because a busy machine must not lose its address.
-const NICENESS: i32 = -10;
+
+static TIMERS: Timers = Timers::new();
 
 /// A virtual address on this server, held until [`drop_now`](AddressKeeper::drop_now), until the
 /// right to it ends, or until this value is dropped.
 pub struct AddressKeeper {
     ip: IpAddr,
     interface: Interface,
-    shared: Arc<KeeperState>,
-    thread: Option<JoinHandle<()>>,
-}
-
-/// The thread and a caller that drops the address take turns, because a renewal under way must not bring a dropped address back.
-struct KeeperState {
-    held: Mutex<HeldAddress>,
-    wake: Condvar,
+    /// The thread and a caller that drops the address take turns, because a renewal under way must not bring a dropped address back.
+    held: Arc<Mutex<HeldAddress>>,
+    _slot: Slot,
 }
 
 struct HeldAddress {
     netlink: Netlink,
     interface: u32,
     ip: IpAddr,
+    may_renew: Box<dyn Fn() -> Renewal + Send>,
     is_wanted: bool,
-    /// Another machine claims the address, so the thread must announce it again.
-    is_challenged: bool,
+    is_failing: bool,
     renewed_at: Instant,
+    renew_at: Instant,
+    announcer: Option<Announcer>,
+    schedule: Schedule,
+    added_at: Instant,
 }
 
 impl AddressKeeper {
@@ -67,71 +66,64 @@ impl AddressKeeper {
             netlink: Netlink::open().map_err(AddressError::during("open netlink"))?,
             interface: interface.index,
             ip,
+            may_renew: Box::new(move || may_renew().into()),
             is_wanted: true,
-            is_challenged: false,
+            is_failing: false,
             renewed_at: Instant::now(),
+            renew_at: Instant::now() + RENEW_EVERY,
+            announcer,
+            schedule: Schedule::default(),
+            added_at: Instant::now(),
         };
-        match may_renew().into() {
+        match (held.may_renew)() {
             Renewal::Renew => held
-                .renew()
+                .hold()
                 .map_err(AddressError::during("add a virtual address"))?,
             Renewal::Skip | Renewal::Drop => return Err(AddressError::NotAllowed { address: ip }),
         }
         // The process may have been frozen for long in between, and then it must not announce the address.
-        if may_renew().into() == Renewal::Drop {
+        if (held.may_renew)() == Renewal::Drop {
             held.let_go();
             return Err(AddressError::NotAllowed { address: ip });
         }
-        let shared = Arc::new(KeeperState {
-            held: Mutex::new(held),
-            wake: Condvar::new(),
-        });
-        let mut keeping = Keeping {
-            shared: Arc::clone(&shared),
-            announcer,
-            schedule: Schedule::default(),
-            added_at: Instant::now(),
-            is_failing: false,
-        };
         // Announce here and not in the thread, which a busy machine may start late. The neighbours must hear of the address before the
         // steps that follow.
-        keeping.announce_if_due();
-        let spawned = std::thread::Builder::new()
-            .name("sk-address".to_owned())
-            .spawn(move || keeping.run(|| may_renew().into()));
-        let thread = match spawned {
-            Ok(thread) => thread,
-            Err(source) => {
-                shared.held.lock().let_go();
-                let action = "start the thread that renews an address";
-                return Err(AddressError::System { action, source });
-            }
-        };
+        held.added_at = held.renewed_at;
+        held.announce_if_due();
+        let held = Arc::new(Mutex::new(held));
+        let of_job = Arc::downgrade(&held);
+        let slot = TIMERS
+            .start(Box::new(move || of_job.upgrade()?.lock().run_due()))
+            .inspect_err(|_| held.lock().let_go())
+            .map_err(AddressError::during(
+                "start the thread that renews an address",
+            ))?;
         info!(address = %ip, interface = %interface.name, "virtual address added");
         Ok(AddressKeeper {
             ip,
             interface: interface.clone(),
-            shared,
-            thread: Some(thread),
+            held,
+            _slot: slot,
         })
     }
 
     /// Removes the address before it returns, whatever the thread is doing.
     pub fn drop_now(&self) {
-        self.shared.held.lock().let_go();
-        self.shared.wake.notify_all();
+        self.held.lock().let_go();
     }
 
     /// Announces the address once more, if this server still has it.
     pub fn announce_again(&self) {
-        self.shared.held.lock().is_challenged = true;
-        self.shared.wake.notify_all();
+        let mut held = self.held.lock();
+        if held.run_due().is_some() {
+            held.announce();
+        }
     }
 
     /// True while the address is held and was renewed within its lifetime.
     #[must_use]
     pub fn is_held(&self) -> bool {
-        let held = self.shared.held.lock();
+        let held = self.held.lock();
         held.is_wanted && held.renewed_at.elapsed() < EXPIRY_ALONE
     }
 
@@ -151,15 +143,14 @@ impl AddressKeeper {
 impl Drop for AddressKeeper {
     fn drop(&mut self) {
         self.drop_now();
-        if let Some(thread) = self.thread.take() {
-            // The panic hook has reported a panic of the thread; the address is gone in either case.
-            let _ = thread.join();
-        }
+        // Closing a packet socket is slow. It must happen neither on the shared thread nor under the lock.
+        let announcer = self.held.lock().announcer.take();
+        drop(announcer);
     }
 }
 
 impl HeldAddress {
-    fn renew(&mut self) -> io::Result<()> {
+    fn hold(&mut self) -> io::Result<()> {
         configure::hold(&self.netlink, self.interface, self.ip, LIFETIME_S)?;
         self.renewed_at = Instant::now();
         Ok(())
@@ -170,84 +161,66 @@ impl HeldAddress {
             return;
         }
         self.is_wanted = false;
-        if let Err(error) = configure::remove(&self.netlink, self.interface, self.ip) {
-            warn!(address = %self.ip, %error, "could not remove the virtual address, it expires within {EXPIRY_MAX:?}");
+        match configure::remove(&self.netlink, self.interface, self.ip) {
+            Ok(()) => info!(address = %self.ip, "virtual address removed"),
+            Err(error) => {
+                warn!(address = %self.ip, %error, "could not remove the virtual address, it expires within {EXPIRY_MAX:?}");
+            }
         }
     }
-}
 
-/// The state of the thread.
-struct Keeping {
-    shared: Arc<KeeperState>,
-    announcer: Option<Announcer>,
-    schedule: Schedule,
-    added_at: Instant,
-    is_failing: bool,
-}
-
-impl Keeping {
-    fn run(mut self, may_renew: impl Fn() -> Renewal) {
-        // Without permission for that, the thread is only less punctual under load.
-        let _ = rustix::process::nice(NICENESS);
-        let shared = Arc::clone(&self.shared);
-        let mut held = shared.held.lock();
-        let mut renew_at = held.renewed_at + RENEW_EVERY;
-        while held.is_wanted {
-            // Check this first, because a thread that slept for long must not announce anything.
-            if Instant::now() >= renew_at {
-                let pause = self.renew(&mut held, &may_renew);
-                renew_at = Instant::now() + pause;
-                continue;
-            }
-            self.announce_if_due();
-            if std::mem::take(&mut held.is_challenged) {
-                self.announce();
-            }
-            let wake_at = self
-                .next_announcement()
-                .map_or(renew_at, |at| at.min(renew_at));
-            let _ = shared.wake.wait_until(&mut held, wake_at);
+    /// Renews and announces the address if that is due. Returns the next such time, or `None` once the address has been removed.
+    fn run_due(&mut self) -> Option<Instant> {
+        // Check this first, because a thread that slept for long must not announce anything.
+        while self.is_wanted && Instant::now() >= self.renew_at {
+            let pause = self.renew();
+            self.renew_at = Instant::now() + pause;
         }
-        info!(address = %held.ip, "virtual address removed");
+        if !self.is_wanted {
+            return None;
+        }
+        self.announce_if_due();
+        let next = self.next_announcement();
+        Some(next.map_or(self.renew_at, |at| at.min(self.renew_at)))
     }
 
     /// Renews the address once and returns the pause until the next renewal. It checks the right before and after, because a process that
     /// is frozen in between and wakes much later would bring back an address that has moved to another server. The remaining race lasts
     /// microseconds; in that time the address is not announced and no write is served.
-    fn renew(&mut self, held: &mut HeldAddress, may_renew: &impl Fn() -> Renewal) -> Duration {
-        match may_renew() {
+    fn renew(&mut self) -> Duration {
+        match (self.may_renew)() {
             Renewal::Renew => {
-                let had_expired = held.renewed_at.elapsed() >= EXPIRY_ALONE;
-                let outcome = held.renew();
-                if may_renew() == Renewal::Drop {
-                    held.let_go();
+                let had_expired = self.renewed_at.elapsed() >= EXPIRY_ALONE;
+                let outcome = self.hold();
+                if (self.may_renew)() == Renewal::Drop {
+                    self.let_go();
                 } else {
-                    self.on_renewed(held.ip, outcome, had_expired);
+                    self.on_renewed(outcome, had_expired);
                 }
                 until_tick(RENEW_EVERY)
             }
             Renewal::Skip => ASK_AGAIN,
             Renewal::Drop => {
-                held.let_go();
+                self.let_go();
                 RENEW_EVERY
             }
         }
     }
 
-    fn on_renewed(&mut self, ip: IpAddr, outcome: io::Result<()>, had_expired: bool) {
+    fn on_renewed(&mut self, outcome: io::Result<()>, had_expired: bool) {
         match outcome {
             Ok(()) => {
                 if had_expired || self.is_failing {
                     // The address was gone for a while, and neighbours that asked for it got no answer.
                     self.schedule = Schedule::default();
                     self.added_at = Instant::now();
-                    warn!(address = %ip, "virtual address had expired and was added again");
+                    warn!(address = %self.ip, "virtual address had expired and was added again");
                 }
                 self.is_failing = false;
             }
             Err(error) => {
                 if !self.is_failing {
-                    warn!(address = %ip, %error, "could not renew the virtual address, still trying");
+                    warn!(address = %self.ip, %error, "could not renew the virtual address, still trying");
                 }
                 self.is_failing = true;
             }

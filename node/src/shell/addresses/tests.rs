@@ -118,6 +118,35 @@ fn losing_the_right_removes_the_address_at_the_next_renewal() {
 }
 
 #[test]
+fn addresses_that_share_a_thread_keep_and_lose_their_right_separately() {
+    in_own_network(|| {
+        cable();
+        let addresses = Vec::from_iter((150..180).map(|host| {
+            let (address, right) = (format!("10.77.0.{host}"), Arc::new(AtomicBool::new(true)));
+            let asked = Arc::clone(&right);
+            let may_renew = move || asked.load(Ordering::Relaxed);
+            let keeper = AddressKeeper::start(&place_of(FOUR), ip(&address), may_renew).unwrap();
+            (address, right, keeper)
+        }));
+        let (lost, kept) = addresses.split_at(15);
+        for (_, right, _) in lost {
+            right.store(false, Ordering::Relaxed);
+        }
+        // An address that is not renewed does not outlive this.
+        std::thread::sleep(crate::core::vip::lifetime::EXPIRY_MAX);
+        for (group, expected) in [(lost, false), (kept, true)] {
+            for (address, _, keeper) in group {
+                assert_eq!(
+                    (is_here(address), keeper.is_held()),
+                    (expected, expected),
+                    "{address}"
+                );
+            }
+        }
+    });
+}
+
+#[test]
 fn drop_now_has_removed_the_address_when_it_returns() {
     in_own_network(|| {
         cable();
