@@ -3,6 +3,7 @@
 //! Each mirror has a task that follows the report of its agent. [`primary`] probes the service with the help of [`standby`], and [`records`]
 //! keeps the results that must outlast this server. No agent waits for any of this.
 
+mod changes;
 mod primary;
 pub(in crate::services) mod records;
 mod served;
@@ -14,14 +15,13 @@ use std::time::Duration;
 
 use api::peer::v1::ProbeOutcome::{Confirmed, Failed, NotChecked, Unknown};
 use api::peer::v1::{ModuleProbes, ProbeResult, ServerSurvey, ServiceProbes};
-use consensus::state::{Epoch, ModuleName, Outline};
+use consensus::state::{ModuleName, Outline};
 use module::{Probe, When};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use crate::agent::Report;
-use crate::core::mirror::plan::Running;
 use crate::core::troubles::probes::application;
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -33,8 +33,6 @@ use crate::shell::open_files::footprint::Scope;
 pub(super) const AGE_MAX: Duration = Duration::from_secs(60);
 /// How long a check waits for new probes.
 const RENEW_MAX: Duration = Duration::from_secs(15);
-const UNCHANGED_MAX: Duration = Duration::from_secs(5);
-const AGENT_RETRY: Duration = Duration::from_millis(100);
 
 /// One mirror on this server.
 #[derive(Clone)]
@@ -42,56 +40,19 @@ pub(in crate::services) struct Subject {
     pub(in crate::services) daemon: Arc<Daemon>,
     pub(in crate::services) member: Arc<Member>,
     pub(in crate::services) module: ModuleName,
-    reports: Option<watch::Receiver<Report>>,
-    /// Of the report that was last returned.
-    seen: Option<(Summary, Instant)>,
-}
-
-/// The parts of a report to which the tasks react immediately.
-#[derive(Clone, Copy, PartialEq)]
-struct Summary {
-    running: Running,
-    epoch: Option<Epoch>,
-    run: Option<Run>,
-    has_failed: bool,
-    in_maintenance: bool,
-    resource_changes: Option<u64>,
-    differences: Option<u64>,
+    reports: watch::Receiver<Option<watch::Receiver<Report>>>,
 }
 
 impl Subject {
-    /// The next report of the agent with another [`Summary`], or any after `UNCHANGED_MAX`. Evaluating all of them would be
-    /// costly with many modules. Cancel safe.
+    /// The newest report of the agent, after the next [`changes::signal`]. Cancel safe.
     pub(in crate::services) async fn next_report(&mut self) -> Report {
-        loop {
-            if let Some(reports) = &mut self.reports
-                && reports.changed().await.is_ok()
-            {
-                let report = reports.borrow_and_update();
-                let now = Summary {
-                    running: report.running,
-                    epoch: report.epoch,
-                    run: run_of(&self.member, &self.module, &report),
-                    has_failed: report.application_trouble.is_some(),
-                    in_maintenance: report.in_maintenance,
-                    resource_changes: report.resources.as_ref().map(|it| *it.changed().borrow()),
-                    differences: report
-                        .peer_commands
-                        .as_ref()
-                        .and_then(|it| it.verifications.differences()),
-                };
-                if self
-                    .seen
-                    .is_none_or(|(seen, at)| seen != now || at.elapsed() >= UNCHANGED_MAX)
-                {
-                    self.seen = Some((now, Instant::now()));
-                    return report.clone();
-                }
-            } else {
-                sleep(AGENT_RETRY).await;
-                self.reports = self.daemon.agent(&self.module).map(|it| it.report());
+        while self.reports.changed().await.is_ok() {
+            if let Some(reports) = &*self.reports.borrow_and_update() {
+                return reports.borrow().clone();
             }
         }
+        // The tasks of the module are being aborted.
+        std::future::pending().await
     }
 }
 
@@ -110,14 +71,15 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
         for record in here {
             let key = (record.name.clone(), record.installation);
             let running = before.remove(&key).unwrap_or_else(|| {
+                let (changes, reports) = watch::channel(None);
                 let subject = Subject {
                     daemon: Arc::clone(&daemon),
                     member: Arc::clone(&member),
                     module: record.name.clone(),
-                    reports: None,
-                    seen: None,
+                    reports,
                 };
                 let mut running = JoinSet::new();
+                running.spawn(changes::signal(subject.clone(), changes));
                 running.spawn(primary::keep_probed(subject.clone()));
                 running.spawn(drill::keep_scheduled(subject.clone()));
                 running.spawn(records::keep_recorded(subject));

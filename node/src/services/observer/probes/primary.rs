@@ -174,6 +174,7 @@ impl Prober {
         // The application may have been stopped during the probe.
         let still_serves = subject
             .reports
+            .borrow()
             .as_ref()
             .is_some_and(|it| it.borrow().takes_clients());
         if let Some(lost) = found
