@@ -395,10 +395,8 @@ impl Receiver {
                 self.shared.on_applied(Owed::Acknowledgement { seq });
                 self.acks_gathered += 1;
             }
-            Message::Ping => {
-                self.shared.outbox.append(0, &Message::Pong);
-                self.shared.outbox.kick();
-            }
+            // The pulse thread sends a pong more often than pings arrive.
+            Message::Ping => {}
             Message::Received { bytes } => self.shared.link.confirm(bytes),
             Message::Notice(bytes) => match notice::decode(bytes)? {
                 ToSecondary::Expect(expected) => self.on_expected(&expected)?,
