@@ -31,7 +31,6 @@ use crate::wait;
 use anyhow::{Context as _, ensure};
 pub use image::Image;
 use image::Kernel;
-use machine::Hardware;
 use nspawn::Nspawn;
 use qemu::Qemu;
 use serde::{Deserialize, Serialize};
@@ -63,6 +62,9 @@ pub struct Guests {
     id: String,
     directory: PathBuf,
     platform: Platform,
+    /// Replaces `platform` for witnesses.
+    #[serde(default)]
+    witness_platform: Option<Platform>,
     switch_pid: u32,
     client_pid: u32,
 }
@@ -78,22 +80,31 @@ impl Guests {
     /// # Errors
     /// The image cannot be created, or a guest does not boot.
     pub fn boot_containers(topology: Topology, image: Image) -> anyhow::Result<(Lab, Guests)> {
-        Guests::boot(topology, Platform::Nspawn(Nspawn::new(image)?))
+        Guests::boot(topology, Platform::Nspawn(Nspawn::new(image)?), None)
     }
 
     fn boot_machines(
         topology: Topology,
         kernel: Kernel,
         has_selinux: bool,
+        witness: Option<Nspawn>,
     ) -> anyhow::Result<(Lab, Guests)> {
         let labs = lab::files::base();
         std::fs::create_dir_all(&labs)?;
         room::Room::free(&labs)?.admit(topology.members.len())?;
-        Guests::boot(topology, Platform::Qemu(Qemu::new(kernel, has_selinux)?))
+        Guests::boot(
+            topology,
+            Platform::Qemu(Qemu::new(kernel, has_selinux)?),
+            witness.map(Platform::Nspawn),
+        )
     }
 
     /// Boots a guest for each member. They live as long as the lab does.
-    fn boot(topology: Topology, platform: Platform) -> anyhow::Result<(Lab, Guests)> {
+    fn boot(
+        topology: Topology,
+        platform: Platform,
+        witness_platform: Option<Platform>,
+    ) -> anyhow::Result<(Lab, Guests)> {
         let lab = Lab::up(lab::Topology {
             nodes: Vec::new(),
             ..topology.shape()
@@ -108,6 +119,7 @@ impl Guests {
             id: lab.site().id().to_owned(),
             directory: directory.to_owned(),
             platform,
+            witness_platform,
             switch_pid: lab.switch_pid(),
             client_pid: lab.client_pid(),
         };
@@ -117,7 +129,7 @@ impl Guests {
         )?;
         eprintln!("booting {} guests", guests.topology.members.len());
         guests.on_all(|guest| {
-            guests.hardware().assemble(guest)?;
+            guest.hardware().assemble(guest)?;
             guest.power_on()?;
             guest.wait_booted()
         })?;
@@ -128,13 +140,6 @@ impl Guests {
         let bytes = std::fs::read(directory.join(DESCRIPTION))
             .context("this lab has no guests: testbed lab up mirror --on nspawn")?;
         Ok(serde_json::from_slice(&bytes)?)
-    }
-
-    fn hardware(&self) -> &dyn Hardware {
-        match &self.platform {
-            Platform::Qemu(qemu) => qemu,
-            Platform::Nspawn(nspawn) => nspawn,
-        }
     }
 
     fn qemu(&self) -> Option<&Qemu> {
@@ -209,7 +214,9 @@ impl Guests {
     /// One of them has no power.
     pub fn power_cut(&self, guests: &[Guest<'_>]) -> anyhow::Result<()> {
         guests.iter().try_for_each(|guest| guest.require_power())?;
-        self.hardware().power_cut(self, guests)?;
+        for group in guests.chunk_by(|a, b| a.has_own_kernel() == b.has_own_kernel()) {
+            group[0].hardware().power_cut(self, group)?;
+        }
         guests.iter().try_for_each(|guest| guest.wait_off())
     }
 

@@ -9,7 +9,7 @@ prepare() {
 
 prepare_witness() {
     touch /run/reports
-    systemd-run busybox nc -ll -p 7001 -e sh -c 'cat >>/run/reports'
+    systemd-run systemd-socket-activate --inetd --accept --listen 7001 sh -c 'cat >>/run/reports'
 }
 
 install_module() {

@@ -39,6 +39,9 @@ pub struct GuestOptions {
     /// The lease profile of the guests [default: wide under emulation]
     #[arg(long, value_enum)]
     profile: Option<Profile>,
+    /// Boots the witness as a container. An emulated one takes up to half a core from the servers, even while it is idle.
+    #[arg(skip)]
+    has_container_witness: bool,
 }
 
 impl GuestOptions {
@@ -187,6 +190,9 @@ fn play(options: &RunOptions) -> anyhow::Result<ExitCode> {
             Platform::Qemu,
             GuestOptions {
                 selinux,
+                // These scenarios neither reconfigure the witness nor inject faults into it.
+                has_container_witness: chosen.iter().all(Scenario::changes_system)
+                    && super::missing_for_containers().is_none(),
                 ..options.guests
             },
             false,
@@ -232,12 +238,19 @@ pub(crate) fn up(
             topology,
             options.kernel.unwrap_or_default(),
             options.selinux,
+            options
+                .has_container_witness
+                .then(|| super::Nspawn::new(super::Image::default()))
+                .transpose()?,
         )?
     } else {
         Guests::boot_containers(topology, options.image.unwrap_or_default())?
     };
     if let Some(file_system) = options.file_system {
-        guests.on_all(|guest| file_system.create(guest))?;
+        guests.on_all(|guest| match guest.has_own_kernel() {
+            true => file_system.create(guest),
+            false => Ok(()),
+        })?;
     }
     if !is_bare {
         let usual = if guests.qemu().is_some_and(|qemu| !qemu.has_kvm) {

@@ -130,7 +130,7 @@ pub(super) fn make_package(directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Moves the result of `make_package` to a disk.
+/// Copies the result of `make_package` to a disk.
 pub(super) fn make_package_disk(directory: &Path) -> anyhow::Result<()> {
     let (tree, disk) = (directory.join(PACKAGE), directory.join(PACKAGE_DISK));
     succeed(
@@ -139,6 +139,6 @@ pub(super) fn make_package_disk(directory: &Path) -> anyhow::Result<()> {
             .arg(&tree)
             .arg(disk)
             .arg("512M"),
-    )?;
-    Ok(fs::remove_dir_all(tree)?)
+    )
+    .map(drop)
 }

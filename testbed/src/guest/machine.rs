@@ -1,6 +1,6 @@
 //! One guest: its power, and commands inside it.
 
-use super::{Guests, succeed, until};
+use super::{Guests, Platform, succeed, until};
 use crate::lab::topology::address_v4;
 use crate::topology::Member;
 use anyhow::{Context as _, ensure};
@@ -45,13 +45,31 @@ impl<'a> Guest<'a> {
         self.lab.directory.join(format!("{}.{kind}", self.name()))
     }
 
+    fn platform(self) -> &'a Platform {
+        match &self.lab.witness_platform {
+            Some(platform) if self.member.witness => platform,
+            _ => &self.lab.platform,
+        }
+    }
+
+    pub(super) fn hardware(self) -> &'a dyn Hardware {
+        match self.platform() {
+            Platform::Qemu(qemu) => qemu,
+            Platform::Nspawn(nspawn) => nspawn,
+        }
+    }
+
+    pub(super) fn has_own_kernel(self) -> bool {
+        matches!(self.platform(), Platform::Qemu(_))
+    }
+
     pub(super) fn power_on(self) -> anyhow::Result<()> {
         ensure!(!self.has_power(), "{} has power already", self.name());
-        self.lab.hardware().power_on(self)
+        self.hardware().power_on(self)
     }
 
     fn has_power(self) -> bool {
-        self.lab.hardware().has_power(self)
+        self.hardware().has_power(self)
     }
 
     pub(super) fn require_power(self) -> anyhow::Result<()> {
@@ -105,7 +123,7 @@ impl<'a> Guest<'a> {
 
     pub(super) fn exec(self, script: &str) -> anyhow::Result<(u8, Vec<u8>)> {
         self.require_power()?;
-        self.lab.hardware().exec(self, script)
+        self.hardware().exec(self, script)
     }
 
     /// Returns the output of a script in which every command must succeed.
@@ -128,10 +146,10 @@ impl<'a> Guest<'a> {
     /// # Errors
     /// The guest cannot have this fault, or not in its present state.
     pub fn suffer(self, fault: Fault) -> anyhow::Result<()> {
-        let hardware = self.lab.hardware();
+        let hardware = self.hardware();
         // In a container these would reach the kernel of this machine.
         ensure!(
-            self.lab.qemu().is_some() || !matches!(fault, Fault::ClockJump { .. } | Fault::Panic),
+            self.has_own_kernel() || !matches!(fault, Fault::ClockJump { .. } | Fault::Panic),
             "this fault needs a guest with a kernel of its own: testbed lab up mirror --on qemu"
         );
         if !matches!(fault, Fault::PowerOn) {

@@ -72,7 +72,18 @@ impl System {
                 ledger,
             );
         }
-        let reports = || anyhow::Ok(mirror.guests.named("w")?.exec("cat /run/reports")?.1);
+        let reports = || {
+            let bytes = mirror
+                .guests
+                .named("w")?
+                .run("od -An -v -tu1 /run/reports")?;
+            anyhow::Ok(
+                bytes
+                    .split_whitespace()
+                    .map(str::parse)
+                    .collect::<Result<Vec<u8>, _>>()?,
+            )
+        };
         self.faults(mirror, || {
             let before = reports()?.len();
             until("writes of the machine", || {
