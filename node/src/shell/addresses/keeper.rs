@@ -21,6 +21,7 @@ const LIFETIME_S: u32 = 1;
 pub const RENEW_EVERY: Duration = Duration::from_millis(300);
 /// How soon the thread tries again when too little of the right was left for a renewal, because the next heartbeat may extend it.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
+const LOCK_RETRY: Duration = Duration::from_millis(5);
 
 static TIMERS: Timers = Timers::new();
 
@@ -92,8 +93,13 @@ impl AddressKeeper {
         held.announce_if_due();
         let held = Arc::new(Mutex::new(held));
         let of_job = Arc::downgrade(&held);
+        // A caller that is preempted with the lock must not delay the other addresses of the thread.
+        let job = move || match of_job.upgrade()?.try_lock() {
+            Some(mut held) => held.run_due(),
+            None => Some(Instant::now() + LOCK_RETRY),
+        };
         let slot = TIMERS
-            .start(Box::new(move || of_job.upgrade()?.lock().run_due()))
+            .start(Box::new(job))
             .inspect_err(|_| held.lock().let_go())
             .map_err(AddressError::during(
                 "start the thread that renews an address",

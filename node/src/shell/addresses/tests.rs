@@ -132,6 +132,11 @@ fn addresses_that_share_a_thread_keep_and_lose_their_right_separately() {
         for (_, right, _) in lost {
             right.store(false, Ordering::Relaxed);
         }
+        for (address, right, _) in lost {
+            eventually("removed", PATIENCE, || !is_here(address));
+            // This would bring back an address that has merely expired.
+            right.store(true, Ordering::Relaxed);
+        }
         // An address that is not renewed does not outlive this.
         std::thread::sleep(crate::core::vip::lifetime::EXPIRY_MAX);
         for (group, expected) in [(lost, false), (kept, true)] {
@@ -169,12 +174,12 @@ fn right_lost_during_a_renewal_leaves_no_address() {
         let questions = Arc::new(AtomicU8::new(0));
         let asked = Arc::clone(&questions);
         let keeper = AddressKeeper::start(&place_of(FOUR), ip(FOUR), move || {
-            asked.fetch_add(1, Ordering::Relaxed) < 2
+            // The start asks twice.
+            asked.fetch_add(1, Ordering::Relaxed) != 3
         })
         .unwrap();
-        eventually("third question", PATIENCE, || {
-            questions.load(Ordering::Relaxed) >= 3 && !keeper.is_held()
-        });
+        eventually("removed", PATIENCE, || !keeper.is_held());
+        assert_eq!(questions.load(Ordering::Relaxed), 4);
         assert!(!is_here(FOUR));
     });
 }
