@@ -40,15 +40,15 @@ pub(in crate::services) struct Subject {
     pub(in crate::services) daemon: Arc<Daemon>,
     pub(in crate::services) member: Arc<Member>,
     pub(in crate::services) module: ModuleName,
-    reports: watch::Receiver<Option<watch::Receiver<Report>>>,
+    reports: watch::Receiver<Option<Report>>,
 }
 
 impl Subject {
-    /// The newest report of the agent, after the next [`changes::signal`]. Cancel safe.
+    /// The next report that [`changes::forward`] selects. Cancel safe.
     pub(in crate::services) async fn next_report(&mut self) -> Report {
         while self.reports.changed().await.is_ok() {
-            if let Some(reports) = &*self.reports.borrow_and_update() {
-                return reports.borrow().clone();
+            if let Some(report) = &*self.reports.borrow_and_update() {
+                return report.clone();
             }
         }
         // The tasks of the module are being aborted.
@@ -79,7 +79,7 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
                     reports,
                 };
                 let mut running = JoinSet::new();
-                running.spawn(changes::signal(subject.clone(), changes));
+                running.spawn(changes::forward(subject.clone(), changes));
                 running.spawn(primary::keep_probed(subject.clone()));
                 running.spawn(drill::keep_scheduled(subject.clone()));
                 running.spawn(records::keep_recorded(subject));

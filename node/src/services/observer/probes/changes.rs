@@ -43,11 +43,8 @@ impl Summary {
     }
 }
 
-/// Signals each report with another [`Summary`], and any after `UNCHANGED_MAX`. The value is the channel of the current agent.
-pub(super) async fn signal(
-    subject: Subject,
-    changes: watch::Sender<Option<watch::Receiver<Report>>>,
-) {
+/// Forwards each report with another [`Summary`], and any after `UNCHANGED_MAX`.
+pub(super) async fn forward(subject: Subject, changes: watch::Sender<Option<Report>>) {
     let mut seen = None::<(Summary, Instant)>;
     loop {
         sleep(AGENT_RETRY).await;
@@ -55,10 +52,11 @@ pub(super) async fn signal(
             continue;
         };
         while reports.changed().await.is_ok() {
-            let now = Summary::of(&subject, &reports.borrow_and_update());
+            let report = reports.borrow_and_update();
+            let now = Summary::of(&subject, &report);
             if seen.is_none_or(|(seen, at)| seen != now || at.elapsed() >= UNCHANGED_MAX) {
                 seen = Some((now, Instant::now()));
-                changes.send_replace(Some(reports.clone()));
+                changes.send_replace(Some(report.clone()));
             }
         }
     }

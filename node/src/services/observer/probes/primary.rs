@@ -176,7 +176,7 @@ impl Prober {
             .reports
             .borrow()
             .as_ref()
-            .is_some_and(|it| it.borrow().takes_clients());
+            .is_some_and(|it| it.takes_clients());
         if let Some(lost) = found
             .listening
             .as_ref()
