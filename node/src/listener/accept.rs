@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -43,6 +44,7 @@ const HANDED_OVER_MAX: usize = 64;
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 /// Failed handshakes are logged at most this often.
 const LOG_EVERY: Duration = Duration::from_secs(5);
+const ABANDONED: &str = "closed by the client before the handshake";
 
 /// Windows of flow control: large enough for a fast LAN, and a limit for the memory that one connection can take.
 const STREAM_WINDOW: u32 = 8 << 20;
@@ -176,6 +178,9 @@ where
         // Finished handshakes are collected when a new connection arrives; the budget limits their number.
         while handshakes.try_join_next().is_some() {}
         match socket.accept().await {
+            Ok((stream, from)) if is_abandoned(&stream) => {
+                guest.door.failures.note(from, ABANDONED)
+            }
             Ok((stream, from)) => {
                 // Without a free place the connection is closed unread, which costs nothing.
                 if let Some(place) = guest.door.handshakes.take(from.ip()) {
@@ -193,6 +198,13 @@ where
             }
         }
     }
+}
+
+/// Whether the client has closed the connection. Hundreds of those queue up while a daemon is frozen or overloaded. Their handshakes would
+/// take the budget and the processor from clients that still wait, which would then give up too.
+fn is_abandoned(stream: &TcpStream) -> bool {
+    let mut closed = [PollFd::new(stream, PollFlags::RDHUP)];
+    poll(&mut closed, Some(&Timespec::default())) == Ok(1)
 }
 
 /// A connection during its handshake.
@@ -214,6 +226,10 @@ impl<F> Clone for Guest<F> {
 
 impl<F: Fn(MirrorConnection)> Guest<F> {
     async fn welcome(self, stream: TcpStream, from: SocketAddr, _place: BudgetTicket) {
+        // This task may have waited behind other handshakes.
+        if is_abandoned(&stream) {
+            return self.door.failures.note(from, ABANDONED);
+        }
         if let Err(error) = tune(&stream) {
             debug!(%from, %error, "connection closed during setup");
             return;

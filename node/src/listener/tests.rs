@@ -128,6 +128,33 @@ async fn member_is_known_to_the_services_it_calls() {
 }
 
 #[tokio::test]
+async fn regression_abandoned_connections_get_no_handshake_and_displace_no_client() {
+    let founder = TestMember::founder();
+    let port = Port::of(&founder).await;
+    let config = join_config(&token_of(&founder)).unwrap();
+    let name = ServerName::try_from("s1").unwrap();
+    let mut hello = Vec::new();
+    rustls::ClientConnection::new(config, name)
+        .unwrap()
+        .write_tls(&mut hello)
+        .unwrap();
+    // These calls block the only thread of the runtime, so the listener is frozen meanwhile.
+    let clients = Vec::from_iter([true; 50].into_iter().chain([false]).map(|gives_up| {
+        let mut client = std::net::TcpStream::connect(port.address).unwrap();
+        client.write_all(&hello).unwrap();
+        if gives_up {
+            client.shutdown(std::net::Shutdown::Write).unwrap();
+        }
+        client.set_nonblocking(true).unwrap();
+        (TcpStream::from_std(client).unwrap(), gives_up)
+    }));
+    for (mut client, gave_up) in clients {
+        let response = tokio::time::timeout(LONG, client.read_u8()).await.unwrap();
+        assert_eq!(response.is_err(), gave_up, "{response:?}");
+    }
+}
+
+#[tokio::test]
 async fn channel_connects_again_when_the_other_daemon_comes_back() {
     let (founder, second) = pair();
     let port = Port::of(&founder).await;
