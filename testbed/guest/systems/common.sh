@@ -46,8 +46,8 @@ prepare_docker() {
     systemctl enable --now docker
     local prefix
     prefix="$(echo /usr/lib/postgresql/*)"
-    printf 'FROM scratch\nADD postgres.tar /\nWORKDIR %s/lib\n' "$prefix" >/opt/Dockerfile
-    docker build --tag ledger /opt
+    # `docker build` would hash the files several times, which takes minutes under emulation.
+    docker import --change "WORKDIR $prefix/lib" /opt/postgres.tar ledger
     mkdir -p /srv/ledger
 }
 

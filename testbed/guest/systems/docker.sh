@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Docker Engine with a locally built image and `restart: always`, confined by AppArmor.
+# Docker Engine with a local image and `restart: always`, confined by AppArmor.
 
 prepare() {
     prepare_docker

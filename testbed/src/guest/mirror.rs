@@ -145,8 +145,14 @@ impl<'a> Mirror<'a> {
 
     /// Waits until the application runs on this server, with or without a secondary.
     pub(super) fn wait_leading(&self, guest: Guest<'_>) -> anyhow::Result<State> {
+        // Under emulation, each run of skcli would delay the start of the application.
+        let asked = self
+            .guests
+            .all()
+            .find(|it| !it.has_own_kernel())
+            .unwrap_or(guest);
         until("the takeover", || {
-            let state = self.state(guest)?;
+            let state = self.state(asked)?;
             let primary = state
                 .ready_as("ALONE")
                 .or_else(|_| state.ready_as("PRIM"))?;
