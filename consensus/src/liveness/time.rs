@@ -132,16 +132,23 @@ impl Timing {
         }
     }
 
+    /// The factor for the time to connect. A busy member loses all its connections at once and computes their handshakes together. If
+    /// those time out, the retries keep it too busy ever to reconnect.
+    #[must_use]
+    pub fn connect_factor(&self) -> u32 {
+        self.patience().pow(2)
+    }
+
     /// A connection on which no heartbeat is answered for this long is replaced, while the member can still be heard on the next one.
     #[must_use]
     pub fn link_silence_ns(&self) -> u64 {
         (self.lease_ns * 2 / 5).clamp(250 * MS, 600 * MS) * u64::from(self.patience())
     }
 
-    /// The time limit for one connection, including TLS, and the least time between two attempts.
+    /// The time limit for one connection, including TLS.
     #[must_use]
     pub fn connect_ns(&self) -> u64 {
-        (self.lease_ns / 5).clamp(150 * MS, 300 * MS) * u64::from(self.patience())
+        (self.lease_ns / 5).clamp(150 * MS, 300 * MS) * u64::from(self.connect_factor())
     }
 
     /// A voter whose own clock jumped by more than this between two checks was frozen, so unread heartbeats may be waiting. Shorter pauses

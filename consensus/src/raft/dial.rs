@@ -47,7 +47,7 @@ pub(crate) struct TimeLimits {
 impl TimeLimits {
     pub(crate) fn of(profile: Timing) -> TimeLimits {
         TimeLimits {
-            connect: CONNECT_TIMEOUT * profile.patience(),
+            connect: CONNECT_TIMEOUT * profile.connect_factor(),
             ping: PING_TIMEOUT * profile.patience(),
         }
     }

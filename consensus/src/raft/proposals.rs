@@ -488,7 +488,10 @@ impl Proposer {
 
     /// The index that `member` confirms: as the leader, or with `relay` as a member that may reach the leader.
     async fn confirmed_by(&self, member: ServerId, until: Instant, relay: bool) -> Option<u64> {
-        let channel = self.links.channel(member, Purpose::Proposals).await.ok()?;
+        let channel = tokio::select! {
+            dialled = self.links.channel(member, Purpose::Proposals) => dialled.ok()?,
+            () = self.while_leader(|known| known == Some(member)), if !relay => return None,
+        };
         let deadline_ms = milliseconds_until(until);
         let request = ReadIndexRequest {
             from: self.me.0,

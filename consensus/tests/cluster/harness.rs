@@ -63,6 +63,8 @@ pub(crate) struct Wires {
     open: Mutex<Vec<Open>>,
     /// New connections are delayed while this is locked.
     pub(crate) dialling: tokio::sync::Mutex<()>,
+    /// The time that each new connection takes.
+    pub(crate) handshake: Mutex<Option<Duration>>,
 }
 
 impl Wires {
@@ -114,6 +116,10 @@ impl Wires {
             std::future::pending::<()>().await;
         }
         drop(self.dialling.lock().await);
+        let handshake = *self.handshake.lock();
+        if let Some(duration) = handshake {
+            sleep(duration).await;
+        }
         let mut stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         stream.write_u64(from).await?;

@@ -463,6 +463,24 @@ async fn regression_a_lost_answer_is_learnt_by_asking_again() {
     );
 }
 
+/// An overloaded member computes the handshakes of all its connections at the same time.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn regression_a_wide_lease_allows_for_slow_handshakes() {
+    let mut cluster = Cluster::start_with_lease(2, true, 10_000).await;
+    let follower = if cluster.leader().await == 1 { 2 } else { 1 };
+    *cluster.wires.handshake.lock() = Some(Duration::from_millis(1500));
+    cluster.power_off(follower).await;
+    cluster.power_back(follower).await;
+    let lease = cluster.node(follower).on().lease();
+    eventually("a new lease", || lease.valid_until() > boot_time()).await;
+    let create = Command::CreateToken(CreateToken {
+        token: [70; 32],
+        witness: false,
+        expires_at_unix_s: u64::MAX,
+    });
+    cluster.propose(follower, create).await;
+}
+
 /// A cluster with a lease of 10 s, and its leader, whose module asks for 0.5 s.
 async fn led_by_a_server_with_a_short_lease() -> (Cluster, u64) {
     let cluster = Cluster::start_with_lease(2, true, 10_000).await;

@@ -27,7 +27,7 @@ use super::peer_layer::PeerLayer;
 use crate::security::{ALPN_GRPC, ALPN_MIRROR, PeerIdentity};
 
 /// A handshake that takes longer is closed.
-const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(3);
+pub(super) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(3);
 /// Handshakes under way. A member opens a handful when it starts. More come from a broken or hostile machine, and are closed unread.
 const HANDSHAKES: Limits = Limits {
     total: 128,

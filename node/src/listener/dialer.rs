@@ -26,6 +26,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
+use super::accept::HANDSHAKE_DEADLINE;
 use super::bind::{SEGMENT_BYTES_MAX, tune};
 use super::dial_error::DialError;
 use crate::security::{
@@ -167,7 +168,8 @@ impl MemberDialer {
             .zip(lans)
             .map(async |(turn, lan)| {
                 sleep(HEAD_START * turn).await;
-                self.dial_one(peer, lan, addresses[lan], protocol).await
+                self.dial_one(peer, lan, addresses[lan], protocol, HANDSHAKE_TIMEOUT)
+                    .await
             })
             .collect();
         let mut failure = DialError::NoAddress(peer);
@@ -186,13 +188,14 @@ impl MemberDialer {
         lan: usize,
         address: SocketAddr,
         protocol: &[u8],
+        limit: Duration,
     ) -> Result<TlsStream<TcpStream>, DialError> {
         let moved = self
             .moved
             .lock()
             .get(&peer)
             .and_then(|to| to.get(lan).or(to.first()).copied());
-        let dial = |address| Box::pin(self.dial_at(peer, lan, address, protocol));
+        let dial = |address| Box::pin(self.dial_at(peer, lan, address, protocol, limit));
         let both = [address]
             .into_iter()
             .chain(moved.filter(|to| *to != address));
@@ -206,10 +209,18 @@ impl MemberDialer {
         lan: usize,
         address: SocketAddr,
         protocol: &[u8],
+        limit: Duration,
     ) -> Result<TlsStream<TcpStream>, DialError> {
         let stream = connect(address, self.own.load().get(lan).copied()).await?;
         let config = self.security.client_config(protocol);
-        handshake(stream, address, config, self.security.member_name(peer)).await
+        handshake(
+            stream,
+            address,
+            config,
+            self.security.member_name(peer),
+            limit,
+        )
+        .await
     }
 }
 
@@ -217,7 +228,10 @@ impl MemberDialer {
 impl Dialer for MemberDialer {
     async fn dial(&self, peer: ServerId, lan: usize, address: SocketAddr) -> io::Result<BoxStream> {
         self.check_not_held_back(peer)?;
-        let stream = self.dial_one(peer, lan, address, ALPN_GRPC).await?;
+        // The caller has a shorter limit, which depends on the lease.
+        let stream = self
+            .dial_one(peer, lan, address, ALPN_GRPC, HANDSHAKE_DEADLINE)
+            .await?;
         Ok(Box::new(stream))
     }
 }
@@ -232,7 +246,16 @@ pub async fn join_channel(contact: SocketAddr, token: &JoinToken) -> Result<Chan
     let name = ServerName::try_from("any.sidekick").expect("a constant DNS name");
     let dial = move || {
         let (config, name) = (Arc::clone(&config), name.clone());
-        async move { handshake(connect(contact, None).await?, contact, config, name).await }
+        async move {
+            handshake(
+                connect(contact, None).await?,
+                contact,
+                config,
+                name,
+                HANDSHAKE_TIMEOUT,
+            )
+            .await
+        }
     };
     over(dial().await?, dial).await
 }
@@ -244,7 +267,14 @@ pub async fn join_channel(contact: SocketAddr, token: &JoinToken) -> Result<Chan
 pub async fn authority_at(contact: SocketAddr) -> Result<[u8; 32], DialError> {
     let name = ServerName::try_from("any.sidekick").expect("a constant DNS name");
     let config = stranger_config(None)?;
-    let stream = handshake(connect(contact, None).await?, contact, config, name).await?;
+    let stream = handshake(
+        connect(contact, None).await?,
+        contact,
+        config,
+        name,
+        HANDSHAKE_TIMEOUT,
+    )
+    .await?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let authority = chain.get(1).map(|certificate| sha256(certificate));
     authority.ok_or(DialError::OtherCluster { address: contact })
@@ -320,16 +350,14 @@ async fn handshake(
     address: SocketAddr,
     config: Arc<ClientConfig>,
     name: ServerName<'static>,
+    limit: Duration,
 ) -> Result<TlsStream<TcpStream>, DialError> {
     let expected = name.to_str().into_owned();
-    timeout(
-        HANDSHAKE_TIMEOUT,
-        TlsConnector::from(config).connect(name, stream),
-    )
-    .await
-    .map_err(|_elapsed| DialError::TimedOut {
-        address,
-        waited: HANDSHAKE_TIMEOUT,
-    })?
-    .map_err(|source| DialError::from_handshake(address, &expected, source))
+    timeout(limit, TlsConnector::from(config).connect(name, stream))
+        .await
+        .map_err(|_elapsed| DialError::TimedOut {
+            address,
+            waited: limit,
+        })?
+        .map_err(|source| DialError::from_handshake(address, &expected, source))
 }

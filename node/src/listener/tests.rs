@@ -155,6 +155,26 @@ async fn regression_abandoned_connections_get_no_handshake_and_displace_no_clien
 }
 
 #[tokio::test]
+async fn regression_raft_and_heartbeats_can_wait_for_a_slow_handshake() {
+    let (founder, second) = pair();
+    let config = founder.security.server_config().unwrap();
+    let (listener, _) = Listener::bind(&["127.0.0.1:0".parse().unwrap()], config)
+        .await
+        .unwrap();
+    let address = listener.addresses().unwrap()[0];
+    let serving = tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_millis(1500)).await;
+        listener.serve(Routes::new(WhoAmI), |_| {}).await
+    });
+    dialer(&second)
+        .dial(ServerId(1), 0, address)
+        .await
+        .map(drop)
+        .unwrap();
+    serving.abort();
+}
+
+#[tokio::test]
 async fn channel_connects_again_when_the_other_daemon_comes_back() {
     let (founder, second) = pair();
     let port = Port::of(&founder).await;
