@@ -42,6 +42,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct TimeLimits {
     pub(crate) connect: Duration,
     pub(crate) ping: Duration,
+    /// The silence after which a ping is sent.
+    pub(crate) idle: Duration,
 }
 
 impl TimeLimits {
@@ -49,6 +51,7 @@ impl TimeLimits {
         TimeLimits {
             connect: CONNECT_TIMEOUT * profile.connect_factor(),
             ping: PING_TIMEOUT * profile.patience(),
+            idle: PING_INTERVAL * profile.patience(),
         }
     }
 }
@@ -334,7 +337,7 @@ pub(crate) async fn connect(
     });
     // Nobody looks this name up: the connector already has its stream, and TLS has verified the member.
     let endpoint = Endpoint::from_static("http://member")
-        .http2_keep_alive_interval(PING_INTERVAL)
+        .http2_keep_alive_interval(limits.idle)
         .keep_alive_timeout(limits.ping)
         .keep_alive_while_idle(true);
     endpoint

@@ -20,7 +20,7 @@ use crate::liveness::Timing;
 use crate::liveness_shell::Liveness;
 use crate::state::ServerId;
 
-/// Pause between two checks.
+/// The pause between two checks of a leader. Other members check twice as often while an election may be due.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// After a hand-over this member does not hand over again for this long, because flapping links must not make leadership flap.
 const COOL_DOWN: Duration = Duration::from_secs(5);
@@ -139,7 +139,7 @@ fn next_successor(
 pub(crate) async fn hand_over(me: ServerId, raft: Raft, heard: Arc<Heard>, silence: Duration) {
     let mut last: Option<LeadershipTransfer> = None;
     loop {
-        sleep(LOOK_INTERVAL).await;
+        sleep(LOOK_INTERVAL.max(silence / 10)).await;
         let metrics = raft.metrics().borrow_watched().clone();
         if metrics.running_state.is_err() {
             return;
@@ -183,7 +183,7 @@ pub(crate) async fn replace_lost_leader(
     let mut pause = LOOK_INTERVAL / 2;
     loop {
         sleep(pause).await;
-        pause = LOOK_INTERVAL / 2;
+        pause = pause_before_check(held, Duration::ZERO);
         let metrics = raft.metrics().borrow_watched().clone();
         if metrics.running_state.is_err() {
             return;
@@ -192,6 +192,8 @@ pub(crate) async fn replace_lost_leader(
         let Some(leader) = others_lead.map(ServerId) else {
             continue;
         };
+        let silence = heard.age_any(leader);
+        pause = pause_before_check(held, silence.unwrap_or_default());
         if liveness.with_keeper(|keeper| keeper.note().rejoin.is_some()) {
             continue;
         }
@@ -199,7 +201,7 @@ pub(crate) async fn replace_lost_leader(
         let patience = held.max(Duration::from_nanos(lease.declare_after_ns()));
         let voters = configured(&metrics).voters;
         let is_my_turn = |silence| is_candidate(me, leader, &voters, silence, patience);
-        if heard.age_any(leader).is_some_and(is_my_turn) {
+        if silence.is_some_and(is_my_turn) {
             pause = between_elections;
             asked.fetch_add(1, Ordering::Relaxed);
             if raft.trigger().elect(true).await.is_err() {
@@ -207,6 +209,12 @@ pub(crate) async fn replace_lost_leader(
             }
         }
     }
+}
+
+/// No election is due until the leader has been silent for `held`. The upper limit allows for a change of leader during the pause.
+fn pause_before_check(held: Duration, silence: Duration) -> Duration {
+    let remaining = held.saturating_sub(silence);
+    remaining.min(held / 2).max(LOOK_INTERVAL / 2)
 }
 
 /// True when it is this member's turn to replace `leader`, which has been silent for `silence`.
@@ -226,6 +234,14 @@ fn is_candidate(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn checks_are_frequent_only_when_an_election_may_be_due() {
+        let ms = Duration::from_millis;
+        for (silence, pause) in [(0, 450), (700, 200), (890, 50), (5000, 50)] {
+            assert_eq!(pause_before_check(ms(900), ms(silence)), ms(pause));
+        }
+    }
 
     #[test]
     fn voters_offer_themselves_one_after_the_other_when_the_leader_is_lost() {

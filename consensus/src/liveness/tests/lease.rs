@@ -8,9 +8,9 @@ fn the_lengths_follow_from_the_lease() {
     let cases = [
         (1500, 150, 1815),
         (500, 83, 805),
-        (10_000, 150, 10_400),
+        (10_000, 250, 10_400),
         (1, 33, 502),
-        (1_000_000, 150, 60_900),
+        (1_000_000, 250, 60_900),
     ];
     for (lease_ms, heartbeat_ms, declare_ms) in cases {
         let timing = Timing::new(lease_ms);
@@ -25,6 +25,7 @@ fn the_lengths_follow_from_the_lease() {
             "declaration for {lease_ms}"
         );
         assert!(timing.declare_after_ns() > timing.lease_ns + timing.lease_ns / 100);
+        assert!(2 * timing.heartbeat_ns <= timing.lowered_to(Some(0)).lease_ns);
     }
     assert_eq!(Timing::default(), Timing::new(1500));
 }

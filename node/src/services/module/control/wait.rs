@@ -16,6 +16,8 @@ use crate::services::rpc::refusal::Refusal;
 
 /// How often the reports of the servers are read while waiting.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The pause grows to this during a long wait, because each report of another server costs it a TLS handshake.
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// The state that a server must reach.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -124,6 +126,7 @@ pub(crate) async fn wait_until(
     deadline: Duration,
 ) -> Result<Vec<String>, Refusal> {
     let mut looks = Looks::new(goal.until);
+    let began = tokio::time::Instant::now();
     let settled = async {
         loop {
             let state = member.state();
@@ -142,7 +145,7 @@ pub(crate) async fn wait_until(
             if let Some(ended) = looks.end() {
                 return ended;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep((began.elapsed() / 30).clamp(LOOK_EVERY, POLL_INTERVAL_MAX)).await;
         }
     };
     let (what, why) = match tokio::time::timeout(deadline, settled).await {
