@@ -145,6 +145,9 @@ impl System {
         roles.primary.suffer(Fault::PowerCut)?;
         wait_served_by(&[roles.secondary])?;
         roles.primary.power_on()?;
+        // The daemon starts after the container engine, which can be two minutes into an emulated boot.
+        roles.primary.wait_booted()?;
+        roles.primary.exec("systemctl is-system-running --wait")?;
 
         let roles = recover("the power cut")?;
         boot::verify_handover(mirror, roles, Fault::Reboot)?;
