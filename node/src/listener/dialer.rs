@@ -39,6 +39,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The head start of each LAN before the next one. The first LAN is used while it works, and costs only this time when it does not.
 const HEAD_START: Duration = Duration::from_millis(50);
+/// The further head start of a LAN that has accepted the TCP connection. A second handshake would only add load to a busy member.
+const HANDSHAKE_HEAD_START: Duration = Duration::from_millis(300);
 const PING_EVERY: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 const STREAM_WINDOW: u32 = 8 << 20;
@@ -164,12 +166,23 @@ impl MemberDialer {
     ) -> Result<TlsStream<TcpStream>, DialError> {
         let mut lans: Vec<usize> = (0..addresses.len()).collect();
         lans.sort_by_key(|lan| *lan != preferred_lan);
+        let is_connected = &AtomicBool::new(false);
         let mut dialling: FuturesUnordered<_> = (0u32..)
             .zip(lans)
             .map(async |(turn, lan)| {
                 sleep(HEAD_START * turn).await;
-                self.dial_one(peer, lan, addresses[lan], protocol, HANDSHAKE_TIMEOUT)
-                    .await
+                if is_connected.load(Ordering::Relaxed) {
+                    sleep(HANDSHAKE_HEAD_START).await;
+                }
+                self.dial_one(
+                    peer,
+                    lan,
+                    addresses[lan],
+                    protocol,
+                    HANDSHAKE_TIMEOUT,
+                    is_connected,
+                )
+                .await
             })
             .collect();
         let mut failure = DialError::NoAddress(peer);
@@ -182,6 +195,7 @@ impl MemberDialer {
         Err(failure)
     }
 
+    /// Sets `is_connected` before the handshake.
     async fn dial_one(
         &self,
         peer: ServerId,
@@ -189,38 +203,27 @@ impl MemberDialer {
         address: SocketAddr,
         protocol: &[u8],
         limit: Duration,
+        is_connected: &AtomicBool,
     ) -> Result<TlsStream<TcpStream>, DialError> {
         let moved = self
             .moved
             .lock()
             .get(&peer)
             .and_then(|to| to.get(lan).or(to.first()).copied());
-        let dial = |address| Box::pin(self.dial_at(peer, lan, address, protocol, limit));
+        let dial = |address| {
+            Box::pin(async move {
+                let stream = connect(address, self.own.load().get(lan).copied()).await?;
+                is_connected.store(true, Ordering::Relaxed);
+                let config = self.security.client_config(protocol);
+                let name = self.security.member_name(peer);
+                handshake(stream, address, config, name, limit).await
+            })
+        };
         let both = [address]
             .into_iter()
             .chain(moved.filter(|to| *to != address));
         let (stream, _slower) = select_ok(both.map(dial)).await?;
         Ok(stream)
-    }
-
-    async fn dial_at(
-        &self,
-        peer: ServerId,
-        lan: usize,
-        address: SocketAddr,
-        protocol: &[u8],
-        limit: Duration,
-    ) -> Result<TlsStream<TcpStream>, DialError> {
-        let stream = connect(address, self.own.load().get(lan).copied()).await?;
-        let config = self.security.client_config(protocol);
-        handshake(
-            stream,
-            address,
-            config,
-            self.security.member_name(peer),
-            limit,
-        )
-        .await
     }
 }
 
@@ -230,7 +233,14 @@ impl Dialer for MemberDialer {
         self.check_not_held_back(peer)?;
         // The caller has a shorter limit, which depends on the lease.
         let stream = self
-            .dial_one(peer, lan, address, ALPN_GRPC, HANDSHAKE_DEADLINE)
+            .dial_one(
+                peer,
+                lan,
+                address,
+                ALPN_GRPC,
+                HANDSHAKE_DEADLINE,
+                &AtomicBool::new(false),
+            )
             .await?;
         Ok(Box::new(stream))
     }

@@ -254,6 +254,29 @@ async fn first_address_that_answers_is_taken() {
         .unwrap();
 }
 
+#[tokio::test]
+async fn regression_a_slow_handshake_is_not_repeated_on_the_next_lan() {
+    let (_, second) = pair();
+    let bind = async || tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let lans = [bind().await, bind().await];
+    let addresses = lans.each_ref().map(|it| it.local_addr().unwrap());
+    let (dialer, began) = (dialer(&second), Instant::now());
+    tokio::select! {
+        _ = dialer.channel(ServerId(1), &addresses) => panic!("the second LAN was never tried"),
+        _ = lans[1].accept() => assert!(began.elapsed() >= Duration::from_millis(300)),
+    }
+}
+
+#[tokio::test]
+async fn the_next_lan_is_used_when_a_handshake_hangs() {
+    let (founder, second) = pair();
+    let port = Port::of(&founder).await;
+    let hanging = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let addresses = [hanging.local_addr().unwrap(), port.address];
+    let channel = dialer(&second).channel(ServerId(1), &addresses).await;
+    assert_eq!(who_am_i(&mut channel.unwrap()).await, "2");
+}
+
 /// An address where nobody listens.
 fn nobody() -> SocketAddr {
     let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
