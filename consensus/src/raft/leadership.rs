@@ -20,7 +20,7 @@ use crate::liveness::Timing;
 use crate::liveness_shell::Liveness;
 use crate::state::ServerId;
 
-/// The pause between two checks of a leader. Other members check twice as often while an election may be due.
+/// The shortest pause between two checks of a leader. Other members check twice as often while an election may be due.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// After a hand-over this member does not hand over again for this long, because flapping links must not make leadership flap.
 const COOL_DOWN: Duration = Duration::from_secs(5);

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::RwLock;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -37,9 +38,9 @@ use crate::security::{
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 /// The handshake is computation on two machines that may be busy.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The head start of each LAN before the next one. The first LAN is used while it works, and costs only this time when it does not.
+/// The head start of each LAN before the next one. The first LAN is used while it works, and costs only this time when it is down.
 const HEAD_START: Duration = Duration::from_millis(50);
-/// The further head start of a LAN that has accepted the TCP connection. A second handshake would only add load to a busy member.
+/// The further head start of a LAN whose handshake is running. A second one would only add load to a busy member.
 const HANDSHAKE_HEAD_START: Duration = Duration::from_millis(300);
 const PING_EVERY: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
@@ -166,13 +167,14 @@ impl MemberDialer {
     ) -> Result<TlsStream<TcpStream>, DialError> {
         let mut lans: Vec<usize> = (0..addresses.len()).collect();
         lans.sort_by_key(|lan| *lan != preferred_lan);
-        let is_connected = &AtomicBool::new(false);
+        let handshakes = &RwLock::new(());
         let mut dialling: FuturesUnordered<_> = (0u32..)
             .zip(lans)
             .map(async |(turn, lan)| {
                 sleep(HEAD_START * turn).await;
-                if is_connected.load(Ordering::Relaxed) {
-                    sleep(HANDSHAKE_HEAD_START).await;
+                // A mirror has only a second to move to another LAN.
+                if protocol != ALPN_MIRROR {
+                    let _ = timeout(HANDSHAKE_HEAD_START, handshakes.write()).await;
                 }
                 self.dial_one(
                     peer,
@@ -180,7 +182,7 @@ impl MemberDialer {
                     addresses[lan],
                     protocol,
                     HANDSHAKE_TIMEOUT,
-                    is_connected,
+                    handshakes,
                 )
                 .await
             })
@@ -195,7 +197,7 @@ impl MemberDialer {
         Err(failure)
     }
 
-    /// Sets `is_connected` before the handshake.
+    /// Holds a read lock on `handshakes` during the handshake.
     async fn dial_one(
         &self,
         peer: ServerId,
@@ -203,7 +205,7 @@ impl MemberDialer {
         address: SocketAddr,
         protocol: &[u8],
         limit: Duration,
-        is_connected: &AtomicBool,
+        handshakes: &RwLock<()>,
     ) -> Result<TlsStream<TcpStream>, DialError> {
         let moved = self
             .moved
@@ -213,7 +215,7 @@ impl MemberDialer {
         let dial = |address| {
             Box::pin(async move {
                 let stream = connect(address, self.own.load().get(lan).copied()).await?;
-                is_connected.store(true, Ordering::Relaxed);
+                let _running = handshakes.try_read();
                 let config = self.security.client_config(protocol);
                 let name = self.security.member_name(peer);
                 handshake(stream, address, config, name, limit).await
@@ -239,7 +241,7 @@ impl Dialer for MemberDialer {
                 address,
                 ALPN_GRPC,
                 HANDSHAKE_DEADLINE,
-                &AtomicBool::new(false),
+                &RwLock::new(()),
             )
             .await?;
         Ok(Box::new(stream))

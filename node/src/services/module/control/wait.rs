@@ -145,7 +145,10 @@ pub(crate) async fn wait_until(
             if let Some(ended) = looks.end() {
                 return ended;
             }
-            tokio::time::sleep((began.elapsed() / 30).clamp(LOOK_EVERY, POLL_INTERVAL_MAX)).await;
+            // Frequent again before the deadline, so that a late success is not missed.
+            let elapsed = began.elapsed();
+            let pause = elapsed.min(deadline.saturating_sub(elapsed)) / 30;
+            tokio::time::sleep(pause.clamp(LOOK_EVERY, POLL_INTERVAL_MAX)).await;
         }
     };
     let (what, why) = match tokio::time::timeout(deadline, settled).await {
