@@ -401,6 +401,31 @@ fn regression_a_container_is_stopped_after_a_power_cut() {
     site.shell("s1", "test ! -e container");
 }
 
+/// Goal: a busy engine gets the time to remove its container from the standby, but a hung engine does not delay a promotion for that long.
+#[test]
+fn regression_a_slow_engine_delays_only_the_resync() {
+    let stop = "#!/bin/sh\ncd \"${SK_DIRECTORY%/*}\"\nsleep $(cat delay)\nrm -f container\n";
+    let mut site = Site::with_scripts("", "", START_CONTAINER, stop);
+    site.shell("s1", "echo 18 >delay");
+    site.arena.lab().isolate("s1").unwrap();
+    site.wait_primary("s2");
+
+    site.shell(
+        "s2",
+        "until rm container; do sleep 0.1; done; echo 600 >delay",
+    );
+    site.arena.lab_mut().kill_daemon("s2").unwrap();
+    site.arena.lab_mut().start_daemon("s2").unwrap();
+    site.shell(
+        "s2",
+        "until test -e container; do sleep 0.1; done; echo 0 >delay",
+    );
+
+    site.arena.mend().unwrap();
+    site.wait_for(&[]);
+    site.shell("s1", "test ! -e container");
+}
+
 pub(crate) fn scheduled_drill() {
     let site = Site::with(r#"drillat="*/10 * * * * *""#, PROBE, START);
     site.wait_event("the drill passed on s2", 2 * DEADLINE);

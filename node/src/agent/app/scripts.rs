@@ -28,7 +28,7 @@ use crate::paths;
 use crate::shell::cgroup::{Cgroup, CgroupError};
 use crate::shell::scripts::{ScriptEnvironment, ScriptOutcome, Scripts, write_wrappers};
 pub(crate) use asking::{ask_script, end_asked_scripts};
-use forced_stop::REPEATED_STOP_DEADLINE;
+use forced_stop::promotion_check;
 use life::{Elsewhere, Life, Watched};
 use runner::{Runner, left_running};
 use started::StartedMark;
@@ -140,7 +140,7 @@ impl Application {
     /// # Errors
     /// There is no cgroup v2, or it cannot be used.
     pub(crate) fn new(
-        member: &Member,
+        member: &Arc<Member>,
         module: &ModuleName,
         configuration: &Configuration,
         unpacked: &Path,
@@ -166,6 +166,8 @@ impl Application {
         if configuration.mode == Mode::Mirror {
             let (run, state) = (member.paths.run(), member.paths.module(module));
             application.mark = StartedMark::new(&run, &state, module.as_ref());
+            application.runner.is_promotion_due =
+                promotion_check(Arc::clone(member), module.clone());
         }
         Ok(application)
     }
@@ -192,6 +194,7 @@ impl Application {
                 uses_manager: start == Some(module::Start::Outside),
                 starts_nothing: start == Some(module::Start::Harmless),
                 is_application_outside: false,
+                is_promotion_due: Arc::new(|| true),
             },
             state: ScriptState::Stop,
             under_way: None,
@@ -425,7 +428,7 @@ impl Application {
         let (runner, mark) = (self.runner.clone(), self.mark.clone());
         self.begin(work, async move {
             if is_stop_due {
-                runner.force_stop(&mark, REPEATED_STOP_DEADLINE).await;
+                runner.stop_before_role(&mark).await;
             }
             runner.leave(from, to, limit).await;
             if to == ScriptState::Stop {

@@ -66,7 +66,7 @@ impl Report {
             (Running::Nothing, Some(record)) => match record.wanted_on(me) {
                 Wanted::Stopped => (ModuleState::Stop, Quality::NotReady, "stopped".to_owned()),
                 Wanted::Started if self.is_script_running => {
-                    let detail = "starting: prestart is running".to_owned();
+                    let detail = "starting: prestart or a stop script is running".to_owned();
                     (ModuleState::Wait, Quality::Transient, detail)
                 }
                 Wanted::Started => {

@@ -115,5 +115,13 @@ pub fn may_take_over(standing: &DaemonFacts, record: &MirrorRecord) -> bool {
         && record.wanted_on(standing.me) == Wanted::Started
 }
 
+/// True when the service waits for `me`, which has no role yet. Without a lease the record may predate a failover, so only the last
+/// in-sync copy can rely on it.
+pub fn is_promotion_due(record: &MirrorRecord, me: ServerId, has_lease: bool) -> bool {
+    record.primary.is_none_or(|primary| primary == me)
+        && record.in_sync.contains(&me)
+        && (has_lease || record.in_sync.len() == 1)
+}
+
 #[cfg(test)]
 pub(crate) mod tests;

@@ -3,14 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::state::ModuleName;
 use tokio::runtime::Handle;
+use tokio::time::sleep;
 
 use super::life::Life;
 use super::runner::Runner;
 use super::started::StartedMark;
 use super::{Application, KILL_DEADLINE, ScriptEnd, Work};
 use crate::core::app::script_order::ScriptState;
+use crate::core::mirror::goal::is_promotion_due;
 use crate::core::mirror::planner::ScriptActivity;
+use crate::member::Member;
 use crate::shell::cgroup::CgroupError;
 use crate::shell::scripts::{Run, ScriptError, ScriptOutcome};
 
@@ -21,7 +25,22 @@ const FENCED_STOP_MAX: Duration = Duration::from_secs(5);
 /// The arguments of that stop script.
 const FENCED_STOP_ARGUMENTS: [&str; 4] = ["force", "PRIM", "STOP", "stop"];
 /// The limit of a later run. The next role waits for that, and Docker allows a container 10 s to stop.
-pub(super) const REPEATED_STOP_DEADLINE: Duration = Duration::from_secs(15);
+const REPEATED_STOP_DEADLINE: Duration = Duration::from_secs(15);
+/// The limit of that run for a unit, a container or a virtual machine, while it delays only the resync. systemd allows a unit 90 s.
+const MANAGED_STOP_DEADLINE: Duration = Duration::from_secs(120);
+/// How often such a run checks whether it delays a promotion.
+const PROMOTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns true while the service is down until this server becomes primary.
+pub(super) type PromotionCheck = Arc<dyn Fn() -> bool + Send + Sync>;
+
+pub(super) fn promotion_check(member: Arc<Member>, module: ModuleName) -> PromotionCheck {
+    Arc::new(move || {
+        let (state, has_lease) = (member.state(), member.lease_remaining().is_some());
+        let record = state.modules.get(&module);
+        record.is_some_and(|record| is_promotion_due(record, member.id(), has_lease))
+    })
+}
 
 /// Judges a run of `stop_prim force`.
 fn has_succeeded(run: Result<Run, ScriptError>) -> bool {
@@ -52,6 +71,7 @@ impl Application {
         }
         let limit = match self.directories.is_empty() {
             true => Duration::MAX,
+            // A shutdown cannot interrupt this run. The start of the module repeats it, with more time.
             false => REPEATED_STOP_DEADLINE,
         };
         self.runner.force_stop(&self.mark, limit).await;
@@ -101,7 +121,7 @@ impl Application {
         let (runner, mark) = (self.runner.clone(), self.mark.clone());
         runner.note("warning: stop_prim force timed out during fencing; running it again");
         self.begin(Work::Stop, async move {
-            runner.force_stop(&mark, REPEATED_STOP_DEADLINE).await;
+            runner.stop_before_role(&mark).await;
             runner.kill().await;
             (ScriptEnd::Changed, Life::Unwatched)
         });
@@ -137,8 +157,35 @@ impl Application {
 }
 
 impl Runner {
+    /// Runs `stop_prim force` while the next role waits for it.
+    pub(super) async fn stop_before_role(&self, mark: &StartedMark) {
+        if !self.uses_manager {
+            return self.force_stop(mark, REPEATED_STOP_DEADLINE).await;
+        }
+        tokio::select! {
+            () = self.force_stop(mark, MANAGED_STOP_DEADLINE) => {}
+            () = self.promotion_overdue() => {
+                self.kill().await;
+                self.record_stop(mark, false);
+            }
+        }
+    }
+
+    /// Returns when a promotion is due, but not before [`REPEATED_STOP_DEADLINE`]. Two checks in a row must agree, because a server that
+    /// reconnects can get its lease before it learns of the failover.
+    async fn promotion_overdue(&self) {
+        sleep(REPEATED_STOP_DEADLINE - PROMOTION_CHECK_INTERVAL).await;
+        loop {
+            let was_due = (self.is_promotion_due)();
+            sleep(PROMOTION_CHECK_INTERVAL).await;
+            if was_due && (self.is_promotion_due)() {
+                return;
+            }
+        }
+    }
+
     /// Runs `stop_prim force` for `forcestoptimeout`, but no longer than `limit`.
-    pub(super) async fn force_stop(&self, mark: &StartedMark, limit: Duration) {
+    async fn force_stop(&self, mark: &StartedMark, limit: Duration) {
         let Some(user) = &self.user else {
             return mark.clear();
         };

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use module::User;
 use parking_lot::Mutex;
 
+use super::forced_stop::PromotionCheck;
 use super::helpers::{Helpers, PRESTART};
 use super::{KILL_DEADLINE, ScriptEnd};
 use crate::agent::app::open_files::{Occupancy, holder_of};
@@ -44,6 +45,7 @@ pub(super) struct Runner {
     pub(super) starts_nothing: bool,
     /// The application runs outside the cgroup, so only the exit status of its stop script shows that it has stopped.
     pub(super) is_application_outside: bool,
+    pub(super) is_promotion_due: PromotionCheck,
 }
 
 impl Runner {

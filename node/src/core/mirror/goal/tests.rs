@@ -161,3 +161,18 @@ fn only_a_fresh_wanted_holder_of_an_in_sync_copy_proposes_itself() {
         "first start: an operator says whose copy counts"
     );
 }
+
+#[test]
+fn a_promotion_is_due_only_for_a_copy_that_could_serve_now() {
+    for (primary, in_sync, has_lease, expected) in [
+        (Some(ME), &[ME, PEER][..], true, true),
+        (Some(ME), &[ME, PEER], false, false),
+        (Some(ME), &[ME], false, true),
+        (None, &[ME, PEER], true, true),
+        (None, &[PEER], true, false),
+        (Some(PEER), &[ME, PEER], true, false),
+    ] {
+        let is_due = is_promotion_due(&record(7, primary, in_sync), ME, has_lease);
+        assert_eq!(is_due, expected, "{primary:?} {in_sync:?} {has_lease}");
+    }
+}
