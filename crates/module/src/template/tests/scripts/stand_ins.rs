@@ -212,6 +212,22 @@ fn podman_is_taken_when_it_is_asked_for() {
     was_called(&server, "docker ps");
 }
 
+#[test]
+fn compose_is_tested_only_if_it_has_an_alternative() {
+    let programs = [
+        ("docker", r#"[[ "$1" != compose ]]"#),
+        ("docker-compose", "exit 1"),
+        ("podman", "echo c1"),
+        ("podman-compose", ""),
+    ];
+    let server = Server::with("compose", &programs);
+    run(&server, "start_prim", &[("ENGINE", "any")]);
+    was_called(
+        &server,
+        "docker-compose version\npodman-compose --project-name app",
+    );
+}
+
 /// The container exits after two polls, unless its port is open before.
 #[test]
 fn regression_compose_waits_for_the_port_and_keeps_the_last_output() {
