@@ -378,10 +378,8 @@ impl Daemon {
         author: &str,
     ) -> anyhow::Result<Arc<Member>> {
         let security = Arc::new(Security::load(&self.paths.identity(), &identity)?);
-        let dialer = Arc::new(MemberDialer::new(
-            Arc::clone(&security),
-            identity.addresses.clone(),
-        ));
+        let dialer = MemberDialer::new(Arc::clone(&security), identity.addresses.clone());
+        let dialer = Arc::new(dialer.with_lease(identity.lease_ms));
         let incarnation = self.next_incarnation().with_context(|| {
             let state = self.paths.state();
             format!("record this start in {}", state.display())

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
+use consensus::liveness::Timing;
 use consensus::state::ServerId;
 use consensus::{BoxStream, Dialer};
 use futures_util::StreamExt as _;
@@ -54,6 +55,8 @@ pub struct MemberDialer {
     /// New addresses of members that the cluster state does not have yet.
     moved: Arc<Mutex<BTreeMap<ServerId, Vec<SocketAddr>>>>,
     is_held_back: AtomicBool,
+    /// The handshake limit of a call.
+    call_handshake: Duration,
 }
 
 impl MemberDialer {
@@ -65,7 +68,15 @@ impl MemberDialer {
             own: Arc::new(ArcSwap::from_pointee(own)),
             moved: Arc::default(),
             is_held_back: AtomicBool::new(false),
+            call_handshake: HANDSHAKE_TIMEOUT,
         }
+    }
+
+    /// Gives the handshakes of calls more time with a long lease.
+    #[must_use]
+    pub fn with_lease(mut self, lease_ms: u64) -> MemberDialer {
+        self.call_handshake = HANDSHAKE_TIMEOUT * Timing::new(lease_ms).patience();
+        self
     }
 
     /// Dials from other addresses from now on.
@@ -149,6 +160,7 @@ impl MemberDialer {
             own: Arc::clone(&self.own),
             moved: Arc::clone(&self.moved),
             is_held_back: AtomicBool::new(false),
+            call_handshake: self.call_handshake,
         };
         let (dialer, known) = (Arc::new(dialer), Arc::new(addresses.to_vec()));
         over(first, move || {
@@ -173,18 +185,14 @@ impl MemberDialer {
             .map(async |(turn, lan)| {
                 sleep(HEAD_START * turn).await;
                 // A mirror has only a second to move to another LAN.
-                if protocol != ALPN_MIRROR {
+                let limit = if protocol == ALPN_MIRROR {
+                    HANDSHAKE_TIMEOUT
+                } else {
                     let _ = timeout(HANDSHAKE_HEAD_START, handshakes.write()).await;
-                }
-                self.dial_one(
-                    peer,
-                    lan,
-                    addresses[lan],
-                    protocol,
-                    HANDSHAKE_TIMEOUT,
-                    handshakes,
-                )
-                .await
+                    self.call_handshake
+                };
+                self.dial_one(peer, lan, addresses[lan], protocol, limit, handshakes)
+                    .await
             })
             .collect();
         let mut failure = DialError::NoAddress(peer);

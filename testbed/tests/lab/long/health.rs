@@ -161,3 +161,24 @@ fn alone_a_hundred_idle_modules_cost_a_tenth_of_a_core() {
     println!("percent of a core on the primary and the standby: {percents:.1?}");
     assert!(percents.iter().all(|it| *it <= 10.0));
 }
+
+/// Goal: with the lease `wide`, a server that takes more than a second to respond is not shown as UNKNOWN.
+#[test]
+fn regression_a_slow_server_is_shown_with_the_wide_lease() {
+    let site = Site::with("", "", health::START);
+    site.run("cluster lease wide --settle 1");
+    site.wait_for(&[]);
+    let lab = site.arena.lab();
+    let pid = lab.server("s1").unwrap().daemon_pid().unwrap();
+    lab.freeze_daemon("s1").unwrap();
+    let mut resume = std::process::Command::new("sh")
+        .args(["-c", &format!("sleep 1.5; kill -CONT {pid}")])
+        .spawn()
+        .unwrap();
+    let shown = site.run("module status web");
+    assert!(resume.wait().unwrap().success());
+    assert!(
+        shown.contains("PRIM") && shown.contains("SECOND"),
+        "{shown}"
+    );
+}

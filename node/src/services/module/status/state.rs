@@ -10,6 +10,7 @@ use api::v1::{
     CopyPlace, FilterReply, ModuleListReply, ModuleState, ModuleStateReply, ModuleStateRequest,
     Quality, RuleReply, ServerModuleReply, WindowReply,
 };
+use consensus::liveness::Timing;
 use consensus::state::{ClusterState, MirrorRecord, Outline, ServerId};
 use fs_mirror::CacheMode;
 use fs_mirror::stream::stats::ReplicationStats;
@@ -147,7 +148,8 @@ pub(crate) async fn of_server(
     if server == member.id() {
         return own(daemon, member, state, record);
     }
-    match tokio::time::timeout(REPORT_DEADLINE, ask(member, record, server, false)).await {
+    let deadline = report_deadline(member, server);
+    match tokio::time::timeout(deadline, ask(member, record, server, false)).await {
         Ok(Some(reply)) => reply,
         Ok(None) | Err(_) => ServerModuleReply {
             server: state.name_of(server),
@@ -159,6 +161,15 @@ pub(crate) async fn of_server(
             drained: is_drained(state, record, server),
             ..ServerModuleReply::default()
         },
+    }
+}
+
+/// A long lease is chosen for slow servers, so a command waits longer for one that still sends heartbeats.
+fn report_deadline(member: &Member, server: ServerId) -> Duration {
+    let extended = REPORT_DEADLINE * Timing::new(member.identity.lease_ms).patience();
+    match member.consensus.last_contact(server) {
+        Some(age) if age <= extended => extended,
+        Some(_) | None => REPORT_DEADLINE,
     }
 }
 
@@ -176,7 +187,7 @@ pub(crate) async fn filter_of(
 ) -> Option<FilterReply> {
     if server != member.id() {
         let asked = ask(member, record, server, true);
-        return tokio::time::timeout(REPORT_DEADLINE, asked)
+        return tokio::time::timeout(report_deadline(member, server), asked)
             .await
             .ok()??
             .filter;
