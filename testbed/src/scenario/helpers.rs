@@ -12,15 +12,18 @@ use std::fs;
 
 const WATCHING: &str = r#"<errd polltimer="1s"><proc name="sk_helper" class="pre" action="restart"/></errd>
 <failover period="100ms" handle_time="100ms">unhelped: if (custom.helper == down) then wait();</failover></service>"#;
-/// After the call `stand`, its helper stands in the directory, and the module waits for the next one.
+/// After the call `stand`, its helper stands in the directory, and the module waits for the next one. The run that starts it
+/// continues after it has ended the wait.
 const PRESTART: &str = r#"#!/bin/sh
-if rm "$SAFEUSERVAR/stand"; then
+echo >>"$SAFEUSERVAR/begun"
+if mv "$SAFEUSERVAR/stand" "$SAFEUSERVAR/slow"; then
     skcli module set -r custom.helper -v down
     cd "$SK_DIRECTORY"
     sleep 1000 &
 else
     "$SAFEUSERBIN/sk_helper" &
     skcli module set -r custom.helper -v up
+    if rm "$SAFEUSERVAR/slow"; then sleep 1; fi
 fi
 echo $! >>"$SAFEUSERVAR/ran"
 "#;
@@ -143,6 +146,11 @@ fn expect_starts(arena: &Arena, expected: [usize; 2]) -> anyhow::Result<()> {
                     .ok_or(started)
             },
         )?;
+        let begun = fs::read(ran(arena, server, MODULE).with_file_name("begun"))?.len();
+        ensure!(
+            begun == expected,
+            "prestart was interrupted on {server}: {begun} runs began, {expected} finished"
+        );
         call(arena, server, "ping")?;
         let living = living(arena, server)?;
         ensure!(living.len() == 1, "helpers on {server}: {living:?}");

@@ -453,6 +453,9 @@ impl Application {
         if !self.runner.has_scripts_between(from, to) {
             return;
         }
+        if from == ScriptState::Wait && self.runner.has_lost_helpers() {
+            self.runner.note_begin(helpers::PRESTART);
+        }
         let runner = self.runner.clone();
         self.beside = Some(tokio::spawn(async move {
             if from == ScriptState::Wait {

@@ -1,5 +1,7 @@
 //! The scripts that belong to the state of the module on this server, not to the application alone.
 
+use std::time::Duration;
+
 use consensus::state::MirrorRecord;
 
 use super::Role;
@@ -12,6 +14,9 @@ use crate::agent::app::scripts::Application;
 use crate::core::app::script_order::ScriptState;
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::plan::Stage;
+
+/// A promotion interrupts an older `prestart` of a secondary, which may be waiting for a writable directory.
+const SECONDARY_PRESTART_MAX: Duration = Duration::from_secs(5);
 
 /// Runs the scripts for the module's state on this server; true when the next step must wait for them.
 pub(super) fn run(
@@ -50,6 +55,18 @@ pub(super) fn run(
             }
             false
         }
+    }
+}
+
+/// True while the next role must wait for a repeated `prestart`. Otherwise the script would be killed halfway, only to run again.
+pub(super) fn awaits_prestart(application: &Application, role: &Role, goal: Goal) -> bool {
+    let Some(age) = application.repeated_prestart_age() else {
+        return false;
+    };
+    match (role, goal) {
+        (Role::Nothing, Goal::Follow | Goal::Lead { .. }) => true,
+        (Role::Secondary(_), Goal::Follow | Goal::Lead { .. }) => age < SECONDARY_PRESTART_MAX,
+        (Role::Primary(_), _) | (_, Goal::Down | Goal::HandOver { .. } | Goal::Fence) => false,
     }
 }
 

@@ -71,10 +71,18 @@ impl Application {
     pub(crate) fn revive_helpers(&mut self) -> bool {
         let is_due = self.must_revive_helpers() && !self.is_busy() && !self.is_changing_beside();
         if is_due {
+            // The agent may choose its next step before the task runs.
+            self.runner.note_begin(PRESTART);
             let runner = self.runner.clone();
             self.beside = Some(tokio::spawn(async move { runner.prestart().await }));
         }
         is_due
+    }
+
+    /// How long a repeated `prestart` has been running in the background, if it is.
+    pub(crate) fn repeated_prestart_age(&self) -> Option<Duration> {
+        let (script, since) = self.runner.last_begun.lock().clone()?;
+        (script == PRESTART && self.is_changing_beside()).then(|| since.elapsed())
     }
 
     /// Kills the helpers unless it is certain that none of them uses a replicated directory.

@@ -74,7 +74,7 @@ impl Runner {
         }
     }
 
-    fn note_begin(&self, script: &str) {
+    pub(super) fn note_begin(&self, script: &str) {
         *self.last_begun.lock() = Some((script.to_owned(), Instant::now()));
     }
 

@@ -26,7 +26,14 @@ const DRAIN_DEADLINE: Duration = Duration::from_secs(10);
 impl MirrorAgent {
     /// Does one thing; true when the situation should be looked at again at once.
     pub(super) async fn act(&mut self, view: &View<'_>, goal: Goal) -> bool {
+        let awaits_prestart =
+            script_states::awaits_prestart(&self.installed.application, &self.role, goal);
         match self.planner.next(view, goal) {
+            Next::Wait if awaits_prestart => false,
+            Next::Prepare | Next::InOrder(_) if awaits_prestart => {
+                self.pause(SCRIPTS_LOOK);
+                false
+            }
             Next::Wait => self.tend_helpers(goal).await,
             Next::EndStart => {
                 match self.role.is_primary() {
