@@ -15,8 +15,8 @@ use crate::core::app::script_order::ScriptState;
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::plan::Stage;
 
-/// A promotion interrupts an older `prestart` of a secondary, which may be waiting for a writable directory.
-const SECONDARY_PRESTART_MAX: Duration = Duration::from_secs(5);
+/// A role change interrupts a repeated `prestart` of this age. It may hang, for example on the read-only directory of a secondary.
+const PRESTART_GRACE: Duration = Duration::from_secs(5);
 
 /// Runs the scripts for the module's state on this server; true when the next step must wait for them.
 pub(super) fn run(
@@ -60,14 +60,10 @@ pub(super) fn run(
 
 /// True while the next role must wait for a repeated `prestart`. Otherwise the script would be killed halfway, only to run again.
 pub(super) fn awaits_prestart(application: &Application, role: &Role, goal: Goal) -> bool {
-    let Some(age) = application.repeated_prestart_age() else {
-        return false;
-    };
-    match (role, goal) {
-        (Role::Nothing, Goal::Follow | Goal::Lead { .. }) => true,
-        (Role::Secondary(_), Goal::Follow | Goal::Lead { .. }) => age < SECONDARY_PRESTART_MAX,
-        (Role::Primary(_), _) | (_, Goal::Down | Goal::HandOver { .. } | Goal::Fence) => false,
-    }
+    let age = application.repeated_prestart_age();
+    !role.is_primary()
+        && matches!(goal, Goal::Follow | Goal::Lead { .. })
+        && age.is_some_and(|age| age < PRESTART_GRACE)
 }
 
 /// Looks after the helpers while no step is due; true when `prestart` has begun again. `may_wait_for_them`: a `wait` rule keeps this primary
