@@ -1,8 +1,17 @@
 # shellcheck shell=bash
 # The network of the RHEL family: NetworkManager owns the interfaces, and firewalld has the rules of docs/guide/requirements.md.
 
+# Each reload parses about 200 service definitions. A loaded, emulated guest cannot do that within the 25 s that firewall-cmd waits.
+# Keeps ours, those that a zone or policy names, and netbios-ns, which samba-client includes.
+remove_unused_services() {
+    local used
+    used="$(grep -rhoP '<service name=.\K[\w-]+' /usr/lib/firewalld/{zones,policies} | paste -sd '|')"
+    find /usr/lib/firewalld/services -regextype posix-extended -type f ! -regex ".*/(sidekick.*|netbios-ns|$used)\.xml" -delete
+}
+
 prepare() {
     local card own
+    remove_unused_services
     for card in eth0 eth1; do
         own="$(sed -n 's/^Address=//p' "/etc/systemd/network/$card.network")"
         nmcli --offline connection add type ethernet con-name "$card" ifname "$card" ip4 "$own" ipv6.method disabled |
