@@ -39,6 +39,7 @@ pub(crate) mod names;
 mod on_behalf;
 mod other_names;
 pub(crate) mod page_cache;
+mod removed;
 mod rename;
 pub(crate) mod room;
 mod send_ahead;

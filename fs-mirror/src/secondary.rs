@@ -21,6 +21,7 @@ use crate::Epoch;
 use crate::Gate;
 use crate::copy::{OnFound, UseId};
 use crate::fs::{Fs, MountAccess};
+use crate::mount::fuse::Answer;
 use crate::mount::{Mount, MountEnd, MountError, THREADS_DEFAULT, UnmountError};
 use crate::secondary::session::{
     AcceptError, ApplySession, EndCause, OnReceipt, SessionFigures, SessionOptions,
@@ -82,6 +83,7 @@ pub struct Secondary {
     use_id: UseId,
     events: Arc<SecondaryEventSink>,
     mount: Option<Mount>,
+    readers: std::sync::Weak<Fs<Answer>>,
     is_mount_lost: Arc<AtomicBool>,
     on_receipt: Arc<OnReceipt>,
     running: Arc<Mutex<FollowingState>>,
@@ -142,6 +144,7 @@ impl Secondary {
             on_fault,
         );
         let fs = Arc::new(fs.map_err(SecondaryStartError::Directory)?);
+        let readers = Arc::downgrade(&fs);
         let mut mount = Mount::start(fs, copy.directory(), THREADS_DEFAULT)?;
         let use_id = copy.begin_use(false);
         let is_mount_lost = Arc::new(AtomicBool::new(false));
@@ -164,6 +167,7 @@ impl Secondary {
             use_id,
             events,
             mount: Some(mount),
+            readers,
             is_mount_lost,
             on_receipt: Arc::default(),
             running: Arc::default(),
@@ -221,6 +225,7 @@ impl Secondary {
         let options = SessionOptions {
             diverged_since,
             on_receipt: self.on_receipt.clone(),
+            readers: self.readers.clone(),
             workers: self.copy.tuning().get().workers,
         };
         let session = ApplySession::accept(self.copy.clone(), link, hello, options, on_end)?;

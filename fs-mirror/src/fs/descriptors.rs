@@ -136,7 +136,7 @@ impl Descriptors {
     }
 
     /// Closes the descriptors that read-only mounts keep and do not use right now. The kernel is not told when replication removes a
-    /// file, so one that a reader has looked at keeps its room on the disk until then.
+    /// directory, so one that a reader has looked at keeps its inode until then. For files, see `removed.rs`.
     pub(crate) fn close_those_of_readers(&self) {
         let mut of_readers = Vec::new();
         self.queue.lock().retain(|held| {
@@ -310,7 +310,8 @@ impl HeldObject {
                 return Ok(fd);
             }
             let (Some(handle), Some(mount)) = (&state.handle, &self.volume.mount) else {
-                unreachable!("only an object with a handle is closed")
+                // It was released.
+                return Err(Errno::STALE);
             };
             let flags = OFlags::PATH | OFlags::NOFOLLOW;
             let open = || handle.open(mount, flags);
@@ -354,13 +355,23 @@ impl HeldObject {
             if state.fd.is_some() {
                 return Ok(());
             }
-            if FileHandle::of(&fd).ok() != state.handle {
+            if state.handle.is_none() || FileHandle::of(&fd).ok() != state.handle {
                 return Err(fd);
             }
             state.fd = Some(Arc::new(fd));
         }
         self.volume.descriptors.add(self);
         Ok(())
+    }
+
+    /// Closes the descriptor of an object that has left the tree. A request in progress keeps its own reference.
+    pub(crate) fn release(&self) {
+        if self.state.lock().fd.take().is_some() {
+            self.volume
+                .descriptors
+                .objects
+                .fetch_sub(1, Ordering::Relaxed);
+        }
     }
 
     /// Puts another descriptor of the object in the place of the open one.

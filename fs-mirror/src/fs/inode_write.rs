@@ -304,6 +304,7 @@ impl<C: Completion> Fs<C> {
             self.write_back_replaced(&handle);
         }
         self.files.remove(id);
+        self.release_if_removed(&handle.inode);
     }
 
     /// ext4 and XFS start writeback when a file that was truncated and rewritten is closed, so that a power cut does not leave it empty.

@@ -39,7 +39,7 @@ impl NodeId {
 pub(crate) struct Inode {
     pub(crate) node: NodeId,
     pub(crate) kind: FileType,
-    held: Arc<HeldObject>,
+    pub(super) held: Arc<HeldObject>,
     /// Held across a local change of data or attributes and its shipping: the order on the wire is the order here.
     pub(crate) order: Mutex<Order>,
     pub(crate) binding: Binding,

@@ -49,6 +49,10 @@ impl CacheUsers {
         is_uncached
     }
 
+    pub(super) fn is_open(&self) -> bool {
+        self.counts.lock().open > 0
+    }
+
     /// Calls `access` if the file has an uncached writer.
     pub(super) fn with_unloaded<T>(
         &self,

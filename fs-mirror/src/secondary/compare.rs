@@ -347,6 +347,14 @@ fn remove(tree: &ObjectTree, directory: Parent<'_>, name: &[u8]) -> Result<(), A
 
 /// Removes a name that is not a directory; false when it is one.
 fn is_unlinked(tree: &ObjectTree, directory: Parent<'_>, name: &[u8]) -> Result<bool, ApplyError> {
+    tree.removing(directory.fd, name, || save_or_unlink(tree, directory, name))
+}
+
+fn save_or_unlink(
+    tree: &ObjectTree,
+    directory: Parent<'_>,
+    name: &[u8],
+) -> Result<bool, ApplyError> {
     if local::is_set_aside(tree, directory, name)? {
         return Ok(true);
     }

@@ -21,8 +21,8 @@ pub(crate) mod tree;
 mod tests;
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -36,7 +36,9 @@ use crate::Epoch;
 use crate::copy::EpochError;
 use crate::copy::apply_error::during;
 use crate::copy::aside::Keeper;
+use crate::fs::Fs;
 use crate::fs::room::{ReserveKeeper, Room};
+use crate::mount::fuse::Answer;
 use crate::stream::link::{Link, LinkError};
 use crate::stream::wire::{Hello, HelloReply, Message, RefusalReason, WireError};
 
@@ -53,6 +55,8 @@ pub struct SessionOptions {
     pub diverged_since: Option<Epoch>,
     /// Which changes may be acknowledged before they are applied; may change while the session runs.
     pub on_receipt: Arc<OnReceipt>,
+    /// The file system of the read-only mount, which is notified of removed files.
+    pub readers: Weak<Fs<Answer>>,
 }
 
 impl Default for SessionOptions {
@@ -61,6 +65,7 @@ impl Default for SessionOptions {
             workers: crate::TuningValues::default().workers,
             diverged_since: None,
             on_receipt: Arc::default(),
+            readers: Weak::new(),
         }
     }
 }
@@ -244,8 +249,8 @@ impl ApplySession {
                 return Err(error);
             }
         };
-        let tree =
-            ObjectTree::new(root, keeper.clone(), copy.clone()).map_err(AcceptError::Directory)?;
+        let tree = ObjectTree::new(root, keeper.clone(), copy.clone(), options.readers.clone())
+            .map_err(AcceptError::Directory)?;
         let room = Room::of(&copy, ReserveKeeper::Secondary).map_err(during("open the directory"));
         let room = room.map_err(AcceptError::Directory)?;
         link.send_message(hello.epoch, &Message::HelloReply(HelloReply::Accepted))?;

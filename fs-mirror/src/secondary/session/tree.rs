@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, RenameFlags, ResolveFlags, Stat};
 use rustix::io::Errno;
@@ -14,9 +14,11 @@ use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::Keeper;
 use crate::copy::{Border, InodeKey};
+use crate::fs::Fs;
 use crate::fs::covered::open_covered;
 use crate::fs::descriptors::{Descriptors, Volume};
 use crate::fs::unnamed::open_unnamed;
+use crate::mount::fuse::Answer;
 use crate::secondary::session::apply::with_room_of_readers;
 use crate::secondary::session::object::{Object, OpenFiles};
 use crate::stream::change::{Attributes, FileId, Kind};
@@ -42,6 +44,7 @@ pub(crate) struct ObjectTree {
     keeper: Option<Arc<Keeper>>,
     pub(crate) copy: Arc<Copy>,
     is_doubted: bool,
+    readers: Weak<Fs<Answer>>,
     pub(crate) border: Option<Border>,
 }
 
@@ -52,6 +55,7 @@ impl ObjectTree {
         root: OwnedFd,
         keeper: Option<Arc<Keeper>>,
         copy: Arc<Copy>,
+        readers: Weak<Fs<Answer>>,
     ) -> Result<ObjectTree, ApplyError> {
         let stat = rustix::fs::fstat(&root).map_err(during("stat"))?;
         let descriptors = Descriptors::of_process();
@@ -65,6 +69,7 @@ impl ObjectTree {
             open_files: Arc::new(open_files),
             keeper,
             is_doubted: copy.is_doubted(),
+            readers,
             border: copy.border(),
             copy,
         };
@@ -257,7 +262,25 @@ impl ObjectTree {
         self.keep_own(place)?;
         let _victim = self.victim(place)?;
         let directory = self.directory(place.parent)?.fd()?;
-        rustix::fs::unlinkat(&*directory, place.name, AtFlags::empty()).map_err(during("unlink"))
+        self.removing(&directory, place.name, || {
+            rustix::fs::unlinkat(&*directory, place.name, AtFlags::empty())
+        })
+        .map_err(during("unlink"))
+    }
+
+    /// Runs `remove`, which takes `name` from its file, and then makes the read-only mount release that file.
+    pub(crate) fn removing<T>(
+        &self,
+        directory: &OwnedFd,
+        name: &[u8],
+        remove: impl FnOnce() -> T,
+    ) -> T {
+        let stat = rustix::fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW);
+        let result = remove();
+        if let (Ok(stat), Some(readers)) = (stat, self.readers.upgrade()) {
+            readers.on_removed(stat.st_ino);
+        }
+        result
     }
 
     pub(crate) fn rmdir(&self, place: NameInDirectory<'_>) -> Result<(), ApplyError> {
@@ -288,8 +311,10 @@ impl ObjectTree {
             self.keep_own(to)?;
             self.victim(to)?
         };
-        rustix::fs::renameat_with(&*old, from.name, &*new, to.name, flags)
-            .map_err(during("rename"))?;
+        self.removing(&new, to.name, || {
+            rustix::fs::renameat_with(&*old, from.name, &*new, to.name, flags)
+        })
+        .map_err(during("rename"))?;
         if let Some((object, _)) = victim.filter(|(object, _)| object.is_directory()) {
             object.mark_removed();
         }
