@@ -323,6 +323,11 @@ impl<C: Completion> Fs<C> {
         (paths, unknown.len())
     }
 
+    /// True if the kernel may hold changes of shared mappings. With `cache="writeback"` they stay there like all other writes.
+    pub(crate) fn may_have_mapped_changes(&self) -> bool {
+        !self.gathers_writes() && self.files.any(|file| file.may_be_mapped)
+    }
+
     /// The files that somebody has open.
     pub(crate) fn open_files(&self) -> Vec<NodeId> {
         let files = self.files.all();

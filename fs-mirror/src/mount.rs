@@ -9,6 +9,7 @@ mod control;
 mod cover;
 mod inner;
 mod label;
+pub(crate) mod mapped;
 pub(crate) mod overlay;
 mod program;
 mod served;

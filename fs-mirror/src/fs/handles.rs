@@ -20,6 +20,8 @@ pub(crate) struct OpenFile {
     pub(crate) inode: Arc<Inode>,
     pub(crate) file: OwnedFd,
     pub(crate) is_writable: bool,
+    /// Opened with `O_RDWR`, which a writable shared mapping needs. The kernel keeps the handle as long as the mapping.
+    pub(super) may_be_mapped: bool,
     /// Opened with `O_SYNC` or `O_DSYNC`.
     pub(super) is_synchronous: bool,
     /// Opened with `O_DIRECT`: the kernel keeps no pages, and sends no fsync after a synchronous write.
@@ -95,6 +97,15 @@ impl<T> Handles<T> {
     /// Everything that is open.
     pub(crate) fn all(&self) -> Vec<Arc<T>> {
         self.slots.read().open.iter().flatten().cloned().collect()
+    }
+
+    pub(super) fn any(&self, matches: impl Fn(&T) -> bool) -> bool {
+        self.slots
+            .read()
+            .open
+            .iter()
+            .flatten()
+            .any(|it| matches(it))
     }
 
     /// How many are open.

@@ -80,6 +80,7 @@ impl<C: Completion> Fs<C> {
             inode,
             file,
             is_writable: flags & OFlags::ACCMODE != OFlags::RDONLY,
+            may_be_mapped: flags & OFlags::ACCMODE == OFlags::RDWR,
             is_synchronous: flags.intersects(OFlags::DSYNC),
             is_direct: flags.contains(OFlags::DIRECT),
             opened_by: acting_for(),

@@ -13,11 +13,12 @@ use crate::Copy;
 use crate::fs::Fs;
 use crate::fs::shipping::Shipping;
 use crate::mount::fuse::Answer;
+use crate::mount::mapped::MappedPages;
 
 /// How often modification times of files that stay open are shipped.
 const TIMES_SWEPT_EVERY: Duration = Duration::from_secs(1);
 
-/// Ships the times of files that stay open, unbinds files that nobody uses, and has old marks saved, now and then.
+/// Ships the times and mapped pages of files that stay open, unbinds files that nobody uses, and has old marks saved, now and then.
 pub(super) struct Sweeper {
     wakeup: Arc<(Mutex<bool>, Condvar)>,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -34,11 +35,15 @@ impl Sweeper {
         let thread = std::thread::Builder::new()
             .name("mirror-times".into())
             .spawn(move || {
+                let mut mapped = MappedPages::new(copy.directory());
                 let (is_stopped, changed) = &*waiting;
                 let mut stopped = is_stopped.lock();
                 while !*stopped {
                     changed.wait_for(&mut stopped, crate::tick::until_tick(TIMES_SWEPT_EVERY));
                     parking_lot::MutexGuard::unlocked(&mut stopped, || {
+                        if fs.may_have_mapped_changes() {
+                            mapped.write_back();
+                        }
                         copy.save_marks_if_due(Instant::now(), replicator.session() == 0);
                         fs.sweep_times();
                         fs.limit_bindings();

@@ -1,0 +1,81 @@
+//! Makes the kernel write back the pages that programs have changed through shared mappings, which it would otherwise keep for 30 s.
+//!
+//! FUSE reports neither a mapping nor a dirty page. But only a file that is open for reading and writing can have one, and `syncfs` on the
+//! mount writes all of them without syncing a disk. The daemon must not call that itself (`program.rs`). It keeps a shell for the purpose,
+//! because each process that the daemon starts costs a copy of all its descriptors.
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+/// Exits with the daemon, whose pipe is its input.
+const SCRIPT: &str = r#"while read -r _; do sync -f "$1"; done"#;
+
+pub(crate) struct MappedPages {
+    mount_point: PathBuf,
+    shell: Option<Child>,
+    has_failed: bool,
+}
+
+impl MappedPages {
+    pub(crate) fn new(mount_point: &Path) -> MappedPages {
+        MappedPages {
+            mount_point: mount_point.to_owned(),
+            shell: None,
+            has_failed: false,
+        }
+    }
+
+    /// Does not wait. At most one request is queued behind the one in progress.
+    pub(crate) fn write_back(&mut self) {
+        let requested = self.request();
+        if let Err(error) = &requested {
+            self.stop();
+            if !self.has_failed {
+                tracing::warn!(%error, "could not write back the shared mappings in {}; retrying every second", self.mount_point.display());
+            }
+        }
+        self.has_failed = requested.is_err();
+    }
+
+    fn request(&mut self) -> io::Result<()> {
+        let shell = match &mut self.shell {
+            Some(shell) => shell,
+            none => none.insert(
+                Command::new("/bin/sh")
+                    .args(["-c", SCRIPT, "sidekick-writeback"])
+                    .arg(&self.mount_point)
+                    .current_dir("/")
+                    .stdin(Stdio::piped())
+                    .stdout(Stdio::null())
+                    .stderr(Stdio::null())
+                    .spawn()?,
+            ),
+        };
+        let is_running = shell.try_wait()?.is_none();
+        let input = shell
+            .stdin
+            .as_mut()
+            .filter(|_| is_running)
+            .ok_or(io::ErrorKind::BrokenPipe)?;
+        match rustix::io::ioctl_fionread(&*input)? {
+            0 => input.write_all(b"\n"),
+            _ => Ok(()),
+        }
+    }
+
+    /// A `sync` in progress exits with the mount at the latest.
+    fn stop(&mut self) {
+        if let Some(mut shell) = self.shell.take()
+            && let Err(error) = shell.kill().and_then(|()| shell.wait())
+        {
+            tracing::debug!(%error, "could not stop the shell that writes back shared mappings");
+        }
+    }
+}
+
+impl Drop for MappedPages {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
