@@ -25,6 +25,7 @@ pub(crate) mod offline;
 mod opened;
 mod presence;
 mod probing;
+mod proof;
 mod sealed;
 mod unmarked;
 pub(crate) mod walk;
@@ -198,7 +199,7 @@ pub struct Copy {
     border: Option<Border>,
     tuning: Arc<Tuning>,
     disk: Disk,
-    custody: Arc<Custody>,
+    pub(crate) custody: Arc<Custody>,
     aside: Aside,
     pub(crate) journal: Arc<Journal>,
     pub(crate) unmarked: Arc<Unmarked>,

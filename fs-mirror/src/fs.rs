@@ -197,6 +197,7 @@ pub struct Fs<C: Completion> {
     needs_whole_listing: AtomicBool,
     journal: Arc<Journal>,
     unmarked: Arc<Unmarked>,
+    custody: Arc<crate::copy::Custody>,
     calls: Arc<DiskCalls>,
 }
 
@@ -291,6 +292,7 @@ impl<C: Completion> Fs<C> {
             on_use_session: AtomicU64::new(0),
             journal: Arc::clone(&copy.journal),
             unmarked: Arc::clone(&copy.unmarked),
+            custody: Arc::clone(&copy.custody),
             calls: Arc::clone(&copy.calls),
         })
     }

@@ -137,6 +137,11 @@ impl Journal {
         Ok(journal)
     }
 
+    /// True if the copy, whose directory has the change time `stamp`, was rolled back behind its last checkpoint.
+    pub(crate) fn is_ahead_of(directory: &Path, stamp: (i64, i64)) -> bool {
+        matches!(JournalFile::open(directory), Ok(Some((_, heading, _))) if heading.stamp > stamp)
+    }
+
     /// Removes the journal of a copy that is not open. Durable on return.
     pub(crate) fn discard(directory: &Path) -> io::Result<()> {
         JournalFile::remove(directory)

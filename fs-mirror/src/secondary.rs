@@ -223,6 +223,7 @@ impl Secondary {
         let on_end =
             Box::new(move |cause| events(SecondaryEvent::SessionEnded { session: id, cause }));
         let options = SessionOptions {
+            is_resync: hello.start == Start::Compare,
             diverged_since,
             on_receipt: self.on_receipt.clone(),
             readers: self.readers.clone(),

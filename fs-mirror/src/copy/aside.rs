@@ -312,7 +312,8 @@ impl Aside {
         if self.custody.is_by_hand() {
             return Ok(true);
         }
-        if was_covered && self.custody.has_one_gap() {
+        // A new directory has no proof (R24), but says nothing about the other directories of its module.
+        if self.custody.is_new() || was_covered && self.custody.has_one_gap() {
             return Ok(false);
         }
         let foreign = self.custody.foreign_now();
@@ -320,12 +321,17 @@ impl Aside {
             return Ok(false);
         }
         // A name that was removed is known by the time of its directory, which nobody can set back.
-        let is_changed = self.find(&foreign, |_, is_foreign| is_foreign)?;
+        let is_changed =
+            foreign.has_clock_gone_back() || self.find(&foreign, |_, is_foreign| is_foreign)?;
         if is_changed {
             // The application is about to write the same files, and their times will not show it any more.
             self.custody.note_by_hand();
         }
         Ok(is_changed)
+    }
+
+    pub(crate) fn is_of_new_copy(&self) -> bool {
+        self.custody.is_new()
     }
 
     /// Makes [`Aside::is_changed_by_hand`] true until the copies are equal, also for the next daemon.

@@ -34,6 +34,8 @@ const FILE_NAME: &str = "custody";
 const MAGIC: &[u8; 8] = b"SKCUSTO1";
 /// Says by being there that a person had changed the copy when it began to lead.
 const BY_HAND: &str = "changed-by-hand";
+/// Tells a copy that replication had filled before [`Custody::keep_all`] from a new one, whose gaps are the same.
+const WAS_FILLED: &str = "was-filled";
 const BOOT_BYTES: usize = 16;
 /// Gaps remembered; the two that are closest become one when there are more.
 const GAPS_MAX: usize = 64;
@@ -204,7 +206,9 @@ struct CustodyState {
 impl Custody {
     /// Reads the state that the last run left. `was_used`: the copy led or followed a session before.
     pub(crate) fn open(directory: &Path, was_used: bool) -> Custody {
-        let record = read(directory).unwrap_or_else(|error| {
+        let record = read(directory);
+        let is_damaged = record.is_err();
+        let record = record.unwrap_or_else(|error| {
             let error = &error as &dyn std::error::Error;
             tracing::warn!(
                 error,
@@ -226,7 +230,7 @@ impl Custody {
                 out_since: Some(out_since),
                 uses: 0,
                 covered: Vec::new(),
-                is_by_hand: directory.join(BY_HAND).exists(),
+                is_by_hand: is_damaged || directory.join(BY_HAND).exists(),
             }),
             saving: Mutex::default(),
             touching: Mutex::default(),
@@ -321,18 +325,27 @@ impl Custody {
     /// From now on every file that is in the copy is set aside before it changes, until the copy is whole. Durable on
     /// return.
     pub(crate) fn keep_all(&self) -> Result<(), SealedError> {
+        if !self.is_new() {
+            sealed::replace(&self.0.directory, WAS_FILLED, MAGIC, &[])?;
+        }
         {
             let mut state = self.0.state.lock();
             // Neither files that replication has written since the first call are kept, nor those that were given up.
             if state.record.gaps.iter().all(|gap| gap.from != UnixNs::MIN) {
                 state.record.gaps = vec![Gap {
                     from: UnixNs::MIN,
-                    to: latest(),
+                    to: now_past(),
                 }];
             }
         }
-        // Also when it was noted before, because the note may not have reached the disk.
-        self.0.replace()
+        // The note of an earlier call may not have reached the disk.
+        let is_saved = self.0.state.lock().is_saved();
+        if is_saved { Ok(()) } else { self.0.replace() }
+    }
+
+    /// False until the first sync of this directory has finished.
+    pub(super) fn was_filled(&self) -> bool {
+        !self.is_new() || self.0.directory.join(WAS_FILLED).exists()
     }
 
     /// Gives up the files of the set, and those that would still come to it, as a person has decided. If that is every
@@ -355,6 +368,8 @@ impl Custody {
 
     /// Begins anew for a new directory, in which everything is foreign.
     pub(super) fn renew(directory: &Path) -> Result<(), SealedError> {
+        // A note that stays only turns a notice in the status into an alert.
+        let _ = std::fs::remove_file(directory.join(WAS_FILLED));
         let gap = Gap {
             from: UnixNs::MIN,
             to: latest(),

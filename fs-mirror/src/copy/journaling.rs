@@ -28,12 +28,12 @@ pub(crate) type IsOver<'a> = &'a dyn Fn() -> bool;
 
 pub(super) fn open(config: &CopyConfig, root: &OwnedFd, custody: &Custody) -> io::Result<Journal> {
     let local_files = config.local_files.as_ref().map_or(0, |rule| rule.digest);
-    let journal = Journal::open(
-        &config.state_dir,
-        &config.module,
-        change_time(&fstat(root)?),
-        local_files,
-    )?;
+    let stamp = change_time(&fstat(root)?);
+    // First, because opening such a journal removes the evidence.
+    if Journal::is_ahead_of(&config.state_dir, stamp) {
+        custody.withdraw_proof();
+    }
+    let journal = Journal::open(&config.state_dir, &config.module, stamp, local_files)?;
     if !custody.is_on_disk() {
         journal.give_up("it is unknown when the directory was unmounted")?;
     }

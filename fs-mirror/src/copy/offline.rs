@@ -40,6 +40,10 @@ fn mark_of(path: &[u8], stat: &Stat) -> Mark {
 }
 
 impl Unmarked {
+    pub(crate) fn is_offline_change(&self, stat: &Stat) -> bool {
+        self.unexamined.lock().is_foreign(stat)
+    }
+
     /// Marks an object that was changed offline, before a new change overwrites the time that shows it.
     pub(crate) fn check(
         &self,
@@ -47,7 +51,7 @@ impl Unmarked {
         path: Option<&[u8]>,
         stat: &Stat,
     ) -> io::Result<()> {
-        if !self.unexamined.lock().is_foreign(stat) {
+        if !self.is_offline_change(stat) {
             return Ok(());
         }
         self.found(|| match path.filter(|_| !is_linked(stat)) {

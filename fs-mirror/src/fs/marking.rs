@@ -240,6 +240,10 @@ impl<C: Completion> Fs<C> {
     }
 
     fn check_by_hand(&self, path: Option<&Vec<u8>>, stat: &Stat) -> Result<(), Errno> {
+        if !self.unmarked.is_offline_change(stat) {
+            return Ok(());
+        }
+        self.custody.withdraw_proof();
         self.journaled(
             self.unmarked
                 .check(&self.journal, path.map(Vec::as_slice), stat),

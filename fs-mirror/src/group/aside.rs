@@ -83,6 +83,11 @@ impl AsideGroup {
         self.any(|aside| aside.is_changed_by_hand(was_covered))
     }
 
+    /// True if any directory has not finished its first sync.
+    pub fn has_new_directory(&self) -> bool {
+        self.0.iter().any(Aside::is_of_new_copy)
+    }
+
     /// Calls [`Aside::note_by_hand`] for every directory.
     pub fn note_by_hand(&self) {
         self.0.iter().for_each(Aside::note_by_hand);

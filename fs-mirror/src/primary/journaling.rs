@@ -118,7 +118,13 @@ impl<C: Completion> Journaling<C> {
             .replicator
             .notify(self.session, &ToSecondary::AskMarks(journal.checkpoints()))
         {
-            if self.copy.examine(&|| self.dialogue.is_over())? == OfflineChanges::FoundBelowCover {
+            let examined = self.copy.examine(&|| self.dialogue.is_over())?;
+            // A tree that cannot be searched proves nothing.
+            if self.copy.supersedes_peer(examined).unwrap_or(false) && self.link.has_proofs() {
+                self.replicator
+                    .notify(self.session, &ToSecondary::Supersedes);
+            }
+            if examined == OfflineChanges::FoundBelowCover {
                 // The node asks the secondary to keep its differing files, and begins another session.
                 self.fs.abandon(self.session, super::CHANGED_IN_SWITCHOVER);
                 return Err(io::ErrorKind::ConnectionAborted.into());
@@ -142,7 +148,8 @@ impl<C: Completion> Journaling<C> {
 
     /// The secondary follows them before it answers with its marks, which then cover what it has moved.
     fn send_renames(&self) {
-        if !self.link.has_renames() {
+        // A rename would hide the change time by which the secondary knows what to save.
+        if !self.link.has_renames() || self.copy.custody.is_by_hand() {
             return;
         }
         let exists = |path: &[u8]| {

@@ -50,6 +50,8 @@ pub const PRIMARY_SILENCE_MAX: Duration = Duration::from_secs(3);
 pub struct SessionOptions {
     /// Threads beside the receiving one.
     pub workers: usize,
+    /// The session starts with a resync, which needs a proof before it destroys anything (R24).
+    pub is_resync: bool,
     /// The epoch of the force that left this copy behind. Content that only this copy has is then set aside before it
     /// is changed.
     pub diverged_since: Option<Epoch>,
@@ -64,6 +66,7 @@ impl Default for SessionOptions {
         SessionOptions {
             workers: crate::TuningValues::default().workers,
             diverged_since: None,
+            is_resync: false,
             on_receipt: Arc::default(),
             readers: Weak::new(),
         }
@@ -207,7 +210,6 @@ pub struct ApplySession {
     id: u64,
     shared: Arc<SessionState>,
     counters: Arc<Counters>,
-    keeper: Option<Arc<Keeper>>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -249,7 +251,7 @@ impl ApplySession {
                 return Err(error);
             }
         };
-        let tree = ObjectTree::new(root, keeper.clone(), copy.clone(), options.readers.clone())
+        let tree = ObjectTree::new(root, keeper, copy.clone(), options.readers.clone())
             .map_err(AcceptError::Directory)?;
         let room = Room::of(&copy, ReserveKeeper::Secondary).map_err(during("open the directory"));
         let room = room.map_err(AcceptError::Directory)?;
@@ -277,7 +279,6 @@ impl ApplySession {
             id: hello.session,
             shared,
             counters,
-            keeper,
             threads: Vec::new(),
         };
         let receiver = Receiver::new(session.shared.clone(), receiver, tree, copy, &options);
@@ -359,7 +360,7 @@ impl ApplySession {
 
     /// Notes that this copy is whole, so that nothing is set aside any more.
     pub fn set_whole(&self) {
-        if let Some(keeper) = &self.keeper {
+        if let Some(keeper) = &*self.shared.keeper.lock() {
             keeper.end();
         }
     }
@@ -389,7 +390,7 @@ impl ApplySession {
 
     fn end(&mut self) {
         self.shared.is_finishing.store(true, Ordering::Release);
-        if let Some(keeper) = &self.keeper {
+        if let Some(keeper) = &*self.shared.keeper.lock() {
             keeper.stop();
         }
         // Reading only: closing both ways would make the kernel answer late frames with a reset, which destroys what has

@@ -33,6 +33,9 @@ pub(crate) enum ToSecondary {
     Renames(Vec<Hint>),
     /// A checkpoint during a resync. The journal of the primary has marks for all that is still to be compared. Since version 6.
     ResumePoint(CheckpointId),
+    /// Precedes the first change of a resync: every change of the primary's copy has passed the mount since both were equal. Without
+    /// it, the secondary saves all that it replaces (R24). Since version 7.
+    Supersedes,
 }
 
 /// What the secondary has under a name unless its copy is damaged, because no journal has marked it.
@@ -137,6 +140,11 @@ mod tests {
         };
         let sample = [5, 1, 1, b'a', 3, b'd', b'/', b'b', 1];
         assert!(matches!(decode(&sample), Ok(ToSecondary::Renames(found)) if found == [hint]));
+    }
+
+    #[test]
+    fn the_sample_of_version_7_is_understood() {
+        assert!(matches!(decode(&[7]), Ok(ToSecondary::Supersedes)));
     }
 
     #[test]

@@ -19,10 +19,10 @@ use crate::stream::change::{Change, FileId};
 /// Version of the frame format that every release speaks, and that a greeting names.
 pub const WIRE_VERSION: u16 = 2;
 /// The newest version that this build speaks: 3 adds `Notice`, `Absent`, `Unbind`, `CopyRange` and `CreateUnnamed`, 4 the
-/// notice `Expect`, 5 the notice `Renames`, and 6 the notice `ResumePoint` and the mark `Names`.
+/// notice `Expect`, 5 the notice `Renames`, 6 the notice `ResumePoint` and the mark `Names`, and 7 the notice `Supersedes`.
 /// It travels as the `seq` of a greeting and of its answer, where a peer of version 2 sends
 /// zero and reads nothing.
-pub const WIRE_VERSION_NEWEST: u64 = 6;
+pub const WIRE_VERSION_NEWEST: u64 = 7;
 /// Bytes of file content in one frame.
 pub const DATA_BYTES_MAX: usize = 1 << 20;
 /// Bytes of one frame's payload: the data and its description.

@@ -73,7 +73,9 @@ impl SessionState {
                 return Ok(());
             }
             // Only the receiving thread knows the tree, and it has taken this notice.
-            ToSecondary::Expect(_) => return Err(WireError::Unexpected(tag::NOTICE)),
+            ToSecondary::Expect(_) | ToSecondary::Supersedes => {
+                return Err(WireError::Unexpected(tag::NOTICE));
+            }
         };
         // A probe must not take it, because the next checkpoint waits for the changes before the probe too.
         let applied = applied();
@@ -155,6 +157,7 @@ impl SessionState {
         let renames = std::mem::take(&mut self.answering.state.lock().renames);
         if renames.is_empty()
             || changes != OfflineChanges::None
+            || copy.is_new()
             || copy.journal.generation().is_none()
         {
             return Ok(());

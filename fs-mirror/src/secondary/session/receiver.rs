@@ -6,11 +6,13 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use rustix::io::Errno;
 
 use super::tracker::Tracker;
 use crate::Copy;
 use crate::Epoch;
-use crate::copy::apply_error::ApplyError;
+use crate::copy::apply_error::{ApplyError, during};
+use crate::copy::aside::Keeper;
 use crate::fs::names;
 use crate::secondary::compare::check_expected;
 use crate::secondary::session::apply::{ChangeOrder, Files, Namespace, with_room_of_readers};
@@ -43,6 +45,8 @@ pub(super) struct SessionState {
     pub(super) link: LinkHandle,
     pub(super) answering: Answering,
     pub(super) tracker: Arc<Tracker>,
+    /// The same as that of the tree.
+    pub(super) keeper: Mutex<Option<Arc<Keeper>>>,
     /// A thread answers probes. The primary sends the next ones after that.
     pub(super) is_probing: AtomicBool,
     files: Files,
@@ -74,6 +78,7 @@ impl SessionState {
             link: sender.handle(),
             answering: Answering::default(),
             tracker: Arc::default(),
+            keeper: Mutex::default(),
             is_probing: AtomicBool::new(false),
             outbox: Outbox::new(sender, epoch),
             files,
@@ -114,6 +119,37 @@ impl SessionState {
                 },
             );
         }
+    }
+
+    /// Makes the session save every present object before it changes it.
+    fn save_all(&self, tree: &mut ObjectTree, epoch: Epoch) -> Result<(), ApplyError> {
+        let failed = |error: &(dyn std::error::Error + 'static)| {
+            tracing::warn!(
+                module = tree.copy.module(),
+                error,
+                "could not prepare to save the files of this copy"
+            );
+            // Not the errno of the cause: the disk of the copy has not failed.
+            during("prepare to save the files that the resync replaces")(Errno::CANCELED)
+        };
+        tree.copy
+            .aside()
+            .keep_all()
+            .map_err(|error| failed(&error))?;
+        let keeper = tree
+            .copy
+            .keeper(epoch, None)
+            .map_err(|(_, error)| failed(&error))?;
+        let mut shared = self.keeper.lock();
+        if let Some(keeper) = keeper
+            .as_ref()
+            .filter(|_| self.is_finishing.load(Ordering::Acquire))
+        {
+            keeper.stop();
+        }
+        shared.clone_from(&keeper);
+        tree.set_keeper(keeper);
+        Ok(())
     }
 
     /// Call it after a wait for the workers, because they skip their changes after a failure.
@@ -207,6 +243,8 @@ pub(super) struct Receiver {
     epoch: Epoch,
     last_seq: u64,
     acks_gathered: usize,
+    /// The primary has yet to prove that its copy supersedes this one (R24).
+    awaits_proof: bool,
     /// Each job since the last notice holds a sender.
     since_notice: (mpsc::Sender<()>, mpsc::Receiver<()>),
 }
@@ -221,8 +259,13 @@ impl Receiver {
     ) -> std::io::Result<Receiver> {
         let pool = Pool::start(options.workers, shared.clone())?;
         let epoch = copy.epoch();
+        *shared.keeper.lock() = tree.keeper().cloned();
         let namespace = Namespace::new(tree);
         Ok(Receiver {
+            // A diverged copy saves everything anyway. An earlier release sends no proof, but asks the node to save the files.
+            awaits_proof: options.is_resync
+                && options.diverged_since.is_none()
+                && shared.link.has_proofs(),
             shared,
             receiver,
             namespace,
@@ -351,6 +394,12 @@ impl Receiver {
         match frame.message {
             Message::Change(change) => {
                 check_seq(&mut self.last_seq, seq)?;
+                if std::mem::take(&mut self.awaits_proof)
+                    && let Err(error) = self.shared.save_all(&mut self.namespace.tree, self.epoch)
+                {
+                    self.shared.fail(seq, error);
+                    return Err(EndCause::Finished);
+                }
                 let applying = self.shared.tracker.admit(&self.namespace.tree, &change);
                 let placed = PlacedChange {
                     owed: self.shared.owed(seq, self.epoch, &change),
@@ -399,6 +448,7 @@ impl Receiver {
             Message::Ping => {}
             Message::Received { bytes } => self.shared.link.confirm(bytes),
             Message::Notice(bytes) => match notice::decode(bytes)? {
+                ToSecondary::Supersedes => self.awaits_proof = false,
                 ToSecondary::Expect(expected) => self.on_expected(&expected)?,
                 notice => {
                     if matches!(notice, ToSecondary::ProbeInOrder(_)) {

@@ -110,6 +110,11 @@ impl ObjectTree {
         self.keeper.as_ref().filter(|keeper| !keeper.is_over())
     }
 
+    /// Call it before the first change.
+    pub(super) fn set_keeper(&mut self, keeper: Option<Arc<Keeper>>) {
+        self.keeper = keeper;
+    }
+
     /// The copy, when data that is read from it may not be on its disk.
     pub(crate) fn doubted(&self) -> Option<&Arc<Copy>> {
         self.is_doubted.then_some(&self.copy)

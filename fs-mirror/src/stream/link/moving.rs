@@ -124,6 +124,11 @@ impl LinkHandle {
         self.0.version.load(Ordering::Acquire) >= 6
     }
 
+    /// The same for the notice `Supersedes`.
+    pub(crate) fn has_proofs(&self) -> bool {
+        self.0.version.load(Ordering::Acquire) >= 7
+    }
+
     /// First half of a move: receives nothing any more over the connection in use, and returns the number of bytes that
     /// have arrived.
     /// [`LinkHandle::resume`] or [`LinkHandle::close`] must follow.

@@ -1,7 +1,7 @@
 //! A primary's copy that somebody changed by hand while the module was stopped, above all by restoring a backup.
 //!
-//! The operator has declared that this copy counts as it is. The other server may have newer files, so the primary asks it to set them
-//! aside before its copy is brought up to date.
+//! The resync of each directory protects the other server's newer files by itself (R24). The request here extends that to all directories
+//! of the module, whose files belong together, and to a peer before 0.4, which expects no proof.
 
 use std::io;
 
@@ -35,7 +35,7 @@ impl OfflineChanges {
         Self {
             look: Some(tokio::task::spawn_blocking(move || {
                 let is_changed = aside.is_changed_by_hand(was_covered);
-                if !matches!(is_changed, Ok(false)) {
+                if !matches!(is_changed, Ok(false)) || aside.has_new_directory() {
                     on_change();
                 }
                 is_changed
@@ -51,10 +51,6 @@ impl OfflineChanges {
         record: &MirrorRecord,
         peer: ServerId,
     ) -> bool {
-        // Nothing was ever replicated to a new copy, which keeps everything by itself.
-        if record.unfilled.contains(&peer) {
-            return true;
-        }
         if let Some(look) = self.look.take() {
             self.is_settled = !is_changed(&record.name, look).await;
         }
