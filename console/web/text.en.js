@@ -193,6 +193,7 @@ export const texts = {
   asideOn: "Files on {server}: {count} ({size})",
   asideUnknown: "It is unknown whether {server} has diverged files.",
   aside_removed: "removed",
+  aside_attributes: "owner or permissions changed",
   aside_overwritten: "overwritten",
   moreFiles: "More files: {count}",
   discard: "Discard",

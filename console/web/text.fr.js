@@ -196,6 +196,7 @@ export const texts = {
   asideOn: "Fichiers sur {server} : {count} ({size})",
   asideUnknown: "Ce que {server} conserve est inconnu.",
   aside_removed: "supprimé",
+  aside_attributes: "propriétaire ou droits modifiés",
   aside_overwritten: "écrasé",
   moreFiles: "Autres fichiers : {count}",
   discard: "Effacer",

@@ -24,7 +24,7 @@ mod local_files;
 pub(crate) mod offline;
 mod opened;
 mod presence;
-mod probing;
+pub(crate) mod probing;
 mod proof;
 mod sealed;
 mod unmarked;

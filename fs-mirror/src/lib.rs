@@ -25,7 +25,8 @@ mod tuning;
 
 pub use alone::Alone;
 pub use copy::aside::{
-    Amount, Aside, AsideFile, AsideSet, BELOW_STATE as ASIDE_BELOW_STATE, SavedTree, Unsaved,
+    Amount, Aside, AsideFile, AsideSet, BELOW_STATE as ASIDE_BELOW_STATE, Reason, SavedTree,
+    SetSummary, Unsaved,
 };
 pub use copy::{Copy, CopyConfig, DiskCall, EpochError, LocalFiles, OpenError};
 pub use epoch::Epoch;

@@ -7,6 +7,7 @@
 //! ```text
 //! DIRECTORY/../.NAME.sidekick-diverged/EPOCH/removed/PATH        had no name on the primary: moved, costs no space
 //!                                            overwritten/PATH    as it was before the first byte of it was changed: a copy, or a link into tree/
+//!                                            attributes/PATH     an empty file with the former owner, mode and extended attributes
 //!                                            tree/PATH           the complete diverged directory (`saver.rs`); later ones are tree.2, ...
 //!                                            unfinished/         a tree that is being saved
 //!                                            partial/INODE.CHANGED.RUN   a copy that is being made of the file as it was changed last
@@ -23,6 +24,7 @@
 
 pub(crate) mod content;
 mod keeper;
+mod listing;
 mod saver;
 #[cfg(test)]
 mod tests;
@@ -42,6 +44,7 @@ use crate::Epoch;
 use crate::copy::mount_table;
 use crate::copy::{Custody, Foreign, MovedIn, SealedError};
 pub(crate) use keeper::Keeper;
+pub use listing::{Reason, SetSummary};
 pub use saver::{SavedTree, Unsaved};
 
 /// The complete directory as it was before the resync.
@@ -50,6 +53,10 @@ const TREE: &str = "tree";
 pub(crate) const REMOVED: &str = "removed";
 /// Kept because its content was about to change.
 pub(crate) const OVERWRITTEN: &str = "overwritten";
+/// Placeholders for objects whose attributes were about to change.
+const ATTRIBUTES: &str = "attributes";
+/// The name of a directory's placeholder, inside its path. The placeholders below would otherwise inherit its default ACL.
+const OF_DIRECTORY: &str = ".sidekick-directory";
 /// Where sets are below the state directory of a copy whose directory is a file system of its own. Outlives the module: it may
 /// be all that is left of acknowledged writes.
 pub const BELOW_STATE: &str = "diverged";
@@ -62,6 +69,8 @@ pub(crate) const SUSPECTED: &str = "suspected";
 
 /// Marks a set as foreign: no force left its files behind.
 const FOREIGN: &str = "foreign";
+/// Marks a foreign set that does not come from a first sync, and so raises an alert.
+const REPLACED: &str = "replaced";
 
 /// Everything that was set aside of one copy.
 #[derive(Clone, Debug)]
@@ -114,8 +123,8 @@ pub struct AsideFile {
     pub size: u64,
     /// When it was set aside, milliseconds of Unix time.
     pub at_unix_ms: u64,
-    /// It had no name on the primary; otherwise its content was changed.
-    pub is_removed: bool,
+    /// What would have happened to it.
+    pub reason: Reason,
 }
 
 impl Aside {
@@ -203,31 +212,19 @@ impl Aside {
             files: Vec::new(),
             trees: saver::trees_in(&directory, since)?,
         };
-        for (kind, is_removed) in [(REMOVED, true), (OVERWRITTEN, false)] {
-            let top = directory.join(kind);
-            // Not recursive: as deep as the tree may be.
-            let mut below = vec![top.clone()];
-            while let Some(next) = below.pop() {
-                for entry in entries_of(&next)? {
-                    let status = entry.metadata()?;
-                    if status.is_dir() {
-                        below.push(entry.path());
-                        continue;
-                    }
-                    set.files_total += 1;
-                    set.bytes_total += status.blocks() * 512;
-                    if set.files.len() < files_max {
-                        let path = entry.path();
-                        set.files.push(AsideFile {
-                            path: path.strip_prefix(&top).unwrap_or(&path).to_owned(),
-                            size: status.len(),
-                            at_unix_ms: changed_at_unix_ms(&status),
-                            is_removed,
-                        });
-                    }
-                }
+        listing::any_file(&directory, |path, status, reason| {
+            set.files_total += 1;
+            set.bytes_total += status.blocks() * 512;
+            if set.files.len() < files_max {
+                set.files.push(AsideFile {
+                    path: path.to_owned(),
+                    size: status.len(),
+                    at_unix_ms: changed_at_unix_ms(status),
+                    reason,
+                });
             }
-        }
+            false
+        })?;
         set.files.sort();
         Ok(set)
     }
@@ -398,16 +395,23 @@ impl Aside {
     ) -> io::Result<Keeper> {
         let mut keeper = Keeper::open(self.directory_of(since), root, foreign, is_diverged)?;
         keeper.tidying = Arc::clone(&self.tidying);
+        keeper.was_filled = self.custody.was_filled();
+        keeper.open_root = self.root.clone();
         Ok(keeper)
     }
 }
 
 fn make_set(set: &Path, is_foreign: bool) -> io::Result<()> {
-    for kind in [REMOVED, OVERWRITTEN, PARTIAL, KEPT] {
+    let create = |path: &Path| {
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(set.join(kind))?;
+            .create(path)
+    };
+    create(set)?;
+    tree::remove_default_acl(&fs::File::open(set)?.into())?;
+    for kind in [REMOVED, OVERWRITTEN, ATTRIBUTES, PARTIAL, KEPT] {
+        create(&set.join(kind))?;
     }
     if is_foreign {
         fs::File::create(set.join(FOREIGN))?;
@@ -420,10 +424,15 @@ fn tidy(set: &Path, tidying: &Mutex<()>) {
     let _tidying = tidying.lock();
     let removed = [PARTIAL, KEPT, SUSPECTED].map(|kind| fs::remove_dir_all(set.join(kind)));
     tracing::debug!(?removed, "the copy is in sync");
-    let emptied = [REMOVED, OVERWRITTEN].map(|kind| fs::remove_dir(set.join(kind)).is_ok());
-    if emptied == [true; 2] {
+    let emptied =
+        [REMOVED, OVERWRITTEN, ATTRIBUTES].map(|kind| fs::remove_dir(set.join(kind)).is_ok());
+    if emptied == [true; 3] {
         // Not recursive: the set may have a saved tree.
-        let removed = [fs::remove_file(set.join(FOREIGN)), fs::remove_dir(set)];
+        let removed = [
+            fs::remove_file(set.join(FOREIGN)),
+            fs::remove_file(set.join(REPLACED)),
+            fs::remove_dir(set),
+        ];
         // Other sets may be there.
         let place = set.parent().map(fs::remove_dir);
         tracing::debug!(?removed, ?place, "no diverged files had to be saved");

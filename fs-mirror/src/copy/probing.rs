@@ -17,7 +17,7 @@ use crate::stream::probe::{
 use crate::stream::wire::{XATTR_LIST_BYTES_MAX, XATTR_VALUE_BYTES_MAX};
 
 /// Each server sets these itself.
-const LOCAL_XATTRS: [&[u8]; 2] = [OWN_ATTRIBUTE, b"security.selinux"];
+pub(crate) const LOCAL_XATTRS: [&[u8]; 2] = [OWN_ATTRIBUTE, b"security.selinux"];
 
 impl Copy {
     pub(crate) fn probe(&self, probe: &Probe) -> Finding {
@@ -84,6 +84,33 @@ impl Copy {
     }
 }
 
+/// The type, mode, owner and extended attributes of an object, for comparison.
+#[derive(PartialEq, Eq, Debug, serde::Serialize)]
+pub(crate) struct Access {
+    mode: u32,
+    owner: (u32, u32),
+    xattrs_digest: u128,
+}
+
+impl Access {
+    /// Leaves out the attributes that each server sets itself, and those of overlayfs.
+    pub(crate) fn of(object: &OwnedFd) -> Result<Access, Errno> {
+        let stat = fstat(object)?;
+        Ok(Access {
+            mode: stat.st_mode,
+            owner: (stat.st_uid, stat.st_gid),
+            xattrs_digest: xattrs_digest(
+                &ProcPath::of(object),
+                &[b"trusted.sidekick.", b"trusted.overlay."],
+            )?,
+        })
+    }
+
+    pub(crate) fn has_xattrs(&self) -> bool {
+        self.xattrs_digest != 0
+    }
+}
+
 fn status(object: &OwnedFd, stat: &Stat) -> Result<ObjectStatus, Errno> {
     let kind = FileType::from_raw_mode(stat.st_mode);
     Ok(ObjectStatus {
@@ -100,7 +127,7 @@ fn status(object: &OwnedFd, stat: &Stat) -> Result<ObjectStatus, Errno> {
             true => readlinkat(object, c"", Vec::new())?.into_bytes(),
             false => Vec::new(),
         },
-        xattrs_digest: xattrs_digest(&ProcPath::of(object))?,
+        xattrs_digest: xattrs_digest(&ProcPath::of(object), &[])?,
         inode: stat.st_ino,
         links: stat.st_nlink as _,
     })
@@ -117,14 +144,17 @@ fn xattr_names(path: &ProcPath) -> Result<Vec<u8>, Errno> {
 }
 
 /// Does not depend on the order in which the file system lists them.
-fn xattrs_digest(path: &ProcPath) -> Result<u128, Errno> {
+fn xattrs_digest(path: &ProcPath, skipped_prefixes: &[&[u8]]) -> Result<u128, Errno> {
     let list = xattr_names(path)?;
     if list.is_empty() {
         return Ok(0);
     }
     let (mut value, mut digest) = (vec![0; XATTR_VALUE_BYTES_MAX], 0);
     for name in list.split(|byte| *byte == 0) {
-        if !name.is_empty() && !LOCAL_XATTRS.contains(&name) {
+        if !name.is_empty()
+            && !LOCAL_XATTRS.contains(&name)
+            && !skipped_prefixes.iter().any(|it| name.starts_with(it))
+        {
             let length = getxattr(path.as_c_str(), name, &mut value[..])?;
             digest ^= xxh3_128_with_seed(&value[..length], xxh3_64(name));
         }

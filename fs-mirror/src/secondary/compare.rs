@@ -66,6 +66,12 @@ impl ListingTarget {
             return Err(ApplyError::NotListed(directory));
         }
         let object = tree.directory(directory)?;
+        if let Some(keeper) = tree.keeper().filter(|_| directory == FileId::ROOT) {
+            let stat = object.stat()?;
+            let will_change = (stat.st_uid, stat.st_gid, stat.st_mode & 0o7777)
+                != (attributes.uid, attributes.gid, attributes.mode);
+            keeper.keep_root_attributes(&*object.fd()?, will_change)?;
+        }
         if directory == FileId::ROOT && !object.xattr_names()?.is_empty() {
             // No entry names the extended attributes of the root: the primary ships them all after this. If the session ends
             // before, only this mark says that they differ.

@@ -5,8 +5,8 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{
-    Gid, Mode, OFlags, SeekFrom, Stat, Timespec, Timestamps, Uid, copy_file_range, fchmod, fchown,
-    fstat, fstatvfs, fsync, ftruncate, futimens, ioctl_ficlone, openat, seek,
+    Mode, OFlags, SeekFrom, Stat, Timespec, Timestamps, copy_file_range, fstat, fstatvfs, fsync,
+    ftruncate, ioctl_ficlone, openat, seek,
 };
 use rustix::io::Errno;
 
@@ -38,9 +38,10 @@ impl From<Errno> for CopyError {
     }
 }
 
-/// Copies `source` to `name` in `directory`; durable on return.
+/// Copies `source` to `name` in `directory`, with the attributes of `model`; durable on return.
 pub(crate) fn copy(
     source: &OwnedFd,
+    model: &OwnedFd,
     directory: &OwnedFd,
     name: &str,
     is_stopped: &AtomicBool,
@@ -64,7 +65,7 @@ pub(crate) fn copy(
             }
         })?;
     }
-    copy_attributes(&target, &original)?;
+    super::tree::copy_attributes(&mut Vec::new(), model.as_fd(), &target)?;
     fsync(&target)?;
     Ok(())
 }
@@ -152,16 +153,6 @@ fn copy_by_hand(
         written += rustix::io::pwrite(target, &buffer[written..read], offset + written as u64)?;
     }
     Ok(read as u64)
-}
-
-fn copy_attributes(target: &OwnedFd, original: &Stat) -> Result<(), Errno> {
-    let (uid, gid) = (
-        Uid::from_raw(original.st_uid),
-        Gid::from_raw(original.st_gid),
-    );
-    fchown(target, Some(uid), Some(gid))?;
-    fchmod(target, Mode::from_raw_mode(original.st_mode & 0o7777))?;
-    futimens(target, &times_of(original))
 }
 
 pub(crate) fn times_of(stat: &Stat) -> Timestamps {

@@ -1,5 +1,6 @@
 //! Sets files aside for one session.
 
+mod attributes;
 mod local;
 
 use std::collections::HashMap;
@@ -9,7 +10,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -20,7 +21,8 @@ use rustix::io::Errno;
 
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::content::{self, CopyError};
-use crate::copy::aside::{KEPT, OVERWRITTEN, PARTIAL, REMOVED, SUSPECTED, TREE};
+use crate::copy::aside::tree::copy_attributes;
+use crate::copy::aside::{KEPT, OVERWRITTEN, PARTIAL, REMOVED, REPLACED, SUSPECTED, TREE};
 use crate::copy::proc_path::ProcPath;
 use crate::copy::{Foreign, InodeKey, MovedIn};
 
@@ -43,6 +45,10 @@ pub(crate) struct Keeper {
     foreign: Foreign,
     /// A force left this copy behind: everything is its own.
     is_diverged: bool,
+    /// Replication had filled this directory, so what is saved may be acknowledged data.
+    pub(super) was_filled: bool,
+    /// The directory of the copy, as long as that is open.
+    pub(super) open_root: Weak<OwnedFd>,
     /// Inodes whose attributes a session changed before it compared their content, and when that was noted. Their time
     /// does not show any more that they are foreign.
     suspected: Mutex<HashMap<u64, MovedIn>>,
@@ -113,6 +119,8 @@ impl Keeper {
             suspected: Mutex::default(),
             place,
             set: OnceLock::new(),
+            was_filled: false,
+            open_root: Weak::new(),
             foreign,
             is_diverged,
             device: rustix::fs::fstat(root)?.st_dev,
@@ -132,6 +140,9 @@ impl Keeper {
 
     fn make_set(&self) -> io::Result<()> {
         crate::copy::aside::make_set(&self.place, !self.is_diverged)?;
+        if self.was_filled && !self.is_diverged {
+            std::fs::File::create(self.place.join(REPLACED))?;
+        }
         let set = self.open_set()?;
         rustix::fs::fsync(&set)?;
         self.set.get_or_init(|| set);
@@ -277,8 +288,14 @@ impl Keeper {
         let was_over = self.is_over.swap(true, Ordering::AcqRel);
         if !was_over && !self.is_diverged && self.set.get().is_some() {
             let (place, tidying) = (self.place.clone(), Arc::clone(&self.tidying));
+            let root = self.open_root.clone();
             // May take a while, and nobody waits for it.
-            std::thread::spawn(move || crate::copy::aside::tidy(&place, &tidying));
+            std::thread::spawn(move || {
+                if let Some(root) = root.upgrade() {
+                    attributes::drop_unchanged_root(&place, &root);
+                }
+                crate::copy::aside::tidy(&place, &tidying);
+            });
         }
     }
 
@@ -309,12 +326,18 @@ impl Keeper {
         let begun = begin_partial(&partial, &source).map_err(during("stat"))?;
         let path = self.path_of(file, inode, former);
         if self.link_saved(&source, &path, &partial, &begun).is_none() {
-            content::copy(&source, &partial, &begun, &self.is_stopped).map_err(
-                |error| match error {
-                    CopyError::NoRoom { needed, free } => ApplyError::NoRoom { needed, free },
-                    CopyError::System(errno) => during("copy a diverged file")(errno),
-                },
-            )?;
+            let original = attributes::saved_attributes(&kept, inode);
+            content::copy(
+                &source,
+                original.as_ref().unwrap_or(&source),
+                &partial,
+                &begun,
+                &self.is_stopped,
+            )
+            .map_err(|error| match error {
+                CopyError::NoRoom { needed, free } => ApplyError::NoRoom { needed, free },
+                CopyError::System(errno) => during("copy a diverged file")(errno),
+            })?;
         }
         let path = Path::new(OVERWRITTEN).join(path);
         let parent = self.under_free_name(&path, |parent, name| {
@@ -435,11 +458,13 @@ impl Keeper {
         rustix::fs::fsync(&parent).map_err(during("save a diverged file"))
     }
 
-    /// Remembers a directory that goes, should it have been empty.
+    /// Saves a directory that is about to be removed, with its attributes.
     pub(crate) fn note_directory(&self, directory: &OwnedFd) -> Result<(), ApplyError> {
         let stat = rustix::fs::fstat(directory).map_err(during("stat"))?;
         let path = self.path_of(directory, InodeKey::of(&stat), None);
-        directory_below(self.set()?, &Path::new(REMOVED).join(path)).map(drop)
+        let saved = directory_below(self.set()?, &Path::new(REMOVED).join(path))?;
+        copy_attributes(&mut Vec::new(), directory.as_fd(), &saved)
+            .map_err(during("save a diverged directory"))
     }
 
     fn path_of(&self, file: &OwnedFd, inode: InodeKey, former: Option<&[u8]>) -> PathBuf {

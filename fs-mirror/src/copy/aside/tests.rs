@@ -88,7 +88,7 @@ fn an_overwritten_file_is_kept_once_as_it_was() {
     assert_eq!(sets[0].since, SINCE);
     let kept = &sets[0].files[0];
     assert_eq!((kept.path.as_path(), kept.size), (Path::new("a"), 4));
-    assert!(!kept.is_removed && kept.at_unix_ms > 0);
+    assert!(kept.reason == crate::Reason::Overwritten && kept.at_unix_ms > 0);
     let there = sets[0].directory.join("overwritten/a");
     assert_eq!(fs::read_to_string(&there).unwrap(), "mine");
     assert_eq!(there.metadata().unwrap().mode() & 0o7777, 0o640);

@@ -17,7 +17,12 @@ pub(super) fn set_aside(pair: &Pair) -> Vec<(String, bool)> {
     let sets = pair.theirs.copy.aside().sets(100).unwrap();
     let files = sets.into_iter().flat_map(|set| set.files);
     files
-        .map(|file| (file.path.display().to_string(), file.is_removed))
+        .map(|file| {
+            (
+                file.path.display().to_string(),
+                file.reason == crate::Reason::Removed,
+            )
+        })
         .collect()
 }
 

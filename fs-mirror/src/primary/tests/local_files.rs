@@ -42,7 +42,7 @@ impl Pair {
         let mut listed = Vec::new();
         for set in self.theirs.copy.aside().sets(100).unwrap() {
             for file in set.files {
-                let kind = if file.is_removed {
+                let kind = if file.reason == crate::Reason::Removed {
                     REMOVED
                 } else {
                     OVERWRITTEN

@@ -23,6 +23,7 @@ use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::Keeper;
 use crate::copy::content::{self, CAPABILITY};
+use crate::copy::probing::LOCAL_XATTRS;
 use crate::copy::{InodeKey, MovedIn, OWN_ATTRIBUTE};
 use crate::fs::descriptors::{HeldObject, ObjectPath};
 use crate::stream::change::{AttributeChange, Attributes, FileId, Time};
@@ -55,6 +56,7 @@ pub(crate) struct Object {
 struct Risk {
     keeper: Arc<Keeper>,
     is_kept: Mutex<bool>,
+    are_attributes_kept: Mutex<bool>,
 }
 
 /// The content may not be on the disk: it is given up before it is compared.
@@ -91,9 +93,11 @@ impl Object {
     /// `keeper`, if there is one. Content that may not be on the disk of `doubted` is rewritten.
     pub(crate) fn found(self, keeper: Option<&Arc<Keeper>>, doubted: Option<&Arc<Copy>>) -> Object {
         let is_file = self.file_type == FileType::RegularFile;
-        let risk = keeper.filter(|_| is_file).map(|keeper| Risk {
+        let risk = keeper.map(|keeper| Risk {
             keeper: keeper.clone(),
-            is_kept: Mutex::new(false),
+            // Only a regular file has content.
+            is_kept: Mutex::new(!is_file),
+            are_attributes_kept: Mutex::new(false),
         });
         let doubted = doubted.filter(|copy| is_file && copy.must_be_rewritten(self.inode));
         let doubted = doubted.map(|copy| Doubted {
@@ -119,6 +123,21 @@ impl Object {
             let keeper = &risk.keeper;
             keeper.keep_content(&*self.fd()?, self.inode, former.as_deref())?;
             *is_kept = true;
+            *risk.are_attributes_kept.lock() = true;
+        }
+        Ok(())
+    }
+
+    /// Saves the owner, mode and extended attributes that only this copy may have, if `will_change` says so.
+    fn keep_own_attributes(&self, will_change: impl FnOnce() -> bool) -> Result<(), ApplyError> {
+        let Some(risk) = self.risk.as_ref().filter(|risk| !risk.keeper.is_over()) else {
+            return Ok(());
+        };
+        let mut are_kept = risk.are_attributes_kept.lock();
+        if !*are_kept && will_change() {
+            risk.keeper
+                .keep_attributes(&*self.fd()?, self.held.former_path().as_deref())?;
+            *are_kept = true;
         }
         Ok(())
     }
@@ -346,6 +365,7 @@ impl Object {
             let content = self.content(open_files)?;
             rustix::fs::ftruncate(&content, size).map_err(during("truncate"))?;
         }
+        self.keep_own_attributes(|| change.uid.or(change.gid).or(change.mode).is_some())?;
         if change.uid.is_some() || change.gid.is_some() {
             let (uid, gid) = (change.uid.map(Uid::from_raw), change.gid.map(Gid::from_raw));
             rustix::fs::chownat(&*self.fd()?, c"", uid, gid, AtFlags::EMPTY_PATH)
@@ -387,6 +407,11 @@ impl Object {
             return Ok(());
         }
         let path = self.proc_path()?;
+        self.keep_own_attributes(|| {
+            let mut present = vec![0; value.len()];
+            let length = rustix::fs::getxattr(path.as_c_str(), name, &mut present[..]);
+            !LOCAL_XATTRS.contains(&name) && (length != Ok(value.len()) || present != value)
+        })?;
         let set = || rustix::fs::setxattr(path.as_c_str(), name, value, XattrFlags::empty());
         match set() {
             // The file system may want room for the new value beside the old one, even if they are equal.
@@ -403,6 +428,7 @@ impl Object {
         if name == OWN_ATTRIBUTE {
             return Ok(());
         }
+        self.keep_own_attributes(|| !LOCAL_XATTRS.contains(&name))?;
         match rustix::fs::removexattr(self.proc_path()?.as_c_str(), name) {
             // Replaying a removal must give the same result twice. A file system without attributes has none to remove.
             Ok(()) | Err(Errno::NODATA | Errno::OPNOTSUPP) => Ok(()),

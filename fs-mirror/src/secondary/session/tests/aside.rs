@@ -100,7 +100,12 @@ fn the_set_tells_removed_from_overwritten() {
     let listed: Vec<(&str, bool)> = set
         .files
         .iter()
-        .map(|file| (file.path.to_str().unwrap(), file.is_removed))
+        .map(|file| {
+            (
+                file.path.to_str().unwrap(),
+                file.reason == crate::Reason::Removed,
+            )
+        })
         .collect();
     let expected = [
         ("differs", false),

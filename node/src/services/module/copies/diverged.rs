@@ -249,11 +249,7 @@ fn file(file: AsideFile) -> DivergedFile {
         path: file.path.display().to_string(),
         size: file.size,
         kept_at_unix_ms: file.at_unix_ms,
-        why: if file.is_removed {
-            "removed".to_owned()
-        } else {
-            "overwritten".to_owned()
-        },
+        why: file.reason.word().to_owned(),
     }
 }
 
