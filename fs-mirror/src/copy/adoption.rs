@@ -1,17 +1,20 @@
 //! Makes another directory the copy of this server: a new disk, a moved directory, or a restored one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 
-use rustix::fs::{FileType, Stat};
+use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, Stat};
+use rustix::io::Errno;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::identity::CopyIdentity;
+use super::probing::Access;
 use super::walk::ReplicatedTree;
 use super::{Border, Copy, CopyConfig, Custody, OpenError, canonical, identify, open_root};
 
-/// A summary of names, types, owners, modes, sizes, and modification times to the second.
+/// A summary of what a verification compares. Modification times count only for files and to the second, which is what archives preserve.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
     /// Everything but directories.
@@ -41,25 +44,50 @@ impl Manifest {
             root: root.as_fd(),
             border: border.as_ref(),
         };
-        let mut manifest = Manifest::default();
-        let walked = rustix::fs::fstat(&root).and_then(|stat| {
-            manifest.add(b".", &stat);
-            tree.walk(b"", |path, stat| {
-                // Each new ext4 file system has one.
-                if path != b"lost+found" {
-                    manifest.add(path, stat);
-                }
-                ControlFlow::Continue(())
-            })
-        });
-        walked.map(|_| manifest).map_err(|errno| OpenError::Io {
+        Manifest::of(tree).map_err(|errno| OpenError::Io {
             action: "read",
             path: config.directory.clone(),
             source: errno.into(),
         })
     }
 
-    fn add(&mut self, path: &[u8], stat: &Stat) {
+    fn of(tree: ReplicatedTree<'_>) -> Result<Manifest, Errno> {
+        let (mut manifest, mut buffer) = (Manifest::default(), vec![0; 1 << 20]);
+        // For each inode, the number of its names and the sum of their digests.
+        let mut links = HashMap::<u64, (u64, u64)>::new();
+        let mut add = |path: &[u8], stat: &Stat| {
+            let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+            let object = rustix::fs::openat2(
+                tree.root,
+                path,
+                flags,
+                Mode::empty(),
+                ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS,
+            )?;
+            manifest.add(path, stat, digest_of(&object, stat, &mut buffer)?);
+            if super::journaling::is_linked(stat) {
+                let (count, names) = links.entry(stat.st_ino).or_default();
+                (*count, *names) = (*count + 1, names.wrapping_add(xxh3_64(path)));
+            }
+            Ok(())
+        };
+        let mut added = add(b".", &rustix::fs::fstat(tree.root)?);
+        let _: ControlFlow<()> = tree.walk(b"", |path, stat| {
+            // Each new ext4 file system has one.
+            if path != b"lost+found" {
+                added = added.and_then(|()| add(path, stat));
+            }
+            super::journaling::until(added.is_err())
+        })?;
+        // Names outside the directory do not count.
+        let groups = links.values().filter(|(count, _)| *count > 1);
+        let digest = groups.fold(0, |all, (_, names)| all ^ xxh3_64(&names.to_le_bytes()));
+        manifest.digest ^= digest;
+        manifest.entries.insert("(hard links)".to_owned(), digest);
+        added.map(|()| manifest)
+    }
+
+    fn add(&mut self, path: &[u8], stat: &Stat, of_object: u64) {
         let kind = FileType::from_raw_mode(stat.st_mode);
         // Archives omit sockets.
         if kind.is_socket() {
@@ -67,15 +95,7 @@ impl Manifest {
         }
         let size = if kind.is_dir() { 0 } else { stat.st_size };
         let modified = if kind.is_file() { stat.st_mtime } else { 0 };
-        let fields = [
-            stat.st_mode.into(),
-            stat.st_uid.into(),
-            stat.st_gid.into(),
-            size,
-            modified,
-        ]
-        .map(i64::to_le_bytes);
-        let digest = xxhash_rust::xxh3::xxh3_64(&[fields.as_flattened(), path].concat());
+        let digest = xxh3_64(&[&of_object.to_le_bytes(), &modified.to_le_bytes(), path].concat());
         self.files += u64::from(!kind.is_dir());
         self.bytes = self.bytes.saturating_add(size.unsigned_abs());
         self.newest_unix_s = self.newest_unix_s.max(modified);
@@ -111,6 +131,23 @@ impl Manifest {
             })
             .collect()
     }
+}
+
+/// Covers the attributes, and the content, link target or device number.
+fn digest_of(object: &OwnedFd, stat: &Stat, buffer: &mut [u8]) -> Result<u64, Errno> {
+    let mut hasher = Xxh3::new();
+    hasher.update(&postcard::to_stdvec(&Access::of(object)?).map_err(|_| Errno::INVAL)?);
+    match FileType::from_raw_mode(stat.st_mode) {
+        FileType::RegularFile => {
+            let file = super::aside::content::open_to_read(object)?;
+            while let length @ 1.. = rustix::io::read(&file, &mut *buffer)? {
+                hasher.update(&buffer[..length]);
+            }
+        }
+        FileType::Symlink => hasher.update(rustix::fs::readlinkat(object, c"", [])?.as_bytes()),
+        _ => hasher.update(&stat.st_rdev.to_le_bytes()),
+    }
+    Ok(hasher.digest())
 }
 
 impl Copy {

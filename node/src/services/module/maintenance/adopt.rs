@@ -197,7 +197,7 @@ async fn compare(
                 peer
             };
             let equal = format!(
-                "{directory} has {}; names, owners, modes, sizes and times are the same as on {peer}",
+                "{directory} has {}; names, content, owners, permissions, links and times are the same as on {peer}",
                 summary(&ours)
             );
             if is_equal && !is_replaced {
@@ -290,7 +290,13 @@ async fn of_peer(
         digest,
         entries,
         is_replaced,
-    } = reply.into_inner();
+        covers_content: true,
+    } = reply.into_inner()
+    else {
+        return Err(format!(
+            "{name} runs an earlier release, which compares neither content nor ACLs"
+        ));
+    };
     Ok((
         name,
         Manifest {
@@ -329,6 +335,7 @@ pub(crate) async fn manifest_here(
         entries,
     } = read(config).await?;
     Ok(wire::Manifest {
+        covers_content: true,
         is_replaced,
         files,
         bytes,
