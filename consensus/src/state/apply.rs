@@ -83,7 +83,10 @@ impl ClusterState {
             Command::Declare(declare) => self.declare(entry, declare),
             Command::Withdraw(withdraw) => self.withdraw(entry, withdraw),
             Command::InstallModule(install) => self.install_module(entry, install),
-            Command::ReconfigureModule(change) => self.reconfigure_module(entry, change),
+            Command::ReconfigureModule(change) => self.reconfigure_module(entry, change, None),
+            Command::ChangeDirectories(change) => {
+                self.reconfigure_module(entry, &change.configuration, Some(change.source))
+            }
             Command::UninstallModule(uninstall) => self.uninstall_module(entry, uninstall),
             Command::SetWanted(set) => self.set_wanted(entry, set),
             Command::ClaimFirst(claim) => self.claim_first(entry, claim),

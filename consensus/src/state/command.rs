@@ -129,6 +129,8 @@ pub enum Command {
     SeizeVote(SeizeVote),
     /// See [`Rejoin`].
     Rejoin(Rejoin),
+    /// See [`ChangeDirectories`].
+    ChangeDirectories(ChangeDirectories),
 }
 
 /// The first entry of a cluster.
@@ -246,6 +248,16 @@ pub struct ReconfigureModule {
     pub addresses: Vec<IpAddr>,
     /// As [`super::MirrorRecord::heart_timeout_ms`].
     pub heart_timeout_ms: Option<u32>,
+}
+
+/// A new configuration that adds or removes directories and keeps others. Unlike after a [`ReconfigureModule`], which releases before 0.4
+/// use for this, both servers still have a copy, so either can be forced.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeDirectories {
+    /// The configuration.
+    pub configuration: ReconfigureModule,
+    /// The server with the files of the added directories. If both copies are in sync, only this one stays so.
+    pub source: ServerId,
 }
 
 /// Forget a module that is stopped everywhere. Its files stay where they are.

@@ -33,6 +33,7 @@ use super::rpc::lookup::{
     require_outline,
 };
 use super::rpc::refusal::{Refusal, chain, not_proposed};
+use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance};
 use crate::core::cluster::tiebreaker::partner;
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -338,6 +339,11 @@ async fn require_features(
             Feature::MirrorsWithoutFiles,
             "a mirror without <rfs>",
             state.knows_mirror_without_files(),
+        ),
+        (
+            Feature::Directories,
+            "a change of directories or a nested directory",
+            Maintenance::of(&state).needs_directories_feature,
         ),
     ];
     for (feature, name, is_used) in in_use {

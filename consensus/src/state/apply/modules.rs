@@ -80,10 +80,12 @@ impl ClusterState {
         Ok(())
     }
 
+    /// `source` is that of a `ChangeDirectories`.
     pub(super) fn reconfigure_module(
         &mut self,
         entry: EntryContext<'_>,
         command: &ReconfigureModule,
+        source: Option<ServerId>,
     ) -> Result<Accepted, Rejection> {
         let &ReconfigureModule {
             ref name,
@@ -118,8 +120,20 @@ impl ClusterState {
             });
         }
         // Two whole copies of the old directories say nothing about the new ones. With one, it is clear which server leads.
-        let first_start_again = has_moved && changed.in_sync.len() > 1;
-        if has_moved {
+        let first_start_again = has_moved && source.is_none() && changed.in_sync.len() > 1;
+        if let Some(source) = source {
+            self.check_of_module(record, source)?;
+            let has_added = changed
+                .directories
+                .iter()
+                .any(|it| !record.directories.contains(it));
+            if has_added && changed.in_sync.len() > 1 {
+                changed.in_sync = BTreeSet::from([source]);
+                changed.received_only.clear();
+                changed.identical = false;
+                changed.epoch = record.epoch.next();
+            }
+        } else if has_moved {
             changed.diverged.clear();
             // One whole copy leads. The other server's new directories do not hold a copy of anything yet.
             let others = changed
@@ -142,14 +156,14 @@ impl ClusterState {
             let others = changed.in_sync.iter().filter(|server| **server != primary);
             changed.received_only.extend(others.copied());
         }
-        let epoch = changed.epoch;
+        let (epoch, changes_roles) = (changed.epoch, changed.epoch != record.epoch);
         let event = self.record(
             entry,
             Some((name, epoch)),
             EventKind::ModuleReconfigured { first_start_again },
             None,
         );
-        if first_start_again {
+        if changes_roles {
             changed.last_cause = event;
         }
         self.modules.insert(name.clone(), changed);

@@ -182,18 +182,32 @@ fn command() -> impl Strategy<Value = (Command, u8)> {
                 })
             }
         ),
-        (module(), ack(), directories(), heart()).prop_map(
-            move |(name, ack, directories, heart_timeout_ms)| {
-                Command::ReconfigureModule(ReconfigureModule {
+        (
+            module(),
+            ack(),
+            directories(),
+            heart(),
+            proptest::option::of(server())
+        )
+            .prop_map(move |(name, ack, directories, heart_timeout_ms, source)| {
+                let configuration = ReconfigureModule {
                     name,
                     package,
                     ack,
                     directories,
                     addresses: Vec::new(),
                     heart_timeout_ms,
-                })
-            }
-        ),
+                };
+                match source {
+                    Some(source) => {
+                        Command::ChangeDirectories(crate::state::command::ChangeDirectories {
+                            configuration,
+                            source,
+                        })
+                    }
+                    None => Command::ReconfigureModule(configuration),
+                }
+            }),
         module().prop_map(|name| Command::UninstallModule(UninstallModule { name })),
         server().prop_map(|server| Command::RemoveMember(RemoveMember { server })),
     ];

@@ -30,6 +30,8 @@ pub(crate) struct Maintenance {
     pub(crate) servers: BTreeMap<u64, ServerWindow>,
     /// Modules that a daemon has stopped to change their directories. If it dies, another one starts them.
     pub(crate) restarts: BTreeMap<u64, DaemonRun>,
+    /// The log may have entries that need `Feature::Directories`, so no earlier release may join.
+    pub(crate) needs_directories_feature: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

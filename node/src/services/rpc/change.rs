@@ -333,6 +333,7 @@ fn risk_of(command: &Command, name: impl Fn(ServerId) -> String) -> Option<Strin
         | Command::Withdraw(_)
         | Command::InstallModule(_)
         | Command::ReconfigureModule(_)
+        | Command::ChangeDirectories(_)
         | Command::UninstallModule(_)
         | Command::SetWanted(_)
         | Command::ClaimFirst(_)

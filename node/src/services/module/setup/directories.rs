@@ -7,13 +7,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::features::Feature;
 use api::peer::v1::{ControlRequest, Verb};
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, ModuleRequest};
-use consensus::state::command::SetWanted;
-use consensus::state::{ClusterState, Command, MirrorRecord, Outline, Wanted};
+use consensus::state::command::{ChangeDirectories, SetWanted};
+use consensus::state::{ClusterState, Command, MirrorRecord, Outline, ServerId, Wanted};
 
-use crate::core::cluster::maintenance::Maintenance;
+use super::preflight::check_releases;
+use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance};
 use crate::core::mirror::start_choice::last_primary;
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -36,6 +38,33 @@ pub(super) fn backup_notice(module: &str, directories: &[String]) -> Option<Stri
     (!directories.is_empty()).then(|| format!(
         "backups with --one-file-system or -x will silently skip {}; name the path in them, or use `skcli module backup {module}`", directories.join(", ")
     ))
+}
+
+/// Refuses unless every member can apply entries that need [`Feature::Directories`], and keeps earlier releases from joining later.
+pub(super) async fn require_feature(
+    member: &Arc<Member>,
+    what: &str,
+    author: &str,
+    is_dry_run: bool,
+) -> Result<(), Refusal> {
+    if Maintenance::of(&member.state()).needs_directories_feature {
+        return Ok(());
+    }
+    check_releases(member, what, "nested directory", Feature::Directories).await?;
+    if !is_dry_run {
+        let editor = Editor {
+            member,
+            what,
+            author,
+            module: None,
+        };
+        editor
+            .edit(None, |all: &mut Maintenance| {
+                all.needs_directories_feature = true
+            })
+            .await?;
+    }
+    Ok(())
 }
 
 pub(super) struct DirectoryChange {
@@ -107,7 +136,21 @@ impl DirectoryChange {
         let member = require_member(&daemon, WHAT)?;
         require_release(&member, WHAT).await?;
         let risks = self.try_out(&daemon, &member, &command).await?;
-        let mut plan = self.plan(&member.state(), is_dry_run);
+        let is_supported = require_feature(&member, WHAT, &author, is_dry_run)
+            .await
+            .is_ok();
+        let source = self.source(&member).filter(|_| is_supported);
+        let command = match (command, source) {
+            (Command::ReconfigureModule(configuration), Some(source)) => {
+                Command::ChangeDirectories(ChangeDirectories {
+                    configuration,
+                    source,
+                })
+            }
+            (command, _) => command,
+        };
+        let mut plan = self.plan(&member.state(), source, is_dry_run);
+        plan.extend((!is_supported).then(|| Line::risk("a member is unreachable or runs an earlier release, so the other copy cannot be forced until the resync has finished")));
         plan.extend(risks.into_iter().filter(|_| is_dry_run));
         if is_dry_run {
             return Ok(plan);
@@ -162,6 +205,21 @@ impl DirectoryChange {
         Ok(plan)
     }
 
+    /// The server whose added directories count. `None` before the first start.
+    fn source(&self, member: &Member) -> Option<ServerId> {
+        let record = &self.record;
+        let preferred = [
+            record.primary,
+            last_primary(&member.state(), record),
+            Some(member.id()),
+        ];
+        preferred
+            .into_iter()
+            .flatten()
+            .chain(record.hosts())
+            .find(|it| record.in_sync.contains(it))
+    }
+
     /// Finds what can be found before anything stops.
     async fn try_out(
         &self,
@@ -182,7 +240,7 @@ impl DirectoryChange {
         trial.make(command.clone()).await.map(|()| risks)
     }
 
-    fn want(&self, server: consensus::state::ServerId, wanted: Wanted) -> Command {
+    fn want(&self, server: ServerId, wanted: Wanted) -> Command {
         Command::SetWanted(SetWanted {
             module: self.record.name.clone(),
             server,
@@ -244,7 +302,7 @@ impl DirectoryChange {
             .await
     }
 
-    fn plan(&self, state: &ClusterState, is_dry_run: bool) -> Plan {
+    fn plan(&self, state: &ClusterState, chosen: Option<ServerId>, is_dry_run: bool) -> Plan {
         let (record, name) = (&self.record, &self.record.name);
         let only = record
             .in_sync
@@ -254,6 +312,7 @@ impl DirectoryChange {
         let source = record
             .primary
             .or(only)
+            .or(chosen)
             .map_or("the server that you promote".to_owned(), |it| {
                 state.name_of(it)
             });
@@ -271,6 +330,10 @@ impl DirectoryChange {
         plan.extend(backup_notice(name.as_str(), &self.added).map(Line::notice));
         if record.primary.is_some() {
             plan.push(Line::risk(format!("{name} restarts once on {source}, and cannot fail over until the resync has finished")));
+        } else if chosen.is_some() {
+            plan.push(Line::advice(format!(
+                "to start it: skcli module start {name} --all"
+            )));
         } else if record.in_sync.len() > 1 {
             let last =
                 last_primary(state, record).map_or("NAME".to_owned(), |it| state.name_of(it));
