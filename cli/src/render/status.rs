@@ -37,6 +37,8 @@ pub(crate) fn text(overview: &Overview) -> String {
             overview.modules.iter().map(module).collect(),
         ));
     }
+    let saved = String::from_iter(overview.modules.iter().filter_map(saved));
+    parts.extend((!saved.is_empty()).then_some(saved));
     parts.extend(super::tiebreaker::brief(overview.tiebreaker.as_ref()));
     parts.join("\n")
 }
@@ -63,6 +65,18 @@ fn trouble(trouble: &Trouble, now_unix_ms: u64) -> String {
         "{} for {lasted}: {what}\n  next: {}\n{or_accept}",
         trouble.weight, trouble.next_command
     )
+}
+
+fn saved(module: &ModuleView) -> Option<String> {
+    let (first, others) = module.saved.split_first()?;
+    let more = match others.len() {
+        0 => String::new(),
+        count => format!(", and {count} more"),
+    };
+    Some(format!(
+        "saved files: {} on {}{more} (skcli module diverged {})\n",
+        first.directory, first.server, module.name
+    ))
 }
 
 fn module(module: &ModuleView) -> Vec<String> {

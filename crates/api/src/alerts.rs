@@ -134,6 +134,9 @@ kinds! {
     SetAside "set_aside" Warning
         en "diverged files of {module} saved on {member}: {files}"
         fr "fichiers de {module} qui vous attendent sur {member} : {files}"
+    FilesReplaced "files_replaced" Warning
+        en "{member} had files of {module} that are not served; they are saved there in {names}"
+        fr "{member} avait des fichiers de {module} qui ne sont pas servis ; ils y sont sauvegardés dans {names}"
     NotReady "not_ready" Warning
         en "{module} is not ready on {member}: {detail}"
         fr "{module} n'est pas prêt sur {member} : {detail:en}"

@@ -3,11 +3,11 @@
 //! The source of truth is the disk of the server that has them. The document [`SAVED_TREES`] stands in while that server is unreachable.
 
 use api::alerts::Kind;
-use api::peer::v1::{SavedTree, SavedTrees, SavedTreesDocument};
-use consensus::state::{ClusterState, MirrorRecord, ServerId};
+use api::peer::v1::{SavedSet, SavedTree, SavedTrees, SavedTreesDocument};
+use consensus::state::{ClusterState, MirrorRecord, ModuleName, ServerId};
 use prost::Message as _;
 
-use super::readiness::offer_acceptance;
+use super::readiness::{listed, offer_acceptance};
 use super::{Finding, Findings, HealthInput, Sign, acceptances};
 
 /// The document with the saved trees of all servers. It is not sealed, so a witness shows them too.
@@ -25,6 +25,10 @@ pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
     for record in input.state.modules.values() {
         for server in record.hosts() {
             found.troubles.extend(unsaved(input, record, server));
+            if let Some(mut finding) = replaced(input, record, server) {
+                offer_acceptance(input.state, &accepted, &mut finding.trouble);
+                found.troubles.push(finding);
+            }
             let key = (record.installation, server.0);
             let trees = (input.report(&record.name, server))
                 .and_then(|report| report.saved.as_ref())
@@ -41,6 +45,45 @@ pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
             }
         }
     }
+}
+
+impl HealthInput<'_> {
+    /// The sets of saved files that `server` has last reported for `module`.
+    pub(crate) fn saved_sets(
+        &self,
+        module: &ModuleName,
+        server: ServerId,
+    ) -> impl Iterator<Item = &SavedSet> {
+        let disks = self
+            .reports
+            .get(&server)
+            .and_then(|it| it.member.disks.as_ref());
+        disks
+            .into_iter()
+            .flat_map(|it| &it.saved_sets)
+            .filter(move |set| set.module == module.as_str())
+    }
+}
+
+/// Files that were saved for lack of a proof (R24).
+fn replaced(input: &HealthInput<'_>, record: &MirrorRecord, server: ServerId) -> Option<Finding> {
+    let sets = || {
+        input
+            .saved_sets(&record.name, server)
+            .filter(|set| set.needs_review)
+    };
+    let names = listed(sets().map(|set| set.directory.clone()))?;
+    let (module, member) = (record.name.as_str(), input.state.name_of(server));
+    let fields = [("module", module), ("member", &member), ("names", &names)];
+    let next =
+        format!("skcli module diverged {module}    # lists them, and shows how to discard them");
+    let finding = Finding::new(
+        Kind::FilesReplaced,
+        &format!("{module}:{member}"),
+        &fields,
+        &next,
+    );
+    Some(finding.after(0, sets().map(|set| set.at_unix_ms).max()))
 }
 
 fn saved(module: &str, member: &str, tree: &SavedTree) -> Finding {

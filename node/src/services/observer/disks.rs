@@ -1,4 +1,4 @@
-//! Measures the room on the disks of this member, and the files that a force has set aside. While a disk hangs, the last figures stay.
+//! Measures the room on the disks of this member, and lists the saved files. While a disk hangs, the last figures stay.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Weak;
 use std::time::{Duration, Instant};
 
-use api::peer::v1::{DiskReport, Room, SetAside};
+use api::peer::v1::{DiskReport, Room, SavedSet, SetAside};
 use fs_mirror::CopyGroup;
 use tokio::sync::{Semaphore, watch};
 
@@ -18,6 +18,9 @@ use crate::shell::blocking::blocking;
 const MEASURE_EVERY: Duration = Duration::from_secs(10);
 /// Counting reads every name, and its result matters only after days.
 const COUNT_EVERY: Duration = Duration::from_secs(3600);
+
+/// The newest sets that are reported for one directory.
+const SETS_MAX: usize = 100;
 
 /// Limits the threads that a hanging disk can hold, however many watchers come and go.
 static MEASURING: Semaphore = Semaphore::const_new(2);
@@ -43,6 +46,7 @@ pub(super) async fn keep_measured(
             count(&copies, &mut counted);
             measured.send_replace(Some(DiskReport {
                 rooms: rooms(&state_directory, &copies),
+                saved_sets: saved_sets(&copies),
                 machine: crate::shell::usage::machine(),
                 set_aside: counted
                     .values()
@@ -97,6 +101,31 @@ fn room(directory: &Path, open: BorrowedFd<'_>) -> Option<(u64, Room)> {
         free_inodes_percent: disk.f_ffree.saturating_mul(100).checked_div(disk.f_files),
     };
     Some((rustix::fs::fstat(open).ok()?.st_dev, room))
+}
+
+fn saved_sets(copies: &Copies) -> Vec<SavedSet> {
+    let mut all = Vec::new();
+    for group in copies.values().filter_map(Weak::upgrade) {
+        for copy in group.copies() {
+            let sets = copy
+                .aside()
+                .summaries()
+                .inspect_err(|error| tracing::debug!(%error, "could not list the saved files"));
+            all.extend(
+                sets.into_iter()
+                    .flatten()
+                    .rev()
+                    .take(SETS_MAX)
+                    .map(|set| SavedSet {
+                        module: copy.module().to_owned(),
+                        directory: set.directory.display().to_string(),
+                        needs_review: set.needs_review,
+                        at_unix_ms: set.at_unix_ms,
+                    }),
+            );
+        }
+    }
+    all
 }
 
 fn count(copies: &Copies, counted: &mut Counted) {

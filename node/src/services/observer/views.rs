@@ -99,6 +99,13 @@ pub(super) fn module(
             .get(&mirror.installation)
             .map(|it| it.view(input.state));
         for (host, server) in mirror.hosts().zip(&mut view.servers) {
+            view.saved
+                .extend(input.saved_sets(&record.name, host).map(|set| {
+                    api::console::v1::SavedSetView {
+                        server: server.name.clone(),
+                        directory: set.directory.clone(),
+                    }
+                }));
             if mirror.primary == Some(host) && host == input.me {
                 server.figures = figures.cloned();
             } else if !mirror.in_sync.contains(&host) {

@@ -89,7 +89,7 @@ fn edited(
     };
     if trouble.accept_command.is_empty() {
         let why = format!(
-            "{id} is a fault, and only findings of the readiness check and writes_diverged can be accepted"
+            "{id} is a fault, and only findings of the readiness check and alerts about saved files can be accepted"
         );
         return Err(Refusal::not_now(WHAT, why).next(&trouble.next_command));
     }
