@@ -21,6 +21,7 @@ mod identity;
 mod inode_key;
 pub(crate) mod journaling;
 mod local_files;
+pub(crate) mod nesting;
 pub(crate) mod offline;
 mod opened;
 mod presence;
@@ -60,6 +61,7 @@ pub(crate) use inode_key::InodeKey;
 pub(crate) use local_files::Border;
 pub use local_files::LocalFiles;
 pub use mount_table::points_below;
+pub use nesting::{exclude_nested, path_below_mirror};
 pub use presence::{Presence, has_files};
 pub use sealed::SealedError;
 pub(crate) use unmarked::{OnFound, Unmarked};
@@ -104,7 +106,7 @@ pub enum OpenError {
     AlreadyMounted(PathBuf),
     /// Symbolic links lead two directories of a module into each other.
     #[error(
-        "the symbolic links of two replicated directories point to {0} and {1}, which overlap; name only the outer one"
+        "the symbolic links of two replicated directories point to {0} and {1}, which overlap; name those real paths, or only the outer one"
     )]
     Overlap(PathBuf, PathBuf),
     /// The state would replicate itself.
@@ -196,6 +198,9 @@ pub struct Copy {
     module: String,
     directory: PathBuf,
     root: Arc<OwnedFd>,
+    nested: Option<nesting::Nested>,
+    /// The path and the mount point of each directory that is nested in this one.
+    pub(crate) inner: Vec<(PathBuf, PathBuf)>,
     border: Option<Border>,
     tuning: Arc<Tuning>,
     disk: Disk,
@@ -205,6 +210,8 @@ pub struct Copy {
     pub(crate) unmarked: Arc<Unmarked>,
     pub(crate) calls: Arc<DiskCalls>,
     mounted_note: PathBuf,
+    /// See [`Copy::keep_mounted`].
+    kept_mounts: Mutex<Vec<PathBuf>>,
     pub(crate) watch: Mutex<Option<ChangeWatch>>,
     /// Advances when a use begins or ends, and is locked meanwhile.
     current_use: Mutex<UseId>,
@@ -219,13 +226,14 @@ impl Copy {
     /// # Errors
     /// See [`OpenError`]; nothing was changed except for a detached dead mount.
     pub fn open(config: CopyConfig) -> Result<Arc<Copy>, OpenError> {
-        Copy::open_at(config, None)
+        Copy::open_at(config, None, None)
     }
 
     /// As [`Copy::open`]. `covered` has the canonical path and a descriptor of a directory whose cover stays in place.
     pub(crate) fn open_at(
         config: CopyConfig,
         covered: Option<(PathBuf, OwnedFd)>,
+        nested: Option<nesting::Nested>,
     ) -> Result<Arc<Copy>, OpenError> {
         let (directory, root, epoch) = match covered {
             Some((directory, root)) => identify_root(&config, directory, root)?,
@@ -243,6 +251,11 @@ impl Copy {
         raise_descriptor_limit();
         let root = Arc::new(root);
         let custody = Arc::new(Custody::open(&config.state_dir, was_used));
+        nesting::record(&config, &custody)?;
+        let inner = config.nested().iter().map(|path| directory.join(path));
+        let inner = Vec::from_iter(
+            inner.map(|path| (path.clone(), nesting::mount_point(&config.run_dir, &path))),
+        );
         let journal =
             journaling::open(&config, &root, &custody).map_err(|source| OpenError::Io {
                 action: "remove the journal in",
@@ -250,8 +263,15 @@ impl Copy {
                 source,
             })?;
         let (journal, mounted_note) = (Arc::new(journal), opened::mounted_note(&config));
-        let mut aside = Aside::locate(&directory, &config.state_dir, Arc::clone(&custody), &root);
+        // Beside a nested directory is the outer one.
+        let beside = if nested.is_some() {
+            Path::new("/")
+        } else {
+            &directory
+        };
+        let mut aside = Aside::locate(beside, &config.state_dir, Arc::clone(&custody), &root);
         aside.journal = Some(Arc::clone(&journal));
+        aside.nested = config.nested().to_vec();
         opened::note(&config.run_dir, &config.state_dir).map_err(|source| OpenError::Io {
             action: "record the open copy in",
             path: config.run_dir,
@@ -266,6 +286,8 @@ impl Copy {
             unmarked: Arc::new(Unmarked::new(custody.unexamined())),
             module: config.module,
             tuning: config.tuning,
+            nested,
+            inner,
             directory,
             root,
             disk,
@@ -273,6 +295,7 @@ impl Copy {
             aside,
             journal,
             calls: Arc::default(),
+            kept_mounts: Mutex::default(),
             mounted_note,
             watch: Mutex::default(),
             current_use: Mutex::default(),
@@ -284,6 +307,10 @@ impl Copy {
     /// True when the path of the directory still leads to this copy. Its disk may have been taken off, or mounted,
     /// since the copy was opened. To be called while nothing of ours is mounted over the directory.
     pub fn is_in_place(&self) -> bool {
+        // Nothing can be mounted or renamed below the cover.
+        if self.is_nested() && mount_table::is_mirror(self.outermost()) {
+            return true;
+        }
         let same = |ours: rustix::fs::Stat, found: rustix::fs::Stat| {
             (ours.st_dev, ours.st_ino) == (found.st_dev, found.st_ino)
         };
@@ -490,6 +517,9 @@ impl Copy {
 fn identify(config: &CopyConfig) -> Result<(PathBuf, OwnedFd, EpochFile), OpenError> {
     if !config.directory.is_absolute() {
         return Err(OpenError::Relative(config.directory.clone()));
+    }
+    if nesting::path_below_mirror(&config.directory).is_some() {
+        return Err(OpenError::AlreadyMounted(config.directory.clone()));
     }
     detach_dead_mounts(config)?;
     let directory = canonical(&config.directory)?;

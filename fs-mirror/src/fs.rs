@@ -164,8 +164,6 @@ pub struct Fs<C: Completion> {
     shipping: Arc<dyn Shipping<C>>,
     on_fault: OnFault,
     on_stale: OnceLock<OnStale>,
-    /// See [`Fs::while_mounting`].
-    is_mounting: AtomicBool,
     /// See [`Fs::allow_uncached_writers`].
     may_bypass_cache: AtomicBool,
     inodes: InodeTable,
@@ -197,6 +195,7 @@ pub struct Fs<C: Completion> {
     needs_whole_listing: AtomicBool,
     journal: Arc<Journal>,
     unmarked: Arc<Unmarked>,
+    nested_roots: Vec<NodeId>,
     custody: Arc<crate::copy::Custody>,
     calls: Arc<DiskCalls>,
 }
@@ -261,6 +260,10 @@ impl<C: Completion> Fs<C> {
             inodes.set_only_read();
         }
         Ok(Fs {
+            nested_roots: covered::nested_roots(copy)?
+                .into_iter()
+                .map(|it| inodes.node_of(it))
+                .collect(),
             access,
             cache: match access {
                 MountAccess::ReadWrite => copy.tuning().get().cache,
@@ -270,7 +273,7 @@ impl<C: Completion> Fs<C> {
             shipping,
             on_fault,
             on_stale: OnceLock::new(),
-            is_mounting: AtomicBool::new(false),
+
             may_bypass_cache: AtomicBool::new(false),
             inodes,
             files: Handles::default(),
@@ -487,6 +490,7 @@ impl<C: Completion> Fs<C> {
 
     /// Opens the object `name`, without following a link and without leaving the tree.
     fn open_child(&self, parent: &Inode, name: &[u8]) -> Result<(OwnedFd, Stat), Errno> {
+        self.refuse_nested(parent)?;
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
         let parent = parent.fd()?;

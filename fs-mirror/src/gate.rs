@@ -5,7 +5,7 @@
 //! gate is closed, requests wait in their FUSE thread, so nothing is answered on an expired lease. When the node has
 //! lost its role it fences the gate, and every waiting request ends with an error.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -33,6 +33,8 @@ pub struct Gate {
     until: AtomicU64,
     waiters: Mutex<()>,
     changed: Condvar,
+    /// See `Fs::while_mounting`. It is here because binding a nested directory resolves paths in two mounts.
+    pub(crate) is_mounting: AtomicBool,
 }
 
 impl Gate {
@@ -51,6 +53,7 @@ impl Gate {
             until: AtomicU64::new(until),
             waiters: Mutex::new(()),
             changed: Condvar::new(),
+            is_mounting: AtomicBool::new(false),
         }
     }
 

@@ -41,3 +41,13 @@ fn side_by_side<T: Send, E: Send>(
         outcome
     })
 }
+
+/// As [`side_by_side`], but the nested directories follow the others, whose mounts hold theirs.
+fn outermost_first<T: Send, E: Send>(
+    items: impl IntoIterator<Item = T>,
+    is_nested: impl Fn(&T) -> bool,
+    work: impl Fn(T) -> Result<(), E> + Sync,
+) -> Result<(), E> {
+    let (nested, outermost): (Vec<T>, Vec<T>) = items.into_iter().partition(is_nested);
+    side_by_side(outermost, &work).and(side_by_side(nested, &work))
+}

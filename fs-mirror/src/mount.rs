@@ -38,6 +38,7 @@ use crate::mount::fuse::{Answer, Frontend};
 use control::AbortHandle;
 pub(crate) use cover::{Cover, open_below_cover};
 pub use cover::{cover, uncover};
+pub(crate) use inner::move_below;
 pub use overlay::detach_overlay;
 pub use served::abort_all;
 use watch::MountWatch;
@@ -131,6 +132,8 @@ pub struct Mount {
     notifier: Notifier,
     /// Where we have bound other file systems inside.
     inner: Vec<PathBuf>,
+    /// Those of them that are nested directories, without which the mount counts as lost.
+    nested: watch::NestedPoints,
     _served: served::Served,
 }
 
@@ -189,6 +192,7 @@ impl Mount {
             fs,
             notifier,
             inner: Vec::new(),
+            nested: Arc::default(),
         };
         mount.bind_inner();
         Ok(mount)
@@ -200,7 +204,12 @@ impl Mount {
     /// The system gives no descriptor or thread.
     pub fn watch(&mut self, on_lost: OnLost) -> io::Result<()> {
         if let Some(connection) = self.connection {
-            self.watch = Some(MountWatch::start(&self.directory, connection, on_lost)?);
+            self.watch = Some(MountWatch::start(
+                &self.directory,
+                connection,
+                Arc::clone(&self.nested),
+                on_lost,
+            )?);
         }
         Ok(())
     }

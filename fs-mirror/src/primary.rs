@@ -150,7 +150,8 @@ impl Primary {
         let fs = Arc::new(fs.map_err(PrimaryStartError::Directory)?);
         let sweeper = Sweeper::start(Arc::clone(&fs), Arc::clone(&copy), Arc::clone(&replicator))
             .map_err(PrimaryStartError::Thread)?;
-        let mut mount = Mount::start(Arc::clone(&fs), copy.directory(), options.threads)?;
+        let mut mount = Mount::start(Arc::clone(&fs), copy.mount_point(), options.threads)?
+            .with_nested(&copy.inner)?;
         let use_id = copy.begin_use(true);
         let watched = mount.watch(on_mount_lost(&copy, use_id, &gate, &replicator, &events));
         if let Err(error) = watched {
@@ -262,6 +263,10 @@ impl Primary {
         self.dialogue.lock().is_checkpointing()
     }
 
+    pub(crate) fn is_nested(&self) -> bool {
+        self.copy.is_nested()
+    }
+
     /// Ends the running session, if any; `SessionLost` follows.
     pub fn end_session(&self) {
         self.replicator.end_session();
@@ -368,7 +373,7 @@ impl Primary {
     pub fn drain(&self, within: Duration) -> Result<(), DrainError> {
         let deadline = Instant::now() + within;
         if self.mount.lock().is_some() {
-            mount::write_back(&self.fs, self.copy.directory(), within);
+            mount::write_back(&self.fs, self.copy.mount_point(), within);
         }
         self.fs.sweep_times();
         let barrier = self.ship_barrier();
@@ -488,6 +493,9 @@ impl Primary {
     }
 
     fn unmount(&self, mount: Mount, how: Unmount) -> Result<(), StopError> {
+        if how == Unmount::Clean {
+            self.copy.preserve_volumes();
+        }
         match how {
             Unmount::Clean => match mount.stop(mount::MountEnd::Clean(USERS_LEAVE_WITHIN)) {
                 Ok(()) => {
@@ -499,7 +507,7 @@ impl Primary {
                     Ok(())
                 }
                 Err((error, mount)) => {
-                    mount::write_back(&self.fs, self.copy.directory(), SETTLE_WITHIN);
+                    mount::write_back(&self.fs, self.copy.mount_point(), SETTLE_WITHIN);
                     // Nothing is acknowledged any more, and everything acknowledged before is shipped.
                     self.gate.fence();
                     let (settled, aborted) = (self.settle(), self.abort(*mount));

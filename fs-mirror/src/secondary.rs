@@ -145,7 +145,8 @@ impl Secondary {
         );
         let fs = Arc::new(fs.map_err(SecondaryStartError::Directory)?);
         let readers = Arc::downgrade(&fs);
-        let mut mount = Mount::start(fs, copy.directory(), THREADS_DEFAULT)?;
+        let mut mount =
+            Mount::start(fs, copy.mount_point(), THREADS_DEFAULT)?.with_nested(&copy.inner)?;
         let use_id = copy.begin_use(false);
         let is_mount_lost = Arc::new(AtomicBool::new(false));
         let (lost, told) = (Arc::clone(&is_mount_lost), events.clone());
@@ -326,6 +327,10 @@ impl Secondary {
         }
     }
 
+    pub(crate) fn is_nested(&self) -> bool {
+        self.copy.is_nested()
+    }
+
     /// The session and its figures so far.
     pub fn progress(&self) -> SecondaryProgress {
         let running = self.running.lock();
@@ -359,6 +364,7 @@ impl Secondary {
         self.copy.end_use(self.use_id);
         // After a failure the mount is aborted.
         let _ = self.set_overlay(None);
+        self.copy.preserve_volumes();
         unmount(mount)
     }
 }

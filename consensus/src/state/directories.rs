@@ -1,4 +1,4 @@
-//! Replicated directories: plain absolute paths, none inside another.
+//! Replicated directories: plain absolute paths. One may be inside another only in the same module.
 
 use super::mirror::DIRECTORIES_MAX;
 use super::rejection::{DirectoryProblem, Rejection};
@@ -17,7 +17,7 @@ pub(super) fn checked(given: &[String]) -> Result<Vec<String>, Rejection> {
             directory: shown(directory),
             problem,
         })?;
-        if let Some(other) = kept.iter().find(|other| overlap(other, plain)) {
+        if let Some(other) = kept.iter().find(|other| *other == plain) {
             return Err(Rejection::DirectoryOverlaps {
                 directory: plain.to_owned(),
                 other: None,

@@ -179,6 +179,9 @@ kinds! {
     DataOutside "data_outside" Warning
         en "{module} writes data that is not replicated, in {detail}"
         fr "{module} écrit des données non répliquées, dans {detail:en}"
+    MountInside "mount_inside" Warning
+        en "file systems that are mounted inside {module} on {member} are not replicated: {names}"
+        fr "des systèmes de fichiers montés dans {module} sur {member} ne sont pas répliqués : {names}"
     LinkOutside "link_outside" Warning
         en "links in {module} point to data that is not replicated: {names}"
         fr "des liens de {module} mènent à des données non répliquées : {names:en}"

@@ -275,7 +275,7 @@ pub enum Problem {
         /// The line of the first.
         first_line: u32,
     },
-    /// Two replicated directories where one holds the other.
+    /// The same replicated directory twice.
     #[error(
         "directory {} overlaps {}, line {first_line}: a file would be replicated twice",
         Shown(one),

@@ -107,8 +107,10 @@ impl CheckStandby {
                 path,
             }
         };
+        // A nested directory is saved with the one around it.
         Ok(directories
             .into_iter()
+            .filter(|it| !tree::is_below(tree::parent(it), application.replicated.keys()))
             .filter(|it| tree::has_files(it) || is_busy && it.exists())
             .chain(replaced)
             .map(own)

@@ -83,6 +83,8 @@ pub struct Aside {
     pub(super) tidying: Arc<Mutex<()>>,
     pub(super) journal: Option<Arc<crate::journal::Journal>>,
     pub(crate) saver: Arc<saver::Saver>,
+    /// The directories inside that have their own copy.
+    pub(super) nested: Vec<PathBuf>,
     trees: Arc<Mutex<Option<Vec<SavedTree>>>>,
 }
 
@@ -151,6 +153,7 @@ impl Aside {
             root: Arc::downgrade(root),
             tidying: Arc::default(),
             journal: None,
+            nested: Vec::new(),
             saver: Arc::new(saver::Saver::new(state_dir)),
             trees: Arc::default(),
         };
@@ -361,9 +364,13 @@ impl Aside {
         if is_it(&status, foreign.is_foreign(&status)) {
             return Ok(true);
         }
+        let nested = Vec::from_iter(self.nested.iter().map(|path| top.join(path)));
         let mut below: Vec<(PathBuf, Option<MovedIn>)> = vec![(top, None)];
         while let Some((next, moved)) = below.pop() {
             for entry in entries_of(&next)? {
+                if nested.iter().any(|path| *path == entry.path()) {
+                    continue;
+                }
                 let status = match entry.metadata() {
                     // Gone meanwhile.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,

@@ -1,4 +1,4 @@
-//! Other file systems that are mounted inside the real directory. They are never replicated.
+//! Other file systems that are mounted inside the real directory. Each is replicated only as a directory of its own (`nesting.rs`).
 
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
 
-use super::{CopyConfig, mount_table, open_root};
+use super::{Copy, CopyConfig, mount_table, open_root};
 
 /// A mount point inside a replicated directory that the module does not name.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the application cannot use {directory}/{point}, because another file system is mounted there: to keep it on each server, install the module with <notreplicated path=\"{point}\"/> in this <replicated>; to replicate it, mount it outside, give it a <replicated> of its own, and leave a symbolic link"
+    "the application cannot use {directory}/{point}, because another file system is mounted there: to replicate it, create that directory on both servers and add <replicated dir=\"{directory}/{point}\"/> to the module"
 )]
 pub struct MountInside {
     directory: PathBuf,
@@ -25,7 +25,7 @@ impl MountInside {
         let is_named = |point: &Path| {
             named
                 .iter()
-                .any(|path| directory.join(point).starts_with(path))
+                .any(|path| directory.join(point).starts_with(path) && !directory.starts_with(path))
         };
         let point = find(&open_root(&real).ok()?, &real)
             .into_iter()
@@ -35,6 +35,70 @@ impl MountInside {
             point,
         })
     }
+}
+
+impl Copy {
+    /// Makes the file systems that are mounted on the mirror at these paths outlast it, because they are about to become nested directories.
+    pub fn keep_mounted(&self, points: Vec<PathBuf>) {
+        *self.kept_mounts.lock() = points;
+    }
+
+    /// Moves those, and the ones that `/etc/fstab` names, to the real directory, where a boot would put them. They would otherwise vanish with the
+    /// mirror, and the next start would serve the outdated files below them. Other mounts belong to the module's scripts.
+    pub(crate) fn preserve_volumes(&self) {
+        let kept = std::mem::take(&mut *self.kept_mounts.lock());
+        for (point, path) in mount_table::mounts_on_mirror(&self.directory) {
+            if self
+                .border
+                .as_ref()
+                .is_some_and(|it| it.allows_mount(&path))
+                || !(kept.contains(&point) || is_mounted_at_boot(&point))
+            {
+                continue;
+            }
+            let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
+            let target = openat2(
+                self.root(),
+                &path,
+                OFlags::PATH | OFlags::CLOEXEC,
+                Mode::empty(),
+                resolve,
+            );
+            if let Err(error) = target
+                .map_err(Into::into)
+                .and_then(|target| crate::mount::move_below(&point, target))
+            {
+                tracing::warn!(module = self.module, %error, "{} is unmounted with the mirror; mount it again before the module starts", point.display());
+            }
+        }
+    }
+
+    /// The mount points of `table` in this directory, above or below the mirror, that the module does not name.
+    pub fn unreplicated_mounts(&self, table: &[mountinfo::Mount]) -> Vec<PathBuf> {
+        mount_table::foreign_points_below(table, &self.directory)
+            .filter(|point| {
+                !self
+                    .border
+                    .as_ref()
+                    .is_some_and(|it| it.allows_mount(point))
+            })
+            .map(|point| self.directory.join(point))
+            .collect()
+    }
+}
+
+fn is_mounted_at_boot(point: &Path) -> bool {
+    let table = std::fs::read_to_string("/etc/fstab").unwrap_or_default();
+    table
+        .lines()
+        .any(|line| match Vec::from_iter(line.split_whitespace())[..] {
+            [source, path, _, options, ..] => {
+                !source.starts_with('#')
+                    && Path::new(&path.replace(r"\040", " ")) == point
+                    && !options.split(',').any(|it| it == "noauto")
+            }
+            _ => false,
+        })
 }
 
 /// The outermost mount points in `root`, relative to its path `directory`.

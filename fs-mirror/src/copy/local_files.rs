@@ -27,6 +27,8 @@ pub struct LocalFiles {
     is_local: Arc<IsLocal>,
     /// Tells this rule from the one that the journal was kept under.
     pub(super) digest: u64,
+    /// The directories that are local here because they have their own copy.
+    pub(super) nested: Vec<PathBuf>,
 }
 
 impl LocalFiles {
@@ -35,7 +37,18 @@ impl LocalFiles {
         LocalFiles {
             is_local: Arc::new(is_local),
             digest: 1,
+            nested: Vec::new(),
         }
+    }
+
+    pub(super) fn with_nested(mut self, nested: PathBuf) -> LocalFiles {
+        self.digest ^= xxhash_rust::xxh3::xxh3_64(nested.as_os_str().as_bytes());
+        self.nested.push(nested.clone());
+        let is_local = self.is_local;
+        self.is_local = Arc::new(move |path, is_directory| {
+            path.starts_with(&nested) || is_local(path, is_directory)
+        });
+        self
     }
 
     /// True when the rule names this path as a whole. Only then is a directory below it local.
@@ -71,6 +84,11 @@ pub(crate) struct Border {
 impl Border {
     pub(crate) fn is_local_path(&self, path: &Path, is_directory: bool) -> bool {
         (self.rule.is_local)(path, is_directory)
+    }
+
+    /// True if this path belongs to the copy of a nested directory.
+    pub(crate) fn is_nested(&self, path: &Path) -> bool {
+        self.rule.nested.iter().any(|it| path.starts_with(it))
     }
 
     /// True when a file system that is mounted on this path stays on its server.

@@ -63,6 +63,40 @@ pub fn points_below(directory: &Path) -> BTreeSet<PathBuf> {
         .collect()
 }
 
+/// The same for file systems other than ours, in the table `all`.
+pub(crate) fn foreign_points_below<'a>(
+    all: &'a [Mount],
+    directory: &'a Path,
+) -> impl Iterator<Item = &'a Path> {
+    let foreign = all
+        .iter()
+        .filter(move |it| !is_ours(it) && it.point != directory);
+    foreign.filter_map(move |it| it.point.strip_prefix(directory).ok())
+}
+
+/// The other file systems on the mirror of `directory`, each with its absolute and its relative path.
+pub(crate) fn mounts_on_mirror(directory: &Path) -> Vec<(PathBuf, PathBuf)> {
+    let all = Vec::from_iter(mounts());
+    let mirrors = Vec::from_iter(
+        all.iter()
+            .filter(|it| it.point == directory && is_ours(it))
+            .map(|it| it.id),
+    );
+    let above = Vec::from_iter(all.into_iter().filter(|it| mirrors.contains(&it.parent)));
+    foreign_points_below(&above, directory)
+        .map(|path| (directory.join(path), path.to_owned()))
+        .collect()
+}
+
+/// True if the table shows that no mirror is on `point`, or that another file system is mounted over it.
+pub(crate) fn lacks_mirror(point: &Path) -> bool {
+    mountinfo::read("self").is_ok_and(|mut stack| {
+        stack.retain(|it| it.point == point);
+        let is_hidden = |ours: &Mount| stack.iter().any(|it| it.parent == ours.id && !is_ours(it));
+        !stack.iter().any(|it| is_ours(it) && !is_hidden(it))
+    })
+}
+
 /// Number of the FUSE connection behind our mount on `directory`.
 pub(crate) fn connection_of(directory: &Path) -> Option<u32> {
     topmost(directory)

@@ -37,7 +37,7 @@ impl Copy {
         let reopened;
         let mut tree = self.tree();
         // Our own mount pins the directory, and must not get a request from this process.
-        if !mount_table::is_mirror(&self.directory) && !self.is_at_its_path() {
+        if !mount_table::is_mirror(self.outermost()) && !self.is_at_its_path() {
             let directory = canonical(&config.directory)?;
             reopened = open_root(&directory)?;
             tree.root = reopened.as_fd();
@@ -73,7 +73,7 @@ impl Copy {
         );
         let found = found.map(|it| (makedev(it.stx_dev_major, it.stx_dev_minor), it.stx_ino));
         let is_same = fstat(self.root()).is_ok_and(|ours| found == Ok((ours.st_dev, ours.st_ino)));
-        is_same || mount_table::is_mirror(&self.directory)
+        is_same || mount_table::is_mirror(self.outermost())
     }
 
     fn search(

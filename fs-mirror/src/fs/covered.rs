@@ -2,7 +2,7 @@
 //!
 //! The tree has the object that the mount covers. It is replicated like any other, so the servers need not have the same mounts.
 
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
@@ -11,6 +11,7 @@ use rustix::mount::{OpenTreeFlags, open_tree};
 
 use crate::copy::{Border, inner_mounts};
 use crate::fs::file_handle::FileHandle;
+use crate::fs::inodes::Inode;
 use crate::fs::shipping::Completion;
 use crate::fs::{Errno, Fs};
 
@@ -24,7 +25,7 @@ impl<C: Completion> Fs<C> {
         };
         inner_mounts::find(&border.root, directory)
             .into_iter()
-            .filter(|point| border.allows_mount(point))
+            .filter(|point| border.allows_mount(point) && !border.is_nested(point))
             .map(|point| {
                 let root = openat(&*border.root, &point, PATH_ONLY, Mode::empty());
                 (directory.join(&point), root)
@@ -32,17 +33,26 @@ impl<C: Completion> Fs<C> {
             .collect()
     }
 
+    /// Fails inside a nested directory. A process gets there only past its mount, as through a bind mount that is not recursive, and its
+    /// writes would not be replicated.
+    pub(super) fn refuse_nested(&self, parent: &Inode) -> Result<(), Errno> {
+        match self.nested_roots.contains(&parent.node) {
+            true => Err(Errno::XDEV),
+            false => Ok(()),
+        }
+    }
+
     /// Lets the kernel resolve paths during `work` although the gate is not open yet. Nothing can be opened or changed.
     pub(crate) fn while_mounting<T>(&self, work: impl FnOnce() -> T) -> T {
-        self.is_mounting.store(true, Ordering::Release);
+        self.gate.is_mounting.store(true, Ordering::Release);
         let outcome = work();
-        self.is_mounting.store(false, Ordering::Release);
+        self.gate.is_mounting.store(false, Ordering::Release);
         outcome
     }
 
     /// The gate for the requests with which the kernel resolves a path.
     pub(super) fn admit_resolving(&self) -> Result<(), Errno> {
-        match self.is_mounting.load(Ordering::Acquire) {
+        match self.gate.is_mounting.load(Ordering::Acquire) {
             true => Ok(()),
             false => self.admit(),
         }
@@ -59,7 +69,12 @@ pub(crate) fn open_covered(
     name: &[u8],
 ) -> Result<OwnedFd, Errno> {
     let border = border.ok_or(Errno::XDEV)?;
-    if !border.allows_mount(&border.path_of((parent, name))?) {
+    let path = border.path_of((parent, name))?;
+    // It serves only as a mount point, so it needs neither a path nor file handles.
+    if border.is_nested(&path) {
+        return open_in_clone(parent, name);
+    }
+    if !border.allows_mount(&path) {
         return Err(Errno::XDEV);
     }
     open_below_mounts(parent, name)
@@ -67,18 +82,8 @@ pub(crate) fn open_covered(
 
 /// An `O_PATH` descriptor of `name` in the file system of `parent`, whatever is mounted on it.
 pub(crate) fn open_below_mounts(parent: &OwnedFd, name: &[u8]) -> Result<OwnedFd, Errno> {
-    // A clone of the parent's mount has no mounts inside. The handle leads back to the real one, in which the object has its path.
-    let flags = OpenTreeFlags::OPEN_TREE_CLONE
-        | OpenTreeFlags::OPEN_TREE_CLOEXEC
-        | OpenTreeFlags::AT_EMPTY_PATH;
-    let bare = open_tree(parent, c"", flags).map_err(|_| Errno::XDEV)?;
-    let covered = openat2(
-        &bare,
-        name,
-        PATH_ONLY,
-        Mode::empty(),
-        ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS,
-    )?;
+    // The handle leads back to the real mount, in which the object has its path.
+    let covered = open_in_clone(parent, name)?;
     let real = openat(
         parent,
         c".",
@@ -88,4 +93,34 @@ pub(crate) fn open_below_mounts(parent: &OwnedFd, name: &[u8]) -> Result<OwnedFd
     FileHandle::of(&covered)
         .map_err(|_| Errno::XDEV)?
         .open(real, PATH_ONLY)
+}
+
+/// Opens `name` in a clone of the parent's mount, which has no mounts inside.
+fn open_in_clone(parent: impl AsFd, name: &[u8]) -> Result<OwnedFd, Errno> {
+    let flags = OpenTreeFlags::OPEN_TREE_CLONE
+        | OpenTreeFlags::OPEN_TREE_CLOEXEC
+        | OpenTreeFlags::AT_EMPTY_PATH;
+    let bare = open_tree(parent, c"", flags).map_err(|_| Errno::XDEV)?;
+    openat2(
+        &bare,
+        name,
+        PATH_ONLY,
+        Mode::empty(),
+        ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS,
+    )
+}
+
+/// The inode numbers of the directories on which nested ones are mounted.
+pub(super) fn nested_roots(copy: &crate::Copy) -> Result<Vec<u64>, Errno> {
+    let number = |(directory, _): &(PathBuf, PathBuf)| {
+        let path = directory
+            .strip_prefix(copy.directory())
+            .map_err(|_| Errno::INVAL)?;
+        Ok(rustix::fs::fstat(open_in_clone(
+            copy.root(),
+            path.as_os_str().as_encoded_bytes(),
+        )?)?
+        .st_ino)
+    };
+    copy.inner.iter().map(number).collect()
 }

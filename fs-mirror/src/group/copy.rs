@@ -1,13 +1,16 @@
 //! The copies that one server has of the directories of a module.
 
+use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::Path;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::io::Errno;
 
 use super::aside::AsideGroup;
 use super::side_by_side;
+use crate::copy::nesting::outer_of;
 use crate::mount::open_below_cover;
 use crate::{Copy, CopyConfig, Epoch, EpochError, OpenError};
 
@@ -18,24 +21,43 @@ pub struct CopyGroup {
 }
 
 impl CopyGroup {
-    /// Opens every directory, or none. Covers stay in place.
+    /// Opens every directory, or none. Covers stay in place. `configs` have passed [`crate::copy::exclude_nested`].
     ///
     /// # Errors
     /// See [`OpenError`].
     pub fn open(configs: Vec<CopyConfig>) -> Result<Arc<CopyGroup>, OpenError> {
         let mut copies: Vec<Arc<Copy>> = Vec::new();
-        // The first directory opens last, so that its note "was open" speaks for the group.
-        for (number, config) in configs.into_iter().enumerate().rev() {
-            let state_dir = config.state_dir.clone();
+        let (mut covered, mut watches) = (Vec::new(), Vec::new());
+        for (number, config) in configs.iter().enumerate() {
             let mut watch = None;
-            let covered = open_below_cover(&config, &mut watch)?;
-            let copy = Copy::open_at(config, covered)?;
-            *copy.watch.lock() = watch;
+            covered.push(match outer_of(&configs, number) {
+                Some(_) => None,
+                None => open_below_cover(config, &mut watch)?,
+            });
+            watches.push(watch);
+        }
+        // The first directory opens last, so that its note "was open" speaks for the group.
+        for (number, config) in configs.iter().cloned().enumerate().rev() {
+            let state_dir = config.state_dir.clone();
+            let copy = match outer_of(&configs, number) {
+                Some((outer, path)) => {
+                    Copy::open_nested(config, &configs[outer], covered[outer].as_ref(), &path)?
+                }
+                None => Copy::open_at(
+                    config,
+                    covered[number].as_ref().map(duplicate).transpose()?,
+                    None,
+                )?,
+            };
+            *copy.watch.lock() = watches[number].take();
             if number > 0 {
                 sync_name(&state_dir)?;
             }
             let new = copy.directory();
-            let mut others = copies.iter().map(|other| other.directory());
+            let mut others = copies
+                .iter()
+                .filter(|other| !other.is_nested() && !copy.is_nested())
+                .map(|other| other.directory());
             if let Some(other) =
                 others.find(|other| other.starts_with(new) || new.starts_with(other))
             {
@@ -66,6 +88,27 @@ impl CopyGroup {
     /// The copy of each directory.
     pub fn copies(&self) -> &[Arc<Copy>] {
         &self.copies
+    }
+
+    /// The copies that are not inside another one. Only their paths may be used.
+    pub fn outermost(&self) -> impl Iterator<Item = &Arc<Copy>> {
+        self.copies.iter().filter(|copy| !copy.is_nested())
+    }
+
+    /// Calls `mount` for the nested copies and then for the others, which bind them. The results are in the order of the configuration.
+    pub(super) fn mount_all<T, E>(
+        &self,
+        mount: impl Fn(&Arc<Copy>) -> Result<T, E>,
+    ) -> Result<Vec<T>, E> {
+        let mut order = Vec::from_iter(self.copies.iter().enumerate());
+        order.sort_by_key(|(_, copy)| !copy.is_nested());
+        let mounted = order
+            .into_iter()
+            .map(|(number, copy)| Ok((number, mount(copy)?)));
+        Ok(mounted
+            .collect::<Result<BTreeMap<_, _>, E>>()?
+            .into_values()
+            .collect())
     }
 
     /// The files that were set aside from these copies.
@@ -143,6 +186,15 @@ impl CopyGroup {
             .iter()
             .try_for_each(|copy| copy.journal.give_up("an operator requested it"))
     }
+}
+
+fn duplicate((directory, root): &(PathBuf, OwnedFd)) -> Result<(PathBuf, OwnedFd), OpenError> {
+    let root = root.try_clone().map_err(|source| OpenError::Io {
+        action: "open",
+        path: directory.clone(),
+        source,
+    })?;
+    Ok((directory.clone(), root))
 }
 
 /// Makes the name of a state directory durable. If a power loss took it, any empty directory would pass for the copy.

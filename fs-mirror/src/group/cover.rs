@@ -14,7 +14,14 @@ impl CoverGroup {
     /// # Errors
     /// See [`MountError`].
     pub fn over(copies: &CopyGroup) -> Result<Option<CoverGroup>, MountError> {
-        let covers = copies.copies.iter().map(|copy| Cover::over(copy));
+        if copies
+            .copies
+            .iter()
+            .any(|copy| copy.is_nested() && !copy.is_in_place())
+        {
+            return Ok(None);
+        }
+        let covers = copies.outermost().map(|copy| Cover::over(copy));
         Ok(covers.collect::<Result<Option<_>, _>>()?.map(CoverGroup))
     }
 

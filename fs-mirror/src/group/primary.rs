@@ -42,19 +42,11 @@ impl PrimaryGroup {
                 events(event);
             }
         });
-        let mut primaries = Vec::new();
-        for copy in &copies.copies {
+        let primaries = copies.mount_all(|copy| {
             let (copy, gate, sink) = (Arc::clone(copy), Arc::clone(&gate), Arc::clone(&sink));
             let sink = Box::new(move |event| sink(event));
-            primaries.push(Primary::start(
-                copy,
-                epoch,
-                counts_peer,
-                gate,
-                sink,
-                options,
-            )?);
-        }
+            Primary::start(copy, epoch, counts_peer, gate, sink, options)
+        })?;
         Ok(PrimaryGroup { primaries })
     }
 
@@ -161,7 +153,11 @@ impl PrimaryGroup {
 
     /// Takes every mount off, also when one of them fails.
     pub fn stop(&self, how: Unmount) -> Result<(), StopError> {
-        side_by_side(&self.primaries, |primary| primary.stop(how))
+        super::outermost_first(
+            &self.primaries,
+            |it| it.is_nested(),
+            |primary| primary.stop(how),
+        )
     }
 
     /// True when the secondary confirmed the clean end of every directory (R16).

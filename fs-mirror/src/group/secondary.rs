@@ -23,12 +23,10 @@ impl SecondaryGroup {
         events: SecondaryEventSink,
     ) -> Result<SecondaryGroup, SecondaryStartError> {
         let events = Arc::new(events);
-        let mut secondaries = Vec::new();
-        for copy in &copies.copies {
+        let secondaries = copies.mount_all(|copy| {
             let events = Arc::clone(&events);
-            let sink = Box::new(move |event| events(event));
-            secondaries.push(Secondary::start(Arc::clone(copy), sink)?);
-        }
+            Secondary::start(Arc::clone(copy), Box::new(move |event| events(event)))
+        })?;
         Ok(SecondaryGroup { secondaries })
     }
 
@@ -117,6 +115,6 @@ impl SecondaryGroup {
 
     /// Stops every directory, also when one of them fails; see [`Secondary::stop`].
     pub fn stop(self) -> Result<(), UnmountError> {
-        side_by_side(self.secondaries, Secondary::stop)
+        super::outermost_first(self.secondaries, Secondary::is_nested, Secondary::stop)
     }
 }

@@ -15,7 +15,7 @@ use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
 
-use crate::copy::mount_table::device_of;
+use crate::copy::mount_table::{device_of, lacks_mirror};
 use crate::tick::until_tick;
 
 /// The kernel reports mounts at once, but never the renaming of a directory above one. So the path is also looked at
@@ -24,6 +24,8 @@ const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 
 /// Called once, from a thread of its own.
 pub type OnLost = Box<dyn FnOnce() + Send>;
+
+pub(super) type NestedPoints = Arc<parking_lot::Mutex<Vec<PathBuf>>>;
 
 /// Watches one mount until it is dropped.
 #[derive(Debug)]
@@ -36,6 +38,7 @@ struct MountState {
     /// We are taking it off ourselves.
     is_leaving: AtomicBool,
     is_over: AtomicBool,
+    nested: NestedPoints,
     /// Ends the waiting.
     wakeup: OwnedFd,
 }
@@ -44,6 +47,7 @@ impl MountWatch {
     pub(super) fn start(
         directory: &Path,
         connection: u32,
+        nested: NestedPoints,
         on_lost: OnLost,
     ) -> io::Result<MountWatch> {
         let flags = OFlags::RDONLY | OFlags::CLOEXEC;
@@ -52,6 +56,7 @@ impl MountWatch {
         let shared = Arc::new(MountState {
             is_leaving: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
+            nested,
             wakeup: eventfd(0, EventfdFlags::CLOEXEC)?,
         });
         let (directory, watching) = (directory.to_owned(), Arc::clone(&shared));
@@ -79,7 +84,8 @@ impl Drop for MountWatch {
 impl MountState {
     fn run(&self, mounts: &OwnedFd, directory: PathBuf, connection: u32, on_lost: OnLost) {
         while !self.is_over.load(Ordering::Acquire) {
-            if is_lost_below_overlay(&directory, connection)
+            if (is_lost_below_overlay(&directory, connection)
+                || self.nested.lock().iter().any(|point| lacks_mirror(point)))
                 && !self.is_leaving.load(Ordering::Acquire)
             {
                 tracing::error!(directory = %directory.display(), "another process unmounted the mirror from the directory, or mounted something over it");

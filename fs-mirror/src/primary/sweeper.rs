@@ -35,7 +35,7 @@ impl Sweeper {
         let thread = std::thread::Builder::new()
             .name("mirror-times".into())
             .spawn(move || {
-                let mut mapped = MappedPages::new(copy.directory());
+                let mut mapped = MappedPages::new(copy.mount_point());
                 let (is_stopped, changed) = &*waiting;
                 let mut stopped = is_stopped.lock();
                 while !*stopped {

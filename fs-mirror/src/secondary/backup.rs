@@ -197,6 +197,9 @@ impl BackupSource {
                 copy.root().try_clone_to_owned()?,
             ));
         }
+        // They are mounted in this order.
+        let paths = Vec::from_iter(directories.iter().map(|it| it.0.clone()));
+        directories.sort_by_key(|(path, _)| paths.iter().filter(|it| path.starts_with(it)).count());
         Ok(Frozen {
             directories,
             _snapshots: Vec::new(),

@@ -103,6 +103,11 @@ pub(crate) fn obstacle(copy: &Copy) -> Option<String> {
         FileHandle::of(copy.root())?.open(&source, HANDLE)
     };
     let directory = copy.directory().display();
+    if copy.is_nested() {
+        return Some(format!(
+            "{directory} is inside another replicated directory, so no clone can be created beside it"
+        ));
+    }
     if clone().is_err() {
         return Some(format!("the file system of {directory} has no reflinks"));
     }

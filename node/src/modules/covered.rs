@@ -55,7 +55,7 @@ impl CoveredList {
     /// Lists the directories of `copies` durably, and uncovers those that the module has no more.
     pub(crate) fn write(&self, copies: &CopyGroup) -> anyhow::Result<()> {
         let mut entries = Vec::new();
-        for copy in copies.copies() {
+        for copy in copies.outermost() {
             entries.push(Entry::new(copy.directory(), &status_of(copy)?));
         }
         let before = self.read().unwrap_or_default();

@@ -234,7 +234,9 @@ fn find(
     is_wanted: impl Fn(&Holder) -> bool,
 ) -> std::io::Result<Option<Holder>> {
     let begun = Instant::now();
-    let directory = match directory.canonicalize() {
+    let directory = match fs_mirror::copy::path_below_mirror(directory)
+        .map_or_else(|| directory.canonicalize(), Ok)
+    {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         directory => directory?,
     };

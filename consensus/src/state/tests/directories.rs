@@ -69,8 +69,9 @@ fn only_plain_absolute_directories_can_be_replicated() {
 }
 
 #[test]
-fn directories_of_one_module_do_not_overlap() {
-    let refused = checked(&["/srv/a".to_owned(), "/srv/a/b/".to_owned()]).unwrap_err();
-    let text = "the directory \"/srv/a/b\" overlaps \"/srv/a\" of the same module: a file must not be replicated twice";
+fn directories_of_one_module_may_be_nested_but_not_equal() {
+    checked(&["/srv/a".to_owned(), "/srv/a/b".to_owned()]).unwrap();
+    let refused = checked(&["/srv/a".to_owned(), "/srv/a/".to_owned()]).unwrap_err();
+    let text = "the directory \"/srv/a\" overlaps \"/srv/a\" of the same module: a file must not be replicated twice";
     assert_eq!(refused.to_string(), text);
 }

@@ -49,7 +49,7 @@ pub enum AckMode {
 /// `<rfs>`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct Replication {
-    /// The replicated directories; they do not overlap. A mirror has none while its only `dir` is empty.
+    /// The replicated directories; one may be inside another. A mirror has none while its only `dir` is empty.
     pub directories: Vec<PathBuf>,
     /// The module is a mirror without `<rfs>`: it fails over, and replicates nothing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -124,6 +124,15 @@ const WITHOUT_EFFECT_UNLESS: &[(&str, Form, &[&str], &str)] = &[
 ];
 
 impl Replication {
+    /// True if a directory is inside another one.
+    pub fn has_nested(&self) -> bool {
+        let all = &self.directories;
+        all.iter().any(|inner| {
+            all.iter()
+                .any(|outer| inner != outer && inner.starts_with(outer))
+        })
+    }
+
     /// A word in use that the releases up to `0a1e0b1` cannot read.
     pub fn newer_word(&self) -> Option<&'static str> {
         let semisync = (self.ack == AckMode::Semisync).then_some("async=\"semisync\"");
@@ -218,7 +227,7 @@ fn read_directories(
     let mut found: Vec<(PathBuf, Position)> = Vec::new();
     for replicated in reading.all(element, "replicated") {
         let (path, at) = read_directory(replicated, reading, needed, not_replicated)?;
-        if let Some((other, first)) = found.iter().find(|(other, _)| overlap(other, &path)) {
+        if let Some((other, first)) = found.iter().find(|(other, _)| *other == path) {
             let problem = Problem::Overlap {
                 one: path.display().to_string(),
                 other: other.display().to_string(),
@@ -227,6 +236,15 @@ fn read_directories(
             return Err(ConfigError { at, problem });
         }
         found.push((path, at));
+    }
+    let depth = |path: &Path| found.iter().filter(|(it, _)| path.starts_with(it)).count();
+    if let Some((path, at)) = found.iter().find(|(path, _)| depth(path) > 2) {
+        let what = format!("<replicated dir=\"{}\"> inside two others", path.display());
+        return Err(not_yet(
+            *at,
+            what,
+            "mount its file system elsewhere, replicate that directory, and leave a symbolic link",
+        ));
     }
     if let Some((path, at)) = found.get(DIRECTORIES_MAX) {
         let what = format!("one more <replicated dir=\"{}\">", path.display());
@@ -342,8 +360,4 @@ fn directory(value: &Value) -> Result<PathBuf, ConfigError> {
         return Err(value.wrong("a directory that the system does not run from"));
     }
     Ok(path.to_owned())
-}
-
-fn overlap(one: &Path, other: &Path) -> bool {
-    one.starts_with(other) || other.starts_with(one)
 }

@@ -264,6 +264,7 @@ impl Search<'_> {
                     self.consider(&target, &why);
                 }
             }
+            self.add_volumes_in(&directory);
             self.found.sizes.insert(directory, bytes);
         }
         self.found
@@ -278,9 +279,30 @@ impl Search<'_> {
         Ok(())
     }
 
+    /// Makes each file system that is mounted inside `directory` a further directory.
+    fn add_volumes_in(&mut self, directory: &Path) {
+        for Mount { point, .. } in &self.mounts {
+            if point != directory
+                && point.starts_with(directory)
+                && !tree::is_below(point, &self.excluded)
+            {
+                self.found.replicated.insert(
+                    point.clone(),
+                    format!("a file system that is mounted in {}", directory.display()),
+                );
+                if self.synced.contains(directory) {
+                    self.synced.insert(point.clone());
+                }
+            }
+        }
+    }
+
     fn require_local(&self, directory: &Path) -> Result<()> {
-        let Some(mount) = tree::mount_of(directory, &self.mounts).filter(|it| !tree::is_local(it))
-        else {
+        let Some(mount) = tree::mount_of(directory, &self.mounts).filter(|it| {
+            !tree::is_local(it)
+                || it.kind == "tmpfs"
+                    && tree::is_below(tree::parent(directory), self.found.replicated.keys())
+        }) else {
             return Ok(());
         };
         let why = format!(

@@ -26,7 +26,7 @@ impl Copy {
     /// Call it before the cover is removed for a script. If the kernel cannot watch this file system, the next resync searches the copy.
     pub fn watch_changes(&self) {
         let mut watch = self.watch.lock();
-        if watch.is_none() {
+        if watch.is_none() && !self.is_nested() {
             *watch = ChangeWatch::start(&self.directory, self.root()).ok();
         }
     }
@@ -54,7 +54,7 @@ impl Copy {
         let past = self.custody.past_gaps();
         note.gaps
             .retain(|gap| past.gaps.contains(gap) || unexamined.gaps.contains(gap));
-        note.cover = mount_table::cover_id(&self.directory);
+        note.cover = mount_table::cover_id(self.outermost());
         if let Ok(content) = postcard::to_stdvec(&note)
             && let Err(error) = std::fs::write(self.mounted_note.with_extension("cover"), content)
         {
@@ -67,7 +67,7 @@ impl Copy {
     fn has_cover_held(&self, note: &CoverNote) -> bool {
         let cover = match &mut *self.watch.lock() {
             Some(watch) => watch.cover(self.root()),
-            None => mount_table::cover_id(&self.directory),
+            None => mount_table::cover_id(self.outermost()),
         };
         cover.is_some() && cover == note.cover
     }

@@ -111,7 +111,7 @@ impl Installed {
         });
         let addition = opening.await?;
         let copy = open_copy(member, record, &configuration, &tuning).await?;
-        for directory in copy.copies().iter().map(|it| it.directory().to_owned()) {
+        for directory in copy.outermost().map(|it| it.directory().to_owned()) {
             // After a failure the next backup tries again.
             tokio::task::spawn_blocking(move || {
                 fs_mirror::secondary::BackupSource::remove_snapshot(&directory)
@@ -231,7 +231,7 @@ pub(super) async fn open_copy(
     .await
 }
 
-/// Adds the rules of `<notreplicated>`.
+/// Adds the rules of `<notreplicated>` and of nested directories.
 pub(crate) fn with_local_files(
     mut configs: Vec<CopyConfig>,
     configuration: &Configuration,
@@ -241,6 +241,7 @@ pub(crate) fn with_local_files(
         config.local_files =
             local.map(|local| LocalFiles::new(local.matcher()).described_as(&format!("{local:?}")));
     }
+    fs_mirror::copy::exclude_nested(&mut configs);
     configs
 }
 

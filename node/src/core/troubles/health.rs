@@ -24,7 +24,7 @@ pub fn condition_of(kind: Kind) -> Option<Condition> {
     Some(match kind {
         NoPrimary | ApplicationFailed | Unresponsive => Condition::Application,
         CutOff | ClientsBlocked | PortClosed | NfsExport => Condition::Clients,
-        DataOutside | LinkOutside => Condition::Data,
+        DataOutside | MountInside | LinkOutside => Condition::Data,
         StandbyUnwritable | PortTaken | PortWasClosed | DrillFailed | ProgramMissing
         | OwnersDiffer | SettingsDiffer | UnitUnguarded | UnitEnabled | DependencyMissing
         | ScriptsForbidden | LabelsDiffer | SelinuxDiffers | VersionsDiffer | DiskSmaller

@@ -208,6 +208,7 @@ fn of_module(input: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<F
     let hosts: Vec<(ServerId, String)> = hosts.collect();
     let (mut surveys, mut findings) = (Vec::new(), Vec::new());
     for (host, name) in &hosts {
+        findings.extend(mount_inside(input, module, *host));
         let whole = input
             .reports
             .get(host)
@@ -227,6 +228,32 @@ fn of_module(input: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<F
     }
     findings.extend(compare(module, &surveys));
     findings
+}
+
+fn mount_inside(input: &HealthInput<'_>, module: &str, server: ServerId) -> Option<Finding> {
+    let mounts = &input
+        .reports
+        .get(&server)?
+        .member
+        .disks
+        .as_ref()?
+        .inner_mounts;
+    let mut points = mounts
+        .iter()
+        .filter(|it| it.module == module)
+        .map(|it| it.point.clone());
+    let (names, server) = (listed(points.clone())?, input.state.name_of(server));
+    let fields = [("module", module), ("member", &server), ("names", &names)];
+    let next = format!(
+        "skcli module config {module} --export DIRECTORY    # add <replicated dir=\"{}\"/>, then: skcli module config {module} DIRECTORY",
+        points.next()?
+    );
+    Some(Finding::new(
+        Kind::MountInside,
+        &format!("{module}:{server}"),
+        &fields,
+        &next,
+    ))
 }
 
 fn unchecked(module: &str, server: &str, why: &str) -> Finding {

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Weak;
 use std::time::{Duration, Instant};
 
-use api::peer::v1::{DiskReport, Room, SavedSet, SetAside};
+use api::peer::v1::{DiskReport, InnerMount, Room, SavedSet, SetAside};
 use fs_mirror::CopyGroup;
 use tokio::sync::{Semaphore, watch};
 
@@ -19,8 +19,8 @@ const MEASURE_EVERY: Duration = Duration::from_secs(10);
 /// Counting reads every name, and its result matters only after days.
 const COUNT_EVERY: Duration = Duration::from_secs(3600);
 
-/// The newest sets that are reported for one directory.
-const SETS_MAX: usize = 100;
+/// The sets, and the mounts, that are reported for one directory.
+const REPORTED_MAX: usize = 100;
 
 /// Limits the threads that a hanging disk can hold, however many watchers come and go.
 static MEASURING: Semaphore = Semaphore::const_new(2);
@@ -47,6 +47,7 @@ pub(super) async fn keep_measured(
             measured.send_replace(Some(DiskReport {
                 rooms: rooms(&state_directory, &copies),
                 saved_sets: saved_sets(&copies),
+                inner_mounts: inner_mounts(&copies),
                 machine: crate::shell::usage::machine(),
                 set_aside: counted
                     .values()
@@ -115,12 +116,30 @@ fn saved_sets(copies: &Copies) -> Vec<SavedSet> {
                 sets.into_iter()
                     .flatten()
                     .rev()
-                    .take(SETS_MAX)
+                    .take(REPORTED_MAX)
                     .map(|set| SavedSet {
                         module: copy.module().to_owned(),
                         directory: set.directory.display().to_string(),
                         needs_review: set.needs_review,
                         at_unix_ms: set.at_unix_ms,
+                    }),
+            );
+        }
+    }
+    all
+}
+
+fn inner_mounts(copies: &Copies) -> Vec<InnerMount> {
+    let (table, mut all) = (mountinfo::read("self").unwrap_or_default(), Vec::new());
+    for group in copies.values().filter_map(Weak::upgrade) {
+        for copy in group.copies() {
+            all.extend(
+                copy.unreplicated_mounts(&table)
+                    .iter()
+                    .take(REPORTED_MAX)
+                    .map(|point| InnerMount {
+                        module: copy.module().to_owned(),
+                        point: point.display().to_string(),
                     }),
             );
         }

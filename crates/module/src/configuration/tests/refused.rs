@@ -336,8 +336,8 @@ fn replicated_directories() {
             "line 2, column 6: async=\"sync\" of <rfs>; allowed: none, second, semisync",
         ),
         (
-            rfs("<rfs><replicated dir=\"/srv/a\"/>\n<replicated dir=\"/srv/a/b/\"/></rfs>"),
-            "line 3, column 13: directory /srv/a/b overlaps /srv/a, line 2: a file would be replicated twice",
+            rfs("<rfs><replicated dir=\"/srv/a\"/>\n<replicated dir=\"/srv/a/\"/></rfs>"),
+            "line 3, column 13: directory /srv/a overlaps /srv/a, line 2: a file would be replicated twice",
         ),
         (
             rfs("<rfs><replicated dir=\"/srv/a\" mode=\"rw\"/></rfs>"),

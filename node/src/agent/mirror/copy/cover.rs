@@ -88,7 +88,7 @@ impl Cover {
         }
         let (copy, list) = (Arc::clone(&self.copy), self.list.clone());
         blocking(move || {
-            for copy in copy.copies() {
+            for copy in copy.outermost() {
                 if why == Uncovered::ForScript {
                     copy.watch_changes();
                 }

@@ -123,6 +123,10 @@ pub(crate) async fn change(
     }
     let given = (!change.is_dry_run()).then_some(hash);
     let (absent, notices) = prepare(&member, WHAT, &state, &record, &new, given).await?;
+    if new.configuration().rfs.has_nested() {
+        super::directories::require_feature(&member, WHAT, &request.author, request.dry_run)
+            .await?;
+    }
     let command = match state.farm(&record.name) {
         Some(farm) => commands::reconfigure(WHAT, &state, farm, &old, &new)?,
         None => command(record.name.clone(), hash, new.configuration()),

@@ -273,6 +273,10 @@ impl DirectoryChange {
         );
         servers.sort_by_key(|it| Some(*it) == self.record.primary);
         for server in servers {
+            // Also before the stop, which would unmount a volume that is mounted on the mirror.
+            if self.added.iter().any(|it| is_nested(&self.record, it)) {
+                run_on(daemon, member, server, self.preparation(false), WHAT).await?;
+            }
             stop::stop(
                 daemon,
                 ModuleRequest {
@@ -373,6 +377,29 @@ pub(crate) async fn start_again(editor: &Editor<'_>, record: &Outline) -> Result
         .map(drop)
 }
 
+fn is_nested(record: &MirrorRecord, path: &str) -> bool {
+    record
+        .directories
+        .iter()
+        .any(|it| Path::new(path).starts_with(it))
+}
+
+/// Checks a directory that is added inside a replicated one. Its path can be read only once the module has stopped.
+async fn check_nested(member: &Member, record: &MirrorRecord, path: &str) -> Result<(), Refusal> {
+    let (name, server, owned) = (&record.name, member.name(), path.to_owned());
+    let is_stopped = record.wanted_on(member.id()) == Wanted::Stopped;
+    let is_directory = move || Ok(std::fs::symlink_metadata(owned).is_ok_and(|it| it.is_dir()));
+    if is_stopped && !COPIES.run(WHAT, is_directory).await? {
+        return Err(
+            Refusal::not_now(WHAT, format!("{path} is not a directory on {server}")).next(format!(
+                "{}    # on the primary, or on both servers while {name} is stopped",
+                module::shell_words(&["mkdir", "-p", path])
+            )),
+        );
+    }
+    Ok(())
+}
+
 /// Runs on each server. A process that uses a new directory would keep the whole module from starting.
 pub(crate) async fn here(
     daemon: &Daemon,
@@ -380,7 +407,12 @@ pub(crate) async fn here(
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, WHAT)?;
     let (_, record) = newest_mirror(&member, WHAT, &request.module).await?;
-    let (directories, server) = (request.directories.clone(), member.name());
+    let (mut directories, server) = (request.directories.clone(), member.name());
+    for path in directories.iter().filter(|it| is_nested(&record, it)) {
+        check_nested(&member, &record, path).await?;
+    }
+    // The search of the module's own directories at each start covers these.
+    directories.retain(|it| !is_nested(&record, it));
     let is_serving = record.primary == Some(member.id());
     let users = COPIES.run(WHAT, move || {
         let search = |path: String| {
@@ -424,6 +456,13 @@ pub(crate) async fn here(
     }
     if !request.dry_run {
         let added = request.directories.clone();
+        let copies = daemon
+            .agent(&record.name)
+            .and_then(|it| it.report().borrow().copies.upgrade());
+        for copy in copies.iter().flat_map(|it| it.outermost()) {
+            copy.keep_mounted(added.iter().map(Into::into).collect());
+        }
+        drop(copies);
         STATE
             .run(WHAT, move || {
                 slots::add(&member.module_dir(&record.name)?, &record, added)

@@ -60,6 +60,10 @@ pub(crate) async fn install(
         needs.directories.clear();
     }
     let in_use = preflight::check_everywhere(&member, WHAT, &package, &needs, &servers).await?;
+    if configuration.rfs.has_nested() {
+        super::directories::require_feature(&member, WHAT, &request.author, request.dry_run)
+            .await?;
+    }
     let findings = readiness::notices(&member, &request.module, &package, &servers).await;
     let notices = package.notices().iter().map(ToString::to_string);
     let notices = notices

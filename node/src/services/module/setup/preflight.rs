@@ -101,8 +101,16 @@ pub(super) fn needed_features(package: &Package) -> Vec<(Feature, String, &'stat
             "the template service works without them",
         )
     });
+    let nested = configuration.rfs.has_nested().then(|| {
+        (
+            Feature::Directories,
+            "a <replicated> inside another".to_owned(),
+            "it can replicate a volume that is mounted elsewhere",
+        )
+    });
     units
         .into_iter()
+        .chain(nested)
         .chain(host)
         .chain(word)
         .chain(probes)
@@ -308,9 +316,15 @@ async fn check_directories(
                 }
             }
         }
+        let named = Vec::from_iter(
+            directories
+                .iter()
+                .map(|it| it.display().to_string())
+                .chain(local_paths),
+        );
         let mount = directories
             .iter()
-            .find_map(|each| MountInside::unnamed(each, &local_paths));
+            .find_map(|each| MountInside::unnamed(each, &named));
         Ok((directories.into_iter().find(|each| !each.is_dir()), mount))
     };
     let look = tokio::task::spawn_blocking(look);
