@@ -139,7 +139,11 @@ pub(crate) enum Verb {
     },
     /// Let package scripts write to the directories of a standby; dpkg runs this
     #[command(hide = true)]
-    PackageHook,
+    PackageHook {
+        /// dpkg is about to exit
+        #[arg(long)]
+        done: bool,
+    },
     /// Write the man pages, for a package
     #[command(hide = true)]
     Manual {

@@ -50,9 +50,10 @@ fn main() -> ExitCode {
 fn run(args: &Args, output: &Output) -> Result<u8, Failure> {
     let names_daemon = args.root.is_some() || args.socket.is_some();
     let console = match &args.verb {
-        Verb::Completions { .. } | Verb::Context { .. } | Verb::Safekit(_) | Verb::PackageHook => {
-            None
-        }
+        Verb::Completions { .. }
+        | Verb::Context { .. }
+        | Verb::Safekit(_)
+        | Verb::PackageHook { .. } => None,
         _ => remote::choose(&args.destination, names_daemon, output)?,
     };
     let daemon = DaemonClient::at(args.socket()).through(console);
@@ -75,7 +76,7 @@ fn run(args: &Args, output: &Output) -> Result<u8, Failure> {
         Verb::Node {
             verb: NodeVerb::Maintenance(args),
         } => block_on(verbs::maintenance::server(args, &daemon, output)),
-        Verb::PackageHook => block_on(verbs::maintenance::package_hook(&daemon)),
+        Verb::PackageHook { done } => block_on(verbs::maintenance::package_hook(*done, &daemon)),
         Verb::Console { verb } => block_on(verbs::console::run(verb, &daemon, output)),
         Verb::Context { verb } => verbs::context::run(verb, &args.destination, output),
         Verb::Support(file) => block_on(verbs::support::run(file, &args.root(), &daemon, output)),

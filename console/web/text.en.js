@@ -194,6 +194,7 @@ export const texts = {
   asideUnknown: "It is unknown whether {server} has diverged files.",
   aside_removed: "removed",
   aside_attributes: "owner or permissions changed",
+  aside_update: "written by a package update",
   aside_overwritten: "overwritten",
   moreFiles: "More files: {count}",
   discard: "Discard",

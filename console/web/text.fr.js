@@ -197,6 +197,7 @@ export const texts = {
   asideUnknown: "Ce que {server} conserve est inconnu.",
   aside_removed: "supprimé",
   aside_attributes: "propriétaire ou droits modifiés",
+  aside_update: "écrit par une mise à jour de paquet",
   aside_overwritten: "écrasé",
   moreFiles: "Autres fichiers : {count}",
   discard: "Effacer",

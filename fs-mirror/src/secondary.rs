@@ -319,11 +319,11 @@ impl Secondary {
         self.running.lock().pause.strong_count() > 0
     }
 
-    /// Makes the directory appear writable, and discards what is written; or undoes that. `staging` is an empty directory.
-    pub fn set_overlay(&self, staging: Option<&std::path::Path>) -> std::io::Result<()> {
-        match staging {
-            Some(staging) => crate::mount::overlay::mount(&self.copy, staging),
-            None => crate::mount::detach_overlay(self.copy.directory()),
+    /// Makes the directory appear writable without changing the copy, or undoes that.
+    pub fn set_overlay(&self, is_wanted: bool) -> std::io::Result<()> {
+        match is_wanted {
+            true => crate::mount::overlay::mount(&self.copy),
+            false => crate::mount::detach_overlay(self.copy.outermost()),
         }
     }
 
@@ -363,7 +363,7 @@ impl Secondary {
         // Nothing is applied any more, and the mount is about to go.
         self.copy.end_use(self.use_id);
         // After a failure the mount is aborted.
-        let _ = self.set_overlay(None);
+        let _ = self.set_overlay(false);
         self.copy.preserve_volumes();
         unmount(mount)
     }

@@ -8,7 +8,8 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::render;
 use api::v1::{
-    AdoptRequest, BackupRequest, MaintenanceRequest, ModuleRequest, PackageUpdateRequest,
+    AdoptRequest, BackupRequest, ChangeReply, MaintenanceRequest, ModuleRequest,
+    PackageUpdateRequest,
 };
 
 /// The daemon limits each step of these commands itself.
@@ -135,13 +136,68 @@ pub(super) async fn backup(
     output.module_change(&name, dry_run, &reply)
 }
 
-pub(crate) async fn package_hook(daemon: &DaemonClient) -> Result<u8, Failure> {
+/// Runs in this process, because package scripts may ask questions, and write through the daemon's mount.
+pub(super) async fn finish_update(
+    args: &Change,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let name = args.name.get();
+    let refused = |why: String, next_command: String| Failure::Refused {
+        code: tonic::Code::FailedPrecondition,
+        explained: Box::new(api::v1::Explained {
+            what: "the update was not finished".to_owned(),
+            why,
+            next_command,
+            ..Default::default()
+        }),
+    };
+    // The daemon refuses an unknown module.
+    let request = api::v1::ConfigurationRequest {
+        module: name.clone(),
+        ..Default::default()
+    };
+    answer(0, daemon.module().await?.configuration(request)).await?;
+    #[cfg(unix)]
+    if let Some(root) = daemon
+        .socket()
+        .ancestors()
+        .nth(3)
+        .filter(|_| daemon.console().is_none())
+    {
+        let lines = protect::updates::finish(root, &name, args.dry_run)
+            .map_err(|it| refused(it.why, it.next))?;
+        let reply = match (lines.is_empty(), args.dry_run) {
+            (true, _) => ChangeReply::new(
+                [format!(
+                    "nothing to do: this server has no unfinished update of {name}"
+                )],
+                0,
+            ),
+            (false, true) => ChangeReply::new(
+                api::plan::simple(
+                    lines.join("; "),
+                    "the scripts of the packages may restart the application",
+                ),
+                0,
+            ),
+            (false, false) => ChangeReply::new(lines, 0),
+        };
+        return output.module_change(&name, args.dry_run, &reply);
+    }
+    Err(refused(
+        "it runs package scripts, so it works only on the server itself".to_owned(),
+        format!("skcli module finish-update {name}    # on the primary"),
+    ))
+}
+
+pub(crate) async fn package_hook(is_done: bool, daemon: &DaemonClient) -> Result<u8, Failure> {
     answer(
         0,
         daemon
             .maintenance()
             .await?
-            .begin_package_update(PackageUpdateRequest {}),
+            .begin_package_update(PackageUpdateRequest { is_done }),
     )
     .await
     .map(|_| 0)

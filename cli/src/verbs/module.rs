@@ -42,6 +42,9 @@ pub(crate) async fn run(
         ModuleVerb::Maintenance(args) => super::maintenance::module(args, daemon, output).await,
         ModuleVerb::Backup(args) => super::maintenance::backup(args, daemon, output).await,
         ModuleVerb::Adopt(args) => super::maintenance::adopt(args, daemon, output).await,
+        ModuleVerb::FinishUpdate(args) => {
+            super::maintenance::finish_update(args, daemon, output).await
+        }
         ModuleVerb::Prim(args) => prim(args, daemon, output).await,
         ModuleVerb::Second(args) => second(args, daemon, output).await,
         ModuleVerb::Place(args) => place(args, daemon, output).await,

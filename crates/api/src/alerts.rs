@@ -134,6 +134,9 @@ kinds! {
     SetAside "set_aside" Warning
         en "diverged files of {module} saved on {member}: {files}"
         fr "fichiers de {module} qui vous attendent sur {member} : {files}"
+    UpdateIncomplete "update_incomplete" Warning
+        en "packages were updated on a standby, and their changes have not reached the data of {module}: {names}"
+        fr "des paquets ont été mis à jour sur un serveur de secours, et leurs modifications n'ont pas atteint les données de {module} : {names}"
     FilesReplaced "files_replaced" Warning
         en "{member} had files of {module} that are not served; they are saved there in {names}"
         fr "{member} avait des fichiers de {module} qui ne sont pas servis ; ils y sont sauvegardés dans {names}"

@@ -20,5 +20,6 @@ pub mod standby;
 pub mod systemd;
 pub mod task;
 mod tree;
+pub mod updates;
 
 pub use error::{Error, Result};

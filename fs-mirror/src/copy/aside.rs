@@ -8,6 +8,7 @@
 //! DIRECTORY/../.NAME.sidekick-diverged/EPOCH/removed/PATH        had no name on the primary: moved, costs no space
 //!                                            overwritten/PATH    as it was before the first byte of it was changed: a copy, or a link into tree/
 //!                                            attributes/PATH     an empty file with the former owner, mode and extended attributes
+//!                                            update/PATH         written during a package update on the standby (`layer.rs`)
 //!                                            tree/PATH           the complete diverged directory (`saver.rs`); later ones are tree.2, ...
 //!                                            unfinished/         a tree that is being saved
 //!                                            partial/INODE.CHANGED.RUN   a copy that is being made of the file as it was changed last
@@ -24,6 +25,7 @@
 
 pub(crate) mod content;
 mod keeper;
+pub(crate) mod layer;
 mod listing;
 mod saver;
 #[cfg(test)]
@@ -53,6 +55,8 @@ const TREE: &str = "tree";
 pub(crate) const REMOVED: &str = "removed";
 /// Kept because its content was about to change.
 pub(crate) const OVERWRITTEN: &str = "overwritten";
+/// Written to the overlay during a package update.
+const UPDATE: &str = "update";
 /// Placeholders for objects whose attributes were about to change.
 const ATTRIBUTES: &str = "attributes";
 /// The name of a directory's placeholder, inside its path. The placeholders below would otherwise inherit its default ACL.
@@ -433,7 +437,7 @@ fn tidy(set: &Path, tidying: &Mutex<()>) {
     tracing::debug!(?removed, "the copy is in sync");
     let emptied =
         [REMOVED, OVERWRITTEN, ATTRIBUTES].map(|kind| fs::remove_dir(set.join(kind)).is_ok());
-    if emptied == [true; 3] {
+    if emptied == [true; 3] && !set.join(UPDATE).exists() {
         // Not recursive: the set may have a saved tree.
         let removed = [
             fs::remove_file(set.join(FOREIGN)),

@@ -150,6 +150,12 @@ pub(crate) fn overlaid_connection(directory: &Path) -> Option<u32> {
         .map(|it| it.device.1)
 }
 
+/// Our overlays on and below `directory` (canonical).
+pub(crate) fn overlays_in(directory: &Path) -> impl Iterator<Item = Mount> {
+    mounts()
+        .filter(move |it| is_ours(it) && it.kind == "overlay" && it.point.starts_with(directory))
+}
+
 fn mounts() -> impl DoubleEndedIterator<Item = Mount> {
     mountinfo::read("self").unwrap_or_default().into_iter()
 }

@@ -92,10 +92,13 @@ impl SecondaryGroup {
     }
 
     /// Calls [`Secondary::set_overlay`] for every directory.
-    pub fn set_overlay(&self, staging: Option<&std::path::Path>) -> std::io::Result<()> {
-        self.secondaries
+    pub fn set_overlay(&self, is_wanted: bool) -> std::io::Result<()> {
+        let (nested, outermost): (Vec<_>, Vec<_>) =
+            self.secondaries.iter().partition(|it| it.is_nested());
+        outermost
             .iter()
-            .try_for_each(|it| it.set_overlay(staging))
+            .chain(&nested)
+            .try_for_each(|it| it.set_overlay(is_wanted))
     }
 
     /// True when somebody else has ended any of the mounts.

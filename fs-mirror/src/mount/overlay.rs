@@ -1,57 +1,62 @@
-//! A writable layer in memory above the read-only mount of a secondary. Package scripts write to it, and the copy stays unchanged.
+//! A writable layer above the read-only mount of a secondary. Package scripts write to it, and the copy stays unchanged.
+//!
+//! The layer outlasts the mount, until `copy/aside/layer.rs` has saved what it changed.
 
 use std::ffi::CString;
+use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use rustix::fs::{Mode, OFlags};
-use rustix::mount::{MountFlags, MountPropagationFlags};
+use rustix::io::Errno;
+use rustix::mount::MountFlags;
 
 use crate::Copy;
-use crate::copy::aside::tree::{copy_attributes, create_directory};
+use crate::copy::aside::layer::UPPER;
+use crate::copy::aside::tree::{copy_attributes, create_directory, remove_default_acl};
 use crate::copy::mount_table;
 
 /// How long killed writers may take to exit.
 const KILL_MAX: Duration = Duration::from_secs(2);
 
-/// Mounts it unless it is there. The layer is mounted at `staging` for a moment.
-pub(crate) fn mount(copy: &Copy, staging: &Path) -> io::Result<()> {
-    if mount_table::overlaid_connection(copy.directory()).is_some() {
+/// Mounts it unless it is there. That of a nested directory goes on top of the outer one.
+pub(crate) fn mount(copy: &Copy) -> io::Result<()> {
+    if copy.has_overlay() {
         return Ok(());
     }
-    std::fs::create_dir_all(staging)?;
-    rustix::mount::mount(
-        "tmpfs",
-        staging,
-        "tmpfs",
-        MountFlags::empty(),
-        Some(c"size=25%,mode=700"),
-    )?;
-    let mounted = mount_staged(copy, staging);
-    mount_table::detach(staging)?;
-    mounted
+    let [on_disk, in_memory] = copy.layers();
+    if let Some(existing) = copy.layer() {
+        return mount_layer(copy, &existing);
+    }
+    mount_layer(copy, &on_disk).or_else(|error| {
+        tracing::info!(%error, "could not create an overlay in {}, so it is kept in memory", on_disk.display());
+        copy.remove_layer(&on_disk)?;
+        mount_layer(copy, &in_memory)
+    })
 }
 
-fn mount_staged(copy: &Copy, staging: &Path) -> io::Result<()> {
-    rustix::mount::mount_change(staging, MountPropagationFlags::PRIVATE)?;
-    let layer: OwnedFd = rustix::fs::open(staging, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
-    let (upper, work) = (
-        create_directory(&layer, "upper")?,
-        create_directory(&layer, "work")?,
-    );
-    match copy_attributes(&mut Vec::new(), copy.root(), &upper) {
+fn mount_layer(copy: &Copy, path: &Path) -> io::Result<()> {
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(path)?;
+    let layer = File::open(path)?.into();
+    remove_default_acl(&layer)?;
+    match create_directory(&layer, UPPER)
+        .and_then(|upper| copy_attributes(&mut Vec::new(), copy.root(), &upper))
+    {
         // tmpfs lacks some kinds of extended attributes.
-        Err(rustix::io::Errno::NOTSUP) => {}
-        copied => copied?,
+        Ok(()) | Err(Errno::EXIST | Errno::NOTSUP) => {}
+        Err(errno) => return Err(errno.into()),
     }
+    std::fs::create_dir_all(path.join("work"))?;
     // With metacopy, `chown -R` copies no content.
     let options = format!(
-        "lowerdir=/proc/self/fd/{},upperdir=/proc/self/fd/{},workdir=/proc/self/fd/{},metacopy=on",
+        "lowerdir=/proc/self/fd/{},upperdir=/proc/self/fd/{layer}/{UPPER},workdir=/proc/self/fd/{layer}/work,metacopy=on,index=off",
         copy.root().as_raw_fd(),
-        upper.as_raw_fd(),
-        work.as_raw_fd()
+        layer = layer.as_raw_fd(),
     );
     Ok(rustix::mount::mount(
         mount_table::SOURCE,
@@ -62,23 +67,23 @@ fn mount_staged(copy: &Copy, staging: &Path) -> io::Result<()> {
     )?)
 }
 
-/// Detaches the overlay of `directory` (canonical), if there is one. An application that a package has started in it would keep
-/// acknowledging writes that are discarded, even after a promotion. So writers are killed, and the layer becomes read-only first.
+/// Detaches the overlays of `directory` (canonical) and of its nested directories. An application that a package has started there would keep
+/// acknowledging writes that are never served, even after a promotion. So writers are killed, and the layer becomes read-only first.
 pub fn detach_overlay(directory: &Path) -> io::Result<()> {
     if mount_table::overlaid_connection(directory).is_none() {
         return Ok(());
     }
-    let (device, deadline) = (
-        mount_table::device_of(directory)?,
-        Instant::now() + KILL_MAX,
-    );
-    while let Err(errno) = rustix::mount::mount_remount(directory, MountFlags::RDONLY, c"") {
-        if errno != rustix::io::Errno::BUSY || Instant::now() >= deadline {
-            tracing::error!(%errno, "a process may still write to the discarded overlay of {}", directory.display());
-            break;
+    let deadline = Instant::now() + KILL_MAX;
+    for overlay in mount_table::overlays_in(directory) {
+        while let Err(errno) = rustix::mount::mount_remount(&overlay.point, MountFlags::RDONLY, c"")
+        {
+            if errno != Errno::BUSY || Instant::now() >= deadline {
+                tracing::error!(%errno, "a process may still write to the detached overlay of {}", overlay.point.display());
+                break;
+            }
+            kill_writers(&overlay.point, overlay.device)?;
+            std::thread::sleep(Duration::from_millis(20));
         }
-        kill_writers(directory, device)?;
-        std::thread::sleep(Duration::from_millis(20));
     }
     mount_table::detach(directory)
 }

@@ -67,6 +67,8 @@ pub enum Request {
     },
     /// Package scripts are about to run.
     PackageUpdate {
+        /// dpkg is about to exit.
+        is_done: bool,
         /// Dropped when they can write to the directories.
         done: oneshot::Sender<()>,
     },

@@ -18,6 +18,8 @@ const LOCKS: [&str; 4] = [
     "var/lib/rpm/.rpm.lock",
     "usr/lib/sysimage/rpm/.rpm.lock",
 ];
+/// dpkg calls its hook before it takes its lock.
+pub(crate) const LOCKED_WITHIN: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const QUERY_MAX: Duration = Duration::from_secs(5);
 const START_MAX: Duration = Duration::from_secs(600);

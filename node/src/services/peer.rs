@@ -487,6 +487,8 @@ impl Peer for PeerService {
         let (daemon, member) = (&self.daemon, &self.member);
         let (state, record) = require_outline(member, WHAT, &module).await?;
         let mut reply = super::module::status::state::own(daemon, member, &state, &record);
+        reply.is_updating_packages =
+            crate::modules::interventions::is_updating_packages(member.paths.root());
         if depth != api::peer::v1::CopyCheckDepth::None
             && let Some(mirror) = state.modules.get(&record.name)
         {

@@ -5,7 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{
-    ATTRIBUTES, Aside, OF_DIRECTORY, OVERWRITTEN, REMOVED, REPLACED, changed_at_unix_ms, entries_of,
+    ATTRIBUTES, Aside, OF_DIRECTORY, OVERWRITTEN, REMOVED, REPLACED, UPDATE, changed_at_unix_ms,
+    entries_of,
 };
 
 /// Why a file was saved.
@@ -17,6 +18,8 @@ pub enum Reason {
     Removed,
     /// Only its owner, mode or extended attributes were about to change.
     Attributes,
+    /// It was written on the standby during a package update.
+    Update,
 }
 
 impl Reason {
@@ -26,6 +29,7 @@ impl Reason {
             Reason::Overwritten => OVERWRITTEN,
             Reason::Removed => REMOVED,
             Reason::Attributes => ATTRIBUTES,
+            Reason::Update => UPDATE,
         }
     }
 }
@@ -68,7 +72,12 @@ pub(super) fn any_file(
     set: &Path,
     mut visit: impl FnMut(&Path, &Metadata, Reason) -> bool,
 ) -> io::Result<bool> {
-    for reason in [Reason::Removed, Reason::Overwritten, Reason::Attributes] {
+    for reason in [
+        Reason::Removed,
+        Reason::Overwritten,
+        Reason::Attributes,
+        Reason::Update,
+    ] {
         let is_placeholder = reason == Reason::Attributes;
         let mut directories = vec![PathBuf::new()];
         while let Some(directory) = directories.pop() {

@@ -31,6 +31,8 @@ pub struct RemoteStatus {
     pub states: States,
     /// It is a secondary that could take over, and no failover rule forbids that.
     pub is_ready: bool,
+    /// A package manager runs there.
+    pub is_updating_packages: bool,
     /// The condition of a `wait` rule holds there.
     pub must_wait: bool,
     /// The module of the same `exclusive` group that runs there.

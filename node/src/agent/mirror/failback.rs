@@ -91,11 +91,16 @@ pub(super) fn default_primary(
 }
 
 fn could_lead(cx: &Context, other: &OtherServer, record: &MirrorRecord, named: ServerId) -> bool {
-    if !record.in_sync.contains(&named) || !other.word().is_some_and(|word| word.is_ready) {
+    if !record.in_sync.contains(&named)
+        || !other
+            .word()
+            .is_some_and(|word| word.is_ready && !word.is_updating_packages)
+    {
         return false;
     }
     let state = cx.member.state();
     let is_ours = |event: &&Event| event.module.as_ref() == Some(&cx.module);
     !stays(state.events.iter().filter(is_ours), named, unix_ms())
         && !crate::core::cluster::upgrade::is_running(&state)
+        && !crate::modules::interventions::is_updating_packages(cx.member.paths.root())
 }

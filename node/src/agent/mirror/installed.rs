@@ -221,9 +221,12 @@ pub(super) async fn open_copy(
         member.paths.scripts(&record.name),
         configuration.rfs.directories.clone(),
     );
+    let root = member.paths.root().to_owned();
     // Opening blocks while a mount does not answer, so it gets a thread of its own.
     blocking(move || {
         let copy = CopyGroup::open(configs)?;
+        // The previous daemon may have died during an update.
+        super::copy::overlay::interrupt_update(&root, &copy);
         let statuses = copy.copies().iter().map(|copy| status_of(copy));
         crate::shell::scripts::note_directories(&folder, directories.into_iter().zip(statuses));
         Ok(copy)

@@ -32,6 +32,8 @@ pub(crate) struct Maintenance {
     pub(crate) restarts: BTreeMap<u64, DaemonRun>,
     /// The log may have entries that need `Feature::Directories`, so no earlier release may join.
     pub(crate) needs_directories_feature: bool,
+    /// Package updates that have not reached the data. Each server restores its own entries, which a release before 0.4 drops.
+    pub(crate) updates: Vec<PendingUpdate>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -70,12 +72,26 @@ impl DaemonRun {
     }
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct PendingUpdate {
+    pub(crate) module: String,
+    /// The server that got it as the standby.
+    pub(crate) server: u64,
+    pub(crate) package: String,
+    pub(crate) version: String,
+    /// The other server has applied this version or a later one to the data.
+    pub(crate) is_superseded: bool,
+}
+
 impl JsonDocument for Maintenance {
     const NAME: &str = "maintenance";
 
     fn prune(&mut self, state: &ClusterState) {
         let installed = BTreeSet::from_iter(state.outlines().map(|it| it.installation));
         self.modules.retain(|it, _| installed.contains(it));
+        self.updates
+            .retain(|it| state.members.contains_key(&ServerId(it.server)));
         self.restarts.retain(|it, _| installed.contains(it));
         self.servers
             .retain(|it, _| state.members.contains_key(&ServerId(*it)));

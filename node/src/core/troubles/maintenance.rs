@@ -3,6 +3,7 @@
 use api::alerts::Kind;
 use consensus::state::{MirrorRecord, Wanted};
 
+use super::readiness::{acceptances, listed, offer_acceptance};
 use super::{Finding, Findings, HealthInput, Sign};
 use crate::core::cluster::backups::{Backup, Backups};
 use crate::core::cluster::maintenance::{JsonDocument, Maintenance, Window};
@@ -40,6 +41,9 @@ pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
     }
     let backups = Backups::of(state);
     for mirror in state.modules.values() {
+        found
+            .troubles
+            .extend(update_incomplete(input, mirror, &maintenance));
         if let Some(backup) = backups.modules.get(&mirror.installation) {
             judge_backup(input, mirror, backup, found);
         }
@@ -58,6 +62,47 @@ fn finding(kind: Kind, field: &str, noun: &str, name: &str, window: &Window) -> 
         &next,
     )
     .after(delay_ms, Some(window.since_unix_ms))
+}
+
+fn update_incomplete(
+    input: &HealthInput<'_>,
+    mirror: &MirrorRecord,
+    maintenance: &Maintenance,
+) -> Option<Finding> {
+    let module = mirror.name.as_str();
+    let pending = Vec::from_iter(
+        maintenance
+            .updates
+            .iter()
+            .filter(|it| it.module == module && !it.is_superseded),
+    );
+    let names = listed(
+        pending
+            .iter()
+            .map(|it| format!("{} {}", it.package, it.version)),
+    )?;
+    let next = match mirror.primary.map(|it| (it.0, input.state.name_of(it))) {
+        None => {
+            format!("skcli module start {module} --all    # the status then shows the next step")
+        }
+        Some((id, name)) if pending.iter().any(|it| it.server == id) => {
+            format!("skcli module finish-update {module}    # on {name}")
+        }
+        Some((_, name)) => {
+            let packages = Vec::from_iter(pending.iter().map(|it| it.package.as_str())).join(" ");
+            format!(
+                "apt-get install {packages}    # on {name}; or, after a switchover, on the new primary: skcli module finish-update {module}"
+            )
+        }
+    };
+    let mut finding = Finding::new(
+        Kind::UpdateIncomplete,
+        module,
+        &[("module", module), ("names", &names)],
+        &next,
+    );
+    offer_acceptance(input.state, &acceptances(input.state), &mut finding.trouble);
+    Some(finding)
 }
 
 fn judge_backup(

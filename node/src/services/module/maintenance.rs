@@ -7,6 +7,7 @@ pub(super) mod documents;
 mod module;
 mod server;
 mod timer;
+mod updates;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,12 +35,16 @@ type Reply<T = ChangeReply> = Result<Response<T>, Status>;
 
 pub(crate) struct MaintenanceService {
     daemon: Arc<Daemon>,
+    updates: Arc<updates::Tracker>,
 }
 
 impl MaintenanceService {
     pub(crate) fn server(daemon: Arc<Daemon>) -> MaintenanceServer<Self> {
         daemon.spawn_for_server(timer::run(Arc::clone(&daemon)));
-        MaintenanceServer::new(Self { daemon })
+        MaintenanceServer::new(Self {
+            updates: updates::Tracker::start(&daemon),
+            daemon,
+        })
     }
 }
 
@@ -94,23 +99,11 @@ impl Maintenance for MaintenanceService {
         ))
     }
 
-    async fn begin_package_update(&self, _: Request<PackageUpdateRequest>) -> Reply {
-        let state = self
-            .daemon
-            .member()
-            .map(|it| it.state())
-            .unwrap_or_default();
-        let asked = state
-            .modules
-            .keys()
-            .filter_map(|it| self.daemon.agent(it))
-            .map(|agent| {
-                let (done, ready) = tokio::sync::oneshot::channel();
-                agent.ask(crate::agent::Request::PackageUpdate { done });
-                ready
-            });
-        futures_util::future::join_all(asked).await;
+    async fn begin_package_update(&self, request: Request<PackageUpdateRequest>) -> Reply {
         if let Some(member) = self.daemon.member() {
+            self.updates
+                .on_hook(&member, request.get_ref().is_done)
+                .await;
             tokio::spawn(async move {
                 if interventions::package_update_ended(member.paths.root()).await {
                     member.packages_updated.notify_one();

@@ -1,46 +1,65 @@
-//! Lets package scripts write to the directories of a standby while the package manager runs. The writes are discarded.
+//! Lets package scripts write to the directories of a standby while the package manager runs. The copy stays unchanged, and
+//! `services/module/maintenance/updates.rs` evaluates the writes.
 
-use std::time::Duration;
-
-use fs_mirror::SecondaryGroup;
+use fs_mirror::{Copy, CopyGroup, SecondaryGroup};
+use protect::updates::Dpkg;
 use tokio::time::Instant;
 
 use crate::agent::mirror::context::Context;
-use crate::modules::interventions::is_updating_packages;
-
-/// dpkg calls its hook before it takes its lock.
-const LOCKED_WITHIN: Duration = Duration::from_secs(5);
+use crate::modules::interventions::{LOCKED_WITHIN, is_updating_packages};
 
 #[derive(Default)]
 pub(crate) struct PackageOverlay {
-    requested_at: Option<Instant>,
+    /// Until then it is wanted although no lock is held.
+    wanted_until: Option<Instant>,
 }
 
 impl PackageOverlay {
-    pub(crate) fn request(&mut self, cx: &Context, secondary: Option<&SecondaryGroup>) {
-        self.requested_at = Some(Instant::now());
+    /// `is_done`: dpkg is about to exit.
+    pub(crate) fn request(
+        &mut self,
+        cx: &Context,
+        secondary: Option<&SecondaryGroup>,
+        is_done: bool,
+    ) {
+        let now = Instant::now();
+        self.wanted_until = Some(if is_done { now } else { now + LOCKED_WITHIN });
         self.follow(cx, secondary);
     }
 
     /// A server that becomes the standby during the update gets the overlay too.
     pub(crate) fn follow(&mut self, cx: &Context, secondary: Option<&SecondaryGroup>) {
-        let Some(requested_at) = self.requested_at.take() else {
+        let Some(until) = self.wanted_until else {
             return;
         };
-        let paths = &cx.member.paths;
-        let is_wanted =
-            requested_at.elapsed() < LOCKED_WITHIN || is_updating_packages(paths.root());
-        self.requested_at = is_wanted.then_some(requested_at);
+        let is_wanted = Instant::now() < until || is_updating_packages(cx.member.paths.root());
+        self.wanted_until = is_wanted.then_some(until);
         let Some(secondary) = secondary.filter(|it| !it.has_lost_mount()) else {
             return;
         };
-        let staging = is_wanted.then(|| paths.run().join(format!("overlay-{}", cx.module)));
-        if let Err(error) =
-            tokio::task::block_in_place(|| secondary.set_overlay(staging.as_deref()))
-        {
+        if let Err(error) = tokio::task::block_in_place(|| secondary.set_overlay(is_wanted)) {
             tracing::warn!(module = %cx.module, %error, "could not change the overlay for package scripts; if the update fails, repeat it after `skcli node maintenance on`");
-            self.requested_at = None;
-            let _ = secondary.set_overlay(None);
+            self.wanted_until = None;
+            let _ = secondary.set_overlay(false);
         }
+    }
+}
+
+/// Call it before the paths lead to the real data. A script that has copied a file on the overlay would go on to remove the original.
+pub(crate) fn interrupt_update(root: &std::path::Path, copies: &CopyGroup) {
+    let dpkg = Dpkg::of(root);
+    let is_affected = |copy: &Copy| {
+        copy.is_overlay_written()
+            || copy.layer().is_some() && dpkg.runs_script_for(&[copy.directory().to_owned()])
+    };
+    if is_updating_packages(root)
+        && let Some(copy) = copies.copies().iter().find(|it| is_affected(it))
+        && dpkg.kill()
+    {
+        tracing::warn!(
+            module = copy.module(),
+            "killed dpkg, because it began to change {} on the standby and must not continue on the real data; `skcli status` shows how to finish the update",
+            copy.directory().display()
+        );
     }
 }

@@ -173,9 +173,10 @@ impl MirrorAgent {
             Request::Traffic { .. } => {}
             Request::Note { text } => self.installed.application.note(&text),
             Request::OpenCopy { done } => self.closing.request(done),
-            Request::PackageUpdate { done: _done } => {
-                self.overlay.request(cx, self.role.secondary())
-            }
+            Request::PackageUpdate {
+                is_done,
+                done: _done,
+            } => self.overlay.request(cx, self.role.secondary(), is_done),
             Request::Session { link, hello } => self.on_session(link, hello),
         }
     }

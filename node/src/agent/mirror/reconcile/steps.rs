@@ -213,10 +213,15 @@ impl MirrorAgent {
         if let Role::Secondary(secondary) = std::mem::replace(&mut self.role, Role::Nothing) {
             let was_covered = !secondary.has_lost_mount();
             let is_leaving = self.is_leaving_a_primary();
+            let (paths, copy) = (
+                self.cx.member.paths.clone(),
+                Arc::clone(&self.installed.copy),
+            );
             blocking(move || {
                 if is_leaving {
                     secondary.take_leave();
                 }
+                crate::agent::mirror::copy::overlay::interrupt_update(paths.root(), &copy);
                 secondary.stop()
             })
             .await?;

@@ -8,7 +8,7 @@ use api::peer::v1::{ControlRequest, Verb};
 use api::plan::Line;
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::Switchover;
-use consensus::state::{ClusterState, Command, Epoch, ModuleName, VACANT};
+use consensus::state::{ClusterState, Command, Epoch, MirrorRecord, ModuleName, ServerId, VACANT};
 use evidence::Evidence;
 use tokio::sync::oneshot;
 
@@ -16,8 +16,9 @@ use super::{CONTROL_DEADLINE, asker, at_primary, copy_check, recorded_errand};
 use crate::agent::{self, SwapRefused};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::modules::interventions::is_updating_packages;
 use crate::services::module::maintenance;
-use crate::services::module::status::state::excluded_on_peer;
+use crate::services::module::status::state::{self, excluded_on_peer};
 use crate::services::observer::overview::{HealthWatch, switchover_risks};
 use crate::services::rpc::agents::ask_agent;
 use crate::services::rpc::change::{VerbChange, risk_of_differences};
@@ -27,6 +28,9 @@ use crate::services::rpc::refusal::Refusal;
 
 /// How long the later of two callers waits for the switchover of the earlier one, so that it can be told the outcome.
 const OTHER_SWAP_WAIT: Duration = Duration::from_secs(5);
+/// How long a switchover without `--wait` waits for a package manager.
+const UPDATE_WAIT: Duration = Duration::from_secs(10);
+const UPDATE_POLL: Duration = Duration::from_millis(250);
 const NOT_SWAPPED: &str = "the switchover was not done";
 
 pub(crate) async fn swap(
@@ -43,6 +47,10 @@ pub(super) async fn here(
 ) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = NOT_SWAPPED;
     let member = require_member(daemon, WHAT)?;
+    // A script asks because the application has failed, which cannot wait.
+    if !request.dry_run && !request.from_script {
+        await_package_managers(&member, request).await?;
+    }
     let (state, record) = newest_mirror_heard_of(&member, WHAT, &request.module).await?;
     check_epoch(&state, WHAT, &record.name, request.expected_epoch)?;
     maintenance::refuse_module(&state, WHAT, &record.name)?;
@@ -80,7 +88,15 @@ pub(super) async fn here(
             .module(&record.name);
         let faults = health.evidence_in(&[Condition::Data, Condition::Standby], &[State::Failed]);
         let risks = faults.iter().map(|it| Line::risk(&it.detail));
-        return Ok(ChangeReply::new(change.lines(), record.epoch.0).followed_by(risks));
+        let wait = updating_server(&member, &record).await.map(|it| {
+            Line::notice(format!(
+                "the switchover waits for the package manager on {}",
+                state.name_of(it)
+            ))
+        });
+        return Ok(ChangeReply::new(change.lines(), record.epoch.0)
+            .followed_by(wait)
+            .followed_by(risks));
     }
     let epoch = hand_over(daemon, &member, &record.name, request)
         .await
@@ -91,6 +107,45 @@ pub(super) async fn here(
     let mut risks = switchover_risks(daemon, &member, &record).await;
     risks.extend(risk_of_differences(&state, &record));
     Ok(reply.followed_by(risks.into_iter().map(Line::risk)))
+}
+
+async fn updating_server(member: &Arc<Member>, record: &MirrorRecord) -> Option<ServerId> {
+    let peer = record
+        .peer_of(member.id())
+        .filter(|it| record.has_files() && record.in_sync.contains(it))?;
+    if is_updating_packages(member.paths.root()) {
+        return Some(member.id());
+    }
+    let report = tokio::time::timeout(
+        OTHER_SWAP_WAIT,
+        state::ask(member, &record.outline(), peer, false),
+    )
+    .await;
+    report.ok()??.is_updating_packages.then_some(peer)
+}
+
+/// A package script must not find other files under its paths halfway through.
+async fn await_package_managers(
+    member: &Arc<Member>,
+    request: &ControlRequest,
+) -> Result<(), Refusal> {
+    let deadline = tokio::time::Instant::now()
+        + Duration::from_secs(request.wait_s).clamp(UPDATE_WAIT, CONTROL_DEADLINE);
+    let (_, record) = newest_mirror_heard_of(member, NOT_SWAPPED, &request.module).await?;
+    while let Some(server) = updating_server(member, &record).await {
+        if tokio::time::Instant::now() >= deadline {
+            let why = format!(
+                "a package manager is still running on {}",
+                member.name_of(server)
+            );
+            return Err(Refusal::not_now(NOT_SWAPPED, why).next(format!(
+                "skcli module switchover {} --wait 900    # waits for it",
+                record.name
+            )));
+        }
+        tokio::time::sleep(UPDATE_POLL).await;
+    }
+    Ok(())
 }
 
 /// Asks the agent, which takes one switchover for each epoch. Returns the new epoch.

@@ -248,6 +248,7 @@ fn word_of(reply: &ServerModuleReply) -> RemoteStatus {
         states: resources::states(&reply.resources),
         started_unix_ms: Some(reply.started_unix_ms).filter(|at| *at > 0),
         must_wait: has_wait_rule,
+        is_updating_packages: reply.is_updating_packages,
         is_ready: is_secondary && !has_wait_rule && reply.excluded_by.is_none(),
         excluded_by: reply.excluded_by.clone(),
         leads: matches!(reply.state(), ModuleState::Alone | ModuleState::Prim),
@@ -258,7 +259,7 @@ fn word_of(reply: &ServerModuleReply) -> RemoteStatus {
     }
 }
 
-async fn ask(
+pub(crate) async fn ask(
     member: &Arc<Member>,
     record: &Outline,
     server: ServerId,
@@ -351,6 +352,7 @@ pub(crate) fn of_report(
             )
             .is_some(),
         copy_check: None,
+        is_updating_packages: false,
         stops: Some(report.is_stopping()),
         waits_for_schedule: Some(
             mirror.is_some_and(|it| report.waits_for_schedule(it, member.id(), is_down)),

@@ -1,0 +1,235 @@
+//! Package updates whose files and scripts have not reached the data of a module, because they ran on a standby.
+//!
+//! The daemon records them in one file for each server. An update of the primary supersedes them. If a server becomes primary first,
+//! [`finish`] repeats its update on the real data.
+
+mod dpkg;
+mod finish;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Context as _, Result};
+use crate::tree;
+pub use dpkg::{Dpkg, Package, Packages};
+pub use finish::finish;
+
+const FILE: &str = "var/lib/sidekick/package-updates.json";
+
+/// The content of the file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Updates {
+    /// The run of the package manager that has not been evaluated yet.
+    pub run: Option<Run>,
+    /// By name, so that an entry outlasts a reinstallation of its module.
+    pub modules: BTreeMap<String, ModuleUpdates>,
+}
+
+/// One or more calls of dpkg.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Run {
+    /// dpkg has not reported its exit.
+    pub is_active: bool,
+    /// Where the paths of each module have led while dpkg ran.
+    pub targets: BTreeMap<String, Target>,
+    before: Packages,
+    /// The paths that packages had in replicated directories.
+    files: BTreeMap<String, BTreeSet<PathBuf>>,
+}
+
+/// What a write to a replicated directory changes.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Target {
+    /// The data that is served, now or at the next start.
+    Data,
+    /// The overlay of a standby.
+    Overlay,
+    /// A stopped copy that the next resync overwrites.
+    OutdatedCopy,
+    /// The role changed, or the directory was covered.
+    Unknown,
+}
+
+/// What this server knows about the packages of one module.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ModuleUpdates {
+    /// By package.
+    pub pending: BTreeMap<String, Pending>,
+    /// The packages whose last update on this server left nothing to do.
+    pub complete: BTreeSet<String>,
+    /// The replicated directories.
+    pub directories: Vec<PathBuf>,
+}
+
+/// An update of one package that has not reached the data.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Pending {
+    /// The version that the data belongs to; empty for a new package.
+    from: String,
+    /// The installed version.
+    pub to: String,
+    /// The paths of earlier versions.
+    former_files: BTreeSet<PathBuf>,
+    /// Each directory, and where the files that this version wrote to it are saved.
+    saved: Vec<(PathBuf, PathBuf)>,
+}
+
+impl Updates {
+    /// Reads the file below `root`.
+    pub fn read(root: &Path) -> Result<Updates> {
+        let path = root.join(FILE);
+        match tree::unless_missing(fs::read(&path)).at("read", &path)? {
+            Some(bytes) => serde_json::from_slice(&bytes).at("read", &path),
+            None => Ok(Updates::default()),
+        }
+    }
+
+    /// Changes the file durably, under a lock, because `skcli` changes it too. Returns the new content.
+    pub fn edit(root: &Path, edit: impl FnOnce(&mut Updates) -> Result<()>) -> Result<Updates> {
+        let path = root.join(FILE);
+        let lock = File::create(path.with_extension("lock")).at("lock", &path)?;
+        lock.lock().at("lock", &path)?;
+        let before = Updates::read(root)?;
+        let mut updates = before.clone();
+        edit(&mut updates)?;
+        if updates != before {
+            tree::replace(&path, &serde_json::to_vec(&updates).at("write", &path)?)?;
+        }
+        Ok(updates)
+    }
+}
+
+impl Run {
+    /// Records the packages before dpkg changes them. `directories` are those of all modules.
+    pub fn start(dpkg: &Dpkg, directories: &[PathBuf]) -> Result<Run> {
+        let before = dpkg.packages()?;
+        let files = before
+            .keys()
+            .map(|it| (it.clone(), dpkg.files_in(it, directories)));
+        Ok(Run {
+            files: files.filter(|it| !it.1.is_empty()).collect(),
+            before,
+            ..Run::default()
+        })
+    }
+
+    /// Adds the present target of each module.
+    pub fn observe(&mut self, now: BTreeMap<String, Target>) {
+        for (module, target) in now {
+            let known = self.targets.entry(module).or_insert(target);
+            if *known != target {
+                *known = Target::Unknown;
+            }
+        }
+    }
+
+    /// The packages with a new version in `after` that are `named` by a module or concern its `directories`.
+    pub fn updated(
+        &self,
+        dpkg: &Dpkg,
+        after: &Packages,
+        named: &BTreeSet<String>,
+        directories: &[PathBuf],
+    ) -> BTreeMap<String, Pending> {
+        let update = |(name, now): (&String, &Package)| {
+            let before = self.before.get(name).cloned().unwrap_or_default();
+            if *now == before || now.version == before.configured {
+                return None;
+            }
+            let mut former_files = self.files.get(name).cloned().unwrap_or_default();
+            former_files.retain(|it| tree::is_below(it, directories));
+            let is_ours = named.contains(name)
+                || named.contains(name.split(':').next()?)
+                || !former_files.is_empty()
+                || dpkg.concerns(name, directories);
+            is_ours.then(|| {
+                (
+                    name.clone(),
+                    Pending {
+                        from: before.configured,
+                        to: now.version.clone(),
+                        former_files,
+                        saved: Vec::new(),
+                    },
+                )
+            })
+        };
+        after.iter().filter_map(update).collect()
+    }
+}
+
+impl ModuleUpdates {
+    /// Adds the result of a run. `missed` is `None` if the data lacks nothing that the run wrote, and otherwise lists what was saved.
+    pub fn record(
+        &mut self,
+        updated: BTreeMap<String, Pending>,
+        missed: Option<&[(PathBuf, PathBuf)]>,
+    ) {
+        for (name, update) in updated {
+            if missed.is_none() && !self.pending.contains_key(&name) {
+                self.complete.insert(name);
+                continue;
+            }
+            // An earlier pending update stays, because the scripts of this one were told that it had happened.
+            self.complete.remove(&name);
+            let pending = self.pending.entry(name).or_insert_with(|| update.clone());
+            if pending.to != update.to {
+                (pending.to, pending.saved) = (update.to, Vec::new());
+            }
+            pending.former_files.extend(update.former_files);
+            pending.saved.extend_from_slice(missed.unwrap_or_default());
+            pending.saved.dedup();
+        }
+        self.pending.retain(|_, it| it.from != it.to);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn update(from: &str, to: &str) -> BTreeMap<String, Pending> {
+        [(
+            "shop".to_owned(),
+            Pending {
+                from: from.to_owned(),
+                to: to.to_owned(),
+                ..Pending::default()
+            },
+        )]
+        .into()
+    }
+
+    #[test]
+    fn a_pending_update_keeps_the_version_of_the_data_until_it_is_undone() {
+        let mut module = ModuleUpdates::default();
+        module.record(update("0", "1"), None);
+        assert!(module.pending.is_empty() && module.complete.contains("shop"));
+        module.record(update("1", "2"), Some(&[("/data".into(), "/saved".into())]));
+        module.record(update("2", "3"), None);
+        assert_eq!(module.pending, update("1", "3"));
+        assert!(module.complete.is_empty());
+        module.record(update("3", "1"), Some(&[]));
+        assert!(module.pending.is_empty());
+    }
+
+    #[test]
+    fn the_sample_opens_and_a_changed_target_stays_unknown() {
+        let sample = r#"{"run":{"is_active":true,"targets":{"db":"Overlay"},"before":{"shop":{"version":"1","configured":"1"}},"files":{}},
+            "modules":{"db":{"pending":{"shop":{"from":"1","to":"2","former_files":[],"saved":[]}},"complete":[],"directories":["/data"]}}}"#;
+        let updates: Updates = serde_json::from_str(sample).unwrap();
+        assert_eq!(updates.modules["db"].pending, update("1", "2"));
+        let mut run = updates.run.unwrap();
+        for target in [Target::Data, Target::Overlay] {
+            run.observe([("db".to_owned(), target)].into());
+            assert_eq!(run.targets["db"], Target::Unknown);
+        }
+    }
+}

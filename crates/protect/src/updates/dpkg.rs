@@ -1,0 +1,237 @@
+//! Reads dpkg's database, and runs or stops its scripts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use rustix::process::{Flock, FlockType, Pid, Signal, fcntl_getlk, kill_process};
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Context as _, Error, Result};
+use crate::program::{command, query, run};
+use crate::tree;
+
+/// A package whose files are present.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Package {
+    pub(super) version: String,
+    /// The version whose `postinst` succeeded last; empty if none has.
+    pub(super) configured: String,
+}
+
+/// By name.
+pub type Packages = BTreeMap<String, Package>;
+
+impl Package {
+    /// True if `version` or a later one is configured.
+    pub fn has_reached(&self, version: &str) -> bool {
+        self.configured == version
+            || run(&mut command(
+                "dpkg",
+                &["--compare-versions", "--", &self.configured, "gt", version],
+            ))
+            .is_ok()
+    }
+}
+
+/// The database of one system.
+pub struct Dpkg(PathBuf);
+
+impl Dpkg {
+    /// That below the root directory of the daemon.
+    pub fn of(root: &Path) -> Dpkg {
+        Dpkg(root.join("var/lib/dpkg"))
+    }
+
+    fn command(&self, program: &str, arguments: &[&str]) -> Command {
+        let mut command = command(program, &["--admindir"]);
+        command.arg(&self.0).args(arguments);
+        command
+    }
+
+    /// All packages whose files are present.
+    pub fn packages(&self) -> Result<Packages> {
+        const FORMAT: &str = "${binary:Package} ${db:Status-Status} ${Version} ${Config-Version}\n";
+        let listed = run(&mut self.command("dpkg-query", &["--show", "--showformat", FORMAT]))?;
+        let parse = |line: &str| {
+            let [name, status, version, configured] = Vec::from_iter(line.split(' '))[..] else {
+                return None;
+            };
+            let configured = match status {
+                "not-installed" | "config-files" => return None,
+                "installed" | "triggers-pending" | "triggers-awaited" => version,
+                _ => configured,
+            };
+            Some((
+                name.to_owned(),
+                Package {
+                    version: version.to_owned(),
+                    configured: configured.to_owned(),
+                },
+            ))
+        };
+        Ok(listed.lines().filter_map(parse).collect())
+    }
+
+    fn info(&self, package: &str, kind: &str) -> PathBuf {
+        self.0.join(format!("info/{package}.{kind}"))
+    }
+
+    fn read(&self, package: &str, kind: &str) -> String {
+        String::from_utf8_lossy(&fs::read(self.info(package, kind)).unwrap_or_default())
+            .into_owned()
+    }
+
+    /// The paths of `package` in `directories`, those included.
+    pub(super) fn files_in(&self, package: &str, directories: &[PathBuf]) -> BTreeSet<PathBuf> {
+        let prefixes = Vec::from_iter(directories.iter().filter_map(|it| it.to_str()));
+        let list = self.read(package, "list");
+        let likely = list
+            .lines()
+            .filter(|line| prefixes.iter().any(|it| line.starts_with(it)));
+        likely
+            .map(PathBuf::from)
+            .filter(|it| tree::is_below(it, directories))
+            .collect()
+    }
+
+    /// The configuration files of `package`.
+    pub(super) fn settings_of(&self, package: &str) -> BTreeSet<PathBuf> {
+        self.read(package, "conffiles")
+            .lines()
+            .map(PathBuf::from)
+            .collect()
+    }
+
+    pub(super) fn is_owned(&self, path: &Path) -> bool {
+        run(self.command("dpkg-query", &["--search", "--"]).arg(path)).is_ok()
+    }
+
+    /// True if `package` has a path in one of the `directories`, or its scripts name one.
+    pub(super) fn concerns(&self, package: &str, directories: &[PathBuf]) -> bool {
+        let scripts = self.read(package, "preinst") + &self.read(package, "postinst");
+        !self.files_in(package, directories).is_empty()
+            || directories
+                .iter()
+                .any(|it| scripts.contains(&*it.to_string_lossy()))
+    }
+
+    /// The files of `package`, apart from configuration files, that are missing or differ from the installed version.
+    pub(super) fn outdated_files(&self, package: &str) -> Result<Vec<PathBuf>> {
+        let listed =
+            query(&mut self.command("dpkg", &["--verify", "--verify-format=rpm", package]))?;
+        Ok(listed
+            .lines()
+            .filter_map(|it| it.get(9..)?.strip_prefix("   "))
+            .map(PathBuf::from)
+            .collect())
+    }
+
+    /// Keeps apt and dpkg from starting.
+    pub(super) fn lock(&self) -> Result<File> {
+        let path = self.0.join("lock-frontend");
+        let file = File::create(&path).at("open", &path)?;
+        rustix::fs::fcntl_lock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)
+            .map_err(|_| {
+                Error::new(
+                    "a package manager is running",
+                    "repeat the command when it has finished",
+                )
+            })?;
+        Ok(file)
+    }
+
+    /// Runs a maintainer script as dpkg does, if the package has it.
+    pub(super) fn run_script(&self, package: &str, script: &str, arguments: &[&str]) -> Result<()> {
+        let path = self.info(package, script);
+        if !path.exists() {
+            return Ok(());
+        }
+        let architecture = run(&mut self.command(
+            "dpkg-query",
+            &["--show", "--showformat=${Architecture}", package],
+        ))?;
+        let mut command = Command::new(path);
+        command.args(arguments).env("DPKG_ADMINDIR", &self.0).envs([
+            (
+                "DPKG_MAINTSCRIPT_PACKAGE",
+                package.split(':').next().unwrap_or(package),
+            ),
+            ("DPKG_MAINTSCRIPT_PACKAGE_REFCOUNT", "1"),
+            ("DPKG_MAINTSCRIPT_ARCH", &architecture),
+            ("DPKG_MAINTSCRIPT_NAME", script),
+            ("DPKG_ROOT", ""),
+        ]);
+        run_visibly(&mut command)
+    }
+
+    /// Finishes an interrupted run of dpkg, and processes the triggers of scripts. Call it with the lock.
+    pub(super) fn configure_pending(&self) -> Result<()> {
+        run_visibly(
+            Command::new("dpkg")
+                .arg("--admindir")
+                .arg(&self.0)
+                .args(["--configure", "--pending"]),
+        )
+    }
+
+    /// True while a script runs whose package has a path in one of the `directories`, or names one.
+    pub fn runs_script_for(&self, directories: &[PathBuf]) -> bool {
+        tree::children(Path::new("/proc")).iter().any(|process| {
+            let environment = fs::read(process.join("environ")).unwrap_or_default();
+            let environment = String::from_utf8_lossy(&environment);
+            environment
+                .split('\0')
+                .find_map(|it| it.strip_prefix("DPKG_MAINTSCRIPT_PACKAGE="))
+                .is_some_and(|it| self.concerns(it, directories))
+        })
+    }
+
+    /// Kills a running dpkg with all its descendants, and returns true if there was one. If it lived, it would undo the failed script by others.
+    pub fn kill(&self) -> bool {
+        let lock = File::open(self.0.join("lock")).ok();
+        let holder = lock.and_then(|it| {
+            fcntl_getlk(it, &Flock::from(FlockType::ReadLock))
+                .ok()??
+                .pid
+        });
+        let (mut stopped, mut found) = (Vec::new(), Vec::from_iter(holder));
+        // A stopped process neither starts a child nor reacts to the death of one. Any of them may have exited.
+        while !found.is_empty() {
+            found
+                .iter()
+                .for_each(|it| _ = kill_process(*it, Signal::STOP));
+            stopped.append(&mut found);
+            found.extend(tree::children(Path::new("/proc")).iter().filter_map(|it| {
+                let stat: procfs_core::process::Stat =
+                    procfs_core::FromRead::from_file(it.join("stat")).ok()?;
+                let (process, parent) = (Pid::from_raw(stat.pid)?, Pid::from_raw(stat.ppid)?);
+                (stopped.contains(&parent)
+                    && !stopped.contains(&process)
+                    && process != rustix::process::getpid())
+                .then_some(process)
+            }));
+        }
+        stopped
+            .iter()
+            .rev()
+            .for_each(|it| _ = kill_process(*it, Signal::KILL));
+        !stopped.is_empty()
+    }
+}
+
+/// With the operator's terminal and environment, because a script may ask questions. Standard output is kept for the result of `skcli`.
+fn run_visibly(command: &mut Command) -> Result<()> {
+    command
+        .current_dir("/")
+        .env("DPKG_FRONTEND_LOCKED", "1")
+        .stdout(Stdio::from(std::io::stderr()));
+    match command.status().at("run", command.get_program())? {
+        status if status.success() => Ok(()),
+        status => Err(Error::new(
+            format!("{} failed with {status}", command.get_program().display()),
+            "fix the cause that it printed, then repeat the command",
+        )),
+    }
+}
