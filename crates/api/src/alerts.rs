@@ -155,6 +155,12 @@ kinds! {
     BackupOverdue "backup_overdue" Warning
         en "the scheduled backup of {module} is more than an hour overdue"
         fr "la sauvegarde planifiée de {module} a plus d’une heure de retard"
+    BackupOutdated "backup_outdated" Warning
+        en "the backup of {module} was scheduled before it had these directories, and may omit them: {names}"
+        fr "la sauvegarde de {module} a été planifiée avant l'ajout de ces répertoires, et risque de les omettre : {names}"
+    BackupOrphaned "backup_orphaned" Warning
+        en "the scheduled backup of {name} no longer runs, because that module was uninstalled"
+        fr "la sauvegarde planifiée de {name} ne s'exécute plus, car ce module a été désinstallé"
     SingleVoter "single_voter" Warning
         en "{member} is the only voter, so its loss stops {names} on the other server too"
         fr "{member} est le seul votant : sa perte arrête {names} sur l'autre serveur aussi"

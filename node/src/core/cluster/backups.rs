@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use api::v1::BackupView;
-use consensus::state::{ClusterState, ServerId};
+use consensus::state::{ClusterState, MirrorRecord, ServerId};
 use serde::{Deserialize, Serialize};
 
 use super::maintenance::{DaemonRun, JsonDocument};
 
 const OVERDUE_AFTER_MS: u64 = 3_600_000;
 
-/// By installation.
+/// By installation. A schedule outlasts its module, and passes to the next one of the same name.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Backups {
@@ -44,6 +44,10 @@ pub(crate) struct Scheduled {
     pub(crate) cron: String,
     /// A missed time stays due until a backup begins.
     pub(crate) due_unix_ms: u64,
+    /// The name of the module. Empty if a release before 0.4 wrote the document last.
+    pub(crate) module: String,
+    /// The directories that the module had when the command was scheduled.
+    pub(crate) directories: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -60,13 +64,53 @@ pub(crate) struct Run {
 impl JsonDocument for Backups {
     const NAME: &str = "backups";
 
-    fn prune(&mut self, state: &ClusterState) {
-        self.modules.retain(|installation, _| {
-            state
+    fn follow(&mut self, state: &ClusterState) {
+        for (installation, backup) in self.modules.clone() {
+            let heir = state
                 .modules
                 .values()
-                .any(|it| it.installation == *installation)
+                .find(|it| Some(it.name.as_str()) == backup.module());
+            if let Some(heir) = heir.filter(|it| it.installation != installation) {
+                self.modules.remove(&installation);
+                self.modules.entry(heir.installation).or_insert(backup);
+            }
+        }
+    }
+
+    fn prune(&mut self, state: &ClusterState) {
+        self.modules.retain(|installation, backup| {
+            backup.module().is_some()
+                || state
+                    .modules
+                    .values()
+                    .any(|it| it.installation == *installation)
         });
+    }
+}
+
+impl Scheduled {
+    /// Records the module as the operator knows it now.
+    pub(crate) fn describe(&mut self, record: &MirrorRecord) {
+        (self.module, self.directories) = (record.name.to_string(), record.directories.clone());
+    }
+
+    /// The directories that the module has got since, unless the command names them.
+    pub(crate) fn unknown_directories(&self, record: &MirrorRecord) -> Vec<String> {
+        let names = |path: &str| {
+            self.job
+                .command
+                .iter()
+                .any(|word| word == path || word.contains("SK_DIRECTORIES"))
+        };
+        let is_known = |path: &String| {
+            self.module.is_empty() || self.directories.contains(path) || names(path)
+        };
+        record
+            .directories
+            .iter()
+            .filter(|it| !is_known(it))
+            .cloned()
+            .collect()
     }
 }
 
@@ -102,6 +146,11 @@ impl Backup {
             .modules
             .remove(&installation)
             .unwrap_or_default()
+    }
+
+    /// The module for which it is scheduled.
+    pub(crate) fn module(&self) -> Option<&str> {
+        Some(self.scheduled.as_ref()?.module.as_str()).filter(|it| !it.is_empty())
     }
 
     pub(crate) fn running(&self) -> Option<&Run> {

@@ -12,12 +12,17 @@ pub(crate) trait JsonDocument: Default + PartialEq + Serialize + DeserializeOwne
     const NAME: &str;
 
     fn of(state: &ClusterState) -> Self {
-        state
+        let mut document: Self = state
             .documents
             .get(Self::NAME)
             .and_then(|it| serde_json::from_slice(&it.content).ok())
-            .unwrap_or_default()
+            .unwrap_or_default();
+        document.follow(state);
+        document
     }
+
+    /// Adapts the stored content to the present state.
+    fn follow(&mut self, _state: &ClusterState) {}
 
     /// Drops the entries of modules and servers that are gone.
     fn prune(&mut self, state: &ClusterState);

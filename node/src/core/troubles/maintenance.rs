@@ -40,6 +40,19 @@ pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
         }
     }
     let backups = Backups::of(state);
+    for module in backups.modules.values().filter_map(Backup::module) {
+        if !state.modules.keys().any(|it| it.as_str() == module) {
+            let next = format!(
+                "skcli module backup {module} --schedule none    # unless you install {module} again"
+            );
+            found.troubles.push(Finding::new(
+                Kind::BackupOrphaned,
+                module,
+                &[("name", module)],
+                &next,
+            ));
+        }
+    }
     for mirror in state.modules.values() {
         found
             .troubles
@@ -123,16 +136,42 @@ fn judge_backup(
             &next,
         ));
     }
-    if backup.is_overdue(input.now_unix_ms)
-        && mirror
+    if backup.is_overdue(input.now_unix_ms) {
+        let next = match mirror
             .hosts()
-            .any(|it| mirror.wanted_on(it) == Wanted::Started)
-    {
+            .all(|it| mirror.wanted_on(it) == Wanted::Started)
+        {
+            true => format!("skcli module backup {module}"),
+            false => format!(
+                "skcli module start {module} --all    # or: skcli module backup {module} --schedule none"
+            ),
+        };
         found.troubles.push(Finding::new(
             Kind::BackupOverdue,
             module,
             &[("module", module)],
-            &format!("skcli module backup {module}"),
+            &next,
+        ));
+    }
+    if let Some(scheduled) = &backup.scheduled
+        && let Some(names) = listed(scheduled.unknown_directories(mirror))
+    {
+        let next = format!(
+            "{} -- COMMAND    # without a command, this confirms the present one",
+            module::shell_words(&[
+                "skcli",
+                "module",
+                "backup",
+                module,
+                "--schedule",
+                &scheduled.cron
+            ])
+        );
+        found.troubles.push(Finding::new(
+            Kind::BackupOutdated,
+            module,
+            &[("module", module), ("names", &names)],
+            &next,
         ));
     }
     let is_paused = |server| {

@@ -1,9 +1,9 @@
 //! The `Maintenance` service: planned work on a running cluster.
 
 pub(in crate::services) mod adopt;
-mod backup;
+pub(super) mod backup;
 pub(super) mod backup_run;
-pub(super) mod documents;
+pub(in crate::services) mod documents;
 mod module;
 mod server;
 mod timer;

@@ -6,12 +6,12 @@ use std::time::{Duration, SystemTime};
 use api::peer::v1::{ControlRequest, Verb};
 use api::plan::Line;
 use api::v1::{BackupDetailsView, BackupRequest, ChangeReply, ModuleRequest};
-use consensus::state::{MirrorRecord, Note};
+use consensus::state::{ClusterState, MirrorRecord, Note};
 
 use super::documents::{Editor, require_release};
 use super::{DURATION_S_MAX, WAIT_DEFAULT, is_up};
 use crate::core::cluster::backups::{Backup, Backups, Job, Run, Scheduled};
-use crate::core::cluster::maintenance::utc;
+use crate::core::cluster::maintenance::{JsonDocument as _, utc};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
@@ -106,6 +106,12 @@ async fn schedule(
 ) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = "the schedule was not changed";
     let member = require_member(daemon, WHAT)?;
+    if request.schedule == "none"
+        && request.command.is_empty()
+        && let Some(reply) = remove_orphan(&member, WHAT, request).await?
+    {
+        return Ok(reply);
+    }
     let (state, record) = newest_mirror(&member, WHAT, &request.module).await?;
     refuse_without_files(WHAT, &record)?;
     require_release(&member, WHAT).await?;
@@ -170,6 +176,8 @@ async fn schedule(
             Some(Scheduled {
                 job,
                 cron: cron.clone(),
+                module: name.to_string(),
+                directories: record.directories.clone(),
                 due_unix_ms,
             }),
             note,
@@ -197,6 +205,52 @@ async fn schedule(
             .await?;
     }
     Ok(ChangeReply::new([first], record.epoch.0).followed_by(remarks))
+}
+
+/// Removes the schedule of a module that was uninstalled; `None` if there is no such schedule.
+async fn remove_orphan(
+    member: &Arc<Member>,
+    what: &str,
+    request: &BackupRequest,
+) -> Result<Option<ChangeReply>, Refusal> {
+    let (state, name) = (newest_state(member, what).await?, request.module.as_str());
+    let is_meant = |backup: &Backup| backup.module() == Some(name);
+    if state.modules.keys().any(|it| it.as_str() == name)
+        || !Backups::of(&state).modules.values().any(is_meant)
+    {
+        return Ok(None);
+    }
+    let text = format!("{name} has no scheduled backup");
+    if request.dry_run {
+        return Ok(Some(ChangeReply::new(
+            api::plan::simple(text, "no alert reports missing backups"),
+            0,
+        )));
+    }
+    let editor = Editor {
+        member,
+        what,
+        author: &request.author,
+        module: None,
+    };
+    let note = Note::new("backup_unscheduled", &[], text.clone());
+    editor
+        .edit(Some(note), |all: &mut Backups| {
+            all.modules.retain(|_, it| !is_meant(it))
+        })
+        .await?;
+    Ok(Some(ChangeReply::new([text], 0)))
+}
+
+/// What removing the module means for its scheduled backup.
+pub(crate) fn risk_of_removal(state: &ClusterState, record: &MirrorRecord) -> Option<Line> {
+    let (name, cron) = (
+        &record.name,
+        Backup::of(state, record.installation).scheduled?.cron,
+    );
+    Some(Line::risk(format!(
+        "the backup at \"{cron}\" does not run until a module {name} is installed again; to remove it: skcli module backup {name} --schedule none"
+    )))
 }
 
 /// Runs `backup`, or else the scheduled command. With any `wait_s`, responds when it has ended.

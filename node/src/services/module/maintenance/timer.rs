@@ -98,6 +98,21 @@ async fn tend(
         );
         backup_run::record_result(&editor, installation, run, Err(why)).await?;
     }
+    if backup.is_some_and(|it| it.scheduled.is_some() && it.module().is_none())
+        && let Some(mirror) = state.modules.get(&record.name)
+    {
+        editor
+            .edit(None, |all: &mut Backups| {
+                if let Some(scheduled) = all
+                    .modules
+                    .get_mut(&installation)
+                    .and_then(|it| it.scheduled.as_mut())
+                {
+                    scheduled.describe(mirror);
+                }
+            })
+            .await?;
+    }
     let is_standby = || {
         daemon
             .agent(&record.name)

@@ -173,6 +173,7 @@ async fn carry_out(
 
 fn remainder(state: &ClusterState, record: &MirrorRecord, keeper: Option<ServerId>) -> Vec<Line> {
     let (module, mut lines) = (&record.name, Vec::new());
+    lines.extend(crate::services::module::maintenance::backup::risk_of_removal(state, record));
     if let Some(keeper) = keeper.filter(|_| !record.addresses.is_empty()) {
         lines.push(Line::risk(format!(
             "no server has the address {} any more: point the clients to {}",

@@ -9,6 +9,7 @@ use consensus::state::command::UninstallModule;
 
 use crate::daemon::Daemon;
 use crate::services::module::control::former_copies;
+use crate::services::module::maintenance::backup::risk_of_removal;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{require_member, require_module};
 use crate::services::rpc::preconditions::check_newest;
@@ -40,6 +41,11 @@ pub(crate) async fn uninstall(
         .await?;
     let done = format!("module {name} removed{files}");
     let mut lines = change.lines_or(vec![done]);
+    lines.extend(
+        mirror
+            .as_ref()
+            .and_then(|it| risk_of_removal(&member.state(), it)),
+    );
     let warning = mirror.and_then(|mirror| former_copies::warning(&member, &mirror));
     lines.extend(warning.map(Line::risk));
     lines.extend(has_units.then(|| Line::advice(format!("its units stay blocked; to unblock them on the server with the newest data, run there: skcli unprotect {name} --force"))));
