@@ -24,6 +24,7 @@ mod local_files;
 pub(crate) mod nesting;
 pub(crate) mod offline;
 mod opened;
+pub(crate) mod owners;
 mod presence;
 pub(crate) mod probing;
 mod proof;
@@ -62,6 +63,7 @@ pub(crate) use local_files::Border;
 pub use local_files::LocalFiles;
 pub use mount_table::points_below;
 pub use nesting::{exclude_nested, path_below_mirror};
+pub use owners::{AssignedOwners, OwnerId};
 pub use presence::{Presence, has_files};
 pub use sealed::SealedError;
 pub(crate) use unmarked::{OnFound, Unmarked};
@@ -210,6 +212,8 @@ pub struct Copy {
     pub(crate) unmarked: Arc<Unmarked>,
     pub(crate) calls: Arc<DiskCalls>,
     mounted_note: PathBuf,
+    /// Filled while this copy is the primary.
+    pub owners: Arc<AssignedOwners>,
     /// See [`Copy::keep_mounted`].
     kept_mounts: Mutex<Vec<PathBuf>>,
     pub(crate) watch: Mutex<Option<ChangeWatch>>,
@@ -295,6 +299,7 @@ impl Copy {
             aside,
             journal,
             calls: Arc::default(),
+            owners: Arc::default(),
             kept_mounts: Mutex::default(),
             mounted_note,
             watch: Mutex::default(),

@@ -195,6 +195,7 @@ pub struct Fs<C: Completion> {
     needs_whole_listing: AtomicBool,
     journal: Arc<Journal>,
     unmarked: Arc<Unmarked>,
+    owners: Arc<crate::copy::AssignedOwners>,
     nested_roots: Vec<NodeId>,
     custody: Arc<crate::copy::Custody>,
     calls: Arc<DiskCalls>,
@@ -295,6 +296,7 @@ impl<C: Completion> Fs<C> {
             on_use_session: AtomicU64::new(0),
             journal: Arc::clone(&copy.journal),
             unmarked: Arc::clone(&copy.unmarked),
+            owners: Arc::clone(&copy.owners),
             custody: Arc::clone(&copy.custody),
             calls: Arc::clone(&copy.calls),
         })

@@ -15,7 +15,7 @@ use crate::processes::{self, Process};
 use crate::program::{command, query, run};
 use crate::systemd::is_among;
 pub use alignment::{Alignment, Move};
-pub use renumber::Renumber;
+pub use renumber::{Renumber, in_acls};
 
 /// Services of the server whose restart affects no application.
 const HARMLESS: [&str; 5] = [

@@ -49,6 +49,7 @@ impl<C: Completion> Fs<C> {
     ) -> Result<RegisteredObject, Errno> {
         let (fd, stat) = self.open_child(parent, name)?;
         let stat = give_to(parent, &fd, stat, mode, caller)?;
+        self.note_creator(caller);
         let is_directory = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
         let place = self.place_of_name(parent, name, is_directory)?;
         let inode = self.inodes.acquire(fd, &stat);
@@ -63,6 +64,11 @@ impl<C: Completion> Fs<C> {
             inode,
             ticket,
         })
+    }
+
+    /// A group that is inherited from the directory says nothing about the accounts of this server.
+    pub(super) fn note_creator(&self, caller: Caller) {
+        self.owners.add([(caller.uid, false), (caller.gid, true)]);
     }
 
     fn ship_creation(

@@ -348,6 +348,12 @@ impl<C: Completion> Fs<C> {
         let _changing = self.changing()?;
         self.bind_on_use(&inode);
         let mut order = inode.order.lock();
+        self.owners.add(
+            set.uid
+                .map(|it| (it, false))
+                .into_iter()
+                .chain(set.gid.map(|it| (it, true))),
+        );
         let cut_off = match set.size {
             Some(size) => size..size.max(self.checked("stat", inode.stat())?.st_size as u64),
             None => 0..0,

@@ -45,6 +45,7 @@ impl<C: Completion> Fs<C> {
         let make = || open_unnamed(&*parent.fd()?, new.permissions());
         let fd = self.on_disk("create", || descriptors.with_room(make))?;
         let stat = give_to(&parent, &fd, fstat(&fd)?, new.mode, new.caller)?;
+        self.note_creator(new.caller);
         let inode = self.inodes.acquire(fd, &stat);
         let file = self
             .reopen(&inode, flags)

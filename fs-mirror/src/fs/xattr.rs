@@ -68,6 +68,7 @@ impl<C: Completion> Fs<C> {
         let flags = XattrFlags::from_bits_retain(flags);
         let path = inode.path()?;
         self.on_disk("setxattr", || setxattr(path.as_c_str(), name, value, flags))?;
+        self.owners.add(crate::copy::owners::in_xattr(name, value));
         self.ship_xattr(&inode, name, Some(value))
     }
 

@@ -9,6 +9,7 @@
 pub mod activity;
 pub(crate) mod backups;
 pub(crate) mod maintenance;
+pub(crate) mod owners;
 pub mod tiebreaker;
 pub mod upgrade;
 pub mod voter_change;

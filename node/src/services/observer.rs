@@ -60,6 +60,7 @@ impl ObserverService {
         daemon.spawn_for_server(graphs::sampler::keep_sampled(Arc::clone(&daemon)));
         daemon.spawn_for_server(graphs::copies::keep_copied(Arc::clone(&daemon)));
         daemon.spawn_for_server(saved_trees::keep_recorded(Arc::clone(&daemon)));
+        daemon.spawn_for_server(readiness::owners::keep_recorded(Arc::clone(&daemon)));
         daemon.spawn_for_server(probes::keep_probed(Arc::clone(&daemon)));
         daemon.spawn_for_server(connections::keep_sent(Arc::clone(&daemon)));
         daemon.spawn_for_server(connections::release_after_promotions(Arc::clone(&daemon)));

@@ -241,8 +241,25 @@ fn change_file(path: &Path, listed: &Metadata, moves: &[Move]) -> io::Result<()>
     Ok(())
 }
 
+/// The users and groups in the ACLs of `path`.
+pub fn in_acls(path: &Path) -> Vec<(Kind, u32)> {
+    let mut found = Vec::new();
+    for name in ACLS {
+        if let Ok(length) = rustix::fs::lgetxattr(path, name, &mut [0_u8; 0])
+            && let mut acl = vec![0; length]
+            && rustix::fs::lgetxattr(path, name, &mut acl[..]).is_ok()
+        {
+            renumbered_acl(acl, |kind, id| {
+                found.push((kind, id));
+                None
+            });
+        }
+    }
+    found
+}
+
 /// A version of 4 bytes precedes the entries: tag, permissions and number, all little-endian (`linux/posix_acl_xattr.h`).
-fn renumbered_acl(mut acl: Vec<u8>, new: impl Fn(Kind, u32) -> Option<u32>) -> Vec<u8> {
+fn renumbered_acl(mut acl: Vec<u8>, mut new: impl FnMut(Kind, u32) -> Option<u32>) -> Vec<u8> {
     for [tag, _, _, _, id @ ..] in acl.get_mut(4..).unwrap_or_default().as_chunks_mut::<8>().0 {
         let kind = match tag {
             2 => Kind::User,

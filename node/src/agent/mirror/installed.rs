@@ -222,11 +222,16 @@ pub(super) async fn open_copy(
         configuration.rfs.directories.clone(),
     );
     let root = member.paths.root().to_owned();
+    let owners_assigned = Arc::clone(&member.owners_assigned);
     // Opening blocks while a mount does not answer, so it gets a thread of its own.
     blocking(move || {
         let copy = CopyGroup::open(configs)?;
         // The previous daemon may have died during an update.
         super::copy::overlay::interrupt_update(&root, &copy);
+        for copy in copy.copies() {
+            let assigned = Arc::clone(&owners_assigned);
+            copy.owners.on_new(move || assigned.notify_one());
+        }
         let statuses = copy.copies().iter().map(|copy| status_of(copy));
         crate::shell::scripts::note_directories(&folder, directories.into_iter().zip(statuses));
         Ok(copy)

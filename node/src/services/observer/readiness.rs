@@ -10,6 +10,7 @@ mod machine;
 pub(in crate::services) mod matching;
 mod names;
 mod needs;
+pub(super) mod owners;
 pub(super) mod system;
 mod walk;
 

@@ -40,8 +40,10 @@ pub(super) struct Adjustment {
 pub(super) enum Numbers<'a> {
     /// Those of the request. These further ones only have to exist.
     Aligned(&'a Names),
-    /// None, because the application runs on the target.
-    Kept,
+    /// Those of the request except these, whose numbers are right on the target.
+    Except(&'a Names),
+    /// Only the owners of the request, and not the accounts of `<match>`.
+    OfOwners,
 }
 
 impl Adjustment {
@@ -60,11 +62,16 @@ impl Adjustment {
             })
         };
         let (source, target) = (read(servers[0]).await?, read(servers[1]).await?);
-        let (mut owners, mut others) = (Names::new(), source.has.snapshot.owners());
-        if let Numbers::Aligned(further) = numbers {
-            owners = &wanted.owners | &source.has.accounts.with_groups(&wanted.matching.accounts);
-            others.extend(further.iter().cloned());
-        }
+        let mut others = source.has.snapshot.owners();
+        let all = &wanted.owners | &source.has.accounts.with_groups(&wanted.matching.accounts);
+        let owners = match numbers {
+            Numbers::Aligned(further) => {
+                others.extend(further.iter().cloned());
+                all
+            }
+            Numbers::Except(kept) => &all - kept,
+            Numbers::OfOwners => wanted.owners.clone(),
+        };
         let accounts =
             Alignment::plan(&source.has.accounts, &target.has.accounts, &owners, &others);
         Ok(Adjustment {

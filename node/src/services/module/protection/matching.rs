@@ -5,12 +5,14 @@ use std::sync::Arc;
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, MatchRequest};
 use consensus::state::{ClusterState, EventKind, MirrorRecord, ServerId};
-use protect::accounts::{Kind, Names};
+use protect::accounts::Names;
 use protect::inventory::Inspect;
 use protect::standby::Adjust;
 
 use super::adjustment::{Adjustment, Numbers};
 use super::joined;
+use crate::core::cluster::maintenance::JsonDocument as _;
+use crate::core::cluster::owners::{Owners, Verdict, accounts_of};
 use crate::core::mirror::start_choice::last_primary;
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -39,26 +41,61 @@ pub(super) async fn run(
             .cloned()
             .unwrap_or_default()
     };
+    let found = servers.map(|it| accounts_of(&survey(it).owners));
+    let owners = Owners::of(&member.state())
+        .modules
+        .remove(&record.installation)
+        .unwrap_or_default();
+    let Verdict {
+        right: [right, right_on_target],
+        undecided: [undecided, _],
+    } = owners.judge(found.each_ref());
+    if request.from.is_empty() && !undecided.is_empty() {
+        let why = format!(
+            "the servers have different accounts for the numbers of {}, and it is not recorded which of them owns the files",
+            joined(
+                undecided
+                    .iter()
+                    .map(|(kind, name)| format!("{kind} {name}"))
+            )
+        );
+        return Err(Refusal::not_now(WHAT, why).next(format!("skcli module match {module} --from SERVER    # the one on which `ls -l` shows the right owners")));
+    }
+    // The numbers on a primary change only where they are known to be wrong.
+    let is_to_primary = primary == Some(target);
     let wanted = Inspect {
         matching: matching::of(package.configuration()).unwrap_or_default(),
-        owners: survey(source)
-            .owners
-            .into_iter()
-            .map(|it| (if it.is_group { Kind::Group } else { Kind::User }, it.name))
-            .filter(|it| !it.1.is_empty())
-            .collect(),
+        owners: if is_to_primary {
+            &right | &undecided
+        } else {
+            found[0].iter().map(|it| (it.1, it.2.clone())).collect()
+        },
         ..Inspect::default()
     };
-    let numbers = if primary == Some(target) {
-        Numbers::Kept
-    } else {
-        Numbers::Aligned(&Names::new())
+    let plan = || {
+        let numbers = if is_to_primary {
+            Numbers::OfOwners
+        } else {
+            Numbers::Except(&right_on_target)
+        };
+        Adjustment::plan(&member, WHAT, servers, wanted.clone(), numbers)
     };
-    let adjustment = Adjustment::plan(&member, WHAT, servers, wanted, numbers).await?;
+    let mut adjustment = plan().await?;
+    let reverse = plan_accounts(&member, [target, source], &right_on_target).await?;
     adjustment.require_software(WHAT)?;
     require_safe(&adjustment, &request, joined_late(&state, &record, source))?;
 
-    let mut steps = adjustment.steps();
+    let mut steps = Vec::from_iter(
+        reverse
+            .iter()
+            .chain([&adjustment])
+            .flat_map(Adjustment::steps),
+    );
+    let renumbered_primary = reverse.iter().chain([&adjustment]).find(|it| {
+        Some(it.target.id) == primary
+            && it.accounts.on_standby.iter().any(|round| !round.is_empty())
+    });
+    let risk_of_new_files = renumbered_primary.map(|it| Line::risk(format!("replicated files keep their numbers, so check the owners of those that these accounts have created on {}", it.target.name)));
     for server in servers {
         steps.extend(survey(server).unguarded.iter().map(|unit| {
             format!(
@@ -90,6 +127,11 @@ pub(super) async fn run(
             ?steps,
             "matching the accounts and configuration files"
         );
+        if let Some(reverse) = reverse {
+            reverse.apply(&member, WHAT, module, Vec::new()).await?;
+            // That has changed the free numbers of the source.
+            adjustment = plan().await?;
+        }
         adjustment.apply(&member, WHAT, module, Vec::new()).await?;
         if !survey(source).unguarded.is_empty() {
             task::run(
@@ -106,6 +148,7 @@ pub(super) async fn run(
         renewed_everywhere(&member).await;
         Plan::from_iter(steps)
     };
+    lines.extend(risk_of_new_files);
     lines.extend(needs_restart.then(|| {
         Line::risk(format!("the files of the running primary are replaced; if those of {} are faulty, neither server can start {module}", state.name_of(source)))
     }));
@@ -115,6 +158,40 @@ pub(super) async fn run(
         ))
     }));
     Ok(ChangeReply::new(lines, record.epoch.0))
+}
+
+/// Gives `owners` the numbers of the first server on the second one, and copies no file.
+async fn plan_accounts(
+    member: &Member,
+    servers: [ServerId; 2],
+    owners: &Names,
+) -> Result<Option<Adjustment>, Refusal> {
+    if owners.is_empty() {
+        return Ok(None);
+    }
+    let wanted = Inspect {
+        owners: owners.clone(),
+        ..Inspect::default()
+    };
+    let adjustment = Adjustment::plan(member, WHAT, servers, wanted, Numbers::OfOwners).await?;
+    require_numbers(&adjustment).map(|()| Some(adjustment))
+}
+
+/// The source keeps its numbers, because the replicated files have them.
+fn require_numbers(adjustment: &Adjustment) -> Result<(), Refusal> {
+    let (Some((step, why)), target) = (
+        adjustment.accounts.on_primary.first(),
+        &adjustment.target.name,
+    ) else {
+        return Ok(());
+    };
+    let why = format!(
+        "{} {} cannot get its number on {target}: {why}",
+        step.account.kind, step.account.name
+    );
+    Err(Refusal::not_now(WHAT, why).next(format!(
+        "on {target}, stop that process or renumber that account; then repeat the command"
+    )))
 }
 
 /// The source and the target.
@@ -179,15 +256,7 @@ fn require_safe(
         &adjustment.source.name,
         &adjustment.target.name,
     );
-    if let Some((step, why)) = adjustment.accounts.on_primary.first() {
-        let why = format!(
-            "{} {} cannot get its number on {target}: {why}",
-            step.account.kind, step.account.name
-        );
-        return Err(Refusal::not_now(WHAT, why).next(format!(
-            "on {target}, stop that process or renumber that account; then repeat the command"
-        )));
-    }
+    require_numbers(adjustment)?;
     // The defaults of a replacement are newer than the edited files of the surviving server, so they look like an edit.
     let defaults = source_joined_unix_ms
         .map(|it| adjustment.unchanged_on_target(it))

@@ -260,7 +260,7 @@ fn note_unit(survey: &mut ModuleSurvey, unit: &str, answer: io::Result<Output>) 
 }
 
 /// `getent` also knows the users of a directory server, and can be ended when that one hangs.
-async fn named(numbers: &Numbers) -> io::Result<Vec<Owner>> {
+pub(super) async fn named(numbers: &Numbers) -> io::Result<Vec<Owner>> {
     let mut owners = Vec::new();
     for (database, is_group) in [("passwd", false), ("group", true)] {
         let asked = numbers.iter().filter(|each| each.1 == is_group);

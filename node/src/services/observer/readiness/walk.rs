@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 use std::time::Instant;
 
+use protect::accounts::{Kind, in_acls};
 use protect::paths::{is_data, resolve};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, fstat, openat, statat};
 
@@ -51,7 +52,7 @@ impl Walk {
     pub(super) fn advance(&mut self, root: BorrowedFd<'_>, until: Instant) -> Content {
         while let Ok(top) = fstat(root) {
             let is_from_start = self.position.is_empty();
-            self.note(&top);
+            self.note(root, c".", &top);
             if !self.read(root, c".", &top, 0, until) {
                 break;
             }
@@ -99,7 +100,7 @@ impl Walk {
                 let is_directory = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
                 let is_mounted = is_directory && found.st_dev != top.st_dev;
                 if !is_mounted {
-                    self.note(&found);
+                    self.note(here, name, &found);
                     if is_directory && depth < DEPTH_MAX {
                         self.path.push(OsStr::from_bytes(name.to_bytes()));
                         let is_done = self.read(here, name, top, depth + 1, until);
@@ -132,11 +133,20 @@ impl Walk {
         }
     }
 
-    fn note(&mut self, found: &Stat) {
+    fn note(&mut self, parent: BorrowedFd<'_>, name: &std::ffi::CStr, found: &Stat) {
+        let path = PathBuf::from(format!("/proc/self/fd/{}", parent.as_raw_fd()))
+            .join(OsStr::from_bytes(name.to_bytes()));
+        let in_acls = in_acls(&path)
+            .into_iter()
+            .map(|(kind, id)| (id, kind == Kind::Group));
         let Content { owners, bytes, .. } = &mut self.this_pass;
         // Root is root everywhere.
         let both = [(found.st_uid, false), (found.st_gid, true)];
-        owners.extend(both.into_iter().filter(|(number, _)| *number != 0));
+        owners.extend(
+            both.into_iter()
+                .chain(in_acls)
+                .filter(|(number, _)| *number != 0),
+        );
         while owners.len() > OWNERS_MAX {
             owners.pop_last();
         }
@@ -180,7 +190,6 @@ mod tests {
     #[test]
     fn regression_a_walk_stays_below_the_mount_over_its_root() {
         use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
-        use std::os::fd::AsRawFd as _;
 
         needs::fuse();
         let top = tempfile::tempdir().unwrap();
