@@ -244,11 +244,11 @@ fn change_file(path: &Path, listed: &Metadata, moves: &[Move]) -> io::Result<()>
 /// The users and groups in the ACLs of `path`.
 pub fn in_acls(path: &Path) -> Vec<(Kind, u32)> {
     let mut found = Vec::new();
-    for name in ACLS {
-        if let Ok(length) = rustix::fs::lgetxattr(path, name, &mut [0_u8; 0])
-            && let mut acl = vec![0; length]
-            && rustix::fs::lgetxattr(path, name, &mut acl[..]).is_ok()
-        {
+    // The kernel clears a buffer of the given size, so ask without one first.
+    let exists = |name: &&str| rustix::fs::lgetxattr(path, *name, &mut [0_u8; 0]).is_ok();
+    for name in ACLS.into_iter().filter(exists) {
+        let mut acl = Vec::with_capacity(XATTR_BYTES_MAX);
+        if rustix::fs::lgetxattr(path, name, rustix::buffer::spare_capacity(&mut acl)).is_ok() {
             renumbered_acl(acl, |kind, id| {
                 found.push((kind, id));
                 None
@@ -338,5 +338,6 @@ mod tests {
         let mut found = acl(0);
         rustix::fs::getxattr(at("shared"), ACLS[0], &mut found[..]).unwrap();
         assert_eq!(found, acl(4102));
+        assert_eq!(in_acls(&at("shared")), [(Kind::User, 4102)]);
     }
 }
