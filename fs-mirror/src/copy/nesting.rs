@@ -175,3 +175,32 @@ impl Copy {
         self.nested.as_ref().map_or(&self.directory, |it| &it.outer)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sample_opens_and_a_directory_that_leaves_it_withdraws_the_proof() {
+        let state = tempfile::tempdir().unwrap();
+        sealed::replace(state.path(), "nested", b"SKNESTD1", b"wal\0").unwrap();
+        let custody = Custody::open(state.path(), true);
+        let config = |directory: &&str| CopyConfig {
+            module: "db".into(),
+            directory: directory.into(),
+            state_dir: state.path().into(),
+            run_dir: PathBuf::new(),
+            local_files: None,
+            tuning: Default::default(),
+        };
+        for (directories, is_withdrawn) in [
+            (&["/db", "/db/undo", "/db/wal"][..], false),
+            (&["/db", "/db/undo"], true),
+        ] {
+            let mut configs = Vec::from_iter(directories.iter().map(config));
+            exclude_nested(&mut configs);
+            record(&configs[0], &custody).unwrap();
+            assert_eq!(custody.is_by_hand(), is_withdrawn);
+        }
+    }
+}

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 /// A state is reached within this time.
 const SOON: Duration = Duration::from_secs(60);
-const ADVICE: &str = r#"<notreplicated path="a/own"/>"#;
+const LOCAL: &str = r#"<notreplicated path="a/own"/>"#;
 
-/// Goal: the advice of the refusal works, in both roles. Method: only s1 has the mount, which covers a file and has a mount of its own.
+/// Goal: a mount that the module does not name is refused, and a local one works in both roles. Method: only s1 has the mount, which covers a file and has a mount of its own.
 pub(super) fn mount_inside(arena: &mut Arena) -> anyhow::Result<Figures> {
     let package = package::write_bare(arena.lab())?;
     inside(
@@ -28,10 +28,10 @@ pub(super) fn mount_inside(arena: &mut Arena) -> anyhow::Result<Figures> {
     )?;
     let skcli = arena.cluster().skcli("s1")?;
     let said = format!("{:?}", arena.cluster().install_package(&package, "s2"));
-    ensure!(said.replace('\\', "").contains(ADVICE), "{said}");
+    ensure!(said.contains("add <replicated dir="), "{said}");
 
     let path = package.join("conf/userconfig.xml");
-    let named = format!(">{ADVICE}</replicated></rfs>");
+    let named = format!(">{LOCAL}</replicated></rfs>");
     fs::write(
         &path,
         fs::read_to_string(&path)?.replace("/></rfs>", &named),

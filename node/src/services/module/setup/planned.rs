@@ -43,7 +43,8 @@ pub(crate) async fn here(
 ) -> Result<bool, Refusal> {
     let mut existing = CheckModuleRequest {
         directories: request.planned_directories.clone(),
-        local_paths: request.local_paths.clone(),
+        // The directories are checked one by one, and one may be a volume inside another.
+        local_paths: [&request.local_paths[..], &request.planned_directories].concat(),
         ..CheckModuleRequest::default()
     };
     let mut has_files = false;
