@@ -15,6 +15,7 @@
 
 mod covered;
 mod examined;
+mod origin;
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;

@@ -119,11 +119,7 @@ impl<C: Completion> Journaling<C> {
             .notify(self.session, &ToSecondary::AskMarks(journal.checkpoints()))
         {
             let examined = self.copy.examine(&|| self.dialogue.is_over())?;
-            // A tree that cannot be searched proves nothing.
-            if self.copy.supersedes_peer(examined).unwrap_or(false) && self.link.has_proofs() {
-                self.replicator
-                    .notify(self.session, &ToSecondary::Supersedes);
-            }
+            self.send_proof(examined);
             if examined == OfflineChanges::FoundBelowCover {
                 // The node asks the secondary to keep its differing files, and begins another session.
                 self.fs.abandon(self.session, super::CHANGED_IN_SWITCHOVER);
@@ -143,6 +139,22 @@ impl<C: Completion> Journaling<C> {
             None => journal
                 .give_up("the secondary has no matching journal")
                 .map(|()| None),
+        }
+    }
+
+    /// A tree that cannot be searched proves nothing, so nothing is sent then (R24).
+    fn send_proof(&self, examined: OfflineChanges) {
+        let notice = self
+            .copy
+            .supersedes_peer(examined)
+            .and_then(|supersedes| match supersedes {
+                true => Ok(ToSecondary::Supersedes),
+                false => self.copy.origin().map(ToSecondary::Origin),
+            });
+        if let Ok(notice) = notice
+            && self.link.has_proofs()
+        {
+            self.replicator.notify(self.session, &notice);
         }
     }
 

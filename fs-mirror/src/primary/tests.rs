@@ -12,6 +12,7 @@ mod local_files;
 mod metadata;
 mod offline;
 mod posix;
+mod proof;
 mod renames;
 mod replacing;
 mod resuming;
@@ -208,6 +209,7 @@ impl Pair {
     fn follow(&mut self) {
         self.attach(false);
         self.wait_resynced();
+        self.primary().set_equal();
         self.secondary.as_ref().unwrap().set_whole();
     }
 

@@ -36,6 +36,8 @@ pub(crate) enum ToSecondary {
     /// Precedes the first change of a resync: every change of the primary's copy has passed the mount since both were equal. Without
     /// it, the secondary saves all that it replaces (R24). Since version 7.
     Supersedes,
+    /// Sent in its place: the time since which that is true, by the clock of the primary. Since version 7.
+    Origin(i64),
 }
 
 /// What the secondary has under a name unless its copy is damaged, because no journal has marked it.
@@ -145,6 +147,7 @@ mod tests {
     #[test]
     fn the_sample_of_version_7_is_understood() {
         assert!(matches!(decode(&[7]), Ok(ToSecondary::Supersedes)));
+        assert!(matches!(decode(&[8, 6]), Ok(ToSecondary::Origin(3))));
     }
 
     #[test]

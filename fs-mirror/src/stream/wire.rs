@@ -19,7 +19,7 @@ use crate::stream::change::{Change, FileId};
 /// Version of the frame format that every release speaks, and that a greeting names.
 pub const WIRE_VERSION: u16 = 2;
 /// The newest version that this build speaks: 3 adds `Notice`, `Absent`, `Unbind`, `CopyRange` and `CreateUnnamed`, 4 the
-/// notice `Expect`, 5 the notice `Renames`, 6 the notice `ResumePoint` and the mark `Names`, and 7 the notice `Supersedes`.
+/// notice `Expect`, 5 the notice `Renames`, 6 the notice `ResumePoint` and the mark `Names`, and 7 the notices `Supersedes` and `Origin`.
 /// It travels as the `seq` of a greeting and of its answer, where a peer of version 2 sends
 /// zero and reads nothing.
 pub const WIRE_VERSION_NEWEST: u64 = 7;

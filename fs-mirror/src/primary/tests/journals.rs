@@ -18,7 +18,6 @@ impl Pair {
     /// Reintegrates, and makes the two checkpoints after which no coarse mark is left.
     pub(super) fn come_back(&mut self) -> Progress {
         self.follow();
-        self.primary().set_equal();
         self.primary().checkpoint(PATIENCE);
         self.primary().checkpoint(PATIENCE);
         self.primary().progress()

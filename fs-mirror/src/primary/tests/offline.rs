@@ -49,7 +49,6 @@ fn the_secondary_keeps_what_an_offline_change_of_the_primary_replaces() {
     by_hand(&ours, "echo restored >d/f");
     let mut pair = Pair::of(ours, theirs, false, "true");
     assert!(pair.ours.copy.aside().is_changed_by_hand(false).unwrap());
-    pair.theirs.copy.aside().keep_all().unwrap();
     pair.sh("seq 99999 >>d/f; mv d/f moved");
     assert!(pair.come_back().is_from_journals);
     assert_eq!(set_aside(&pair), [("d/f".to_owned(), true)]);

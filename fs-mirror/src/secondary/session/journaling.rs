@@ -73,7 +73,7 @@ impl SessionState {
                 return Ok(());
             }
             // Only the receiving thread knows the tree, and it has taken this notice.
-            ToSecondary::Expect(_) | ToSecondary::Supersedes => {
+            ToSecondary::Expect(_) | ToSecondary::Supersedes | ToSecondary::Origin(_) => {
                 return Err(WireError::Unexpected(tag::NOTICE));
             }
         };

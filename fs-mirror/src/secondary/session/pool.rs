@@ -388,7 +388,8 @@ mod tests {
     fn regression_slow_syncs_do_not_delay_the_changes_of_other_files() {
         let copy = TestCopy::in_memory();
         let root = copy.copy.root().try_clone_to_owned().unwrap();
-        let mut tree = ObjectTree::new(root, None, Arc::clone(&copy.copy)).unwrap();
+        let mut tree =
+            ObjectTree::new(root, None, Arc::clone(&copy.copy), Default::default()).unwrap();
         let (disk, owed) = (Arc::new(Mutex::new(())), Owed::Acknowledgement { seq: 1 });
         let mut pool = Pool::start(2, Arc::clone(&disk)).unwrap();
         let _stall = disk.lock();
@@ -410,7 +411,7 @@ mod tests {
     fn a_reader_waits_for_every_change_but_not_for_the_last_sync() {
         let copy = TestCopy::in_memory();
         let root = copy.copy.root().try_clone_to_owned().unwrap();
-        let tree = ObjectTree::new(root, None, Arc::clone(&copy.copy)).unwrap();
+        let tree = ObjectTree::new(root, None, Arc::clone(&copy.copy), Default::default()).unwrap();
         let (turn, turns) = mpsc::sync_channel(0);
         let work = Arc::new(InTurns {
             turns: Mutex::new(turns),

@@ -122,7 +122,12 @@ impl SessionState {
     }
 
     /// Makes the session save every present object before it changes it.
-    fn save_all(&self, tree: &mut ObjectTree, epoch: Epoch) -> Result<(), ApplyError> {
+    fn save_all(
+        &self,
+        tree: &mut ObjectTree,
+        epoch: Epoch,
+        origin: Option<i64>,
+    ) -> Result<(), ApplyError> {
         let failed = |error: &(dyn std::error::Error + 'static)| {
             tracing::warn!(
                 module = tree.copy.module(),
@@ -133,8 +138,7 @@ impl SessionState {
             during("prepare to save the files that the resync replaces")(Errno::CANCELED)
         };
         tree.copy
-            .aside()
-            .keep_all()
+            .keep_unproven(origin)
             .map_err(|error| failed(&error))?;
         let keeper = tree
             .copy
@@ -245,6 +249,8 @@ pub(super) struct Receiver {
     acks_gathered: usize,
     /// The primary has yet to prove that its copy supersedes this one (R24).
     awaits_proof: bool,
+    /// What it has sent instead.
+    origin: Option<i64>,
     /// Each job since the last notice holds a sender.
     since_notice: (mpsc::Sender<()>, mpsc::Receiver<()>),
 }
@@ -274,6 +280,7 @@ impl Receiver {
             epoch,
             last_seq: 0,
             acks_gathered: 0,
+            origin: None,
             since_notice: mpsc::channel(),
         })
     }
@@ -395,7 +402,9 @@ impl Receiver {
             Message::Change(change) => {
                 check_seq(&mut self.last_seq, seq)?;
                 if std::mem::take(&mut self.awaits_proof)
-                    && let Err(error) = self.shared.save_all(&mut self.namespace.tree, self.epoch)
+                    && let Err(error) =
+                        self.shared
+                            .save_all(&mut self.namespace.tree, self.epoch, self.origin)
                 {
                     self.shared.fail(seq, error);
                     return Err(EndCause::Finished);
@@ -449,6 +458,7 @@ impl Receiver {
             Message::Received { bytes } => self.shared.link.confirm(bytes),
             Message::Notice(bytes) => match notice::decode(bytes)? {
                 ToSecondary::Supersedes => self.awaits_proof = false,
+                ToSecondary::Origin(origin) => self.origin = Some(origin),
                 ToSecondary::Expect(expected) => self.on_expected(&expected)?,
                 notice => {
                     if matches!(notice, ToSecondary::ProbeInOrder(_)) {
