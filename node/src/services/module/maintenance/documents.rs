@@ -47,6 +47,25 @@ pub(crate) async fn require_release(member: &Arc<Member>, what: &str) -> Result<
     Ok(())
 }
 
+/// Refuses the first document while a reachable member could not read it. An alert after a failover cannot wait for the lost server.
+pub(crate) async fn require_documents(member: &Arc<Member>, what: &str) -> Result<(), Refusal> {
+    let state = member.state();
+    for other in state
+        .members
+        .values()
+        .filter(|it| it.id != member.id() && !it.is_down)
+    {
+        if state.documents.is_empty()
+            && !ask_release(member, what, other.id)
+                .await?
+                .supports(Feature::Documents)
+        {
+            return Err(too_old(what, other.name.as_str(), "read documents"));
+        }
+    }
+    Ok(())
+}
+
 pub(crate) struct Editor<'a> {
     pub(crate) member: &'a Arc<Member>,
     pub(crate) what: &'a str,

@@ -14,7 +14,7 @@ use fs_mirror::CopyGroup;
 use protect::updates::{Dpkg, Packages, Run, Target, Updates};
 use tokio::sync::Mutex;
 
-use super::documents::{Editor, require_release};
+use super::documents::{Editor, require_documents};
 use crate::agent::Request;
 use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance, PendingUpdate};
 use crate::core::mirror::plan::Running;
@@ -101,6 +101,7 @@ impl Tracker {
         if !state.has_work && published.is_empty() || !*member.start_is_applied().borrow() {
             return Ok(());
         }
+        drop_superseded(member, published.clone()).await?;
         let mut updates = self.observe(member, &mut state, None).await?;
         state.has_work =
             updates.run.is_some() || updates.modules.values().any(|it| !it.pending.is_empty());
@@ -294,29 +295,38 @@ async fn edit(
     .await
 }
 
-/// Drops the own updates that the other server has superseded, publishes the rest, and marks those that this server has superseded.
+/// Drops the own updates that the other server has superseded.
+async fn drop_superseded(
+    member: &Member,
+    mut published: Vec<PendingUpdate>,
+) -> protect::Result<()> {
+    published.retain(|it| it.server == member.id().0 && it.is_superseded);
+    if published.is_empty() {
+        return Ok(());
+    }
+    edit(member, |all| {
+        for done in published {
+            all.modules
+                .entry(done.module)
+                .or_default()
+                .pending
+                .retain(|name, it| (name, &it.to) != (&done.package, &done.version));
+        }
+    })
+    .await
+    .map(drop)
+}
+
+/// Publishes the own pending updates, and marks those that this server has superseded.
 async fn publish(
     member: &Arc<Member>,
-    mut updates: Updates,
+    updates: Updates,
     packages: Arc<Packages>,
     published: Vec<PendingUpdate>,
 ) -> anyhow::Result<()> {
     let (me, state) = (member.id(), member.state());
     let (own, mut others): (Vec<_>, Vec<_>) =
         published.into_iter().partition(|it| it.server == me.0);
-    let superseded = Vec::from_iter(own.iter().filter(|it| it.is_superseded).cloned());
-    if !superseded.is_empty() {
-        updates = edit(member, |all| {
-            for done in superseded {
-                all.modules
-                    .entry(done.module)
-                    .or_default()
-                    .pending
-                    .retain(|name, it| (name, &it.to) != (&done.package, &done.version));
-            }
-        })
-        .await?;
-    }
     let mut pending = Vec::new();
     for (module, known) in &updates.modules {
         pending.extend(known.pending.iter().map(|(package, it)| PendingUpdate {
@@ -355,7 +365,7 @@ async fn publish(
         module: None,
     };
     let written: Result<_, Refusal> = async {
-        require_release(member, WHAT).await?;
+        require_documents(member, WHAT).await?;
         editor
             .edit(None, |all: &mut Maintenance| {
                 all.updates.retain(|it| it.server != me.0);
