@@ -195,6 +195,23 @@ mod tests {
     }
 
     #[test]
+    fn the_stored_change_of_directories_opens() {
+        let stored = [
+            &[2, 38, 2, b'd', b'b'][..],
+            &[7; 32],
+            &[0, 1, 2, b'/', b'a', 0, 0, 3],
+        ]
+        .concat();
+        let crate::state::Command::ChangeDirectories(change) = decode(&stored).unwrap() else {
+            panic!("another command")
+        };
+        assert_eq!(
+            (change.source.0, change.configuration.directories),
+            (3, vec!["/a".to_owned()])
+        );
+    }
+
+    #[test]
     fn the_stored_state_with_a_farm_opens() {
         let mut script = cluster();
         script.set_up("serving web s1 s2");
