@@ -1,12 +1,15 @@
 //! Sequences of operator actions and faults on a pair of real daemons: random ones, and fixed ones as regression tests.
 //!
-//! [`step`] chooses, [`runner`] performs, and [`verdict`] says which rows must be served when the servers reconnect.
+//! [`step`] chooses, [`runner`] performs, and [`verdict`] says which rows must be served when the servers reconnect. [`work`] and [`worker`]
+//! do the same for the commands that change a mirror.
 
 mod recovery;
 mod rows;
 mod runner;
 mod step;
 mod verdict;
+mod work;
+mod worker;
 
 use crate::lab::Tiebreaker::{Router, Share, Switch};
 use crate::scenario::arena::Arena;
@@ -20,7 +23,7 @@ use std::time::Instant;
 use step::Server::{self, S1, S2};
 use step::Step::{
     self, AwaitService, Boot, Heal, LongAbsence, PowerCut, Promote, SetTiebreaker, Shutdown, Split,
-    Takeover, UpsShutdown, Write,
+    Takeover, UpsShutdown, Work, Write,
 };
 
 /// Random steps in a sequence, before those that reconnect the pair.
@@ -32,14 +35,21 @@ pub(in crate::scenario) const SCENARIOS: &[Scenario] = &[
         about: "random faults and operator actions, with each tie-breaker and with none: one sequence, or as many as fit into --minutes",
         start: Start::FormedPair(None),
         bounds: &[],
-        round: random,
+        round: |arena| random(arena, STEP_COUNT),
     },
     Scenario {
         name: "operator_sequences_witness",
         about: "as operator_sequences, with a witness",
         start: Start::Formed,
         bounds: &[],
-        round: random,
+        round: |arena| random(arena, STEP_COUNT),
+    },
+    Scenario {
+        name: "operator_commands",
+        about: "only the planned work of operator_sequences, with a witness: every command that changes a mirror, restores and power cuts",
+        start: Start::Formed,
+        bounds: &[],
+        round: |arena| random(arena, 0),
     },
     Scenario {
         name: "router_stale_server_boots",
@@ -118,14 +128,14 @@ const BOTH_SERVE: &[&[Step]] = &[
 ];
 
 /// Each sequence starts from a healthy pair and has its own seed, so it can be repeated without those before it.
-fn random(arena: &mut Arena) -> anyhow::Result<Figures> {
+fn random(arena: &mut Arena, step_count: usize) -> anyhow::Result<Figures> {
     let end = Instant::now() + arena.length.unwrap_or_default();
     let mut seed = arena.seed.wrapping_add((arena.rounds_played as u64) << 32);
     let mut runner = Runner::new(arena, None)?;
     let keeps_tiebreaker = runner.has_witness() || runner.tiebreaker().is_some();
     loop {
         eprintln!("sequence with --seed {seed}");
-        random_sequence(&mut runner, seed, keeps_tiebreaker)
+        random_sequence(&mut runner, seed, step_count, keeps_tiebreaker)
             .with_context(|| format!("sequence with --seed {seed}"))?;
         if Instant::now() >= end {
             return Ok(runner.figures());
@@ -137,6 +147,7 @@ fn random(arena: &mut Arena) -> anyhow::Result<Figures> {
 fn random_sequence(
     runner: &mut Runner<'_>,
     seed: u64,
+    step_count: usize,
     keeps_tiebreaker: bool,
 ) -> anyhow::Result<()> {
     let mut random = StdRng::seed_from_u64(seed);
@@ -146,7 +157,8 @@ fn random_sequence(
         runner.run(SetTiebreaker(kinds[seed as usize % kinds.len()]))?;
     }
     runner.run(Promote(if random.random() { S1 } else { S2 }))?;
-    for _ in 0..STEP_COUNT {
+    runner.run(Work(seed))?;
+    for _ in 0..step_count {
         runner.run(runner.situation().choose(&mut random))?;
     }
     while let Some(step) = runner.situation().choose_repair(&mut random) {

@@ -19,6 +19,11 @@ fn outside(lab: &Lab, name: &str) -> PathBuf {
     lab.site().directory().join(name)
 }
 
+/// The script that appends a synced row: `write-row LABEL [DIRECTORY]`.
+pub(super) fn writer(lab: &Lab) -> PathBuf {
+    outside(lab, "write-row")
+}
+
 /// Installs the module with s1 as primary. Returns a file for `skcli apply` that describes it.
 pub(super) fn install(arena: &Arena) -> anyhow::Result<PathBuf> {
     let lab = arena.lab();
@@ -33,7 +38,7 @@ pub(super) fn install(arena: &Arena) -> anyhow::Result<PathBuf> {
     );
     let write_row = format!(
         "set -e\n\
-         cd '{data}'\n\
+         cd \"${{2:-{data}}}\"\n\
          stat -f -c %T . | grep -q fuse\n\
          row=$(uname -n)-$1-$(date +%T.%N)\n\
          echo $row | dd of={FILE} oflag=append conv=notrunc,fsync status=none\n\
@@ -43,7 +48,7 @@ pub(super) fn install(arena: &Arena) -> anyhow::Result<PathBuf> {
     let start = format!("uname -n >>'{site}/starts'");
     let stop = format!("[ ! -e '{site}/slow-stop' ] || sleep 3\n'{site}/write-row' stop || true");
     for (path, script) in [
-        (outside(lab, "write-row"), write_row),
+        (writer(lab), write_row),
         (package.join("bin/start_prim"), start),
         (package.join("bin/stop_prim"), stop),
     ] {
@@ -71,7 +76,7 @@ pub(super) fn install(arena: &Arena) -> anyhow::Result<PathBuf> {
 
 /// Appends a synced row through the mirror. After an error the row may or may not exist.
 pub(super) fn write(lab: &Lab, server: Server) -> anyhow::Result<()> {
-    let script = outside(lab, "write-row").display().to_string();
+    let script = writer(lab).display().to_string();
     let command = ["timeout", "-s", "KILL", "10", &script, "client"];
     must(
         "write a row",
@@ -88,7 +93,11 @@ pub(super) fn restore(lab: &Lab, server: Server) -> anyhow::Result<()> {
         "restore",
         &lab.exec(server.name(), &["sh", "-c", &script], COMMAND_DEADLINE)?,
     )?;
-    Ok(fs::write(outside(lab, "acknowledged"), row + "\n")?)
+    set_acknowledged(lab, &(row + "\n"))
+}
+
+pub(super) fn set_acknowledged(lab: &Lab, lines: &str) -> anyhow::Result<()> {
+    Ok(fs::write(outside(lab, "acknowledged"), lines)?)
 }
 
 pub(super) fn set_slow_stop(lab: &Lab, is_slow: bool) -> std::io::Result<()> {
@@ -119,7 +128,16 @@ pub(super) fn stored(arena: &Arena, server: Server) -> anyhow::Result<Vec<String
 /// The rows in all files of rows below `directory`, as `server` sees it.
 pub(super) fn below(lab: &Lab, server: &str, directory: &Path) -> anyhow::Result<Vec<String>> {
     let directory = directory.display().to_string();
-    let command = ["find", &directory, "-name", FILE, "-exec", "cat", "{}", "+"];
+    let command = [
+        "find",
+        &directory,
+        "-name",
+        &format!("{FILE}*"),
+        "-exec",
+        "cat",
+        "{}",
+        "+",
+    ];
     let found = lab.exec(server, &command, COMMAND_DEADLINE)?;
     must("read the rows", &found)?;
     Ok(found.stdout.lines().map(str::to_owned).collect())

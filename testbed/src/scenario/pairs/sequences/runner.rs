@@ -2,7 +2,7 @@
 
 use super::step::{Server, Situation, Step};
 use super::verdict::Side;
-use super::{recovery, rows};
+use super::{recovery, rows, work, worker};
 use crate::cluster::{MODULE, package};
 use crate::lab::Tiebreaker::{self, Bucket, Router, Share, Switch};
 use crate::scenario::arena::{Arena, CONVERGE_DEADLINE};
@@ -193,6 +193,12 @@ impl<'a> Runner<'a> {
             Step::Apply(server) if self.is_connected() => must("apply", &self.apply(server, 20)?)?,
             // It cannot finish without the peer, but must do no harm.
             Step::Apply(server) => drop(self.apply(server, 1)?),
+            Step::Work(seed) => {
+                // A switch would turn the server off again after its boot.
+                let actions = work::draw(seed, self.tiebreaker() != Some(Switch));
+                self.saved
+                    .extend(worker::perform(self.arena, &actions, self.saved.clone())?);
+            }
             Step::Restore { apply_on } => self.restore(apply_on)?,
             Step::Promote(server) if self.is_serving(server) => {}
             Step::Promote(server) => {

@@ -53,6 +53,8 @@ pub(super) enum Step {
     Heal,
     Takeover(Server),
     Apply(Server),
+    /// The planned work that this seed draws.
+    Work(u64),
     /// Stops the module, restores a backup on the last primary, optionally runs `apply`, and starts the module.
     Restore {
         apply_on: Option<Server>,
