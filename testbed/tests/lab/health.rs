@@ -129,7 +129,7 @@ impl Site {
             }
         });
         found.unwrap_or_else(|error| panic!("{error}\n{}", self.arena.evidence()))["modules"][0]
-            .take()
+            .clone()
     }
 
     /// Waits until `cluster check` lists these alerts, or passes if there is none. Returns the module.

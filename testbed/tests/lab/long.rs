@@ -3,6 +3,7 @@
 mod backups;
 mod health;
 mod journals;
+mod mapped;
 mod protect;
 mod sabotage;
 
@@ -98,6 +99,7 @@ mod scenarios {
         old_disk_of_primary "--light"
         old_disk_of_secondary
         one_lan_lost "--light"
+        operator_commands "--minutes 5"
         operator_sequences "--minutes 5"
         operator_sequences_witness
         pair_under_load

@@ -16,5 +16,7 @@ mod identity;
 mod life;
 mod long;
 mod maintenance;
+mod no_loss;
 mod resync;
 mod scenarios;
+mod updates;

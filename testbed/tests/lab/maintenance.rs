@@ -19,13 +19,13 @@ until [ -e updating ]; do sleep 0.1; done; skcli package-hook"#;
 
 impl Site {
     #[track_caller]
-    fn refuses(&self, command: &str, text: &str) {
+    pub(crate) fn refuses(&self, command: &str, text: &str) {
         let output = self.fails(command);
         assert!(output.contains(text), "{command}: {output}");
     }
 
     #[track_caller]
-    fn prints(&self, command: &str, text: &str) {
+    pub(crate) fn prints(&self, command: &str, text: &str) {
         let output = self.run(command);
         assert!(output.contains(text), "{command}: {output}");
     }
@@ -69,8 +69,19 @@ impl Site {
         self.arena.wait_members().unwrap();
     }
 
+    /// Waits for the alert about saved files on `server`, runs `check` in their set, and discards that.
+    pub(crate) fn discard_replaced(&self, server: &str, check: &str) {
+        let module = self.wait_for(&[&format!("files_replaced:web:{server}")]);
+        let set = module["saved"][0]["directory"].as_str().unwrap();
+        self.prints("status", set);
+        self.shell(
+            server,
+            &format!("(cd {set}; {check}); skcli module diverged web --discard $(basename {set})"),
+        );
+    }
+
     /// The command that gives `web` these directories.
-    fn configure(&self, directories: &[&str]) -> String {
+    pub(crate) fn configure(&self, directories: &[&str]) -> String {
         let (package, data) = (
             self.arena.lab().site().directory().join("web"),
             self.arena.lab().data_path(),
@@ -137,6 +148,7 @@ fn a_package_update_changes_no_standby_and_is_no_failure() {
     site.shell("s1", "rm updating");
     site.until("s2", "! touch web/flag && ! pgrep -xf 'sleep 987'");
     site.wait_served_by("s1");
+    site.discard_replaced("s2", "grep -x 2 update/orders");
     assert_eq!(site.wait_for(&[])["epoch"], epoch);
     site.run("module verify web");
 
@@ -145,6 +157,7 @@ fn a_package_update_changes_no_standby_and_is_no_failure() {
     site.arena.lab_mut().start_daemon("s2").unwrap();
     site.until("s2", "skcli cluster check");
     site.shell("s2", "skcli package-hook; echo 3 >web/orders");
+    site.shell("s2", "rm updating");
     site.run("module swap web --wait 30");
     assert_eq!(site.shell("s2", "cat web/orders"), "1\n");
 }

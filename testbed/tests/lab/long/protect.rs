@@ -3,6 +3,7 @@
 mod databases;
 mod faults;
 mod housekeeping;
+mod no_loss;
 mod second_year;
 mod services;
 mod upgrade;

@@ -1,0 +1,200 @@
+//! Commands and layouts that once cost data while the status said that all was well.
+
+use crate::health::{PROBE, START, Site};
+
+const STOP: &str = "module stop web --all --wait 30";
+const START_ALL: &str = "module start web --all --wait 30";
+
+fn site() -> Site {
+    Site::with("", PROBE, START)
+}
+
+impl Site {
+    fn package(&self) -> String {
+        self.arena
+            .lab()
+            .site()
+            .directory()
+            .join("web")
+            .display()
+            .to_string()
+    }
+}
+
+#[test]
+fn a_restore_beside_a_change_of_directories_keeps_the_newer_files() {
+    let site = site();
+    site.shell(
+        "s1",
+        "mkdir reports; echo newest | tee web/orders >web/invoice",
+    );
+    site.shell("s2", "mkdir reports");
+    site.run(STOP);
+    site.run(&site.configure(&["web", "reports"]));
+    site.shell("s1", "rm web/*");
+    site.refuses(START_ALL, "all its files were removed");
+    site.shell("s1", "echo old >web/orders");
+    site.run(START_ALL);
+    site.discard_replaced(
+        "s2",
+        "grep newest overwritten/orders; grep newest removed/invoice",
+    );
+    site.wait_for(&[]);
+}
+
+#[test]
+fn the_standby_can_be_forced_while_an_added_directory_is_copied() {
+    let mut site = site();
+    site.shell(
+        "s1",
+        "echo 1 >web/orders; mkdir reports; head -c 20M /dev/urandom >reports/all",
+    );
+    site.shell("s2", "mkdir reports");
+    let add = site.configure(&["web", "reports"]);
+    site.shell(
+        "s1",
+        &format!(
+            r#"sed -i 's/<rfs>/<rfs reiallowedbw="200">/' {}/conf/userconfig.xml"#,
+            site.package()
+        ),
+    );
+    site.run(&add);
+    site.arena.lab_mut().power_cut("s1").unwrap();
+    let epoch = site.wait_for(&["server_down:s1"])["epoch"].take();
+    site.run(&format!(
+        "module prim web --force --epoch {epoch} --reason dead --wait 30"
+    ));
+    assert_eq!(site.shell("s2", "cat web/orders"), "1\n");
+}
+
+#[test]
+fn adopt_notices_other_content_acls_and_links() {
+    needs::programs(&["setfacl"]);
+    let site = site();
+    site.shell(
+        "s1",
+        "cd web; echo 1 >wages; setfacl -m u:1234:r wages; echo 2 >a; ln a b; ln -s a c",
+    );
+    site.run(STOP);
+    site.shell("s1", "tar --acls -cf backup.tar web; mv web old");
+    for (change, difference) in [
+        (
+            "echo 3 >wages; touch -r ../old/wages wages",
+            "changed: wages",
+        ),
+        ("rm b; cp -p a b", "hard links"),
+        ("ln -sf b c", "changed: c"),
+        ("setfacl -b wages", "changed: wages"),
+    ] {
+        site.shell(
+            "s1",
+            "rm -rf web; tar --acls -xf backup.tar; skcli module adopt web --dry-run",
+        );
+        site.shell("s1", &format!("cd web; {change}"));
+        site.refuses("module adopt web --server s1", difference);
+    }
+    site.run("module adopt web --server s1 --accept-differences");
+    site.run(START_ALL);
+    site.discard_replaced("s2", "getfacl -n attributes/wages | grep user:1234:r");
+}
+
+#[test]
+fn a_volume_inside_a_directory_is_reported_and_then_replicated() {
+    let mut site = site();
+    site.shell("s1", "mkdir web/wal; truncate -s 64M disk; mkfs.ext4 -q disk; mount -o loop disk web/wal; echo 1 >web/wal/log");
+    site.wait_for(&["mount_inside:web:s1"]);
+    site.run(&site.configure(&["web", "web/wal"]));
+    site.wait_for(&[]);
+    site.run("module backup web -- sh -c grep\t1\t$(echo\t\"$SK_DIRECTORIES\"|tail\t-1)/log");
+    site.shell(
+        "s1",
+        "echo 2 >>web/wal/log; umount web/wal; if echo lost >web/wal/lost; then exit 1; fi",
+    );
+    site.until("s1", "test -e web/wal/log");
+    site.wait_for(&[]);
+    for (primary, row) in [("s2", 3), ("s1", 4)] {
+        site.run("module swap web --wait 30");
+        site.shell(primary, &format!("echo {row} >>web/wal/log"));
+        site.wait_for(&[]);
+    }
+    site.arena.lab_mut().kill_daemon("s2").unwrap();
+    site.arena.lab_mut().start_daemon("s2").unwrap();
+    site.wait_for(&[]);
+
+    // The boot does not mount the volume, and its empty mount point is no copy.
+    site.power_cycle("s1");
+    site.wait_served_by("s2");
+    site.shell("s2", "echo 5 >>web/wal/log");
+    site.until("s1", "skcli module state web | grep 'mount its disk'");
+    site.shell("s1", "mount -o loop disk web/wal");
+    assert_eq!(site.wait_for(&[])["saved"], serde_json::json!([]));
+    site.run("module verify web");
+    site.run(STOP);
+    site.shell("s1", "seq 5 | cmp - web/wal/log");
+    site.until("s1", "umount web/wal");
+}
+
+#[test]
+fn a_change_through_a_shared_mapping_survives_a_failover() {
+    let mut site = site();
+    site.shell("s1", r#"python3 -c "import mmap, os, time
+file = os.open('web/state', os.O_RDWR | os.O_CREAT); os.write(file, b'old')
+view = mmap.mmap(file, 3); view[:] = b'new'; open('written', 'w'); time.sleep(100)" >/dev/null 2>&1 &"#);
+    site.until("s1", "test -e written");
+    // The kernel alone would take 30 s.
+    site.shell(
+        "s2",
+        "timeout 3 sh -c 'until grep new web/state; do sleep 0.1; done'",
+    );
+    site.arena.lab_mut().power_cut("s1").unwrap();
+    site.wait_served_by("s2");
+    assert_eq!(site.shell("s2", "cat web/state"), "new");
+}
+
+#[test]
+fn the_standby_releases_removed_files_that_it_has_listed() {
+    let site = site();
+    let is_held =
+        |name: &str| format!("ls -l /proc/[0-9]*/fd 2>/dev/null | grep -q 'web/{name} (deleted)'");
+    site.shell(
+        "s1",
+        "for name in removed replaced open new; do echo $name >web/$name; done",
+    );
+    site.shell("s2", "du web; (touch reading; while [ -e reading ]; do sleep 0.1; done; cat) <web/open >read 2>&1 &");
+    site.until("s2", "test -e reading");
+    site.shell("s1", "cd web; rm removed open; mv new replaced");
+    site.until("s2", &format!("! {}", is_held("re.*")));
+    site.shell(
+        "s2",
+        &format!("{}; grep new web/replaced; rm reading", is_held("open")),
+    );
+    site.until("s2", &format!("grep -x open read && ! {}", is_held("open")));
+}
+
+#[test]
+fn a_backup_schedule_outlasts_its_module() {
+    let site = site();
+    let schedule = "skcli module backup web --schedule '0 2 29 2 *'";
+    site.shell(
+        "s1",
+        &format!("mkdir reports; {schedule} -- touch $PWD/backed-up"),
+    );
+    site.shell("s2", "mkdir reports");
+    site.run(STOP);
+    site.prints("module uninstall web", "does not run until");
+    site.wait_for(&["backup_orphaned:web"]);
+    site.configure(&["web", "reports"]);
+    site.run(&format!(
+        "module install {} --servers s1,s2",
+        site.package()
+    ));
+    site.run(START_ALL);
+    site.wait_for(&["backup_outdated:web"]);
+    site.shell("s1", schedule);
+    site.wait_for(&[]);
+    site.shell("s2", "skcli module backup web; test -e backed-up");
+    site.run(STOP);
+    site.run("module uninstall web");
+    site.run("module backup web --schedule none");
+    site.wait_for(&[]);
+}
