@@ -475,6 +475,7 @@ export interface ModuleView {
   pauses_ms: Array<number>;
   primary: string;
   role_changes: Record<string, number>;
+  saved: Array<SavedSetView>;
   servers: Array<ModuleServer>;
   sign: string;
   stopped?: Event | null;
@@ -651,6 +652,11 @@ export interface ResourceReply {
   name: string;
   since_unix_ms: number;
   value: string;
+}
+
+export interface SavedSetView {
+  directory: string;
+  server: string;
 }
 
 export interface Seizure {
