@@ -166,6 +166,9 @@ impl TestCopy {
     ) -> TestCopy {
         let data = directory.path().join("data");
         std::fs::create_dir_all(&data).unwrap();
+        // A `SlowPlace` is a mirror, below which `Copy::open` resolves no path.
+        let opened = crate::copy::path_below_mirror(&data)
+            .map(|path| (path, std::fs::File::open(&data).unwrap().into()));
         let config = CopyConfig {
             module: "test".into(),
             directory: data,
@@ -175,7 +178,7 @@ impl TestCopy {
             tuning: Default::default(),
         };
         TestCopy {
-            copy: Copy::open(config).unwrap(),
+            copy: Copy::open_at(config, opened, None).unwrap(),
             directory,
         }
     }

@@ -430,6 +430,8 @@ fn regression_a_drain_of_a_former_session_does_not_count() {
     let shipped = pair.primary().replicator.last_change();
     pair.secondary.take().unwrap().stop().unwrap();
     pair.wait_lost();
+    // After a checkpoint, the second resync would ship less than the first.
+    pair.ours.copy.journal.give_up("of the test").unwrap();
     pair.attach(false);
     pair.wait_resynced();
     let _held = pair

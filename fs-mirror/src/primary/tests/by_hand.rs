@@ -110,6 +110,9 @@ fn regression_a_directory_that_was_moved_in_is_set_aside() {
     pair.follow();
     let expected = [
         ("d/new", true),
+        // The resync changes the modes of these directories.
+        ("m/.", false),
+        ("m/sub/.", false),
         ("m/sub/f", false),
         ("n/later", true),
         ("n/sub/g", true),

@@ -107,6 +107,7 @@ fn pair_in_sync(fill: &str, own: &str) -> Pair {
 fn regression_a_reintegration_sets_local_files_aside() {
     let mut pair = pair(false, "mkdir -p a/sub b; touch a/row");
     pair.write_local_files("echo audit >a/sub/f1; echo key >b/f1");
+    pair.ours.copy.set_equal();
     pair.sh("mv a a2; rmdir b; touch b");
     pair.follow();
     pair.stop_both();
