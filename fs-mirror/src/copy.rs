@@ -214,8 +214,7 @@ pub struct Copy {
     mounted_note: PathBuf,
     /// Filled while this copy is the primary.
     pub owners: Arc<AssignedOwners>,
-    /// See [`Copy::keep_mounted`].
-    kept_mounts: Mutex<Vec<PathBuf>>,
+    volumes: Mutex<inner_mounts::Volumes>,
     pub(crate) watch: Mutex<Option<ChangeWatch>>,
     /// Advances when a use begins or ends, and is locked meanwhile.
     current_use: Mutex<UseId>,
@@ -300,7 +299,7 @@ impl Copy {
             journal,
             calls: Arc::default(),
             owners: Arc::default(),
-            kept_mounts: Mutex::default(),
+            volumes: Mutex::default(),
             mounted_note,
             watch: Mutex::default(),
             current_use: Mutex::default(),

@@ -1,5 +1,6 @@
 //! Other file systems that are mounted inside the real directory. Each is replicated only as a directory of its own (`nesting.rs`).
 
+use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
@@ -37,22 +38,57 @@ impl MountInside {
     }
 }
 
+/// What is known about the file systems that are mounted on the running mirror.
+#[derive(Debug, Default)]
+pub(super) struct Volumes {
+    /// About to become nested directories.
+    added: Vec<PathBuf>,
+    /// While the application starts: the mount points from before.
+    before_start: Option<Vec<PathBuf>>,
+    /// Mounted by the start of the application, which will do so again.
+    of_scripts: BTreeSet<PathBuf>,
+}
+
 impl Copy {
     /// Makes the file systems that are mounted on the mirror at these paths outlast it, because they are about to become nested directories.
     pub fn keep_mounted(&self, points: Vec<PathBuf>) {
-        *self.kept_mounts.lock() = points;
+        self.volumes.lock().added = points;
     }
 
-    /// Moves those, and the ones that `/etc/fstab` names, to the real directory, where a boot would put them. They would otherwise vanish with the
-    /// mirror, and the next start would serve the outdated files below them. Other mounts belong to the module's scripts.
+    /// Call it before and after the start of the application, to tell its mounts from those of an operator.
+    pub fn set_starting(&self, is_starting: bool) {
+        let present = Vec::from_iter(
+            mount_table::mounts_on_mirror(&self.directory)
+                .into_iter()
+                .map(|it| it.0.point),
+        );
+        let mut volumes = self.volumes.lock();
+        if let Some(before) = volumes.before_start.take() {
+            volumes
+                .of_scripts
+                .extend(present.iter().filter(|it| !before.contains(it)).cloned());
+        }
+        volumes.before_start = is_starting.then_some(present);
+    }
+
+    /// Moves the operator's volumes to the real directory, where a boot would put them. They would otherwise vanish with the mirror, and the
+    /// next start would serve the outdated files below them.
     pub(crate) fn preserve_volumes(&self) {
-        let kept = std::mem::take(&mut *self.kept_mounts.lock());
-        for (point, path) in mount_table::mounts_on_mirror(&self.directory) {
+        self.set_starting(false);
+        let Volumes {
+            added, of_scripts, ..
+        } = std::mem::take(&mut *self.volumes.lock());
+        for (mount, path) in mount_table::mounts_on_mirror(&self.directory) {
+            let is_disk = mount.is_writable
+                && (mount.device.0 != 0 || ["btrfs", "zfs"].contains(&mount.kind.as_str()));
+            let point = mount.point;
             if self
                 .border
                 .as_ref()
                 .is_some_and(|it| it.allows_mount(&path))
-                || !(kept.contains(&point) || is_mounted_at_boot(&point))
+                || !(is_disk && !of_scripts.contains(&point)
+                    || added.contains(&point)
+                    || is_mounted_at_boot(&point))
             {
                 continue;
             }

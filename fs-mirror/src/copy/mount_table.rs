@@ -74,17 +74,20 @@ pub(crate) fn foreign_points_below<'a>(
     foreign.filter_map(move |it| it.point.strip_prefix(directory).ok())
 }
 
-/// The other file systems on the mirror of `directory`, each with its absolute and its relative path.
-pub(crate) fn mounts_on_mirror(directory: &Path) -> Vec<(PathBuf, PathBuf)> {
+/// The other file systems on the mirror of `directory`, each with its relative path.
+pub(crate) fn mounts_on_mirror(directory: &Path) -> Vec<(Mount, PathBuf)> {
     let all = Vec::from_iter(mounts());
     let mirrors = Vec::from_iter(
         all.iter()
             .filter(|it| it.point == directory && is_ours(it))
             .map(|it| it.id),
     );
-    let above = Vec::from_iter(all.into_iter().filter(|it| mirrors.contains(&it.parent)));
-    foreign_points_below(&above, directory)
-        .map(|path| (directory.join(path), path.to_owned()))
+    all.into_iter()
+        .filter(|it| mirrors.contains(&it.parent) && !is_ours(it) && it.point != directory)
+        .filter_map(|it| {
+            let path = it.point.strip_prefix(directory).ok()?.to_owned();
+            Some((it, path))
+        })
         .collect()
 }
 

@@ -135,6 +135,52 @@ fn a_volume_inside_a_directory_is_reported_and_then_replicated() {
 }
 
 #[test]
+fn a_restart_keeps_the_volume_of_an_operator_but_not_that_of_a_script() {
+    let site = site();
+    let data = site.shell(
+        "s1",
+        "mkdir web/wal web/own disk own; echo old >web/wal/log; echo new >disk/log; pwd",
+    );
+    site.shell(
+        "s1",
+        &format!(
+            "sed -i '1a mount --bind {0}/own {0}/web/own || exit 1' {1}/bin/start_prim",
+            data.trim(),
+            site.package()
+        ),
+    );
+    site.run(STOP);
+    site.run(&format!("module config web {}", site.package()));
+    site.run(START_ALL);
+    site.shell("s1", "mountpoint web/own; mount --bind disk web/wal");
+    site.run(STOP);
+    site.shell("s1", "grep new web/wal/log && ! mountpoint web/own");
+    site.run(START_ALL);
+    site.shell("s1", "! grep old web/wal/log");
+    site.until("s1", "skcli status | grep 'not replicated: .*web/wal'");
+}
+
+#[test]
+fn a_volume_can_be_given_up() {
+    let site = site();
+    site.shell(
+        "s1",
+        "mkdir web/wal disk; mount --bind disk web/wal; echo 1 >web/wal/log",
+    );
+    site.run(&site.configure(&["web", "web/wal"]));
+    site.wait_for(&[]);
+    site.refuses(&site.configure(&["web"]), "would restart without the files");
+    site.run(STOP);
+    site.run(&site.configure(&["web"]));
+    site.until("s1", "umount web/wal");
+    site.shell("s1", "cp -a disk/. web/wal");
+    site.run(START_ALL);
+    site.wait_for(&[]);
+    site.shell("s2", "grep 1 web/wal/log");
+    site.run("module verify web");
+}
+
+#[test]
 fn a_change_through_a_shared_mapping_survives_a_failover() {
     let mut site = site();
     site.shell("s1", r#"python3 -c "import mmap, os, time

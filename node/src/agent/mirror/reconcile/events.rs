@@ -221,6 +221,10 @@ impl MirrorAgent {
         let stage = match end {
             ScriptEnd::Started => {
                 self.tell_started();
+                self.installed
+                    .copy
+                    .outermost()
+                    .for_each(|it| it.set_starting(false));
                 Stage::Serving
             }
             ScriptEnd::Stopped => Stage::Reachable,

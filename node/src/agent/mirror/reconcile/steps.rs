@@ -177,6 +177,10 @@ impl MirrorAgent {
             }
             Step::StartApplication => {
                 self.switchover.note_start();
+                self.installed
+                    .copy
+                    .outermost()
+                    .for_each(|it| it.set_starting(true));
                 let state = script_states::leading_state(self.cx.record().as_ref());
                 self.installed.application.start(state);
             }

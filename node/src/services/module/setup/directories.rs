@@ -120,9 +120,28 @@ impl DirectoryChange {
                 WHAT,
                 format!("both servers must be up, and {name} must be in sync or stopped on both"),
             )
-            .next(format!("skcli module state {name}")));
+            .next(format!("skcli module state {name}    # if it cannot resync: skcli module stop {name} --all --wait 300")));
+        }
+        if let Some(volume) = change.removed_volumes().next().filter(|_| !is_stopped) {
+            return Err(Refusal::not_now(
+                WHAT,
+                format!("{name} would restart without the files of the volume at {volume}"),
+            )
+            .next(format!(
+                "skcli module stop {name} --all --wait 300    # then repeat the command"
+            )));
         }
         Ok(Some(change))
+    }
+
+    /// The removed directories inside one that stays.
+    fn removed_volumes(&self) -> impl Iterator<Item = &String> {
+        self.removed.iter().filter(|inner| {
+            self.record
+                .directories
+                .iter()
+                .any(|it| Path::new(inner).starts_with(it) && !self.removed.contains(it))
+        })
     }
 
     /// Commits `command`, the new configuration.
@@ -321,7 +340,11 @@ impl DirectoryChange {
                 state.name_of(it)
             });
         let added = self.added.iter().map(|it| format!("{it} is replicated, starting from the files of {source}; the other server saves what differs"));
+        let volumes = Vec::from_iter(self.removed_volumes());
         let removed = self.removed.iter().map(|it| {
+            if volumes.contains(&it) {
+                return format!("{it} is part of the directory around it");
+            }
             format!("{it} is no longer replicated; its files stay, and {source} has the newest")
         });
         let mut plan = Plan::from_iter(added.chain(removed).map(|it| {
@@ -331,6 +354,7 @@ impl DirectoryChange {
                 Line::info(it)
             }
         }));
+        plan.extend(volumes.iter().map(|it| Line::risk(format!("before the start, unmount {it} wherever it is a volume, and copy its files to the mount point"))));
         plan.extend(backup_notice(name.as_str(), &self.added).map(Line::notice));
         if record.primary.is_some() {
             plan.push(Line::risk(format!("{name} restarts once on {source}, and cannot fail over until the resync has finished")));
