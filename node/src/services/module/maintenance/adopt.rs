@@ -72,11 +72,11 @@ pub(crate) async fn here(
         member.name(),
         record.in_sync.contains(&member.id()),
     );
-    let (mut plan, mut adopted) = (Plan::default(), Vec::new());
+    let (mut plan, mut adopted, mut findings) = (Plan::default(), Vec::new(), Vec::new());
     for config in new_directories(daemon, &member, &record).await? {
         let directory = config.directory.display();
         let is_unchanged =
-            is_in_sync && compare(&member, &record, &config, request, &mut plan).await?;
+            is_in_sync && compare(&member, &record, &config, &mut plan, &mut findings).await?;
         let text = format!("{directory} is the copy of {name} on {server}");
         plan.push(if request.dry_run {
             Line::step(&text)
@@ -92,6 +92,9 @@ pub(crate) async fn here(
             text,
         );
         adopted.push((config, is_unchanged, note));
+    }
+    if !findings.is_empty() {
+        require_consent(&member, &record, request, findings, &mut plan)?;
     }
     if adopted.is_empty() {
         return Ok(ChangeReply::new(
@@ -171,15 +174,15 @@ async fn new_directories(
     .await
 }
 
-/// True if the directory equals that of the peer. Unless that is a copy in sync, it needs the operator's consent.
+/// True if the directory equals that of the peer. Unless that is a copy in sync, it adds to `findings`, which need the operator's consent.
 async fn compare(
     member: &Member,
     record: &MirrorRecord,
     config: &CopyConfig,
-    request: &ControlRequest,
     plan: &mut Plan,
+    findings: &mut Vec<String>,
 ) -> Result<bool, Refusal> {
-    let (name, server, directory) = (&record.name, member.name(), config.directory.display());
+    let (server, directory) = (member.name(), config.directory.display());
     let (ours, theirs) = tokio::join!(
         read(config.clone()),
         of_peer(member, record, &config.directory)
@@ -225,6 +228,19 @@ async fn compare(
             summary(&ours)
         ),
     };
+    findings.push(finding);
+    Ok(is_equal)
+}
+
+/// One consent covers all directories, so the refusal names the findings of each.
+fn require_consent(
+    member: &Member,
+    record: &MirrorRecord,
+    request: &ControlRequest,
+    findings: Vec<String>,
+    plan: &mut Plan,
+) -> Result<(), Refusal> {
+    let (name, server) = (&record.name, member.name());
     if !request.accept_differences {
         let peer = record
             .peer_of(member.id())
@@ -235,12 +251,15 @@ async fn compare(
                 member.name_of(it)
             )
         });
-        return Err(Refusal::not_now(WHAT, finding).next(format!(
+        return Err(Refusal::not_now(WHAT, findings.join("; ")).next(format!(
             "skcli module adopt {name} --server {server} --accept-differences    # if these are the files to serve. Otherwise copy again with rsync -aHAX{}", other.unwrap_or_default()
         )));
     }
-    plan.extend([Line::info(finding), Line::risk(format!("these files replace the data that {name} last served; the other server saves what differs"))]);
-    Ok(is_equal)
+    plan.extend(findings.into_iter().map(Line::info));
+    plan.push(Line::risk(format!(
+        "these files replace the data that {name} last served; the other server saves what differs"
+    )));
+    Ok(())
 }
 
 fn summary(manifest: &Manifest) -> String {
