@@ -156,8 +156,8 @@ kinds! {
         en "the scheduled backup of {module} is more than an hour overdue"
         fr "la sauvegarde planifiée de {module} a plus d’une heure de retard"
     BackupOutdated "backup_outdated" Warning
-        en "the backup of {module} was scheduled before it had these directories, and may omit them: {names}"
-        fr "la sauvegarde de {module} a été planifiée avant l'ajout de ces répertoires, et risque de les omettre : {names}"
+        en "the backup of {module} was scheduled before these directories were added or removed: {names}"
+        fr "la sauvegarde de {module} a été planifiée avant l'ajout ou le retrait de ces répertoires : {names}"
     BackupOrphaned "backup_orphaned" Warning
         en "the scheduled backup of {name} no longer runs, because that module was uninstalled"
         fr "la sauvegarde planifiée de {name} ne s'exécute plus, car ce module a été désinstallé"

@@ -94,23 +94,23 @@ impl Scheduled {
         (self.module, self.directories) = (record.name.to_string(), record.directories.clone());
     }
 
-    /// The directories that the module has got since, unless the command names them.
-    pub(crate) fn unknown_directories(&self, record: &MirrorRecord) -> Vec<String> {
-        let names = |path: &str| {
-            self.job
-                .command
-                .iter()
-                .any(|word| word == path || word.contains("SK_DIRECTORIES"))
-        };
-        let is_known = |path: &String| {
-            self.module.is_empty() || self.directories.contains(path) || names(path)
-        };
-        record
+    /// The directories that the module has lost since, and those that it has got unless the command names them.
+    pub(crate) fn changed_directories(&self, record: &MirrorRecord) -> Vec<String> {
+        let command = &self.job.command;
+        if self.module.is_empty() || command.iter().any(|it| it.contains("SK_DIRECTORIES")) {
+            return Vec::new();
+        }
+        let added = record
             .directories
             .iter()
-            .filter(|it| !is_known(it))
-            .cloned()
-            .collect()
+            .filter(|it| !self.directories.contains(it) && !command.contains(it));
+        let removed = self.directories.iter().filter(|path| {
+            !record
+                .directories
+                .iter()
+                .any(|it| std::path::Path::new(path).starts_with(it))
+        });
+        added.chain(removed).cloned().collect()
     }
 }
 

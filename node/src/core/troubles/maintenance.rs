@@ -154,7 +154,7 @@ fn judge_backup(
         ));
     }
     if let Some(scheduled) = &backup.scheduled
-        && let Some(names) = listed(scheduled.unknown_directories(mirror))
+        && let Some(names) = listed(scheduled.changed_directories(mirror))
     {
         let next = format!(
             "{} -- COMMAND    # without a command, this confirms the present one",
