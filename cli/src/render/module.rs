@@ -283,13 +283,20 @@ fn diverged_server(name: &str, server: &DivergedServer) -> String {
             server.server
         ));
     }
-    for set in &server.sets {
-        text.push_str(&diverged_set(name, &server.server, set));
+    // A set has one part for each directory.
+    for parts in server.sets.chunk_by(|one, other| one.id == other.id) {
+        text.extend(parts.iter().map(|set| diverged_set(&server.server, set)));
+        let (id, server) = (parts[0].id, &server.server);
+        let what = match parts.len() {
+            1 => "this set".to_owned(),
+            count => format!("these {count} parts of set {id}"),
+        };
+        text.push_str(&format!("to remove {what} permanently: skcli module diverged -m {name} --server {server} --discard {id}\n"));
     }
     text
 }
 
-fn diverged_set(name: &str, server: &str, set: &DivergedSet) -> String {
+fn diverged_set(server: &str, set: &DivergedSet) -> String {
     let mut text = format!(
         "{server}: set {}, {} files, {}, in {}\n",
         set.id,
@@ -316,10 +323,6 @@ fn diverged_set(name: &str, server: &str, set: &DivergedSet) -> String {
     if shown < set.files_total {
         text.push_str(&format!("and {} more\n", set.files_total - shown));
     }
-    text.push_str(&format!(
-        "to remove this set permanently: skcli module diverged -m {name} --server {server} --discard {}\n",
-        set.id
-    ));
     text
 }
 

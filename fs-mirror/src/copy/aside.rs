@@ -142,15 +142,9 @@ impl Aside {
         custody: Arc<Custody>,
         root: &Arc<OwnedFd>,
     ) -> Aside {
-        let place = match (directory.parent(), directory.file_name()) {
-            (Some(parent), Some(name)) if !mount_table::is_foreign_mount(directory) => {
-                let mut hidden = std::ffi::OsString::from(".");
-                hidden.push(name);
-                hidden.push(".sidekick-diverged");
-                parent.join(hidden)
-            }
-            (Some(_), Some(_)) | (None, _) | (_, None) => state_dir.join(BELOW_STATE),
-        };
+        let place = Aside::place_beside(directory)
+            .filter(|_| !mount_table::is_foreign_mount(directory))
+            .unwrap_or_else(|| state_dir.join(BELOW_STATE));
         let aside = Aside {
             place,
             custody,
@@ -163,6 +157,23 @@ impl Aside {
         };
         aside.list_trees();
         aside
+    }
+
+    /// Where the sets of `directory` are unless it is a file system of its own.
+    pub fn place_beside(directory: &Path) -> Option<PathBuf> {
+        let mut hidden = std::ffi::OsString::from(".");
+        hidden.push(directory.file_name()?);
+        hidden.push(".sidekick-diverged");
+        Some(directory.parent()?.join(hidden))
+    }
+
+    /// Only for listing and discarding the sets in another place.
+    pub(crate) fn at(&self, place: PathBuf) -> Aside {
+        Aside {
+            place,
+            trees: Arc::default(),
+            ..self.clone()
+        }
     }
 
     /// Where the sets are.

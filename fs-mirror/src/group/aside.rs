@@ -6,18 +6,23 @@ use std::time::SystemTime;
 use crate::copy::SealedError;
 use crate::{Amount, Aside, AsideSet, Epoch, SavedTree, Unsaved};
 
-/// One [`Aside`] for each directory.
+/// One [`Aside`] for each directory, and one for each place that the module has used before.
 #[derive(Clone, Debug)]
-pub struct AsideGroup(pub(super) Vec<Aside>);
+pub struct AsideGroup(pub(super) Vec<Aside>, pub(super) Vec<Aside>);
 
 impl AsideGroup {
+    /// Every place that may have sets.
+    pub fn places(&self) -> impl Iterator<Item = &Aside> {
+        self.0.iter().chain(&self.1)
+    }
+
     /// The sets of all directories, the oldest first. Sets of several directories may have the same epoch.
     ///
     /// # Errors
     /// Something cannot be read.
     pub fn sets(&self, files_max: usize) -> io::Result<Vec<AsideSet>> {
         let mut sets = Vec::new();
-        for aside in &self.0 {
+        for aside in self.places() {
             sets.extend(aside.sets(files_max)?);
         }
         sets.sort_by_key(|set| set.since);
@@ -42,7 +47,8 @@ impl AsideGroup {
     /// # Errors
     /// Something cannot be removed; the rest may be gone.
     pub fn discard(&self, since: Epoch) -> io::Result<bool> {
-        self.any(|aside| aside.discard(since))
+        self.places()
+            .try_fold(false, |any, aside| Ok(aside.discard(since)? || any))
     }
 
     /// The sum of [`Aside::foreign`].

@@ -1,10 +1,10 @@
 //! The copies that one server has of the directories of a module.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rustix::io::Errno;
 
@@ -12,12 +12,13 @@ use super::aside::AsideGroup;
 use super::side_by_side;
 use crate::copy::nesting::outer_of;
 use crate::mount::open_below_cover;
-use crate::{Copy, CopyConfig, Epoch, EpochError, OpenError};
+use crate::{Aside, Copy, CopyConfig, Epoch, EpochError, OpenError};
 
 /// The open copies, in the order of the configuration.
 #[derive(Debug, Default)]
 pub struct CopyGroup {
     pub(super) copies: Vec<Arc<Copy>>,
+    pub(super) former_places: OnceLock<Vec<Aside>>,
 }
 
 impl CopyGroup {
@@ -65,7 +66,10 @@ impl CopyGroup {
             }
             copies.insert(0, copy);
         }
-        Ok(Arc::new(CopyGroup { copies }))
+        Ok(Arc::new(CopyGroup {
+            copies,
+            ..CopyGroup::default()
+        }))
     }
 
     /// As [`Copy::epoch_before_boot`], for the directories of a module: the newest epoch of any of them.
@@ -118,7 +122,17 @@ impl CopyGroup {
                 .iter()
                 .map(|copy| copy.aside().clone())
                 .collect(),
+            self.former_places.get().cloned().unwrap_or_default(),
         )
+    }
+
+    /// Makes [`CopyGroup::aside`] also list the sets in `places`. Only the first call counts.
+    pub fn include_saved(&self, mut places: BTreeSet<PathBuf>) {
+        places.retain(|place| self.copies.iter().all(|it| it.aside().place() != place));
+        if let Some(first) = self.copies.first() {
+            self.former_places
+                .get_or_init(|| places.into_iter().map(|it| first.aside().at(it)).collect());
+        }
     }
 
     /// True when a resync may change these copies, which diverged at `since`: they are saved, or have no writes of their own. Otherwise

@@ -124,7 +124,10 @@ impl PrimaryGroup {
 
     /// The changes that were made to the copies by hand, and the files that were set aside from them.
     pub fn aside(&self) -> AsideGroup {
-        AsideGroup(self.primaries.iter().map(Primary::aside).cloned().collect())
+        AsideGroup(
+            self.primaries.iter().map(Primary::aside).cloned().collect(),
+            Vec::new(),
+        )
     }
 
     /// Notes that the secondary counts and that all directories are equal.

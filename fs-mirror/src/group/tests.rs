@@ -86,7 +86,14 @@ fn a_session_that_lacks_a_directory_ends() {
     let copies = open(ours.path()).unwrap();
     let primary = PrimaryGroup::start(&copies, Epoch(1), false, gate, sink, options).unwrap();
     let copies = open(theirs.path()).unwrap().copies[..1].to_vec();
-    let secondary = SecondaryGroup::start(&CopyGroup { copies }, Box::new(drop)).unwrap();
+    let secondary = SecondaryGroup::start(
+        &CopyGroup {
+            copies,
+            ..CopyGroup::default()
+        },
+        Box::new(drop),
+    )
+    .unwrap();
     let (dialled, accepted): (Vec<_>, Vec<_>) = [links(), links()].into_iter().unzip();
     std::thread::scope(|scope| {
         scope.spawn(|| primary.attach(dialled, &hello(1, 1)).unwrap_err());

@@ -1,6 +1,7 @@
 //! Which state directory belongs to which replicated directory. It is the one with the same position until the directories of
 //! the module change. An added directory always gets a new one, even if it was replicated before.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -65,6 +66,28 @@ pub(crate) fn candidates_for_first(module_dir: &Path) -> impl Iterator<Item = Pa
         .flatten()
         .map_or(1, |it| it.directories.len());
     (0..count).map(|it| fs_mirror::state_of_directory(module_dir, it))
+}
+
+/// The places with saved files in any state directory, and beside the former directories that are in none of `replicated`.
+pub(crate) fn places_of_saved_files(
+    module_dir: &Path,
+    replicated: &[String],
+) -> io::Result<BTreeSet<PathBuf>> {
+    let former = Slots::read(module_dir)?
+        .into_iter()
+        .flat_map(|it| it.directories)
+        .map(PathBuf::from);
+    let beside = former
+        .filter(|path| !replicated.iter().any(|it| path.starts_with(it)))
+        .filter_map(|path| fs_mirror::Aside::place_beside(&path.canonicalize().unwrap_or(path)));
+    let states = std::fs::read_dir(module_dir)?
+        .flatten()
+        .filter(|it| fs_mirror::is_state_of_directory(&it.file_name()))
+        .map(|it| it.path());
+    let below = states
+        .chain([module_dir.to_owned()])
+        .map(|it| it.join(fs_mirror::ASIDE_BELOW_STATE));
+    Ok(beside.chain(below).filter(|it| it.exists()).collect())
 }
 
 /// Call it before any change of the directories is committed. Durable on return.

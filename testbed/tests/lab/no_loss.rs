@@ -181,6 +181,23 @@ fn a_volume_can_be_given_up() {
 }
 
 #[test]
+fn a_removed_directory_keeps_its_saved_files_listed_and_outdates_the_backup() {
+    let site = site();
+    site.shell("s1", "mkdir reports");
+    site.shell("s2", "mkdir reports; echo 1 >reports/only");
+    site.run(&site.configure(&["web", "reports"]));
+    site.wait_for(&[]);
+    site.shell(
+        "s1",
+        "skcli module backup web --schedule '0 2 29 2 *' -- ls $PWD/reports",
+    );
+    site.run(&site.configure(&["web"]));
+    site.wait_for(&["backup_outdated:web"]);
+    site.until("s1", "skcli status | grep 'saved files: .*reports'");
+    site.shell("s2", "skcli module diverged web | sed -n 's/.*permanently: //p' >discard; . ./discard; test ! -e .reports.sidekick-diverged");
+}
+
+#[test]
 fn a_change_through_a_shared_mapping_survives_a_failover() {
     let mut site = site();
     site.shell("s1", r#"python3 -c "import mmap, os, time
@@ -234,6 +251,7 @@ fn a_backup_schedule_outlasts_its_module() {
         "module install {} --servers s1,s2",
         site.package()
     ));
+    site.run("module prim web --server s1 --wait 30");
     site.run(START_ALL);
     site.wait_for(&["backup_outdated:web"]);
     site.shell("s1", schedule);

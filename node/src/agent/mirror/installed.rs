@@ -223,9 +223,21 @@ pub(super) async fn open_copy(
     );
     let root = member.paths.root().to_owned();
     let owners_assigned = Arc::clone(&member.owners_assigned);
+    let module_dir = member.module_dir(&record.name)?;
+    let replicated = Vec::from_iter(
+        member
+            .state()
+            .modules
+            .values()
+            .flat_map(|it| it.directories.clone()),
+    );
     // Opening blocks while a mount does not answer, so it gets a thread of its own.
     blocking(move || {
         let copy = CopyGroup::open(configs)?;
+        copy.include_saved(crate::modules::slots::places_of_saved_files(
+            &module_dir,
+            &replicated,
+        )?);
         // The previous daemon may have died during an update.
         super::copy::overlay::interrupt_update(&root, &copy);
         for copy in copy.copies() {

@@ -106,10 +106,12 @@ fn room(directory: &Path, open: BorrowedFd<'_>) -> Option<(u64, Room)> {
 
 fn saved_sets(copies: &Copies) -> Vec<SavedSet> {
     let mut all = Vec::new();
-    for group in copies.values().filter_map(Weak::upgrade) {
-        for copy in group.copies() {
-            let sets = copy
-                .aside()
+    for (module, group) in copies {
+        let Some(group) = group.upgrade() else {
+            continue;
+        };
+        for aside in group.aside().places() {
+            let sets = aside
                 .summaries()
                 .inspect_err(|error| tracing::debug!(%error, "could not list the saved files"));
             all.extend(
@@ -118,7 +120,7 @@ fn saved_sets(copies: &Copies) -> Vec<SavedSet> {
                     .rev()
                     .take(REPORTED_MAX)
                     .map(|set| SavedSet {
-                        module: copy.module().to_owned(),
+                        module: module.to_string(),
                         directory: set.directory.display().to_string(),
                         needs_review: set.needs_review,
                         at_unix_ms: set.at_unix_ms,
