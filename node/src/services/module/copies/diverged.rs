@@ -233,6 +233,7 @@ fn shown(state: &ClusterState, record: &MirrorRecord, set: AsideSet) -> Diverged
         id: set.since.0,
         directory: set.directory.display().to_string(),
         why: match force {
+            _ if set.is_foreign && !set.files.is_empty() && set.files.iter().all(|it| it.reason == fs_mirror::Reason::Update) => "these files were written during a package update on the standby, and did not reach the data".to_owned(),
             _ if set.is_foreign => "the resync replaced or removed these files, because one copy had files before the first start or was modified while the module was stopped, or they belong to <notreplicated>".to_owned(),
             Some(event) => format!("{} (by {})", event.kind, event.author),
             None => String::new(),
