@@ -124,8 +124,9 @@ impl Worker<'_> {
             .nth(1)
             .filter(|_| !finished.is_success());
         eprintln!("    {}: {words}{}", server.name(), why.unwrap_or_default());
+        // Releases before 0.4 reject a package with a nested directory as invalid.
         ensure!(
-            finished.status.and_then(|it| it.code()) != Some(2),
+            words.contains("PACKAGE") || finished.status.and_then(|it| it.code()) != Some(2),
             "{line}: {}",
             finished.summary()
         );
@@ -296,10 +297,15 @@ impl Worker<'_> {
             package(self.arena).join("conf/userconfig.xml"),
             &self.original,
         )?;
-        ensure!(
-            self.run(S1, work::CONFIGURE.1, None)?,
-            "the original configuration is refused"
-        );
+        // A nested directory can be removed only from a stopped module.
+        if !self.run(S1, work::CONFIGURE.1, None)? {
+            self.run(S1, "module stop app --all --wait 60", None)?;
+            ensure!(
+                self.run(S1, work::CONFIGURE.1, None)?,
+                "the original configuration is refused"
+            );
+            self.run(S1, work::START_ALL.1, None)?;
+        }
         let primary = Server::named(&self.arena.cluster().wait_mirrored(COMMAND_DEADLINE)?);
         let served = self.shell(
             primary,

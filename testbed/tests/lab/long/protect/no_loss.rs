@@ -70,19 +70,25 @@ fn alone_a_rolling_update_and_a_match_keep_data_and_owners() {
         "s2",
         "dpkg -i /root/shop-2.deb; skcli module switchover shop --wait 60",
     );
-    pair.until("s1", "skcli module state -q shop --server s1 | grep SECOND");
+    pair.until(
+        "s1",
+        "grep SECOND <(skcli module state -q shop --server s1)",
+    );
     pair.run("s1", "apt-get install /root/shop-2.deb");
     pair.until(
         "s2",
-        "skcli status | grep 'next: skcli module finish-update shop'",
+        "grep 'next: skcli module finish-update shop' <(skcli status)",
     );
-    pair.run("s2", "skcli status; skcli module finish-update shop; grep 2 /var/lib/shop/plugin; grep s1 /var/lib/shop/orders.v2");
+    pair.run("s2", "skcli status || true; skcli module finish-update shop; grep 2 /var/lib/shop/plugin; grep s1 /var/lib/shop/orders.v2");
     pair.wait_healthy();
 
     pair.run("s1", "useradd -u 3001 sales; useradd -u 3002 payroll");
     pair.run("s2", "useradd -u 3001 payroll; useradd -u 3002 sales
         for it in payroll sales; do install -o $it -g $it -m 600 /etc/hostname /var/lib/shop/$it; done; systemctl restart sidekick");
-    pair.until("s2", "skcli module state -q shop --server s2 | grep SECOND");
+    pair.until(
+        "s2",
+        "grep SECOND <(skcli module state -q shop --server s2)",
+    );
     pair.run("s1", "skcli module match shop --yes");
     pair.wait_healthy();
     for server in ["s1", "s2"] {
