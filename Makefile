@@ -39,7 +39,7 @@ test-long:
 	tools/cross-build arm64
 	tools/cross-build windows
 	tools/build-release 0a1e0b1
-	tools/build-release --package 6e1c99f6
+	tools/build-release --package d4d353eb
 	$(CARGO) build --locked --release --workspace --bins
 	@tools/test --long $(if $(RESUME),--resume)
 	packaging/check-cargo-install

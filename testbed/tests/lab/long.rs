@@ -158,12 +158,12 @@ mod scenarios {
 
     #[test]
     fn earlier_release() {
-        beside("6e1c99f6", "earlier_release", "");
+        beside("d4d353eb", "earlier_release", "");
     }
 
     #[test]
     fn earlier_split() {
-        beside("6e1c99f6", "earlier_split", "--repeat 2");
+        beside("d4d353eb", "earlier_split", "--repeat 2");
     }
 
     #[test]

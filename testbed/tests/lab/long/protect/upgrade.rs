@@ -27,7 +27,7 @@ done; touch stopped"#;
 fn alone_a_loaded_pair_of_the_last_release_is_upgraded() {
     needs::programs(&["psql"]);
     needs::skip_if(guest::missing_for_containers());
-    let earlier = built("earlier/6e1c99f6/sidekick.deb");
+    let earlier = built("earlier/d4d353eb/sidekick.deb");
     let (lab, guests) =
         Guests::boot_containers(Topology::load("pair").unwrap(), Image::Debian13).unwrap();
     let pair = Pair {
