@@ -11,6 +11,9 @@ use std::process::{Child, Command, Stdio};
 /// Exits with the daemon, whose pipe is its input.
 const SCRIPT: &str = r#"while read -r _; do sync -f "$1"; done"#;
 
+/// Bounds the time that one pass takes. The default of the kernel grows with the memory of the server.
+const DIRTY_BYTES_MAX: u64 = 16 << 20;
+
 pub(crate) struct MappedPages {
     mount_point: PathBuf,
     shell: Option<Child>,
@@ -28,6 +31,11 @@ impl MappedPages {
 
     /// Does not wait. At most one request is queued behind the one in progress.
     pub(crate) fn write_back(&mut self) {
+        if self.shell.is_none()
+            && let Err(error) = self.limit_dirty_bytes()
+        {
+            tracing::debug!(%error, "could not limit the dirty pages of {}", self.mount_point.display());
+        }
         let requested = self.request();
         if let Err(error) = &requested {
             self.stop();
@@ -36,6 +44,21 @@ impl MappedPages {
             }
         }
         self.has_failed = requested.is_err();
+    }
+
+    /// Needs Linux 6.2 and a writable `/sys`.
+    fn limit_dirty_bytes(&self) -> io::Result<()> {
+        let minor = crate::copy::mount_table::connection_of(&self.mount_point)
+            .ok_or(io::ErrorKind::NotFound)?;
+        let path = format!("/sys/class/bdi/0:{minor}/max_bytes");
+        if std::fs::read_to_string(&path)?
+            .trim()
+            .parse()
+            .is_ok_and(|bytes: u64| bytes > DIRTY_BYTES_MAX)
+        {
+            std::fs::write(path, DIRTY_BYTES_MAX.to_string())?;
+        }
+        Ok(())
     }
 
     fn request(&mut self) -> io::Result<()> {
