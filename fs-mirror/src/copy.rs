@@ -13,6 +13,7 @@ mod adoption;
 mod calls;
 mod change_watch;
 mod custody;
+mod dead_mounts;
 mod disk;
 mod doubt;
 mod epoch_file;
@@ -35,11 +36,10 @@ pub(crate) mod walk;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rustix::fs::{CWD, Mode, OFlags, fstat, openat, stat, statfs};
+use rustix::fs::{CWD, Mode, OFlags, fstat, openat, stat};
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -51,6 +51,8 @@ pub use calls::DiskCall;
 pub(crate) use calls::DiskCalls;
 pub(crate) use change_watch::ChangeWatch;
 pub(crate) use custody::{Custody, Foreign, MovedIn, now_past};
+use dead_mounts::detach_dead_mounts;
+pub(crate) use dead_mounts::{is_dead, note_dead_mount};
 use disk::Disk;
 pub use epoch_file::EpochError;
 use epoch_file::EpochFile;
@@ -67,9 +69,6 @@ pub use owners::{AssignedOwners, OwnerId};
 pub use presence::{Presence, has_files};
 pub use sealed::SealedError;
 pub(crate) use unmarked::{OnFound, Unmarked};
-
-/// How long a mounted file system may take to say that it is alive.
-const ALIVE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Where a copy lives.
 #[derive(Clone, Debug)]
@@ -545,50 +544,6 @@ fn identify_root(
         return Err(another_directory(found, directory, config.module.clone()));
     }
     Ok((directory, root, epoch))
-}
-
-/// Mounts of a daemon that was killed answer ENOTCONN for ever; several may lie on top of each other.
-fn detach_dead_mounts(config: &CopyConfig) -> Result<(), OpenError> {
-    const DEAD_MOUNTS_MAX: usize = 16;
-    let directory = &config.directory;
-    for _ in 0..DEAD_MOUNTS_MAX {
-        if !is_dead(directory)? {
-            return Ok(());
-        }
-        // The path may be a symbolic link, which the slash makes the kernel follow.
-        if mount_table::OwnCover::is_on(&directory.join("")) {
-            return Err(OpenError::AlreadyMounted(directory.to_owned()));
-        }
-        note_dead_mount(config);
-        mount_table::detach(directory).map_err(|source| OpenError::Io {
-            action: "detach the dead mount on",
-            path: directory.to_owned(),
-            source,
-        })?;
-        tracing::info!(directory = %directory.display(), "detached the mount of a daemon that is gone");
-    }
-    Ok(())
-}
-
-/// Records that a dead mount has protected the directory until now, and that any later change is an offline change.
-pub(crate) fn note_dead_mount(config: &CopyConfig) {
-    // After a failure the note stays, which forces a full resync.
-    if Custody::end_last_use(&config.state_dir).is_ok() {
-        opened::set_mounted(&opened::mounted_note(config), false);
-    }
-}
-
-/// True when the mount there has lost its daemon. The kernel may answer a stat from its memory although the mount is
-/// dead, but always asks the daemon for the statistics. A daemon that is alive and does not answer must not keep us
-/// waiting.
-pub(crate) fn is_dead(directory: &Path) -> Result<bool, OpenError> {
-    let (told, answer) = mpsc::channel();
-    let path = directory.to_owned();
-    std::thread::spawn(move || told.send(statfs(path).map(drop)));
-    match answer.recv_timeout(ALIVE_WITHIN) {
-        Ok(outcome) => Ok(outcome == Err(Errno::NOTCONN)),
-        Err(_) => Err(OpenError::AlreadyMounted(directory.to_owned())),
-    }
 }
 
 fn canonical(directory: &Path) -> Result<PathBuf, OpenError> {
