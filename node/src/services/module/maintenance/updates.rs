@@ -378,6 +378,9 @@ async fn publish(
     }
     .await;
     // Without a quorum, the next step repeats it.
-    tracing::debug!(?written, "published the pending package updates");
-    Ok(())
+    written.map(drop).map_err(|refusal| {
+        anyhow::anyhow!(
+            "`skcli status` may not show an incomplete update until a retry succeeds: {refusal}"
+        )
+    })
 }
