@@ -21,7 +21,7 @@ use crate::copy::mount_table;
 /// How long killed writers may take to exit.
 const KILL_MAX: Duration = Duration::from_secs(2);
 
-/// Mounts it unless it is there. That of a nested directory goes on top of the outer one.
+/// Mounts the overlay unless it is already mounted. The overlay of a nested directory is mounted above the outer one.
 pub(crate) fn mount(copy: &Copy) -> io::Result<()> {
     if copy.has_overlay() {
         return Ok(());

@@ -45,7 +45,7 @@ impl PackageOverlay {
     }
 }
 
-/// Call it before the paths lead to the real data. A script that has copied a file on the overlay would go on to remove the original.
+/// Call it before the paths lead to the real data. A script that has copied a file on the overlay would otherwise remove the original.
 pub(crate) fn interrupt_update(root: &std::path::Path, copies: &CopyGroup) {
     let dpkg = Dpkg::of(root);
     let is_affected = |copy: &Copy| {
