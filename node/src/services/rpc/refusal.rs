@@ -140,6 +140,11 @@ impl Refusal {
         self.facts.kind == kind
     }
 
+    /// True if a server or the quorum was unreachable.
+    pub fn is_unavailable(&self) -> bool {
+        self.code == Code::Unavailable
+    }
+
     /// The reason.
     pub fn why(&self) -> &str {
         &self.why

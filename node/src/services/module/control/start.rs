@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::{ClaimFirst, SetWanted};
-use consensus::state::{Command, MirrorRecord, Wanted};
+use consensus::state::{ClusterState, Command, MirrorRecord, ServerId, Wanted};
 
 use super::promotion::{Choice, Start};
 use super::wait::{Until, WaitGoal, settled};
@@ -24,6 +24,9 @@ use crate::services::rpc::refusal::Refusal;
 
 /// How long the preferred one of two equal copies may take to become primary before the other server is started too.
 const HEAD_START: Duration = Duration::from_secs(3);
+
+/// How long an election and the declaration of a failed server may take beyond its lease.
+const DECLARATION_MAX: Duration = Duration::from_secs(3);
 
 pub(crate) async fn start(
     daemon: &Arc<Daemon>,
@@ -47,7 +50,7 @@ pub(super) async fn set_wanted(
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, what)?;
     check_newest(&member, what, &request.module, request.expected_epoch).await?;
-    let (state, record) = match wanted {
+    let (mut state, record) = match wanted {
         Wanted::Started if member.lease_remaining().is_some() => {
             newest_outline(&member, what, &request.module).await?
         }
@@ -70,8 +73,9 @@ pub(super) async fn set_wanted(
             &mut servers,
         )?);
     }
-    let mirror = state.modules.get(&record.name);
-    if let Some(mirror) = mirror.filter(|_| wanted == Wanted::Started) {
+    while wanted == Wanted::Started
+        && let Some(mirror) = state.modules.get(&record.name)
+    {
         config::refuse_unfinished(what, mirror)?;
         let start = Start {
             daemon,
@@ -80,12 +84,26 @@ pub(super) async fn set_wanted(
             record: mirror,
             what,
         };
-        let waits_for_prim = mirror.in_sync.is_empty() && !request.chooses_first_primary;
-        if !waits_for_prim && let Some(choice) = start.prepare(&servers).await? {
-            start_first(&member, &mut change, mirror, &choice).await?;
-            lines.extend(choice.lines);
+        if mirror.in_sync.is_empty() && !request.chooses_first_primary {
+            break;
+        }
+        match start.prepare(&servers).await {
+            Ok(None) => break,
+            Ok(Some(choice)) => {
+                start_first(&member, &mut change, mirror, &choice).await?;
+                lines.extend(choice.lines);
+                break;
+            }
+            Err(refusal)
+                if refusal.is_unavailable()
+                    && is_declared_down(&member, &state, &servers).await =>
+            {
+                state = member.state()
+            }
+            Err(refusal) => return Err(refusal),
         }
     }
+    let mirror = state.modules.get(&record.name);
     let last = match wanted {
         Wanted::Started => None,
         Wanted::Stopped => mirror.and_then(|mirror| stop::stops_last(mirror, &servers)),
@@ -141,6 +159,21 @@ pub(super) async fn set_wanted(
         until: Until::of(wanted),
     };
     settled(daemon, &member, &request, &change, goal, lines).await
+}
+
+/// A server that has just failed is unreachable, but counts as up until its lease has expired. Waits for that to happen to one of `servers`.
+async fn is_declared_down(member: &Member, before: &ClusterState, servers: &[ServerId]) -> bool {
+    let is_down = |state: &ClusterState, id| state.members.get(id).is_some_and(|it| it.is_down);
+    let mut applied = member.consensus.watch();
+    let declared = applied.wait_for(|now| {
+        servers
+            .iter()
+            .any(|id| !is_down(before, id) && is_down(&now.state, id))
+    });
+    let limit = member.lease_length_max() + DECLARATION_MAX;
+    tokio::time::timeout(limit, declared)
+        .await
+        .is_ok_and(|it| it.is_ok())
 }
 
 pub(super) async fn start_first(
