@@ -6,6 +6,7 @@ pub(crate) mod aside;
 pub(crate) mod content;
 pub(crate) mod errno;
 pub(crate) mod inner_mounts;
+mod lost_volumes;
 pub(crate) mod mount_table;
 pub(crate) mod proc_path;
 
@@ -214,6 +215,7 @@ pub struct Copy {
     /// Filled while this copy is the primary.
     pub owners: Arc<AssignedOwners>,
     volumes: Mutex<inner_mounts::Volumes>,
+    volume_record: lost_volumes::VolumeRecord,
     pub(crate) watch: Mutex<Option<ChangeWatch>>,
     /// Advances when a use begins or ends, and is locked meanwhile.
     current_use: Mutex<UseId>,
@@ -299,6 +301,7 @@ impl Copy {
             calls: Arc::default(),
             owners: Arc::default(),
             volumes: Mutex::default(),
+            volume_record: lost_volumes::VolumeRecord::new(&config.state_dir),
             mounted_note,
             watch: Mutex::default(),
             current_use: Mutex::default(),

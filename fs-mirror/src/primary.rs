@@ -493,8 +493,9 @@ impl Primary {
     }
 
     fn unmount(&self, mount: Mount, how: Unmount) -> Result<(), StopError> {
-        if how == Unmount::Clean {
-            self.copy.preserve_volumes();
+        match how {
+            Unmount::Clean => self.copy.preserve_volumes(),
+            Unmount::Abort => self.copy.abandon_volumes(),
         }
         match how {
             Unmount::Clean => match mount.stop(mount::MountEnd::Clean(USERS_LEAVE_WITHIN)) {

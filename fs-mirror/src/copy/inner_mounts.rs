@@ -1,7 +1,7 @@
 //! Other file systems that are mounted inside the real directory. Each is replicated only as a directory of its own (`nesting.rs`).
 
 use std::collections::BTreeSet;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
@@ -39,7 +39,7 @@ impl MountInside {
 }
 
 /// What is known about the file systems that are mounted on the running mirror.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Volumes {
     /// About to become nested directories.
     added: Vec<PathBuf>,
@@ -68,6 +68,9 @@ impl Copy {
                 .of_scripts
                 .extend(present.iter().filter(|it| !before.contains(it)).cloned());
         }
+        if is_starting {
+            volumes.of_scripts.retain(|it| present.contains(it));
+        }
         volumes.before_start = is_starting.then_some(present);
     }
 
@@ -77,16 +80,15 @@ impl Copy {
         self.set_starting(false);
         let Volumes {
             added, of_scripts, ..
-        } = std::mem::take(&mut *self.volumes.lock());
+        } = self.volumes.lock().clone();
         for (mount, path) in mount_table::mounts_on_mirror(&self.directory) {
-            let is_disk = mount.is_writable
-                && (mount.device.0 != 0 || ["btrfs", "zfs"].contains(&mount.kind.as_str()));
+            let is_persistent = is_persistent(&mount);
             let point = mount.point;
             if self
                 .border
                 .as_ref()
                 .is_some_and(|it| it.allows_mount(&path))
-                || !(is_disk && !of_scripts.contains(&point)
+                || !(is_persistent && !of_scripts.contains(&point)
                     || added.contains(&point)
                     || is_mounted_at_boot(&point))
             {
@@ -104,9 +106,44 @@ impl Copy {
                 .map_err(Into::into)
                 .and_then(|target| crate::mount::move_below(&point, target))
             {
+                self.abandon_volumes();
                 tracing::warn!(module = self.module, %error, "{} is unmounted with the mirror; mount it again before the module starts", point.display());
             }
         }
+        self.lost_volumes();
+        self.volumes.lock().added.clear();
+    }
+
+    /// Call it before the mirror is detached by force.
+    pub(crate) fn abandon_volumes(&self) {
+        self.volume_record.on_abort();
+    }
+
+    /// Records the operator's volumes on the mirror, and returns those that have vanished with an earlier mount. Blocks.
+    pub fn lost_volumes(&self) -> Vec<PathBuf> {
+        let mut mounts = mount_table::mounts_on_mirror(&self.directory);
+        {
+            let volumes = self.volumes.lock();
+            let is_manual = |point| {
+                !volumes.of_scripts.contains(&point)
+                    && volumes
+                        .before_start
+                        .as_ref()
+                        .is_none_or(|it| it.contains(&point))
+            };
+            mounts.retain(|(mount, _)| is_persistent(mount) && is_manual(mount.point.clone()));
+        }
+        let is_named = |path: &Path| self.border.as_ref().is_some_and(|it| it.allows_mount(path));
+        let is_below_mirror = |path: &Path| error_of(self.root(), path) == Some(Errno::XDEV);
+        let mounted = mounts.into_iter().map(|it| it.1).collect();
+        let lost = self
+            .volume_record
+            .update(mounted, |it| is_named(it) || is_below_mirror(it));
+        // A state disk that fails has its own alert.
+        lost.iter()
+            .flatten()
+            .map(|it| self.directory.join(it))
+            .collect()
     }
 
     /// The mount points of `table` in this directory, above or below the mirror, that the module does not name.
@@ -123,6 +160,14 @@ impl Copy {
     }
 }
 
+/// True for a writable disk or share. A share is recognized by its source, as by `df --local`.
+fn is_persistent(mount: &mountinfo::Mount) -> bool {
+    let is_disk =
+        mount.device.0 != 0 || ["btrfs", "zfs", "virtiofs", "9p"].contains(&mount.kind.as_str());
+    let is_share = mount.source.contains(':') || mount.source.starts_with("//");
+    mount.is_writable && (is_disk || is_share)
+}
+
 fn is_mounted_at_boot(point: &Path) -> bool {
     let table = std::fs::read_to_string("/etc/fstab").unwrap_or_default();
     table
@@ -137,19 +182,16 @@ fn is_mounted_at_boot(point: &Path) -> bool {
         })
 }
 
+/// `EXDEV` if `path` leads through a mount point.
+fn error_of(root: impl AsFd, path: &Path) -> Option<Errno> {
+    let resolve = ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
+    let (path, flags) = (Path::new(".").join(path), OFlags::PATH | OFlags::CLOEXEC);
+    openat2(root, path, flags, Mode::empty(), resolve).err()
+}
+
 /// The outermost mount points in `root`, relative to its path `directory`.
 pub(crate) fn find(root: &OwnedFd, directory: &Path) -> Vec<PathBuf> {
-    let error_of = |path: &Path| {
-        let resolve = ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
-        openat2(
-            root,
-            Path::new(".").join(path),
-            OFlags::PATH | OFlags::CLOEXEC,
-            Mode::empty(),
-            resolve,
-        )
-        .err()
-    };
+    let error_of = |path: &Path| error_of(root, path);
     let is_outermost = |point: &PathBuf| {
         error_of(point) == Some(Errno::XDEV) && point.parent().and_then(error_of).is_none()
     };

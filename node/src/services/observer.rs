@@ -59,6 +59,7 @@ impl ObserverService {
         tokio::spawn(health::keep_checked(Arc::clone(&daemon)));
         daemon.spawn_for_server(graphs::sampler::keep_sampled(Arc::clone(&daemon)));
         daemon.spawn_for_server(graphs::copies::keep_copied(Arc::clone(&daemon)));
+        daemon.spawn_for_server(disks::keep_volumes_recorded(Arc::clone(&daemon)));
         daemon.spawn_for_server(saved_trees::keep_recorded(Arc::clone(&daemon)));
         daemon.spawn_for_server(readiness::owners::keep_recorded(Arc::clone(&daemon)));
         daemon.spawn_for_server(probes::keep_probed(Arc::clone(&daemon)));

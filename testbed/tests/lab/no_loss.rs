@@ -136,6 +136,7 @@ fn a_volume_inside_a_directory_is_reported_and_then_replicated() {
 
 #[test]
 fn a_restart_keeps_the_volume_of_an_operator_but_not_that_of_a_script() {
+    needs::programs(&["bindfs"]);
     let site = site();
     let data = site.shell(
         "s1",
@@ -153,11 +154,30 @@ fn a_restart_keeps_the_volume_of_an_operator_but_not_that_of_a_script() {
     site.run(&format!("module config web {}", site.package()));
     site.run(START_ALL);
     site.shell("s1", "mountpoint web/own; mount --bind disk web/wal");
+    site.shell(
+        "s1",
+        "mkdir web/share; cp -r disk nas:share; bindfs nas:share web/share",
+    );
     site.run(STOP);
-    site.shell("s1", "grep new web/wal/log && ! mountpoint web/own");
+    site.shell(
+        "s1",
+        "grep new web/wal/log && grep new web/share/log && ! mountpoint web/own",
+    );
     site.run(START_ALL);
     site.shell("s1", "! grep old web/wal/log");
     site.until("s1", "skcli status | grep 'not replicated: .*web/wal'");
+}
+
+#[test]
+fn a_volume_that_vanishes_in_a_crash_keeps_its_alert() {
+    let mut site = site();
+    site.shell("s1", "mkdir web/wal disk; mount --bind disk web/wal");
+    site.wait_for(&["mount_inside:web:s1"]);
+    site.power_cycle("s1");
+    site.until(
+        "s2",
+        "skcli status | grep 'web/wal (unmounted by a failure'",
+    );
 }
 
 #[test]

@@ -238,16 +238,28 @@ fn mount_inside(input: &HealthInput<'_>, module: &str, server: ServerId) -> Opti
         .disks
         .as_ref()?
         .inner_mounts;
-    let mut points = mounts
-        .iter()
-        .filter(|it| it.module == module)
-        .map(|it| it.point.clone());
-    let (names, server) = (listed(points.clone())?, input.state.name_of(server));
-    let fields = [("module", module), ("member", &server), ("names", &names)];
-    let next = format!(
-        "skcli module config {module} --export DIRECTORY    # add <replicated dir=\"{}\"/>, then: skcli module config {module} DIRECTORY",
-        points.next()?
+    let mounts = mounts.iter().filter(|it| it.module == module);
+    let names = listed(mounts.clone().map(|it| match it.is_lost {
+        true => format!(
+            "{} (unmounted by a failure; the path now shows older files)",
+            it.point
+        ),
+        false => it.point.clone(),
+    }))?;
+    let (first, server) = (
+        mounts.min_by_key(|it| !it.is_lost)?,
+        input.state.name_of(server),
     );
+    let fields = [("module", module), ("member", &server), ("names", &names)];
+    let point = &first.point;
+    let next = match first.is_lost {
+        true => format!(
+            "skcli module stop {module} --all    # then mount {point} on {server} again, and add it to the module"
+        ),
+        false => format!(
+            "skcli module config {module} --export DIRECTORY    # add <replicated dir=\"{point}\"/>, then: skcli module config {module} DIRECTORY"
+        ),
+    };
     Some(Finding::new(
         Kind::MountInside,
         &format!("{module}:{server}"),

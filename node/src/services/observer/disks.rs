@@ -61,6 +61,16 @@ pub(super) async fn keep_measured(
     }
 }
 
+/// Lets each copy record its volumes while nobody watches the status.
+pub(super) async fn keep_volumes_recorded(daemon: std::sync::Arc<Daemon>) {
+    let member = daemon.until_member().await;
+    loop {
+        tokio::time::sleep(fs_mirror::tick::until_tick(MEASURE_EVERY)).await;
+        let copies = copies(&daemon, &member);
+        blocking(move || inner_mounts(&copies)).await;
+    }
+}
+
 fn copies(daemon: &Daemon, member: &Member) -> Copies {
     let state = member.state();
     let of = |name| Some(daemon.agent(name)?.report().borrow().copies.clone());
@@ -135,15 +145,16 @@ fn inner_mounts(copies: &Copies) -> Vec<InnerMount> {
     let (table, mut all) = (mountinfo::read("self").unwrap_or_default(), Vec::new());
     for group in copies.values().filter_map(Weak::upgrade) {
         for copy in group.copies() {
-            all.extend(
-                copy.unreplicated_mounts(&table)
-                    .iter()
-                    .take(REPORTED_MAX)
-                    .map(|point| InnerMount {
-                        module: copy.module().to_owned(),
-                        point: point.display().to_string(),
-                    }),
-            );
+            for (points, is_lost) in [
+                (copy.lost_volumes(), true),
+                (copy.unreplicated_mounts(&table), false),
+            ] {
+                all.extend(points.iter().take(REPORTED_MAX).map(|point| InnerMount {
+                    module: copy.module().to_owned(),
+                    point: point.display().to_string(),
+                    is_lost,
+                }));
+            }
         }
     }
     all
