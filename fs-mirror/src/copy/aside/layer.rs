@@ -22,6 +22,8 @@ use crate::{Copy, Epoch};
 
 /// The writable directory of a layer.
 pub(crate) const UPPER: &str = "upper";
+/// Other sets are numbered by epoch. They must not share a number with an update, which an operator discards without reading it.
+const FIRST_SET: u64 = 9_000_001;
 
 /// An entry of the layer, compared with the copy.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,7 +79,7 @@ impl Copy {
         let is_changed = self.any_in_layer(&layer.join(UPPER), |_, _, difference| {
             Ok(difference != Difference::None)
         })?;
-        let mut sets = (self.epoch().0.max(1)..).map(|it| self.aside.directory_of(Epoch(it)));
+        let mut sets = (FIRST_SET..).map(|it| self.aside.directory_of(Epoch(it)));
         Ok(sets
             .find(|it| !it.exists())
             .filter(|_| is_changed)
