@@ -63,6 +63,8 @@ pub struct Member {
     pub surveys_asked: watch::Sender<u64>,
     /// The package manager has finished, so the survey is out of date.
     pub packages_updated: tokio::sync::Notify,
+    /// Why the package updates of this server are not being recorded.
+    pub updates_failure: parking_lot::Mutex<Option<String>>,
     /// An application has given a file to a new user or group.
     pub owners_assigned: Arc<tokio::sync::Notify>,
     /// What the probes of its modules have found.
@@ -78,7 +80,7 @@ pub struct Member {
 
 thread_safe! { Member:
     paths identity consensus security dialer tiebreakers incarnation watchdog lease_watch start_times exclusive_locks reported survey
-    surveys_asked packages_updated owners_assigned probes tiebreaker_check activity start_is_applied is_excluded sessions
+    surveys_asked packages_updated updates_failure owners_assigned probes tiebreaker_check activity start_is_applied is_excluded sessions
 }
 
 /// The last check of the tie-breaker from this server.
@@ -144,6 +146,7 @@ impl Member {
             survey: watch::Sender::default(),
             surveys_asked: watch::Sender::default(),
             packages_updated: tokio::sync::Notify::new(),
+            updates_failure: parking_lot::Mutex::default(),
             owners_assigned: Arc::default(),
             probes: ProbeTable::default(),
             tiebreaker_check: parking_lot::Mutex::default(),

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use api::peer::v1::reporter_client::ReporterClient;
 use api::peer::v1::{ModuleSurvey, Needs, ServerSurvey, SurveyRequest};
-use consensus::state::{ClusterState, EventId, ModuleName, Outline, PackageHash, ServerId};
+use consensus::state::{ClusterState, EventId, ModuleName, Outline, PackageHash, ServerId, Wanted};
 use futures_util::future::join_all;
 use module::hosts::Hosts;
 use module::{Package, Start};
@@ -157,11 +157,19 @@ impl Surveyor {
             let is_left_alone = !is_asked
                 && last.is_some()
                 && state.modules.contains_key(&record.name)
-                && record.wanted_on(me) == consensus::state::Wanted::Stopped;
+                && record.wanted_on(me) == Wanted::Stopped;
             let now = if known.is_some_and(|known| known.surveyed_after == newest || is_left_alone)
             {
                 last.cloned()
             } else {
+                // The walk would slow the resync down, whose end is another event.
+                let is_periodic = known.is_none_or(|it| it.surveyed_after.is_none());
+                let defers_walk = !is_periodic && awaits_resync(state, &record.name);
+                let walk_max = if defers_walk {
+                    Duration::ZERO
+                } else {
+                    walk_max
+                };
                 let now = self.of_module(record, newest, walk_max, is_asked).await;
                 is_whole &= now.is_some();
                 // A copy closes for a moment at some changes, which mends nothing.
@@ -231,6 +239,11 @@ impl Surveyor {
             matching::add_to(&mut survey, &self.member, &record.name, wanted).await;
         }
         system::add_to(&mut survey, &self.member.paths, &known.needs).await;
+        if !known.needs.directories.is_empty() {
+            survey.failure = survey
+                .failure
+                .or(self.member.updates_failure.lock().clone());
+        }
         let since = known.failing_since.unwrap_or_else(Instant::now);
         known.failing_since = survey.failure.is_some().then_some(since);
         if survey.failure.is_some() && !is_asked && since.elapsed() < FAILURE_GRACE {
@@ -262,6 +275,14 @@ impl Surveyor {
             ..survey
         })
     }
+}
+
+/// True if a server of `module` is up and started, but not in sync.
+fn awaits_resync(state: &ClusterState, module: &ModuleName) -> bool {
+    state.modules.get(module).is_some_and(|mirror| {
+        let mut up = state.members.values().filter(|it| !it.is_down);
+        up.any(|it| mirror.wanted_on(it.id) == Wanted::Started && !mirror.in_sync.contains(&it.id))
+    })
 }
 
 /// A survey of this server that begins after this call.
