@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Context as _, Result};
 use crate::tree;
-pub use dpkg::{Dpkg, Package, Packages};
+pub use dpkg::{Dpkg, Package, Packages, has_reached};
 pub use finish::finish;
 
 const FILE: &str = "var/lib/sidekick/package-updates.json";
@@ -40,6 +40,12 @@ pub struct Run {
     before: Packages,
     /// The paths that packages had in replicated directories.
     files: BTreeMap<String, BTreeSet<PathBuf>>,
+    /// The packages at the last observation.
+    seen: Packages,
+    /// The modules whose paths then led to their data.
+    on_data: BTreeSet<String>,
+    /// By module, the packages that dpkg has worked on while its paths may have led elsewhere.
+    off_data: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// What a write to a replicated directory changes.
@@ -61,8 +67,8 @@ pub enum Target {
 pub struct ModuleUpdates {
     /// By package.
     pub pending: BTreeMap<String, Pending>,
-    /// The packages whose last update on this server left nothing to do.
-    pub complete: BTreeSet<String>,
+    /// By package, the last version that this server has applied to the data.
+    pub applied: BTreeMap<String, String>,
     /// The replicated directories.
     pub directories: Vec<PathBuf>,
 }
@@ -72,9 +78,11 @@ pub struct ModuleUpdates {
 #[serde(default)]
 pub struct Pending {
     /// The version that the data belongs to; empty for a new package.
-    from: String,
+    pub from: String,
     /// The installed version.
     pub to: String,
+    /// This server has been primary since, so the other one may have got the package without the data.
+    pub was_primary: bool,
     /// The paths of earlier versions.
     former_files: BTreeSet<PathBuf>,
     /// Each directory, and where the files that this version wrote to it are saved.
@@ -115,19 +123,50 @@ impl Run {
             .map(|it| (it.clone(), dpkg.files_in(it, directories)));
         Ok(Run {
             files: files.filter(|it| !it.1.is_empty()).collect(),
+            seen: before.clone(),
             before,
             ..Run::default()
         })
     }
 
-    /// Adds the present target of each module.
-    pub fn observe(&mut self, now: BTreeMap<String, Target>) {
+    /// Adds the present target of each module, and the present `packages`.
+    pub fn observe(&mut self, now: BTreeMap<String, Target>, packages: Packages) {
+        let worked_on = packages
+            .iter()
+            .filter(|(name, it)| it.is_busy || self.seen.get(*name) != Some(it));
+        let were_on_data = std::mem::take(&mut self.on_data);
         for (module, target) in now {
+            if target == Target::Data {
+                self.on_data.insert(module.clone());
+            }
+            if target != Target::Data || !were_on_data.contains(&module) {
+                let off_data = self.off_data.entry(module.clone()).or_default();
+                off_data.extend(worked_on.clone().map(|it| it.0.clone()));
+            }
             let known = self.targets.entry(module).or_insert(target);
             if *known != target {
                 *known = Target::Unknown;
             }
         }
+        self.seen = packages;
+    }
+
+    /// The daemon was not running for a time.
+    pub fn interrupt(&mut self) {
+        self.targets
+            .values_mut()
+            .for_each(|it| *it = Target::Unknown);
+        self.on_data.clear();
+    }
+
+    /// True if the whole update of `package` to its state in `after` ran on the data of `module`.
+    pub fn was_on_data(&self, module: &str, package: &str, after: &Packages) -> bool {
+        self.targets.get(module) == Some(&Target::Data)
+            || self.seen.get(package) == after.get(package)
+                && self
+                    .off_data
+                    .get(module)
+                    .is_some_and(|it| !it.contains(package))
     }
 
     /// The packages with a new version in `after` that are `named` by a module or concern its `directories`.
@@ -156,7 +195,7 @@ impl Run {
                         from: before.configured,
                         to: now.version.clone(),
                         former_files,
-                        saved: Vec::new(),
+                        ..Pending::default()
                     },
                 )
             })
@@ -174,11 +213,9 @@ impl ModuleUpdates {
     ) {
         for (name, update) in updated {
             if missed.is_none() && !self.pending.contains_key(&name) {
-                self.complete.insert(name);
                 continue;
             }
             // An earlier pending update stays, because the scripts of this one were told that it had happened.
-            self.complete.remove(&name);
             let pending = self.pending.entry(name).or_insert_with(|| update.clone());
             if pending.to != update.to {
                 (pending.to, pending.saved) = (update.to, Vec::new());
@@ -211,24 +248,42 @@ mod tests {
     fn a_pending_update_keeps_the_version_of_the_data_until_it_is_undone() {
         let mut module = ModuleUpdates::default();
         module.record(update("0", "1"), None);
-        assert!(module.pending.is_empty() && module.complete.contains("shop"));
+        assert!(module.pending.is_empty());
         module.record(update("1", "2"), Some(&[("/data".into(), "/saved".into())]));
         module.record(update("2", "3"), None);
         assert_eq!(module.pending, update("1", "3"));
-        assert!(module.complete.is_empty());
         module.record(update("3", "1"), Some(&[]));
         assert!(module.pending.is_empty());
     }
 
     #[test]
+    fn only_the_packages_before_a_failover_have_missed_the_data() {
+        let (mut run, mut packages) = (Run::default(), Packages::new());
+        for (name, target) in [
+            ("before", Target::Overlay),
+            ("during", Target::Data),
+            ("after", Target::Data),
+        ] {
+            packages.insert(name.to_owned(), Package::default());
+            run.observe([("db".to_owned(), target)].into(), packages.clone());
+        }
+        run.interrupt();
+        packages.insert("unobserved".to_owned(), Package::default());
+        let on_data = packages
+            .keys()
+            .filter(|it| run.was_on_data("db", it, &packages));
+        assert_eq!(Vec::from_iter(on_data), ["after"]);
+    }
+
+    #[test]
     fn the_sample_opens_and_a_changed_target_stays_unknown() {
         let sample = r#"{"run":{"is_active":true,"targets":{"db":"Overlay"},"before":{"shop":{"version":"1","configured":"1"}},"files":{}},
-            "modules":{"db":{"pending":{"shop":{"from":"1","to":"2","former_files":[],"saved":[]}},"complete":[],"directories":["/data"]}}}"#;
+            "modules":{"db":{"pending":{"shop":{"from":"1","to":"2","former_files":[],"saved":[]}},"applied":{"db":"3"},"directories":["/data"]}}}"#;
         let updates: Updates = serde_json::from_str(sample).unwrap();
         assert_eq!(updates.modules["db"].pending, update("1", "2"));
         let mut run = updates.run.unwrap();
         for target in [Target::Data, Target::Overlay] {
-            run.observe([("db".to_owned(), target)].into());
+            run.observe([("db".to_owned(), target)].into(), Packages::new());
             assert_eq!(run.targets["db"], Target::Unknown);
         }
     }

@@ -18,6 +18,7 @@ if dpkg --compare-versions "\$2" lt-nl $n && [ -e web/orders.v$((n - 1)) ]; then
     while [ -e hold ]; do touch copied; sleep 0.1; done
     rm web/orders.v$((n - 1))
 fi
+echo "\$2>$version" >>configured
 END
     dpkg-deb -Znone -b $top shop-$version.deb
 done"#;
@@ -49,12 +50,15 @@ impl Site {
     /// Returns when the daemon has evaluated the update.
     fn update(&self, server: &str, version: &str) {
         self.shell(server, &self.dpkg(server, version));
-        let file = self
-            .arena
-            .lab()
-            .root(server)
-            .join("var/lib/sidekick/package-updates.json");
-        self.until(server, &format!(r#"grep '"run":null' {}"#, file.display()));
+        self.until(
+            server,
+            &format!(r#"grep '"run":null' {}"#, self.record(server)),
+        );
+    }
+
+    fn record(&self, server: &str) -> String {
+        let root = self.arena.lab().root(server);
+        format!("{}/var/lib/sidekick/package-updates.json", root.display())
     }
 
     #[track_caller]
@@ -83,6 +87,9 @@ fn an_update_reaches_the_data_in_either_order() {
     site.update("s1", "3");
     site.wait_for(&[INCOMPLETE]);
     site.prints("status", "skcli module finish-update web    # on s2");
+    // Ctrl-C in the middle of the conversion.
+    site.shell("s2", "touch hold; set -m; skcli module finish-update web & until [ -e copied ]; do sleep 0.1; done; kill -INT -$!; wait; rm hold");
+    site.wait_for(&[INCOMPLETE]);
     site.shell(
         "s2",
         "skcli module finish-update web; skcli module finish-update web | grep 'nothing to do'",
@@ -92,6 +99,24 @@ fn an_update_reaches_the_data_in_either_order() {
     let saved = site.wait_for(&[])["saved"].take();
     site.update("s1", "3.1");
     assert_eq!(site.wait_for(&[])["saved"], saved);
+}
+
+#[test]
+fn a_failover_between_two_calls_of_dpkg_kills_their_caller() {
+    let mut site = Site::with_shop();
+    let lock = site
+        .arena
+        .lab()
+        .root("s2")
+        .join("var/lib/dpkg/lock-frontend");
+    let unpack = site.dpkg("s2", "2").replace(" -i ", " --unpack ");
+    let apt = "import fcntl, os, sys, time; f = open(sys.argv[1], 'w'); fcntl.lockf(f, fcntl.LOCK_EX); os.system(sys.argv[2]); time.sleep(100)";
+    site.shell("s2", &format!(r#"(DPKG_FRONTEND_LOCKED=1 /usr/bin/python3 -c "{apt}" {} "{unpack} && touch unpacked" || touch killed) >/dev/null 2>&1 &"#, lock.display()));
+    site.until("s2", "test -e unpacked");
+    site.arena.lab_mut().power_cut("s1").unwrap();
+    site.wait_served_by("s2");
+    site.shell("s2", "rm killed");
+    site.wait_for(&[INCOMPLETE]);
 }
 
 #[test]
@@ -117,4 +142,65 @@ fn a_script_that_began_on_the_overlay_never_reaches_the_data() {
     );
     site.power_on("s1");
     site.has_version("s2", 2, "first second");
+}
+
+#[test]
+fn updates_that_cannot_be_recorded_are_reported() {
+    let site = Site::with_shop();
+    let file = site.record("s2");
+    site.shell("s2", &format!("mv {file} updates; mkdir {file}"));
+    site.shell("s2", &site.dpkg("s2", "2"));
+    site.wait_for(&["unchecked:web:s2"]);
+    site.prints("status", "the package updates are not recorded");
+    site.shell("s2", &format!("rmdir {file}; mv updates {file}"));
+    site.wait_for(&[INCOMPLETE]);
+}
+
+#[test]
+fn the_scripts_run_once_and_from_the_version_of_the_data() {
+    let site = Site::with_shop();
+    site.update("s1", "2");
+    site.update("s2", "3");
+    site.until("s2", &format!(r#"grep '"from":"2"' {}"#, site.record("s2")));
+    site.run("module swap web --wait 30");
+    site.shell("s2", "mkdir -p other/DEBIAN; sed s/shop/other/ build/1/DEBIAN/control >other/DEBIAN/control; cp /bin/false other/DEBIAN/postinst; dpkg-deb -b other shop-other.deb");
+    site.shell(
+        "s2",
+        &format!("{} || rm configured", site.dpkg("s2", "other")),
+    );
+    for outcome in ["dpkg failed", "nothing to do"] {
+        site.shell(
+            "s2",
+            &format!("skcli module finish-update web 2>&1 | grep '{outcome}'"),
+        );
+    }
+    assert_eq!(
+        site.shell("s2", "cat configured web/orders.v3"),
+        "2>3\nfirst\n"
+    );
+}
+
+#[test]
+fn a_version_that_never_met_the_data_does_not_clear_the_alert() {
+    let site = Site::with_shop();
+    site.update("s2", "2");
+    site.run("module swap web --wait 30");
+    site.until(
+        "s2",
+        &format!(r#"grep '"was_primary":true' {}"#, site.record("s2")),
+    );
+    // As on a replacement that was installed before it joined.
+    let root = site.arena.lab().root("s1");
+    site.shell(
+        "s1",
+        &format!(
+            "sed -i 's/^Version: 1/Version: 2/' {}/var/lib/dpkg/status; skcli package-hook --done",
+            root.display()
+        ),
+    );
+    site.run("module swap web --wait 30");
+    site.shell(
+        "s1",
+        "for _ in 1 2 3 4; do sleep 1; skcli status | grep 'have not reached the data'; done",
+    );
 }

@@ -17,22 +17,23 @@ use crate::tree;
 pub struct Package {
     pub(super) version: String,
     /// The version whose `postinst` succeeded last; empty if none has.
-    pub(super) configured: String,
+    pub configured: String,
+    /// One of its scripts is running, or has failed.
+    #[serde(default)]
+    pub(super) is_busy: bool,
 }
 
 /// By name.
 pub type Packages = BTreeMap<String, Package>;
 
-impl Package {
-    /// True if `version` or a later one is configured.
-    pub fn has_reached(&self, version: &str) -> bool {
-        self.configured == version
-            || run(&mut command(
-                "dpkg",
-                &["--compare-versions", "--", &self.configured, "gt", version],
-            ))
-            .is_ok()
-    }
+/// True if `version` is `wanted` or a later one.
+pub fn has_reached(version: &str, wanted: &str) -> bool {
+    version == wanted
+        || run(&mut command(
+            "dpkg",
+            &["--compare-versions", "--", version, "gt", wanted],
+        ))
+        .is_ok()
 }
 
 /// The database of one system.
@@ -68,6 +69,7 @@ impl Dpkg {
                 Package {
                     version: version.to_owned(),
                     configured: configured.to_owned(),
+                    is_busy: status.starts_with("half-"),
                 },
             ))
         };
@@ -190,9 +192,10 @@ impl Dpkg {
 
     /// Kills a running dpkg with all its descendants, and returns true if there was one. If it lived, it would undo the failed script by others.
     pub fn kill(&self) -> bool {
-        let lock = File::open(self.0.join("lock")).ok();
-        let holder = lock.and_then(|it| {
-            fcntl_getlk(it, &Flock::from(FlockType::ReadLock))
+        // Between two calls of dpkg, apt holds only the second lock.
+        let holder = ["lock", "lock-frontend"].iter().find_map(|name| {
+            let lock = File::open(self.0.join(name)).ok()?;
+            fcntl_getlk(lock, &Flock::from(FlockType::ReadLock))
                 .ok()??
                 .pid
         });

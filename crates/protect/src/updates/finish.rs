@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use super::{Dpkg, Pending, Updates};
+use super::{Dpkg, Pending, Updates, has_reached};
 use crate::error::{Context as _, Error, Result};
 use crate::program::{command, run};
 use crate::tree;
@@ -52,29 +52,39 @@ pub fn finish(root: &Path, module: &str, is_dry_run: bool) -> Result<Vec<String>
         }
         install_files(&dpkg, name, pending, &own.directories)?;
     }
-    // dpkg itself configures a package at which it was interrupted.
-    for (name, pending) in own
-        .pending
-        .iter()
-        .filter(|(name, it)| installed[*name].configured != it.from)
-    {
-        dpkg.run_script(name, "postinst", &["configure", &pending.from])?;
+    // Each success is recorded at once, because a second conversion could damage the data.
+    let record = |name: &String, pending: &Pending| {
+        if writable_mirrors(module, &own.directories)? != mounts {
+            return Err(Error::new(
+                format!("{module} was restarted meanwhile"),
+                format!("skcli module finish-update {module}"),
+            ));
+        }
+        Updates::edit(root, |all| {
+            let now = all.modules.entry(module.to_owned()).or_default();
+            now.pending.remove(name);
+            now.applied.insert(name.clone(), pending.to.clone());
+            Ok(())
+        })
+    };
+    for (name, pending) in &own.pending {
+        let configured = &installed[name].configured;
+        if *configured == pending.to || !has_reached(&pending.from, configured) {
+            dpkg.run_script(name, "postinst", &["configure", &pending.from])?;
+            record(name, pending)?;
+        }
     }
-    dpkg.configure_pending()?;
-    if writable_mirrors(module, &own.directories)? != mounts {
-        return Err(Error::new(
-            format!("{module} was restarted meanwhile"),
-            format!("skcli module finish-update {module}"),
-        ));
+    // dpkg itself configures a package at which it was interrupted. It may fail at an unrelated one.
+    let (configured, installed) = (dpkg.configure_pending(), dpkg.packages()?);
+    for (name, pending) in &own.pending {
+        if installed
+            .get(name)
+            .is_some_and(|it| it.configured == pending.to)
+        {
+            record(name, pending)?;
+        }
     }
-    Updates::edit(root, |all| {
-        let now = all.modules.entry(module.to_owned()).or_default();
-        now.pending
-            .retain(|name, _| !own.pending.contains_key(name));
-        now.complete.extend(own.pending.into_keys());
-        Ok(())
-    })?;
-    Ok(lines)
+    configured.map(|()| lines)
 }
 
 /// The mount of each directory. Fails unless this server is the primary.

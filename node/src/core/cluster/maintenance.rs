@@ -87,6 +87,10 @@ pub(crate) struct PendingUpdate {
     pub(crate) version: String,
     /// The other server has applied this version or a later one to the data.
     pub(crate) is_superseded: bool,
+    /// The version that the other server knows the data to have.
+    pub(crate) data_version: Option<String>,
+    /// The server has been primary since.
+    pub(crate) was_primary: bool,
 }
 
 impl JsonDocument for Maintenance {

@@ -3,6 +3,8 @@
 //! The file of [`Updates`] is the source of truth. The document [`Maintenance`] repeats it for the alert, and there the other server marks
 //! what its own update has superseded.
 
+mod publication;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,16 +16,15 @@ use fs_mirror::CopyGroup;
 use protect::updates::{Dpkg, Packages, Run, Target, Updates};
 use tokio::sync::Mutex;
 
-use super::documents::{Editor, require_documents};
+use self::publication::{follow_cluster, publish};
 use crate::agent::Request;
-use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance, PendingUpdate};
+use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance};
 use crate::core::mirror::plan::Running;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::modules::interventions::{LOCKED_WITHIN, is_updating_packages};
 use crate::services::module::setup::config::read_package;
 use crate::services::rpc::agents::open_copy;
-use crate::services::rpc::refusal::Refusal;
 use crate::shell::blocking::blocking;
 
 const WHAT: &str = "the package updates are not recorded";
@@ -46,6 +47,8 @@ struct State {
     has_observed: bool,
     /// The installed packages, until dpkg runs again.
     packages: Option<Arc<Packages>>,
+    /// The run while the file cannot be written, because the former versions cannot be determined later.
+    unwritten: Option<Run>,
 }
 
 impl Tracker {
@@ -55,6 +58,7 @@ impl Tracker {
             has_work: true,
             has_observed: false,
             packages: None,
+            unwritten: None,
         };
         let tracker = Arc::new(Tracker {
             daemon: Arc::clone(daemon),
@@ -84,14 +88,16 @@ impl Tracker {
     }
 
     async fn run(self: Arc<Self>) {
-        let (member, mut has_failed) = (self.daemon.until_member().await, false);
+        let member = self.daemon.until_member().await;
         loop {
             tokio::time::sleep(fs_mirror::tick::until_tick(INTERVAL)).await;
             let stepped = Box::pin(self.step(&member)).await;
-            if let (Err(error), false) = (&stepped, has_failed) {
-                tracing::warn!("{WHAT}: {error:#}");
+            let failure = stepped.err().map(|error| format!("{WHAT}: {error:#}"));
+            let before = std::mem::replace(&mut *member.updates_failure.lock(), failure.clone());
+            if before.is_some() != failure.is_some() {
+                failure.inspect(|why| tracing::warn!("{why}"));
+                member.packages_updated.notify_one();
             }
-            has_failed = stepped.is_err();
         }
     }
 
@@ -101,7 +107,7 @@ impl Tracker {
         if !state.has_work && published.is_empty() || !*member.start_is_applied().borrow() {
             return Ok(());
         }
-        drop_superseded(member, published.clone()).await?;
+        follow_cluster(member, published.clone()).await?;
         let mut updates = self.observe(member, &mut state, None).await?;
         state.has_work =
             updates.run.is_some() || updates.modules.values().any(|it| !it.pending.is_empty());
@@ -158,32 +164,30 @@ impl Tracker {
                 .map(PathBuf::from),
         );
         let has_restarted = !std::mem::replace(&mut state.has_observed, true);
-        blocking(move || {
-            let (known, starts) = (
-                Updates::read(&root)?,
-                is_active == Some(true) && !targets.is_empty(),
-            );
-            if known.run.is_none() && !starts {
-                return Ok(known);
-            }
-            Updates::edit(&root, |all| {
-                let run = match &mut all.run {
-                    Some(run) => run,
-                    none => none.insert(Run::start(&Dpkg::of(&root), &directories)?),
-                };
-                if run.is_active && has_restarted {
-                    run.targets
-                        .values_mut()
-                        .for_each(|it| *it = Target::Unknown);
-                }
-                if run.is_active || starts {
-                    run.observe(targets);
-                }
-                run.is_active = is_active.unwrap_or(run.is_active);
-                Ok(())
-            })
+        let starts = is_active == Some(true) && !targets.is_empty();
+        let unwritten = state.unwritten.clone();
+        let (known, run) = blocking(move || {
+            let known = Updates::read(&root);
+            let run = unwritten.or_else(|| known.as_ref().ok()?.run.clone());
+            let start = || starts.then(|| Run::start(&Dpkg::of(&root), &directories));
+            (known, run.map(Ok).or_else(start))
         })
-        .await
+        .await;
+        let Some(mut run) = run.transpose()? else {
+            return known;
+        };
+        if run.is_active && has_restarted {
+            run.interrupt();
+        }
+        if run.is_active || starts {
+            let dpkg = Dpkg::of(member.paths.root());
+            run.observe(targets, blocking(move || dpkg.packages()).await?);
+        }
+        run.is_active = is_active.unwrap_or(run.is_active);
+        state.unwritten = Some(run.clone());
+        let written = edit(member, |all| all.run = Some(run)).await?;
+        state.unwritten = None;
+        Ok(written)
     }
 
     fn target(&self, member: &Member, record: &MirrorRecord) -> Target {
@@ -230,10 +234,7 @@ impl Tracker {
         let directories = Vec::from_iter(record.directories.iter().map(PathBuf::from));
         blocking(move || {
             let updated = run.updated(&Dpkg::of(&root), &packages, &named, &directories);
-            let (open, is_unexplained) = (
-                copies.as_deref().map_or(&[][..], CopyGroup::copies),
-                updated.is_empty(),
-            );
+            let open = copies.as_deref().map_or(&[][..], CopyGroup::copies);
             let changes = open
                 .iter()
                 .map(|it| it.overlay_changes())
@@ -245,6 +246,10 @@ impl Tracker {
                     .zip(&changes)
                     .filter_map(|(path, to)| Some((path.clone(), to.clone()?))),
             );
+            let (applied, updated): (BTreeMap<_, _>, BTreeMap<_, _>) = updated
+                .into_iter()
+                .partition(|it| run.was_on_data(&module, &it.0, &packages));
+            let is_unexplained = updated.is_empty();
             let has_missed = !is_unexplained
                 && match (target, &copies) {
                     (Target::Data, _) | (Target::Overlay, Some(_)) => !saved.is_empty(),
@@ -257,6 +262,11 @@ impl Tracker {
             Updates::edit(&root, |all| {
                 let own = all.modules.entry(module).or_default();
                 own.directories = directories;
+                for name in applied.keys().filter(|it| !own.pending.contains_key(*it)) {
+                    own.applied
+                        .insert(name.clone(), packages[name].configured.clone());
+                }
+                own.record(applied, None);
                 own.record(updated, has_missed.then_some(&saved));
                 own.pending.retain(|name, _| packages.contains_key(name));
                 Ok(())
@@ -293,94 +303,4 @@ async fn edit(
         })
     })
     .await
-}
-
-/// Drops the own updates that the other server has superseded.
-async fn drop_superseded(
-    member: &Member,
-    mut published: Vec<PendingUpdate>,
-) -> protect::Result<()> {
-    published.retain(|it| it.server == member.id().0 && it.is_superseded);
-    if published.is_empty() {
-        return Ok(());
-    }
-    edit(member, |all| {
-        for done in published {
-            all.modules
-                .entry(done.module)
-                .or_default()
-                .pending
-                .retain(|name, it| (name, &it.to) != (&done.package, &done.version));
-        }
-    })
-    .await
-    .map(drop)
-}
-
-/// Publishes the own pending updates, and marks those that this server has superseded.
-async fn publish(
-    member: &Arc<Member>,
-    updates: Updates,
-    packages: Arc<Packages>,
-    published: Vec<PendingUpdate>,
-) -> anyhow::Result<()> {
-    let (me, state) = (member.id(), member.state());
-    let (own, mut others): (Vec<_>, Vec<_>) =
-        published.into_iter().partition(|it| it.server == me.0);
-    let mut pending = Vec::new();
-    for (module, known) in &updates.modules {
-        pending.extend(known.pending.iter().map(|(package, it)| PendingUpdate {
-            module: module.clone(),
-            server: me.0,
-            package: package.clone(),
-            version: it.to.clone(),
-            is_superseded: false,
-        }));
-    }
-    others.retain(|it| {
-        let known = updates.modules.get(&it.module).cloned().unwrap_or_default();
-        let is_primary = mirrors(member, &state)
-            .any(|mirror| mirror.name.as_str() == it.module && mirror.primary == Some(me));
-        !it.is_superseded
-            && !known.pending.contains_key(&it.package)
-            && (is_primary || known.complete.contains(&it.package))
-    });
-    let others = blocking(move || {
-        others.retain(|it| {
-            packages
-                .get(&it.package)
-                .is_some_and(|own| own.has_reached(&it.version))
-        });
-        others
-    })
-    .await;
-    if pending == own && others.is_empty() {
-        return Ok(());
-    }
-    let author = format!("server {}", member.name());
-    let editor = Editor {
-        member,
-        what: WHAT,
-        author: &author,
-        module: None,
-    };
-    let written: Result<_, Refusal> = async {
-        require_documents(member, WHAT).await?;
-        editor
-            .edit(None, |all: &mut Maintenance| {
-                all.updates.retain(|it| it.server != me.0);
-                all.updates
-                    .iter_mut()
-                    .for_each(|it| it.is_superseded |= others.contains(it));
-                all.updates.extend_from_slice(&pending);
-            })
-            .await
-    }
-    .await;
-    // Without a quorum, the next step repeats it.
-    written.map(drop).map_err(|refusal| {
-        anyhow::anyhow!(
-            "`skcli status` may not show an incomplete update until a retry succeeds: {refusal}"
-        )
-    })
 }
