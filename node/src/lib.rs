@@ -5,7 +5,6 @@
 //! `modules` holds what it keeps about modules beside their agents, and `history` what has happened.
 
 pub mod agent;
-pub mod core;
 pub mod daemon;
 pub mod history;
 pub mod listener;
@@ -17,6 +16,8 @@ pub mod paths;
 pub mod security;
 pub mod services;
 pub mod shell;
+
+use node_core as core;
 
 #[cfg(test)]
 mod tests {

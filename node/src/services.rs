@@ -12,6 +12,7 @@ mod observer;
 mod peer;
 mod rpc;
 #[cfg(test)]
+#[path = "../../crates/node-core/src/story.rs"]
 pub(crate) mod story;
 
 pub use self::cluster::ClusterService;

@@ -1,6 +1,6 @@
 //! Every order of events, up to a bound: two servers and a witness, one mirror module, the product's own decisions.
 //!
-//! The product's own code decides: `ClusterState::apply`, the voter's `Watcher` and the `LeaseHolder`, `node::core`'s right and
+//! The product's own code decides: `ClusterState::apply`, the voter's `Watcher` and the `LeaseHolder`, `node_core`'s right and
 //! next move, and `fs_mirror`'s core for which write may be answered. Around it stands a small model of a member: the entries
 //! that it has applied, its proposals, which may never be committed, and its shipped and acknowledged writes. Each event may
 //! happen or not, so cut and slow links need no model of their own. Time is abstract: a voter may declare a server once the

@@ -2,7 +2,7 @@
 //! more that only vote, their clocks, disks and links, on one thread, from one seed. Or a [`Pair`]: two servers and a tie-breaker.
 //!
 //! The product's own code makes all decisions: `consensus::state` applies entries, `consensus::liveness` grants leases and
-//! declares members, `node::core` decides about roles, rights and the peer, and `fs_mirror`'s core decides which write may be
+//! declares members, `node_core` decides about roles, rights and the peer, and `fs_mirror`'s core decides which write may be
 //! answered. Around it stand small models: a Raft, a stream, a disk that forgets what was not synced, an application that
 //! counts every acknowledged write.
 //!

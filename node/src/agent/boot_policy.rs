@@ -1,6 +1,5 @@
 //! Follows `boot` and `boot_delay` of the configuration once after each boot of the machine. A daemon that only restarts changes nothing.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -230,12 +229,12 @@ mod tests {
         };
         assert_eq!(look(), (false, false), "just installed");
         assert_eq!(look(), (false, false), "the daemon restarts");
-        fs::remove_file(&marks.of_machine).unwrap();
+        std::fs::remove_file(&marks.of_machine).unwrap();
         assert_eq!(look(), (true, true), "the machine has booted");
         assert_eq!(look(), (true, true), "nobody has decided yet");
         marks.note(&marks.look().unwrap().boot).unwrap();
         assert_eq!(look(), (false, true), "the daemon restarts");
-        fs::remove_file(&marks.of_machine).unwrap();
+        std::fs::remove_file(&marks.of_machine).unwrap();
         assert_eq!(look(), (true, true));
     }
 
@@ -265,7 +264,7 @@ mod tests {
             (&[peer], None, None),
         ];
         for (in_sync, leads, expected) in table {
-            let record = crate::core::mirror::goal::tests::record(7, Some(peer), in_sync);
+            let record = crate::services::story::record(7, Some(peer), in_sync);
             let word = leads.map(|leads| RemoteStatus {
                 leads,
                 ..RemoteStatus::default()

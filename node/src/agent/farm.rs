@@ -1,6 +1,6 @@
 //! The agent of a farm or light module. It shares scripts, checkers, rules and the count of failures with the agent of a mirror.
 //!
-//! `core/farm/plan.rs` decides the steps. `farm/traffic.rs` keeps the filter in step with the record, whatever this task waits for.
+//! `crates/node-core/src/farm/plan.rs` decides the steps. `farm/traffic.rs` keeps the filter in step with the record, whatever this task waits for.
 
 mod attached;
 mod probing;

@@ -1,4 +1,4 @@
-//! Observes the package manager and systemd for `core/app/intervention.rs`.
+//! Observes the package manager and systemd for `crates/node-core/src/app/intervention.rs`.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

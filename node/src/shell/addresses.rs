@@ -2,7 +2,7 @@
 //!
 //! The kernel is the last fence (R8). The address has a lifetime of one second and lives on only because a thread keeps renewing it. A
 //! frozen or killed daemon renews nothing, so the kernel removes the address by itself, a second or two after the last renewal
-//! (`core/vip/lifetime.rs`). The address is a /32 (/128), so that it never becomes the primary address of a subnet, whose removal would
+//! (`crates/node-core/src/vip/lifetime.rs`). The address is a /32 (/128), so that it never becomes the primary address of a subnet, whose removal would
 //! remove other addresses, too.
 
 use std::io;

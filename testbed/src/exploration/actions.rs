@@ -5,7 +5,7 @@ use consensus::state::command::{
 };
 use consensus::state::{AckMode, Command, Incarnation, Round, Standing, StepDownReason};
 use fs_mirror::primary::acknowledgement::{AckEvent, PeerRecord};
-use node::core::replication::peer_sync::{Move, StreamState};
+use node_core::replication::peer_sync::{Move, StreamState};
 
 use super::model::{Bounds, Moment, Opinion, SESSION};
 use super::settled::settled;

@@ -2,7 +2,7 @@
 
 use consensus::state::command::{Declare, DropSecondary, ServerStarted, TakeOver, Withdraw};
 use consensus::state::{Command, Incarnation, Standing};
-use node::core::replication::peer_sync::{Move, StreamState};
+use node_core::replication::peer_sync::{Move, StreamState};
 
 use super::actions::{apply_on, crash, restart, round};
 use super::model::{Moment, Opinion};

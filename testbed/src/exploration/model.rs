@@ -3,8 +3,8 @@
 use consensus::state::{Incarnation, MirrorRecord};
 use fs_mirror::fs::shipping::Ticket;
 use fs_mirror::primary::acknowledgement::{AckEvent, AnswerTime, Core};
-use node::core::mirror::right::{DaemonFacts, Right};
-use node::core::replication::peer_sync::{Facts, Move, StreamState, next_move};
+use node_core::mirror::right::{DaemonFacts, Right};
+use node_core::replication::peer_sync::{Facts, Move, StreamState, next_move};
 
 use super::voter::Asked;
 use super::world::{A, Applied, B, NAMES, Sent, W, World, id};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use consensus::liveness::{BootTime, Timing};
 use consensus::state::{Command, Epoch, MirrorRecord, ServerId, StepDownReason};
-use node::core::mirror::failed_copy::{Failures, is_compared_first};
-use node::core::mirror::hand_over::{HandOver, hand_over};
-use node::core::mirror::plan::{Running, Stage, Step};
-use node::core::mirror::planner::{AgentRequests, Next, Planner, STEP_RETRY, ScriptActivity, View};
+use node_core::mirror::failed_copy::{Failures, is_compared_first};
+use node_core::mirror::hand_over::{HandOver, hand_over};
+use node_core::mirror::plan::{Running, Stage, Step};
+use node_core::mirror::planner::{AgentRequests, Next, Planner, STEP_RETRY, ScriptActivity, View};
 
 use super::clock::{MS, SECOND};
 use super::desk::Desk;

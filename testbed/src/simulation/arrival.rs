@@ -4,7 +4,7 @@
 use consensus::liveness::{BootTime, Relation, RunTime, Stance, Timing, VoteNote};
 use consensus::state::command::{Rejoin, SeizeVote};
 use consensus::state::{ClusterState, Command, Incarnation};
-use node::core::cluster::activity::{Activity, Situation};
+use node_core::cluster::activity::{Activity, Situation};
 
 use super::agent::Agent;
 use super::clock::{MS, SECOND};

@@ -2,8 +2,8 @@
 
 use consensus::liveness::{BootTime, Timing};
 use consensus::state::{ClusterState, Command, MirrorRecord, ModuleName, ServerId};
-use node::core::cluster::activity::Activity;
-use node::core::mirror::right::DaemonFacts;
+use node_core::cluster::activity::Activity;
+use node_core::mirror::right::DaemonFacts;
 
 use super::clock::{Clock, SECOND};
 use super::copy::Copy;

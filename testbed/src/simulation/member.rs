@@ -7,7 +7,7 @@ use consensus::liveness::{
     BootTime, Heartbeat, HeartbeatVerdict, LeaseHolder, NoGrant, RunTime, Timing, Watcher,
 };
 use consensus::state::{ClusterState, Command, Incarnation};
-use node::core::cluster::activity::Activity;
+use node_core::cluster::activity::Activity;
 
 use super::agent::Agent;
 use super::clock::{Clock, MS, SECOND};

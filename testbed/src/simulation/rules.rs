@@ -1,9 +1,9 @@
 //! Failover rules of the simulated servers: whether a `wait` rule holds, and what the agents say of themselves to each other.
 
 use consensus::state::{MirrorRecord, ServerId};
-use node::core::mirror::plan::Running;
-use node::core::mirror::planner::MayLead;
-use node::core::mirror::wait_rules::{Part, Situation, Successor, WaitRules, WaitingRole};
+use node_core::mirror::plan::Running;
+use node_core::mirror::planner::MayLead;
+use node_core::mirror::wait_rules::{Part, Situation, Successor, WaitRules, WaitingRole};
 
 use super::clock::{MS, SECOND};
 use super::desk::Desk;

@@ -1,6 +1,6 @@
 //! One tenure as primary: the gate, the writes that wait, the stream to the peer and the partnership.
 //!
-//! The right comes from `node::core::mirror::right`, the next move about the peer from `node::core::replication::peer_stream`, and which write may
+//! The right comes from `node_core::mirror::right`, the next move about the peer from `node_core::replication::peer_stream`, and which write may
 //! be answered from `fs_mirror`'s core; this file carries their decisions out in virtual time.
 
 use consensus::state::command::{AddSecondary, DropSecondary};
@@ -10,14 +10,14 @@ use consensus::liveness::BootTime;
 use consensus::state::{Command, Epoch, MirrorRecord};
 use fs_mirror::fs::shipping::Ticket;
 use fs_mirror::primary::acknowledgement::{AckEvent, AnswerTime, Core};
-use node::core::mirror::hand_over::Ending;
-use node::core::mirror::plan::Stage;
-use node::core::mirror::right::Right;
-use node::core::replication::peer_stream::{ATTACH_RETRY, PeerStream};
-use node::core::replication::peer_sync::{
+use node_core::mirror::hand_over::Ending;
+use node_core::mirror::plan::Stage;
+use node_core::mirror::right::Right;
+use node_core::replication::peer_stream::{ATTACH_RETRY, PeerStream};
+use node_core::replication::peer_sync::{
     Facts, HOLD_PATIENCE, Move, StreamState, prepares_addition, syncs_before_dropping,
 };
-use node::core::vip::lifetime::{AddressTimes, Renewal, wait_before_adding};
+use node_core::vip::lifetime::{AddressTimes, Renewal, wait_before_adding};
 
 use super::clock::{MS, SECOND};
 use super::copy::{PARTS, part_of};

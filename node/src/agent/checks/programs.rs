@@ -257,8 +257,7 @@ mod tests {
     /// Goal: `addr` of a module checker means the server that a person means by it.
     #[test]
     fn regression_a_module_is_found_at_an_address() {
-        let mut record =
-            crate::core::mirror::goal::tests::record(7, Some(ServerId(1)), &[ServerId(1)]);
+        let mut record = crate::services::story::record(7, Some(ServerId(1)), &[ServerId(1)]);
         record.addresses = vec!["10.0.0.100".parse().unwrap()];
         let leader = Member {
             id: ServerId(1),

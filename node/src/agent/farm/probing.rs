@@ -1,4 +1,4 @@
-//! Probes the ports of a farm on its servers, and learns what the others have found of this one (`core/farm/reachability.rs`).
+//! Probes the ports of a farm on its servers, and learns what the others have found of this one (`crates/node-core/src/farm/reachability.rs`).
 //!
 //! A finding is the resource `port.SERVER_PORT`, because every release tells its resources to the other servers.
 

@@ -163,7 +163,7 @@ impl Installed {
     }
 
     /// Takes the configuration on record as soon as its package is here; until then the former one counts. New time-outs, variables and
-    /// scripts apply from the next run of a script, new addresses at once, and checkers as `core/app/checker_change.rs` says.
+    /// scripts apply from the next run of a script, new addresses at once, and checkers as `crates/node-core/src/app/checker_change.rs` says.
     pub(super) fn take_configuration(
         &mut self,
         cx: &Context,

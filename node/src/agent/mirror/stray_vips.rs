@@ -152,7 +152,7 @@ mod tests {
     use consensus::state::{Incarnation, MemberKind, ServerId};
 
     use super::*;
-    use crate::core::mirror::goal::tests::record;
+    use crate::services::story::record;
 
     const ME: ServerId = ServerId(1);
 

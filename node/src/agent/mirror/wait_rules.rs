@@ -106,7 +106,7 @@ mod tests {
     use consensus::state::ServerId;
 
     use super::*;
-    use crate::core::mirror::goal::tests::record;
+    use crate::services::story::record;
 
     /// Goal: a secondary whose primary is lost does not start the application without a path of `<tocheck>`, unless that primary has reached it.
     #[test]

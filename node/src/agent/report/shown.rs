@@ -371,7 +371,7 @@ mod tests {
 
     use super::*;
     use crate::core::mirror::failed_copy::Failures;
-    use crate::core::mirror::goal::tests::record;
+    use crate::services::story::record;
 
     const ME: ServerId = ServerId(1);
     const PEER: ServerId = ServerId(2);

@@ -1,4 +1,4 @@
-//! The survey of this server: the facts from which `core/troubles/readiness.rs` tells whether it could take over.
+//! The survey of this server: the facts from which `crates/node-core/src/troubles/readiness.rs` tells whether it could take over.
 //!
 //! One task keeps the survey current, also while nobody watches. The reports carry it to the other members. `needs` reads what a package
 //! asks for, `machine` looks whether it is there, and `accepting` records the findings that an operator lives with.

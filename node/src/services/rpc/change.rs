@@ -5,29 +5,25 @@
 //! copy and the original. Nothing is proposed.
 
 use api::plan::{Line, Plan};
-use consensus::state::command::{
-    AddMember, CreateToken, DiscardDiverged, ReplaceMember, StepDown, TakeOver,
-};
+use consensus::state::command::{AddMember, CreateToken, DiscardDiverged, ReplaceMember};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use consensus::state::{
     AckMode, ClusterState, Command, MemberKind, MirrorRecord, ModuleName, Proposal, Rejection,
-    ServerId, StepDownReason, THIRD_VOTER, Wanted,
+    ServerId, THIRD_VOTER, Wanted,
 };
 use consensus::{Applied, ProposeError};
 
 use super::lookup::{APPLIED_HERE_MAX, CHANGE_DEADLINE, state_for_change};
 use super::refusal::{NO_MAJORITY, Refusal, not_proposed};
+use crate::core::cluster::forecast::follow;
 use crate::core::troubles::{stopped_by_voter, test_results_of};
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
 use crate::services::farm::risks::farm_risks;
 use crate::services::module::copies::diverged::risk_of_filling;
 use crate::services::module::status::explain::headline;
-
-/// Steps that servers take by themselves, followed in a dry run.
-const FOLLOWED_MAX: usize = 4;
 
 /// The commands of one verb, made or only shown.
 pub(crate) struct VerbChange<'a> {
@@ -66,7 +62,7 @@ impl Trial {
 
     fn apply(&mut self, proposal: &Proposal) -> Result<(), Rejection> {
         self.after.apply(self.index, proposal)?;
-        follow(&mut self.after, self.index);
+        follow(&mut self.after, self.index, unix_ms());
         Ok(())
     }
 
@@ -255,53 +251,6 @@ fn new_votes(before: &ClusterState, after: &ClusterState) -> Vec<Line> {
         }
     })
     .collect()
-}
-
-/// Makes the changes that servers make by themselves after a person has changed what is wanted of them.
-pub(crate) fn follow(state: &mut ClusterState, index: u64) {
-    for _ in 0..FOLLOWED_MAX {
-        let Some(command) = state
-            .modules
-            .values()
-            .find_map(|record| next(state, record))
-        else {
-            return;
-        };
-        let proposal = Proposal {
-            command,
-            author: "the servers".to_owned(),
-            evidence: String::new(),
-            at_unix_ms: unix_ms(),
-        };
-        if state.apply(index, &proposal).is_err() {
-            return;
-        }
-    }
-}
-
-fn next(state: &ClusterState, record: &MirrorRecord) -> Option<Command> {
-    let is_up = |server: ServerId| state.members.get(&server).is_some_and(|m| !m.is_down);
-    match record.primary {
-        Some(primary) if record.wanted_on(primary) == Wanted::Stopped && is_up(primary) => {
-            Some(Command::StepDown(StepDown {
-                module: record.name.clone(),
-                epoch: record.epoch,
-                server: primary,
-                reason: StepDownReason::Stopped,
-            }))
-        }
-        Some(_) => None,
-        None => {
-            let may_lead =
-                |server: &ServerId| record.wanted_on(*server) == Wanted::Started && is_up(*server);
-            let server = record.in_sync.iter().copied().find(may_lead)?;
-            Some(Command::TakeOver(TakeOver {
-                module: record.name.clone(),
-                epoch: record.epoch,
-                server,
-            }))
-        }
-    }
 }
 
 /// The risk of a command that the difference between two states does not show.

@@ -1,5 +1,5 @@
 //! Brings a virtual address to this server and keeps it here. The thread asks the LAN first, adds the address when it is free, and then
-//! goes on asking and listening. `core/vip/conflict.rs` decides; the thread of this file acts.
+//! goes on asking and listening. `crates/node-core/src/vip/conflict.rs` decides; the thread of this file acts.
 //!
 //! It is a thread of its own, so that no step of the agent delays the address, and no silent neighbour delays the agent. It starts before
 //! the copy is mounted, so that the answer is known when the address is wanted.

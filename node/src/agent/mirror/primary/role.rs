@@ -409,8 +409,8 @@ mod tests {
 
     use super::*;
     use crate::core::mirror::failed_copy::Failures;
-    use crate::core::mirror::goal::tests::record;
     use crate::core::replication::peer_sync::{Facts, Move, StreamState, next_move};
+    use crate::services::story::record;
 
     const ME: ServerId = ServerId(1);
     const PEER: ServerId = ServerId(2);

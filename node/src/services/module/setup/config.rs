@@ -529,7 +529,7 @@ fn risk_of_checkers(module: &ModuleName, old: &Package, new: &Package) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::app::checker_change::tests::package;
+    use crate::services::story::package;
 
     /// Goal: an operator is told to restart the application when that is needed, and only then.
     #[test]

@@ -400,7 +400,7 @@ mod tests {
     use api::peer::v1::EnrolRequest;
 
     use super::*;
-    use crate::core::app::checker_change::tests::package;
+    use crate::services::story::package;
 
     #[test]
     fn regression_a_joining_server_must_be_able_to_read_the_modules() {

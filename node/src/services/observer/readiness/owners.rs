@@ -1,4 +1,4 @@
-//! Adds what this server knows to the record of each module's owners (`core/cluster/owners.rs`).
+//! Adds what this server knows to the record of each module's owners (`crates/node-core/src/cluster/owners.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -104,7 +104,9 @@ fn regression_the_plan_without_the_witness_names_the_only_voter() {
 fn changing_nothing_risks_nothing() {
     let story = Story::mirrored();
     assert_eq!(risks(&story.state, &story.state), Vec::<String>::new());
-    assert!(next(&story.state, story.record()).is_none());
+    let mut followed = story.state.clone();
+    follow(&mut followed, story.index, 0);
+    assert_eq!(followed, story.state);
 }
 
 /// A plan left out what was applied between its making and its printing, and took names from another state.

@@ -1,0 +1,152 @@
+//! Decides whether a new configuration changes the checkers at once, or only with the application.
+//!
+//! An application that runs does not notice new variables or start scripts. A checker that is made for them would find it down, and a rule
+//! would restart it without anybody's wish.
+
+use std::collections::BTreeMap;
+
+use module::{Checker, Configuration, Package, Probe, When};
+
+/// What an application is started with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Launch {
+    variables: BTreeMap<String, String>,
+    files: blake3::Hash,
+    units: Vec<String>,
+    /// The package has the script `update`, which brings a change to the application that runs.
+    pub is_updated: bool,
+}
+
+impl Launch {
+    /// What the application of this package is started with.
+    pub fn of(package: &Package) -> Launch {
+        let Configuration { user, watching, .. } = package.configuration();
+        let counts = |file: &str| match file.strip_prefix("bin/") {
+            Some(name) => {
+                let watches = watching.programs().any(|(program, _)| program == name);
+                !(watches || name.starts_with("stop_") || name == "poststop")
+            }
+            None => file.starts_with("conf/") && file != "conf/userconfig.xml",
+        };
+        let mut files = blake3::Hasher::new();
+        for (name, bytes) in package.files().filter(|(name, _)| counts(name)) {
+            files.update(name.as_bytes());
+            files.update(blake3::hash(bytes).as_bytes());
+        }
+        Launch {
+            variables: user
+                .iter()
+                .flat_map(|user| user.variables.clone())
+                .collect(),
+            files: files.finalize(),
+            units: package.configuration().units.names.clone(),
+            is_updated: package.files().any(|(name, _)| name == "bin/update"),
+        }
+    }
+
+    /// In words, what an application that was started with this lacks of `next`.
+    pub fn lacks(&self, next: &Launch) -> Option<&'static str> {
+        if self.variables != next.variables {
+            Some("other variables")
+        } else if self.units != next.units {
+            Some("other units")
+        } else {
+            (self.files != next.files).then_some("other scripts or files")
+        }
+    }
+
+    /// True when the checkers `old` must go on to watch an application that was started with this, although `next` comes with `new`.
+    pub fn keeps_checkers(&self, next: &Launch, old: &[Checker], new: &[Checker]) -> bool {
+        // A program gets the variables, too.
+        let is_program = |checker: &Checker| matches!(checker.probe, Probe::Custom { .. });
+        let is_affected = changed(old, new).next().is_some() || of_application(new).any(is_program);
+        is_affected && self.lacks(next).is_some() && !next.is_updated
+    }
+}
+
+/// The checkers of `new` that look at the application, and that `old` does not have like that.
+pub fn changed<'a>(old: &'a [Checker], new: &'a [Checker]) -> impl Iterator<Item = &'a Checker> {
+    of_application(new).filter(|checker| !old.contains(checker))
+}
+
+/// The others look at what surrounds it, or at addresses, which change at once.
+fn of_application(checkers: &[Checker]) -> impl Iterator<Item = &Checker> {
+    checkers.iter().filter(|checker| {
+        checker.when != When::Pre
+            && matches!(
+                checker.probe,
+                Probe::Tcp { .. } | Probe::Process(_) | Probe::Unit { .. } | Probe::Custom { .. }
+            )
+    })
+}
+
+/// The checkers `old`, for an application that stays while its addresses change: each port is looked for at the host that `new` names.
+pub fn at_new_hosts(old: &[Checker], new: &[Checker], gone: &[String]) -> Vec<Checker> {
+    let mut kept = old.to_vec();
+    for checker in &mut kept {
+        let successor = new.iter().find(|each| each.resource == checker.resource);
+        if let Probe::Tcp { host, .. } = &mut checker.probe
+            && let Some(Probe::Tcp { host: moved, .. }) = successor.map(|each| &each.probe)
+            && gone.contains(host)
+        {
+            host.clone_from(moved);
+        }
+    }
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use crate::story::package;
+
+    fn checkers(package: &Package) -> &[Checker] {
+        &package.configuration().watching.checkers
+    }
+
+    fn keeps(old: &Package, new: &Package) -> bool {
+        Launch::of(old).keeps_checkers(&Launch::of(new), checkers(old), checkers(new))
+    }
+
+    #[test]
+    fn regression_a_checker_changes_when_the_application_does() {
+        let (old, port) = (package(&[], &[]), ("5432", "5433"));
+        assert!(keeps(&old, &package(&[port], &[])));
+        let only_checker = ("port=\"%PORT%", "port=\"5433");
+        assert!(keeps(
+            &old,
+            &package(&[only_checker], &[("conf/db.conf", "5433")])
+        ));
+        assert!(!keeps(&old, &package(&[only_checker], &[])), "it was wrong");
+        assert!(!keeps(&old, &package(&[port], &[("bin/update", "reload")])));
+        assert!(!keeps(&old, &package(&[], &[("bin/start_prim", "fast")])));
+    }
+
+    #[test]
+    fn a_program_keeps_its_variables_and_is_mended_at_once() {
+        let custom = ("<check>", r#"<check><custom ident="a" exec="look"/>"#);
+        let old = package(&[custom], &[("bin/look", "wrong")]);
+        assert!(!keeps(&old, &package(&[custom], &[("bin/look", "right")])));
+        let variable = ("value=\"%PORT%", "value=\"1");
+        assert!(keeps(
+            &old,
+            &package(&[custom, variable], &[("bin/look", "wrong")])
+        ));
+    }
+
+    #[test]
+    fn a_port_that_stays_follows_its_address() {
+        let address = ("10.0.0.100", "10.0.0.101");
+        let (old, new) = (
+            package(&[], &[]),
+            package(&[address, ("5432", "5433")], &[]),
+        );
+        let kept = |gone: &[String]| at_new_hosts(checkers(&old), checkers(&new), gone);
+        assert_eq!(
+            kept(&["10.0.0.100".to_owned()]),
+            checkers(&package(&[address], &[]))
+        );
+        assert_eq!(kept(&[]), checkers(&old));
+    }
+}

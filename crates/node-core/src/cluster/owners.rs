@@ -1,0 +1,185 @@
+//! The record of the names that the numbers in a module's files and ACLs stand for.
+//!
+//! Files are replicated with numbers. When the servers name one differently, the present primary is no authority, because the file may be
+//! from before a failover. So a name is recorded when its server assigns the number, or when both servers agree on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::peer::v1::Owner;
+use consensus::state::{ClusterState, ServerId};
+use protect::accounts::{Kind, Names};
+use serde::{Deserialize, Serialize};
+
+use super::maintenance::JsonDocument;
+
+/// For one module. The numbers of services are the lowest.
+const RECORDED_MAX: usize = 2048;
+
+/// Number, kind and name.
+pub type Accounts = BTreeSet<(u32, Kind, String)>;
+
+/// By installation.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Owners {
+    pub modules: BTreeMap<u64, OwnerRecord>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OwnerRecord {
+    recorded: Accounts,
+    /// By server, the names that it has for other numbers of the files, or instead of the recorded ones.
+    proposed: BTreeMap<u64, Accounts>,
+}
+
+/// Which of two servers has the right number for each account.
+#[derive(Debug, Default, PartialEq)]
+pub struct Verdict {
+    /// For each server, the recorded accounts that only it has.
+    pub right: [Names; 2],
+    /// For each server, its names of the numbers that are not recorded and that the other one names differently.
+    pub undecided: [Names; 2],
+}
+
+impl JsonDocument for Owners {
+    const NAME: &str = "owners";
+
+    fn prune(&mut self, state: &ClusterState) {
+        self.modules.retain(|installation, record| {
+            let mirror = state
+                .modules
+                .values()
+                .find(|it| it.installation == *installation);
+            record.proposed.retain(|server, _| {
+                mirror.is_some_and(|it| it.servers.contains(&ServerId(*server)))
+            });
+            mirror.is_some()
+        });
+    }
+}
+
+/// Those of a survey that have a name.
+pub fn accounts_of(owners: &[Owner]) -> Accounts {
+    let account = |it: &Owner| {
+        (
+            it.number,
+            if it.is_group { Kind::Group } else { Kind::User },
+            it.name.clone(),
+        )
+    };
+    owners
+        .iter()
+        .filter(|it| !it.name.is_empty())
+        .map(account)
+        .collect()
+}
+
+fn clash(one: &(u32, Kind, String), other: &(u32, Kind, String)) -> bool {
+    one.1 == other.1 && (one.0 == other.0 || one.2 == other.2)
+}
+
+impl OwnerRecord {
+    /// Adds what `server` knows: the accounts that it has `assigned` as the primary, and its names for the numbers that it has `found`.
+    pub fn report(&mut self, server: ServerId, assigned: &Accounts, found: &Accounts) {
+        for account in &(assigned - &self.recorded) {
+            if self.recorded.len() < RECORDED_MAX
+                && !self.recorded.iter().any(|it| clash(it, account))
+            {
+                self.recorded.insert(account.clone());
+            }
+        }
+        self.proposed.remove(&server.0);
+        // An account that was renamed or renumbered on both servers replaces its entry.
+        for agreed in self.proposed.values().flat_map(|it| it & found) {
+            self.recorded.retain(|it| !clash(it, &agreed));
+            if self.recorded.len() < RECORDED_MAX {
+                self.recorded.insert(agreed);
+            }
+        }
+        self.proposed.insert(server.0, found.clone());
+        self.proposed.retain(|_, accounts| {
+            accounts.retain(|it| !self.recorded.contains(it));
+            !accounts.is_empty()
+        });
+    }
+
+    /// `found` is as in [`OwnerRecord::report`], for each server.
+    pub fn judge(&self, found: [&Accounts; 2]) -> Verdict {
+        let mut verdict = Verdict::default();
+        for (side, (own, other)) in [(found[0], found[1]), (found[1], found[0])]
+            .into_iter()
+            .enumerate()
+        {
+            for account @ (number, kind, name) in own.difference(other) {
+                let rival = other.iter().find(|it| (it.0, it.1) == (*number, *kind));
+                if self.recorded.contains(account) {
+                    verdict.right[side].insert((*kind, name.clone()));
+                } else if rival.is_some_and(|it| !self.recorded.contains(it)) {
+                    verdict.undecided[side].insert((*kind, name.clone()));
+                }
+            }
+        }
+        verdict
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn users(all: &[(u32, &str)]) -> Accounts {
+        all.iter()
+            .map(|(number, name)| (*number, Kind::User, (*name).to_owned()))
+            .collect()
+    }
+
+    fn names(all: &[&str]) -> Names {
+        all.iter()
+            .map(|it| (Kind::User, (*it).to_owned()))
+            .collect()
+    }
+
+    #[test]
+    fn the_server_that_assigned_a_number_stays_right_after_a_failover() {
+        let (first, second) = (
+            users(&[(1000, "payroll"), (1001, "sales")]),
+            users(&[(1000, "sales"), (1001, "payroll")]),
+        );
+        let (mut record, both) = (OwnerRecord::default(), names(&["payroll", "sales"]));
+        record.report(ServerId(2), &users(&[]), &second);
+        assert_eq!(
+            record.judge([&first, &second]),
+            Verdict {
+                undecided: [both.clone(), both.clone()],
+                ..Verdict::default()
+            }
+        );
+        record.report(ServerId(1), &first, &first);
+        record.report(ServerId(2), &second, &second);
+        assert_eq!(
+            record.judge([&second, &first]),
+            Verdict {
+                right: [names(&[]), both],
+                ..Verdict::default()
+            }
+        );
+    }
+
+    #[test]
+    fn the_sample_opens_and_follows_a_rename_on_both_servers() {
+        let sample = r#"{"modules":{"7":{"recorded":[[1000,"User","sales"]],"proposed":{"1":[[1000,"User","shop"]]}}}}"#;
+        let mut record = serde_json::from_str::<Owners>(sample).unwrap().modules[&7].clone();
+        let renamed = users(&[(1000, "shop")]);
+        record.report(ServerId(1), &renamed, &renamed);
+        assert_eq!(record.recorded, users(&[(1000, "sales")]));
+        record.report(ServerId(2), &users(&[]), &renamed);
+        assert_eq!(
+            record,
+            OwnerRecord {
+                recorded: renamed,
+                ..OwnerRecord::default()
+            }
+        );
+    }
+}

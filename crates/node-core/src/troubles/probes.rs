@@ -1,0 +1,7 @@
+//! What the observations of one server prove about a module. `services/observer/probes` makes them, and `troubles/health.rs` combines
+//! the results of all servers.
+
+pub mod application;
+pub mod interruption;
+pub mod network;
+pub mod tablespaces;

@@ -1,0 +1,114 @@
+//! What the checkers of a module prove about its application.
+
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use api::peer::v1::ProbeOutcome::{Confirmed, Failed, NotChecked, Pending, Unknown};
+use api::peer::v1::ProbeResult;
+use checkers::Resource;
+use module::{Action, Checker, Configuration, Probe, ResourceName, ResourceState, When};
+
+/// The ports at virtual IPs that `checkers` name.
+pub fn endpoints(checkers: &[Checker], addresses: &[IpAddr]) -> Vec<SocketAddr> {
+    let mut found = Vec::new();
+    for checker in checkers {
+        if let Probe::Tcp { host, port, .. } = &checker.probe {
+            let hosts = host
+                .trim_matches(['[', ']'])
+                .split(',')
+                .filter_map(|it| it.parse().ok());
+            found.extend(
+                hosts
+                    .filter(|ip| addresses.contains(ip))
+                    .map(|ip| SocketAddr::new(ip, *port)),
+            );
+        }
+    }
+    found
+}
+
+/// A checker counts if it probes a virtual IP, or if its failure has consequences for the application. Others may be only informative.
+pub fn evaluate(
+    configuration: &Configuration,
+    checkers: &[Checker],
+    resources: &BTreeMap<ResourceName, Resource>,
+) -> ProbeResult {
+    let states = LazyCell::new(|| {
+        resources
+            .iter()
+            .map(|(name, it)| (name.clone(), it.state))
+            .collect::<checkers::States>()
+    });
+    let addresses = configuration.addresses();
+    let has_consequences = |checker: &Checker| {
+        let mut rules = configuration.watching.rules.iter();
+        rules.any(|rule| {
+            rule.action != Action::Wait && checkers::acts_if_down(rule, &checker.resource, &states)
+        })
+    };
+    let counts = |checker: &&Checker| {
+        matches!(checker.when, When::Prim | When::Both)
+            && matches!(
+                checker.probe,
+                Probe::Tcp { .. } | Probe::Process(_) | Probe::Unit { .. } | Probe::Custom { .. }
+            )
+            && (!endpoints(std::slice::from_ref(checker), &addresses).is_empty()
+                || has_consequences(checker))
+    };
+    let results = checkers.iter().filter(counts).filter_map(|checker| {
+        let resource = resources.get(&checker.resource)?;
+        let proves = checker.has_protocol() || matches!(checker.probe, Probe::Custom { .. });
+        let (rank, outcome) = match resource.state {
+            ResourceState::Down => (3, Failed),
+            _ if resource.is_overdue() => (2, Unknown),
+            ResourceState::Init if checker.has_protocol() => (1, Pending),
+            ResourceState::Up if proves => (0, Confirmed),
+            ResourceState::Up | ResourceState::Init | ResourceState::Unknown => return None,
+        };
+        let detail = match resource.detail.as_str() {
+            _ if outcome == Pending => format!("{} has not succeeded yet", checker.resource),
+            "" => format!("{} is {}", checker.resource, resource.state),
+            detail => detail.to_owned(),
+        };
+        Some((rank, outcome.with(detail)))
+    });
+    match results.max_by_key(|(rank, _)| *rank) {
+        Some((_, result)) => result,
+        None => NotChecked.with("no checker would detect a hang; add <tcp> with a protocol"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ResourceState::{Down, Init, Up};
+
+    #[test]
+    fn only_a_response_confirms_and_only_a_checker_of_the_application_fails() {
+        let port = r#"<tcp ident="a"><to addr="10.0.0.9" port="1"/></tcp>"#;
+        let probe = r#"<tcp ident="a" protocol="http"><to addr="10.0.0.9" port="1"/></tcp>"#;
+        let informative = r#"<custom ident="a" exec="a"/>"#;
+        let gateway = r#"<ping ident="a"><to addr="10.0.0.1"/></ping>"#;
+        for (checker, state, expected) in [
+            (probe, Up, Confirmed),
+            (probe, Init, Pending),
+            (probe, Down, Failed),
+            (port, Up, NotChecked),
+            (port, Init, NotChecked),
+            (port, Down, Failed),
+            (informative, Down, NotChecked),
+            (gateway, Down, NotChecked),
+        ] {
+            let text = format!(
+                r#"<safe><service mode="light"><user/><check>{checker}</check></service></safe>"#
+            );
+            let configuration = Configuration::parse(&text).unwrap().0;
+            let checkers = &configuration.watching.checkers;
+            let resources = checkers::Resources::new([checkers[0].resource.clone()]);
+            resources.show(&checkers[0].resource, state, "");
+            let result = evaluate(&configuration, checkers, &resources.snapshot());
+            assert_eq!(result.outcome(), expected, "{checker} {state}");
+        }
+    }
+}
