@@ -26,6 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
+use store::StateFile;
 
 use anyhow::Context as _;
 use arc_swap::ArcSwapOption;
@@ -50,7 +51,6 @@ use crate::paths::{self, Paths};
 use crate::security::{Identity, Security};
 use crate::shell::addresses::{pin_neighbours, remove_leftovers};
 use crate::shell::cgroup::Cgroup;
-use crate::shell::durable_file::replace_durably;
 use crate::shell::scripts::write_safekit;
 use crate::shell::watchdog::{Before, Watchdog};
 
@@ -391,7 +391,7 @@ impl Daemon {
         let knowledge = recalled.knowledge;
         check_run(knowledge, incarnation)?;
         let enrolled = self.paths.identity().join("enrolled");
-        let is_new = !enrolled.exists();
+        let is_new = !StateFile::new(&enrolled).exists()?;
         let tiebreakers = tiebreaker::Client::new(tiebreaker::Proxies::from_environment());
         let consensus = Consensus::start(Options {
             me: ServerId(identity.server_id),
@@ -474,7 +474,7 @@ impl Daemon {
         enrolled: &Path,
         author: &str,
     ) -> anyhow::Result<(BTreeSet<SocketAddr>, String)> {
-        replace_durably(enrolled, b"")?;
+        StateFile::new(enrolled).write(b"")?;
         let (listens_at, failures) = self
             .listen(member, security, &member.identity.addresses)
             .await?;
@@ -626,19 +626,9 @@ impl Daemon {
 
     /// Numbers this start. The number is durable before this daemon uses it.
     fn next_incarnation(&self) -> io::Result<Incarnation> {
-        let path = self.paths.state().join("incarnation");
-        let last: u64 = match fs::read_to_string(&path) {
-            Ok(text) => text.trim().parse().map_err(|_| {
-                io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!("{} is damaged", path.display()),
-                )
-            })?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-            Err(error) => return Err(error),
-        };
-        let next = Incarnation(last + 1);
-        replace_durably(&path, next.0.to_string().as_bytes())?;
+        let file = StateFile::new(self.paths.state().join("incarnation"));
+        let next = Incarnation(file.parse::<u64>()?.unwrap_or(0) + 1);
+        file.write(next.0.to_string())?;
         Ok(next)
     }
 }

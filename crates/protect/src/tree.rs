@@ -1,11 +1,12 @@
 //! File system helpers.
 
 use std::fs::{self, File, Metadata};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use mountinfo::Mount;
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+use store::StateFile;
 
 use crate::error::{Context as _, Error, Result};
 
@@ -133,21 +134,15 @@ pub(crate) fn is_local(mount: &Mount) -> bool {
 
 /// Replaces a file of root atomically and durably, and creates its directory.
 pub(crate) fn replace(path: &Path, content: &[u8]) -> Result<()> {
-    let write = || {
-        let new = path.with_extension("sidekick-new");
-        fs::create_dir_all(parent(path))?;
-        let mut file = File::create(&new)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(new, path)
-    };
-    write().at("write", path)?;
-    sync_parent(path).and(sync_parent(parent(path)))
+    let file = StateFile::new(path).with_mode(0o644);
+    fs::create_dir_all(parent(path))
+        .and_then(|()| file.write(content))
+        .at("write", path)?;
+    sync_parent(parent(path))
 }
 
 pub(crate) fn remove(path: &Path) -> Result<()> {
-    fs::remove_file(path).at("remove", path)?;
-    sync_parent(path)
+    StateFile::new(path).remove().at("remove", path)
 }
 
 pub(crate) fn sync_parent(path: &Path) -> Result<()> {

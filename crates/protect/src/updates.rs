@@ -7,7 +7,7 @@ mod dpkg;
 mod finish;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -93,10 +93,8 @@ impl Updates {
     /// Reads the file below `root`.
     pub fn read(root: &Path) -> Result<Updates> {
         let path = root.join(FILE);
-        match tree::unless_missing(fs::read(&path)).at("read", &path)? {
-            Some(bytes) => serde_json::from_slice(&bytes).at("read", &path),
-            None => Ok(Updates::default()),
-        }
+        let updates = store::StateFile::new(&path).read_json().at("read", &path)?;
+        Ok(updates.unwrap_or_default())
     }
 
     /// Changes the file durably, under a lock, because `skcli` changes it too. Returns the new content.

@@ -23,6 +23,7 @@ mod isolated;
 mod open;
 pub mod reserve;
 mod sealed;
+mod state_file;
 mod store;
 mod tree;
 
@@ -31,5 +32,6 @@ pub use error::{BindError, OpenError, StoreError};
 pub use identity::{FORMAT_VERSION, StoreHistory, StoreIdentity};
 pub use isolated::{IsolatedTree, Record, TreeVersion, Updates, serve_if_child};
 pub use sealed::{Seal, read_sealed};
+pub use state_file::{StateFile, unless_missing};
 pub use store::{Pending, Store};
 pub use tree::{KEY_BYTES_MAX, Records, Tree, VALUE_BYTES_MAX};

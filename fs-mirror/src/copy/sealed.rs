@@ -1,9 +1,10 @@
 //! Small files that must be whole or as they were: magic with version, content, checksum. Replaced by write, fsync, rename and fsync of
 //! the directory.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
+
+use store::StateFile;
 
 const MAGIC_BYTES: usize = 8;
 const CHECKSUM_BYTES: usize = 4;
@@ -34,14 +35,13 @@ pub(super) fn read(
     magic: &[u8; MAGIC_BYTES],
 ) -> Result<Option<Vec<u8>>, SealedError> {
     let path = directory.join(name);
-    match fs::read(&path) {
-        Ok(bytes) => match unseal(&bytes, magic) {
-            Some(content) => Ok(Some(content.to_vec())),
-            None => Err(SealedError::Damaged(path)),
-        },
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(failed("read", &path)(source)),
-    }
+    let sealed = StateFile::new(&path)
+        .read()
+        .map_err(failed("read", &path))?;
+    let content = sealed.map(|bytes| unseal(&bytes, magic).map(<[u8]>::to_vec));
+    content
+        .map(|it| it.ok_or(SealedError::Damaged(path)))
+        .transpose()
 }
 
 /// Durable on return.
@@ -51,16 +51,9 @@ pub(super) fn replace(
     magic: &[u8; MAGIC_BYTES],
     content: &[u8],
 ) -> Result<(), SealedError> {
-    let (path, fresh) = (directory.join(name), directory.join(format!("{name}.new")));
-    store::reserve::make_room(directory);
-    let mut file = File::create(&fresh).map_err(failed("create", &fresh))?;
-    file.write_all(&seal(magic, content))
-        .map_err(failed("write", &fresh))?;
-    file.sync_all().map_err(failed("sync", &fresh))?;
-    fs::rename(&fresh, &path).map_err(failed("replace", &path))?;
-    File::open(directory)
-        .and_then(|directory| directory.sync_all())
-        .map_err(failed("sync", directory))
+    let file = StateFile::new(directory.join(name));
+    file.write(seal(magic, content))
+        .map_err(failed("write", file.path()))
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SealedError {

@@ -11,6 +11,7 @@ use evidence::Cause;
 use module::{Boot, Service};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
+use store::StateFile;
 use tokio::time::timeout;
 
 use super::PROPOSAL_DEADLINE;
@@ -18,7 +19,6 @@ use super::checks::remote::{AskServer, RemoteStatus};
 use crate::core::cluster::maintenance;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
-use crate::shell::durable_file::replace_durably;
 
 /// Why a module does not start yet after a boot.
 #[derive(Debug, thiserror::Error)]
@@ -167,7 +167,7 @@ impl Marks {
         let last = read(&self.of_module)?;
         let (last, has_booted) = match &last {
             None => {
-                replace_durably(&self.of_module, boot.as_bytes())?;
+                StateFile::new(&self.of_module).write(boot.as_bytes())?;
                 (boot.as_str(), false)
             }
             Some(mark) => match mark.strip_suffix(HAS_BOOTED) {
@@ -184,7 +184,7 @@ impl Marks {
     }
 
     fn note(&self, boot: &str) -> io::Result<()> {
-        replace_durably(&self.of_module, format!("{boot}{HAS_BOOTED}").as_bytes())
+        StateFile::new(&self.of_module).write(format!("{boot}{HAS_BOOTED}").as_bytes())
     }
 
     fn name_of_boot(&self) -> io::Result<String> {
@@ -193,18 +193,15 @@ impl Marks {
             return Ok(name);
         }
         let name = format!("{:016x}", rand::random::<u64>());
-        replace_durably(&self.of_machine, name.as_bytes())?;
+        StateFile::new(&self.of_machine).write(name.as_bytes())?;
         Ok(name)
     }
 }
 
 fn read(path: &Path) -> io::Result<Option<String>> {
-    match fs::read_to_string(path) {
-        Ok(name) if !name.is_empty() => Ok(Some(name)),
-        Ok(_cut_off) => Ok(None),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
+    Ok(StateFile::new(path)
+        .parse::<String>()?
+        .filter(|it| !it.is_empty()))
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 //! that was removed.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,13 +9,13 @@ use std::time::Duration;
 
 use consensus::OpenError;
 use consensus::state::{ClusterState, Incarnation, MemberKind, ServerId, THIRD_VOTER};
+use store::StateFile;
 
 use super::clones::{CloneGuard, note_run, superseded, way_out_of_clone};
 use super::{Daemon, StartError};
 use crate::member::Member;
 use crate::membership::rejoin_check::{PeerKnowledge, Recalled, is_enough, recall};
 use crate::security::{Identity, Known};
-use crate::shell::durable_file::replace_durably;
 
 /// Pause before this member asks the others again what they remember of it.
 const RECALL_AGAIN: Duration = Duration::from_millis(200);
@@ -40,7 +39,7 @@ impl Daemon {
         author: &str,
     ) -> anyhow::Result<()> {
         // An unfit member stays unfit: the next start has another number, and the others may have forgotten this one by then.
-        if let Ok(why) = fs::read_to_string(self.unfit_note()) {
+        if let Some(why) = StateFile::new(self.unfit_note()).parse::<String>()? {
             tracing::error!(why, "this server does not take part in the cluster");
             self.unfit.store(Some(Arc::new(why)));
             return Ok(());
@@ -50,7 +49,7 @@ impl Daemon {
             Err(error) if is_unfit(&error) => {
                 let why = format!("{error:#}");
                 if is_unfit_for_good(&error) {
-                    replace_durably(&self.unfit_note(), why.as_bytes())?;
+                    StateFile::new(self.unfit_note()).write(why.as_bytes())?;
                 }
                 tracing::error!(
                     why,
@@ -88,7 +87,7 @@ impl Daemon {
         member.set_out();
         parting.tell();
         let why = parting.why();
-        if let Err(error) = replace_durably(&self.unfit_note(), why.as_bytes()) {
+        if let Err(error) = StateFile::new(self.unfit_note()).write(why.as_bytes()) {
             tracing::error!(%error, "could not save that this server must not take part: after a restart another member has to say so again");
         }
         self.unfit.store(Some(Arc::new(why)));

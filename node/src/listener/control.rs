@@ -14,8 +14,6 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::UnixListenerStream;
 
-use crate::shell::durable_file::remove_if_exists;
-
 /// Its members may command the daemon.
 const GROUP: &str = "sidekick";
 /// The group of `skconsole`, whose calls are checked one by one.
@@ -83,7 +81,8 @@ impl ControlSocket {
         // Create the socket under another name and rename it when its permissions are right. So nobody else can open it at any time, and
         // the old socket is replaced at once.
         let fresh = path.with_file_name(".new");
-        remove_if_exists(&fresh).map_err(failed("replace the unfinished socket beside"))?;
+        store::unless_missing(std::fs::remove_file(&fresh))
+            .map_err(failed("replace the unfinished socket beside"))?;
         let listener = UnixListener::bind(&fresh).map_err(failed("create"))?;
         protect(&fresh, group_id(group))
             .and_then(|()| fs::rename(&fresh, path))
@@ -128,7 +127,7 @@ struct SocketFile {
 impl Drop for SocketFile {
     fn drop(&mut self) {
         // If the file stays behind, the next start replaces it.
-        let _ = remove_if_exists(&self.path);
+        let _ = store::unless_missing(std::fs::remove_file(&self.path));
     }
 }
 

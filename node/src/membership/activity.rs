@@ -9,12 +9,12 @@ use std::{fs, io};
 use consensus::state::{Epoch, Incarnation, ModuleName};
 use fs_mirror::tick::until_tick;
 use parking_lot::Mutex;
+use store::StateFile;
 
 use crate::core::cluster::activity::{Activity, ActivityRecord, Situation};
 use crate::daemon::end_without_log;
 use crate::member::{Member, unix_ms};
 use crate::paths::Paths;
-use crate::shell::durable_file::replace_durably;
 
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -99,12 +99,8 @@ fn update(member: &Member, change: impl FnOnce(&mut Activity)) -> io::Result<()>
 
 /// A full disk must not stop the service, so a record that cannot be replaced is removed. Every lone copy then counts as written to.
 fn save(paths: &Paths, record: &ActivityRecord) -> io::Result<()> {
-    let path = path(paths);
-    replace_durably(&path, &serde_json::to_vec(record)?).or_else(|_| match fs::remove_file(&path) {
-        Ok(()) => fs::File::open(paths.identity())?.sync_all(),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
-    })
+    let file = StateFile::new(path(paths));
+    file.write_json(record).or_else(|_| file.remove())
 }
 
 fn path(paths: &Paths) -> PathBuf {

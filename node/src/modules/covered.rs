@@ -13,9 +13,9 @@ use anyhow::Context as _;
 use consensus::state::ModuleName;
 use fs_mirror::{Copy, CopyGroup, mount};
 use serde::{Deserialize, Serialize};
+use store::StateFile;
 
 use crate::paths::Paths;
-use crate::shell::durable_file::replace_durably;
 
 /// A directory, and what distinguishes it from the mount point of a missing disk. Device numbers may change at boot.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -45,11 +45,11 @@ impl Entry {
 
 /// The list of one module.
 #[derive(Clone)]
-pub(crate) struct CoveredList(PathBuf);
+pub(crate) struct CoveredList(StateFile);
 
 impl CoveredList {
     pub(crate) fn of(paths: &Paths, module: &ModuleName) -> CoveredList {
-        CoveredList(paths.module(module).join("covered.json"))
+        CoveredList(StateFile::new(paths.module(module).join("covered.json")))
     }
 
     /// Lists the directories of `copies` durably, and uncovers those that the module has no more.
@@ -68,15 +68,14 @@ impl CoveredList {
         {
             mount::uncover(&old.path)?;
         }
-        replace_durably(&self.0, &serde_json::to_vec(&entries)?)
-            .with_context(|| format!("write {}", self.0.display()))
+        self.0
+            .write_json(&entries)
+            .with_context(|| format!("write {}", self.0.path().display()))
     }
 
     fn read(&self) -> anyhow::Result<Vec<Entry>> {
-        match fs::read(&self.0).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            entries => entries.with_context(|| format!("read {}", self.0.display())),
-        }
+        let entries = self.0.read_json().map(Option::unwrap_or_default);
+        entries.with_context(|| format!("read {}", self.0.path().display()))
     }
 
     /// Covers the directories that are present. A cover on the mount point of a missing disk would keep systemd from mounting it.
@@ -104,9 +103,7 @@ impl CoveredList {
 
     /// Uncovers the directories and removes the list, because the module is stopped.
     pub(crate) fn release(&self) {
-        if self.0.exists()
-            && let Err(error) = self.uncover().and_then(|()| Ok(fs::remove_file(&self.0)?))
-        {
+        if let Err(error) = self.uncover().and_then(|()| Ok(self.0.remove()?)) {
             tracing::warn!(
                 "a directory of a stopped module may stay covered; `findmnt --source sidekick` shows it, and `umount -l` uncovers it: {error:#}"
             );
@@ -125,7 +122,9 @@ mod tests {
 
     #[test]
     fn the_stored_list_is_read() {
-        let list = CoveredList(Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/covered.json"));
+        let list = CoveredList(StateFile::new(
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/covered.json"),
+        ));
         let entry = list.read().unwrap().remove(0);
         assert_eq!((entry.path, entry.inode), ("/srv/shop".into(), 131_074));
     }

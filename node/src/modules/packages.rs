@@ -9,10 +9,10 @@ use api::peer::v1::peer_client::PeerClient;
 use bytes::Bytes;
 use consensus::state::{ModuleName, PackageHash};
 use module::Package;
+use store::StateFile;
 
 use crate::member::Member;
 use crate::shell::blocking::blocking;
-use crate::shell::durable_file::replace_durably;
 
 /// Largest package, bytes.
 pub const PACKAGE_BYTES_MAX: usize = 16 << 20;
@@ -40,7 +40,7 @@ pub async fn keep(member: &Arc<Member>, bytes: Bytes) -> Result<PackageHash, Pac
     blocking(move || {
         let package = Package::read(&bytes).map_err(Box::new)?;
         let hash = PackageHash(package.hash());
-        replace_durably(&member.paths.package(&hash), &bytes)?;
+        StateFile::new(member.paths.package(&hash)).write(&bytes)?;
         Ok::<_, PackageUnavailable>(hash)
     })
     .await
@@ -51,11 +51,7 @@ pub async fn keep(member: &Arc<Member>, bytes: Bytes) -> Result<PackageHash, Pac
 /// # Errors
 /// The file cannot be read.
 pub fn read(path: &Path) -> io::Result<Option<Bytes>> {
-    match std::fs::read(path) {
-        Ok(bytes) => Ok(Some(Bytes::from(bytes))),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
+    Ok(StateFile::new(path).read()?.map(Bytes::from))
 }
 
 /// The bytes of a package: from this server, or fetched from another member and saved here.

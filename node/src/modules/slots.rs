@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 
 use consensus::state::MirrorRecord;
 use serde::{Deserialize, Serialize};
-
-use crate::shell::durable_file::replace_durably;
+use store::StateFile;
 
 const FILE: &str = "directories.json";
 
@@ -21,10 +20,7 @@ struct Slots {
 
 impl Slots {
     fn read(module_dir: &Path) -> io::Result<Option<Slots>> {
-        match std::fs::read(module_dir.join(FILE)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            read => Ok(Some(serde_json::from_slice(&read?)?)),
-        }
+        StateFile::new(module_dir.join(FILE)).read_json()
     }
 
     fn of(module_dir: &Path, installation: u64, present: &[String]) -> io::Result<Slots> {
@@ -98,7 +94,7 @@ pub(crate) fn add(module_dir: &Path, record: &MirrorRecord, added: Vec<String>) 
             .into_iter()
             .filter(|it| !record.directories.contains(it)),
     );
-    replace_durably(&module_dir.join(FILE), &serde_json::to_vec(&slots)?)
+    StateFile::new(module_dir.join(FILE)).write_json(&slots)
 }
 
 #[cfg(test)]

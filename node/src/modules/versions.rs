@@ -1,13 +1,12 @@
 //! The configurations that a module has had, so that an operator can go back. Each server of the module notes a configuration when it takes
 //! it; the packages themselves are kept by their hash.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use consensus::state::{ClusterState, EventKind, FarmEvent, Outline, PackageHash};
 use serde::{Deserialize, Serialize};
-
-use crate::shell::durable_file::replace_durably;
+use store::StateFile;
 
 /// The number of versions that are kept: the one in force and the five before it.
 const VERSIONS_MAX: usize = 6;
@@ -65,15 +64,11 @@ impl Version {
 /// # Errors
 /// The file cannot be read, or is damaged.
 pub fn load(directory: &Path) -> io::Result<Vec<Version>> {
-    match fs::read(directory.join(FILE)) {
-        Ok(bytes) => {
-            let mut versions: Vec<Version> = serde_json::from_slice(&bytes)?;
-            count(&mut versions);
-            Ok(versions)
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
+    let mut versions: Vec<Version> = StateFile::new(directory.join(FILE))
+        .read_json()?
+        .unwrap_or_default();
+    count(&mut versions);
+    Ok(versions)
 }
 
 /// Gives each version of a list, oldest first, a number above that of the one before it.
@@ -105,7 +100,7 @@ pub fn note(directory: &Path, version: Version) -> io::Result<()> {
     count(&mut versions);
     let surplus = versions.len().saturating_sub(VERSIONS_MAX);
     versions.drain(..surplus);
-    replace_durably(&directory.join(FILE), &serde_json::to_vec(&versions)?)
+    StateFile::new(directory.join(FILE)).write_json(&versions)
 }
 
 #[cfg(test)]
@@ -137,7 +132,7 @@ mod tests {
         // After a restart the event may be gone.
         note(dir.path(), version(1, 0, "p8"))?;
         assert_eq!(entries(dir.path())?, [3, 4, 5, 6, 7, 8]);
-        fs::write(dir.path().join(FILE), "damaged")?;
+        std::fs::write(dir.path().join(FILE), "damaged")?;
         note(dir.path(), version(9, 1, "p9"))?;
         assert_eq!(entries(dir.path())?, [9]);
         Ok(())
@@ -147,12 +142,12 @@ mod tests {
     fn a_stored_list_is_read() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
         let stored = r#"[{"entry":7,"at_unix_ms":9,"author":"ann","package":"0f"}]"#;
-        fs::write(dir.path().join("versions.json"), stored)?;
+        std::fs::write(dir.path().join("versions.json"), stored)?;
         let mut first = version(7, 9, "0f");
         first.number = 1;
         assert_eq!(load(dir.path())?, [first]);
         let stored = r#"[{"entry":7,"number":4,"at_unix_ms":9,"author":"ann","package":"0f"}]"#;
-        fs::write(dir.path().join("versions.json"), stored)?;
+        std::fs::write(dir.path().join("versions.json"), stored)?;
         assert_eq!(load(dir.path())?[0].number, 4);
         Ok(())
     }

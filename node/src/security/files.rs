@@ -1,12 +1,13 @@
 //! The files of an identity: private, and replaced as a whole or not at all.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
+use store::StateFile;
+
 use super::SecurityError;
-use crate::shell::durable_file::remove_if_exists;
 
 pub(super) const IDENTITY: &str = "identity.json";
 pub(super) const AUTHORITY_CERTIFICATE: &str = "ca.crt";
@@ -30,22 +31,9 @@ pub(super) fn make_folder(folder: &Path) -> Result<(), SecurityError> {
 /// Writes `folder/name` durably: after a power loss the file has the old content or the new one.
 pub(crate) fn write(folder: &Path, name: &str, content: &[u8]) -> Result<(), SecurityError> {
     let path = folder.join(name);
-    replace(folder, &path, content).map_err(SecurityError::io("write", &path))
-}
-
-fn replace(folder: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
-    let fresh = path.with_extension("new");
-    remove_if_exists(&fresh)?;
-    store::reserve::make_room(folder);
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&fresh)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&fresh, path)?;
-    File::open(folder)?.sync_all()
+    StateFile::new(&path)
+        .write(content)
+        .map_err(SecurityError::io("write", &path))
 }
 
 /// The text of `folder/name`; `None` when there is no such file.

@@ -7,7 +7,6 @@ pub mod addresses;
 pub mod announce;
 pub mod blocking;
 pub mod cgroup;
-pub(crate) mod durable_file;
 pub mod heap;
 pub mod open_files;
 pub mod process;

@@ -158,7 +158,10 @@ fn first_first_and_again() {
     assert_says(&refused.stderr, "does not expect s2");
 
     // s2 is added, and cannot keep its keys: the cluster is left as by a daemon that dies at that moment.
-    let obstacle = site.lab.root("s2").join("var/lib/sidekick/identity/ca.new");
+    let obstacle = site
+        .lab
+        .root("s2")
+        .join("var/lib/sidekick/identity/ca.crt.new");
     fs::create_dir_all(&obstacle).unwrap();
     let cut_off = site.try_run("s2", &format!("{apply} --wait 0"));
     assert_says(&cut_off.stderr, "ca.crt");

@@ -9,7 +9,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -169,9 +169,7 @@ impl Saver {
     pub(crate) fn on_promoted(&self) {
         self.cancel();
         let _noting = self.noting.lock();
-        let removed = fs::remove_file(self.state_dir.join(NOTE))
-            .and_then(|()| File::open(&self.state_dir)?.sync_all());
-        if let Err(error) = unless_missing(removed) {
+        if let Err(error) = store::StateFile::new(self.state_dir.join(NOTE)).remove() {
             tracing::warn!(%error, "could not remove {NOTE} in {}", self.state_dir.display());
         }
     }

@@ -8,11 +8,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use api::v1::{Counting, FailuresReply};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use store::StateFile;
 use tokio::task::JoinHandle;
 
 use crate::core::app::given_up::GivenUp;
 use crate::core::app::restart_limit::{DeathResponse, Limit, RestartLimit};
-use crate::shell::durable_file::replace_durably;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -49,9 +49,10 @@ impl CrashCount {
     /// Reads the notes of an earlier daemon. Unreadable notes count as none: at worst the agent starts an application once too often.
     pub(crate) fn load(module_dir: &Path) -> Self {
         let path = module_dir.join("deaths");
-        let notes = std::fs::read(&path)
+        let notes = StateFile::new(&path)
+            .read_json()
             .ok()
-            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
+            .flatten()
             .unwrap_or_default();
         Self {
             path,
@@ -144,7 +145,7 @@ impl CrashCount {
             let Some(content) = pending.content.lock().take() else {
                 return *is_kept;
             };
-            let written = replace_durably(&path, &content);
+            let written = StateFile::new(&path).write(&content);
             *is_kept = written.is_ok();
             if let Err(error) = written {
                 tracing::warn!(%error, "could not save the failure count of the application in {}", path.display());

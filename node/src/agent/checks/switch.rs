@@ -1,28 +1,28 @@
 //! The switch that keeps the failover rules of a module from acting on this server.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use crate::shell::durable_file::replace_durably;
+use store::StateFile;
 
 const OFF: &[u8] = b"off";
 const ON: &[u8] = b"on";
 
 /// A file in the directory of the module, so that the switch stays as it is over a restart of the daemon.
-pub(crate) struct CheckerSwitch(PathBuf);
+pub(crate) struct CheckerSwitch(StateFile);
 
 impl CheckerSwitch {
     pub(crate) fn of(module_dir: &Path) -> Self {
-        Self(module_dir.join("checkers"))
+        Self(StateFile::new(module_dir.join("checkers")))
     }
 
     /// Durable on return.
     pub(crate) fn write(&self, is_off: bool) -> std::io::Result<()> {
-        replace_durably(&self.0, if is_off { OFF } else { ON })
+        self.0.write(if is_off { OFF } else { ON })
     }
 
     /// The rules act when nobody has said anything, or when the file cannot be read.
     pub(crate) fn is_off(&self) -> bool {
-        std::fs::read(&self.0).is_ok_and(|text| text == OFF)
+        self.0.read().is_ok_and(|text| text.as_deref() == Some(OFF))
     }
 }
 

@@ -1,25 +1,26 @@
 //! With `failover="off"` only the server that led last may lead. Each server keeps for itself whether that is so.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use consensus::state::MirrorRecord;
 use module::Service;
+use store::StateFile;
 
 use super::context::Context;
 use crate::core::mirror::failover_off::is_chosen;
-use crate::shell::durable_file::replace_durably;
 
 /// A file that exists on the server that led last, or that an operator has chosen.
 pub(super) struct LastPrimary {
-    path: PathBuf,
+    file: StateFile,
     is_here: bool,
 }
 
 impl LastPrimary {
     pub(super) fn load(module_dir: &Path) -> Self {
-        let path = module_dir.join("led-last");
-        let is_here = path.exists();
-        Self { path, is_here }
+        let file = StateFile::new(module_dir.join("led-last"));
+        // In doubt, an operator must choose this server.
+        let is_here = file.exists().unwrap_or(false);
+        Self { file, is_here }
     }
 
     /// Durable on return.
@@ -29,11 +30,11 @@ impl LastPrimary {
         }
         self.is_here = is_here;
         let written = tokio::task::block_in_place(|| match is_here {
-            true => replace_durably(&self.path, b""),
-            false => std::fs::remove_file(&self.path),
+            true => self.file.write(""),
+            false => self.file.remove(),
         });
         if let Err(error) = written {
-            tracing::warn!(%error, "could not save in {} which server was primary last: after a restart of the daemon this server may wrongly wait or be promoted", self.path.display());
+            tracing::warn!(%error, "could not save in {} which server was primary last: after a restart of the daemon this server may wrongly wait or be promoted", self.file.path().display());
         }
     }
 

@@ -1,45 +1,45 @@
 //! A secondary that stops after the primary, when the module is stopped everywhere.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use consensus::state::command::SetWanted;
 use consensus::state::{Command, Wanted};
 use evidence::Cause;
+use store::StateFile;
 use tokio::sync::oneshot;
 
 use super::context::Context;
 use crate::agent::PROPOSAL_DEADLINE;
 use crate::core::mirror::planner::Planner;
 use crate::core::mirror::stop_order::StopLast;
-use crate::shell::durable_file::{remove_if_exists, replace_durably};
 
 /// How long the log may take to commit the stop of the primary.
 const ON_RECORD_WITHIN: Duration = Duration::from_secs(30);
 
 /// A file whose presence tells the next daemon that this server is to stop after its primary.
-pub(crate) struct StopLastNote(PathBuf);
+pub(crate) struct StopLastNote(StateFile);
 
 impl StopLastNote {
     pub(crate) fn of(module_dir: &Path) -> Self {
-        Self(module_dir.join("stop-last"))
+        Self(StateFile::new(module_dir.join("stop-last")))
     }
 
     pub(crate) fn write(&self) -> std::io::Result<()> {
-        replace_durably(&self.0, b"")
+        self.0.write("")
     }
 
-    /// Reads the note of the daemon before this one.
+    /// Reads the note of the daemon before this one. If that fails, the server keeps running.
     pub(crate) fn read(&self) -> StopLast {
-        match self.0.exists() {
+        match self.0.exists().unwrap_or(false) {
             true => told_at(Duration::ZERO),
             false => StopLast::No,
         }
     }
 
     fn remove(self) {
-        if let Err(error) = remove_if_exists(&self.0) {
-            tracing::warn!(%error, "failed to remove {}", self.0.display());
+        if let Err(error) = self.0.remove() {
+            tracing::warn!(%error, "failed to remove {}", self.0.path().display());
         }
     }
 }

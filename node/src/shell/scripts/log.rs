@@ -11,7 +11,6 @@ use std::time::SystemTime;
 use chrono::{DateTime, Utc};
 
 use super::times;
-use crate::shell::durable_file::remove_if_exists;
 
 const PREFIX: &str = "userlog_";
 const SUFFIX: &str = ".ulog";
@@ -134,7 +133,7 @@ pub(super) fn prune(directory: &Path, bytes_max: u64) -> io::Result<()> {
         if has_place || is_newest {
             continue;
         }
-        remove_if_exists(&directory.join(name))?;
+        store::unless_missing(std::fs::remove_file(directory.join(name)))?;
     }
     Ok(())
 }

@@ -4,14 +4,14 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::shell::durable_file::{remove_if_exists, replace_durably};
+use store::StateFile;
 
 /// A number that the kernel draws at each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 #[derive(Debug)]
 pub(super) struct Note {
-    path: PathBuf,
+    file: StateFile,
 }
 
 /// The content of a note.
@@ -28,7 +28,7 @@ pub(super) struct Left {
 impl Note {
     pub(super) fn new(state_dir: &Path) -> Note {
         Note {
-            path: state_dir.join("watchdog-armed"),
+            file: StateFile::new(state_dir.join("watchdog-armed")),
         }
     }
 
@@ -36,14 +36,12 @@ impl Note {
     pub(super) fn write(&self, device: &Path, cause: &str) -> io::Result<()> {
         let (boot, device) = (fs::read_to_string(BOOT_ID)?, device.display());
         let text = format!("{}\n{device}\n{cause}\n", boot.trim());
-        replace_durably(&self.path, text.as_bytes())
+        self.file.write(text)
     }
 
     pub(super) fn read(&self) -> io::Result<Option<Left>> {
-        let text = match fs::read_to_string(&self.path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error),
+        let Some(text) = self.file.parse::<String>()? else {
+            return Ok(None);
         };
         let (boot, rest) = text.split_once('\n').unwrap_or((&text, ""));
         let (device, cause) = rest.split_once('\n').unwrap_or((rest, ""));
@@ -55,7 +53,8 @@ impl Note {
         }))
     }
 
+    /// Without a sync, because a switchover waits for it. A note that returns after a power cut only misnames the cause of the boot.
     pub(super) fn remove(&self) -> io::Result<()> {
-        remove_if_exists(&self.path)
+        store::unless_missing(fs::remove_file(self.file.path())).map(drop)
     }
 }

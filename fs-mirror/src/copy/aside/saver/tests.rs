@@ -167,7 +167,7 @@ fn an_overwritten_file_is_copied_only_if_the_tree_has_other_content() {
     sh(&copy.path(), "echo new >edited");
     let keeper = copy.copy.keeper(SINCE, Some(SINCE)).unwrap().unwrap();
     for name in ["same", "edited"] {
-        let file = OwnedFd::from(File::open(copy.path().join(name)).unwrap());
+        let file = OwnedFd::from(fs::File::open(copy.path().join(name)).unwrap());
         let inode = InodeKey::of(&rustix::fs::fstat(&file).unwrap());
         keeper.keep_content(&file, inode, None).unwrap();
     }

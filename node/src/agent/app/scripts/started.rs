@@ -3,7 +3,7 @@
 //! Only the stop script stops a unit of systemd or a container. While the mark is set on a server that is not primary, the script is
 //! run again at each opportunity, and the status has the alert `stop_failed`.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -52,11 +52,7 @@ impl StartedMark {
         let Some(files) = self.0.clone() else {
             return;
         };
-        let create = move || {
-            File::create(&files.across_reboot)?.sync_all()?;
-            let directory = files.across_reboot.parent();
-            directory.map_or(Ok(()), |directory| File::open(directory)?.sync_all())
-        };
+        let create = move || store::StateFile::new(files.across_reboot).write("");
         let created = tokio::task::spawn_blocking(create).await;
         if let Err(error) = created.unwrap_or_else(|error| Err(io::Error::other(error))) {
             tracing::warn!(%error, "stop_prim will not run after a reboot");

@@ -3,19 +3,17 @@
 //! The primary writes it before it proposes, because the entry may be committed without its knowledge. Without the note it would go on
 //! alone while its peer may be promoted. The note needs no clean-up: it names one epoch, and any outcome of the proposal makes a newer one.
 
-use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use consensus::state::Epoch;
 use parking_lot::Mutex;
-
-use crate::shell::durable_file::replace_durably;
+use store::StateFile;
 
 /// The note of one module on one server.
 #[derive(Debug)]
 pub(crate) struct PendingAdd {
-    path: PathBuf,
+    file: StateFile,
     epoch: Mutex<Option<Epoch>>,
 }
 
@@ -25,21 +23,9 @@ impl PendingAdd {
     /// # Errors
     /// The file cannot be read, or holds something else: then nobody can say what was proposed.
     pub(crate) fn load(module_dir: &Path) -> io::Result<Self> {
-        let path = module_dir.join("open-addition");
-        let epoch = match fs::read_to_string(&path) {
-            Ok(text) => Some(Epoch(text.trim().parse().map_err(|_| {
-                io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!("{} is damaged", path.display()),
-                )
-            })?)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(error),
-        };
-        Ok(Self {
-            path,
-            epoch: Mutex::new(epoch),
-        })
+        let file = StateFile::new(module_dir.join("open-addition"));
+        let epoch = Mutex::new(file.parse()?.map(Epoch));
+        Ok(Self { file, epoch })
     }
 
     /// The epoch at which an addition may have been proposed.
@@ -61,7 +47,7 @@ impl PendingAdd {
         if *held == Some(epoch) {
             return Ok(());
         }
-        replace_durably(&self.path, epoch.0.to_string().as_bytes())?;
+        self.file.write(epoch.0.to_string())?;
         *held = Some(epoch);
         Ok(())
     }
@@ -78,7 +64,7 @@ mod tests {
         assert_eq!(note.epoch(), None);
         note.open(Epoch(7))?;
         assert_eq!(PendingAdd::load(dir.path())?.epoch(), Some(Epoch(7)));
-        fs::write(dir.path().join("open-addition"), "seven")?;
+        std::fs::write(dir.path().join("open-addition"), "seven")?;
         assert!(PendingAdd::load(dir.path()).is_err());
         Ok(())
     }

@@ -3,6 +3,7 @@
 use consensus::state::command::ReconfigureModule;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use store::StateFile;
 
 use api::features::Feature;
 use api::peer::v1::{CheckModuleRequest, CheckedAddress};
@@ -34,7 +35,6 @@ use crate::services::rpc::disk_threads::STATE;
 use crate::services::rpc::lookup::{newest_outline, require_member, require_outline};
 use crate::services::rpc::preconditions::check_package;
 use crate::services::rpc::refusal::{Refusal, chain};
-use crate::shell::durable_file::replace_durably;
 
 /// Returns the package in force, or the earlier one that the caller asked for, and lists the versions that are kept.
 pub(crate) async fn show(
@@ -402,7 +402,7 @@ async fn bytes_of(member: &Arc<Member>, what: &str, hash: &PackageHash) -> Resul
     let path = member.paths.package(hash);
     STATE
         .run(what, move || {
-            replace_durably(&path, &bytes)?;
+            StateFile::new(&path).write(&bytes)?;
             Ok(bytes)
         })
         .await

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use api::peer::v1::ServedRecord;
 use consensus::state::PackageHash;
 use prost::Message as _;
+use store::StateFile;
 
 use crate::member::unix_ms;
 use crate::shell::blocking::blocking;
-use crate::shell::durable_file::replace_durably;
 
 /// After a crash, the time on record is too early by this much at most.
 const SAVE_EVERY_MS: u64 = 600_000;
@@ -56,7 +56,7 @@ impl Served {
             return;
         }
         let (path, bytes) = (self.path.clone(), now.encode_to_vec());
-        match blocking(move || replace_durably(&path, &bytes)).await {
+        match blocking(move || StateFile::new(&path).write(&bytes)).await {
             Ok(()) => self.saved = self.record.clone(),
             Err(error) => tracing::debug!(%error, "could not save when the module last served"),
         }
