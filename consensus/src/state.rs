@@ -11,6 +11,7 @@ pub mod command;
 mod directories;
 mod documents;
 mod events;
+mod facts;
 mod farm;
 mod hearts;
 mod ids;
@@ -32,6 +33,7 @@ use serde::{Deserialize, Serialize};
 pub use command::{Accepted, Command, Proposal, REASON_MAX, StepDownReason};
 pub use documents::{DOCUMENT_BYTES_MAX, DOCUMENTS_MAX, Document, Documents, Note};
 pub use events::{EVENTS_MAX, EVIDENCE_MAX, Event, EventKind, FarmEvent};
+pub use facts::{Facts, ModuleFacts, Request, RequestKind, STOP_CONFIRMED};
 pub use farm::{
     BucketBits, Deal, FARM_GROUPS_MAX, FARM_SERVERS_MAX, FarmRecord, FarmServer, FarmSettings,
     Farms, Presence, Share,
@@ -98,6 +100,9 @@ pub struct ClusterState {
     /// The third vote of a pair. A snapshot has it behind the documents.
     #[serde(skip)]
     pub third_vote: ThirdVote,
+    /// What the events have established. A snapshot has it last, where earlier releases do not look.
+    #[serde(skip)]
+    pub facts: Facts,
 }
 
 impl ClusterState {

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use store::{Batch, Tree, VALUE_BYTES_MAX};
 use thiserror::Error;
 
-use crate::state::{ClusterState, ThirdVote};
+use crate::state::{ClusterState, Facts, ThirdVote};
 
 /// Version of the encoding. History: 1 = first; 2 = a module may ask for shorter leases.
 const VERSION: u8 = 2;
@@ -58,7 +58,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
 }
 
 /// Encodes a state in the oldest version that can hold it, so that members of earlier releases can read the snapshot.
-pub(crate) fn encode_state(state: &ClusterState) -> Result<Vec<u8>, postcard::Error> {
+pub(crate) fn encode_without_facts(state: &ClusterState) -> Result<Vec<u8>, postcard::Error> {
     if state.third_vote != ThirdVote::default() {
         return postcard::to_extend(
             &(state, &state.farms, &state.documents, &state.third_vote),
@@ -77,29 +77,30 @@ pub(crate) fn encode_state(state: &ClusterState) -> Result<Vec<u8>, postcard::Er
     postcard::to_extend(&(state, &state.farms), vec![VERSION_WITH_FARMS])
 }
 
+/// The facts follow as JSON. Earlier releases ignore trailing bytes.
+pub(crate) fn encode_state(state: &ClusterState) -> io::Result<Vec<u8>> {
+    let mut bytes = encode_without_facts(state).map_err(io::Error::other)?;
+    serde_json::to_writer(&mut bytes, &state.facts)?;
+    Ok(bytes)
+}
+
 pub(crate) fn decode_state(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
-    if let Some((&VERSION_WITH_THIRD_VOTE, body)) = bytes.split_first() {
-        let (rest, farms, documents, third_vote) = postcard::from_bytes(body)?;
-        return Ok(ClusterState {
-            farms,
-            documents,
-            third_vote,
-            ..rest
-        });
+    let (&version, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
+    if !(VERSION..=VERSION_WITH_THIRD_VOTE).contains(&version) {
+        return Err(DecodeError::Version { found: version });
     }
-    if let Some((&VERSION_WITH_DOCUMENTS, body)) = bytes.split_first() {
-        let (rest, farms, documents) = postcard::from_bytes(body)?;
-        return Ok(ClusterState {
-            farms,
-            documents,
-            ..rest
-        });
+    let (mut state, mut rest): (ClusterState, _) = postcard::take_from_bytes(body)?;
+    if version >= VERSION_WITH_FARMS {
+        (state.farms, rest) = postcard::take_from_bytes(rest)?;
     }
-    let Some((&VERSION_WITH_FARMS, body)) = bytes.split_first() else {
-        return decode(bytes);
-    };
-    let (rest, farms) = postcard::from_bytes(body)?;
-    Ok(ClusterState { farms, ..rest })
+    if version >= VERSION_WITH_DOCUMENTS {
+        (state.documents, rest) = postcard::take_from_bytes(rest)?;
+    }
+    if version >= VERSION_WITH_THIRD_VOTE {
+        (state.third_vote, rest) = postcard::take_from_bytes(rest)?;
+    }
+    state.facts = serde_json::from_slice(rest).unwrap_or_else(|_| Facts::of(&state.events));
+    Ok(state)
 }
 
 /// Adds `bytes` to `batch` as records `prefix || number` of `tree`. Records left there by a longer value must be removed first
@@ -154,7 +155,23 @@ mod tests {
     fn a_state_without_farms_keeps_the_version_of_the_first_release() {
         let state = cluster().state;
         let bytes = encode_state(&state).unwrap();
-        assert_eq!(decode::<ClusterState>(&bytes).unwrap(), state);
+        let facts = Facts::default();
+        assert_eq!(
+            decode::<ClusterState>(&bytes).unwrap(),
+            ClusterState { facts, ..state }
+        );
+    }
+
+    #[test]
+    fn the_facts_outlast_their_events_in_a_snapshot() {
+        let mut script = cluster();
+        script.set_up("running db s1 s2");
+        script.state.events.clear();
+        assert_ne!(script.state.facts, Facts::default());
+        assert_eq!(
+            decode_state(&encode_state(&script.state).unwrap()).unwrap(),
+            script.state
+        );
     }
 
     #[test]
@@ -173,7 +190,7 @@ mod tests {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/state-5.bin");
         let stored = std::fs::read(path).unwrap();
         assert_eq!(decode_state(&stored).unwrap(), script.state);
-        assert_eq!(encode_state(&script.state).unwrap(), stored);
+        assert_eq!(encode_without_facts(&script.state).unwrap(), stored);
     }
 
     #[test]
@@ -220,6 +237,6 @@ mod tests {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/state-3.bin");
         let stored = std::fs::read(path).unwrap();
         assert_eq!(decode_state(&stored).unwrap(), script.state);
-        assert_eq!(encode_state(&script.state).unwrap(), stored);
+        assert_eq!(encode_without_facts(&script.state).unwrap(), stored);
     }
 }

@@ -183,7 +183,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let data = encode_state(&self.state).map_err(io::Error::other)?;
+        let data = encode_state(&self.state)?;
         let stored = Stored {
             meta: self.meta.clone(),
             data,

@@ -130,7 +130,7 @@ impl ClusterState {
         while self.events.len() >= EVENTS_MAX {
             self.events.pop_front();
         }
-        self.events.push_back(Event {
+        let event = Event {
             id: self.last_event,
             entry: entry.index,
             at_unix_ms: entry.at_unix_ms,
@@ -140,7 +140,9 @@ impl ClusterState {
             author: cut(entry.author),
             evidence: cut(entry.evidence),
             cause,
-        });
+        };
+        self.facts.add(&event);
+        self.events.push_back(event);
         self.last_event
     }
 

@@ -3,20 +3,55 @@
 //! After a power cut of both servers, the first one to return leads, and the copy of the other stops counting before that server is back.
 //! If the disk of the first one is missing, nobody has written anything since. Then the other copy still is as good as that disk.
 
+use serde::{Deserialize, Serialize};
+
 use super::ClusterState;
 use super::events::{Event, EventKind};
 use super::ids::{Epoch, ModuleName, ServerId};
 use super::mirror::AckMode;
 
-/// The meaning of a module's event for the copy of the other server.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Meaning {
-    /// Nobody wrote, and the copy was counted until this event.
-    CountedUntilNow,
-    /// Nobody wrote because of it.
-    Nothing,
-    /// Somebody may have written, or a person has decided about the copies.
-    Unclear,
+/// What has happened to a mirror since both copies last had every acknowledged write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SinceMirrored {
+    /// The last time that a copy stopped counting: the epoch, the primary, and the server of that copy.
+    dropped: Option<(Epoch, ServerId, ServerId)>,
+    /// The newest epoch in which another primary may have written, or an operator has decided about the copies.
+    unclear: Epoch,
+}
+
+impl SinceMirrored {
+    /// `None` until the copies are mirrored under the present configuration.
+    pub(super) fn after(before: Option<SinceMirrored>, event: &Event) -> Option<SinceMirrored> {
+        // Both copies had every acknowledged write, and not in memory only, because the module acknowledges as it did then. Any write
+        // without the other copy needs a later epoch.
+        if let EventKind::SecondaryAdded { .. } | EventKind::SwitchedOver { .. } = event.kind {
+            return Some(SinceMirrored::default());
+        }
+        let (mut since, epoch) = before.zip(event.epoch)?;
+        match &event.kind {
+            EventKind::ModuleReconfigured { .. } | EventKind::ModuleInstalled { .. } => {
+                return None;
+            }
+            EventKind::FailedOver {
+                to: primary,
+                from: server,
+            }
+            | EventKind::SecondaryDropped { primary, server }
+            | EventKind::SecondaryStopped { primary, server } => {
+                let earlier = since.dropped.replace((epoch, primary.id, server.id));
+                if let Some((at, ..)) = earlier.filter(|it| (it.1, it.2) != (primary.id, server.id))
+                {
+                    since.unclear = since.unclear.max(at);
+                }
+            }
+            EventKind::HandedOver { .. }
+            | EventKind::PrimaryResumed { .. }
+            | EventKind::NoSuccessor { .. }
+            | EventKind::WantedChanged { .. } => {}
+            _ => since.unclear = epoch,
+        }
+        Some(since)
+    }
 }
 
 impl ClusterState {
@@ -24,7 +59,7 @@ impl ClusterState {
     /// primary. `used` is the newest epoch in which the copy of `me` took part: a primary persists an epoch before it acknowledges a write in
     /// it. So nobody has acknowledged a write in the epochs after `used`. Zero: `me` does not know.
     ///
-    /// `None` also when the events that show this are not kept any more, or when the copy may lack writes that it had only received (R16).
+    /// `None` also when the copy may lack writes that it had only received (R16).
     #[must_use]
     pub fn uncounted_copy(
         &self,
@@ -43,46 +78,10 @@ impl ClusterState {
         {
             return None;
         }
-        let of_module = |event: &&Event| event.module.as_ref() == Some(module);
-        let mut was_counted = false;
-        for event in self.events.iter().rev().filter(of_module) {
-            match &event.kind {
-                // Both copies had every acknowledged write, and not in memory only, because the module acknowledges as it did then. Any
-                // write without the other copy needs a later epoch, so it does not matter whether `me` took part in this one.
-                EventKind::SecondaryAdded { .. } | EventKind::SwitchedOver { .. } => {
-                    return was_counted.then_some(peer);
-                }
-                EventKind::ModuleReconfigured { .. } | EventKind::ModuleInstalled { .. } => {
-                    return None;
-                }
-                kind if event.epoch? > used => match meaning(kind, me, peer) {
-                    Meaning::CountedUntilNow => was_counted = true,
-                    Meaning::Nothing => {}
-                    Meaning::Unclear => return None,
-                },
-                _ => {}
-            }
-        }
-        None
-    }
-}
-
-fn meaning(kind: &EventKind, me: ServerId, peer: ServerId) -> Meaning {
-    match kind {
-        EventKind::FailedOver { from, to } if from.id == peer && to.id == me => {
-            Meaning::CountedUntilNow
-        }
-        EventKind::SecondaryDropped { primary, server }
-        | EventKind::SecondaryStopped { primary, server }
-            if primary.id == me && server.id == peer =>
-        {
-            Meaning::CountedUntilNow
-        }
-        EventKind::HandedOver { .. }
-        | EventKind::PrimaryResumed { .. }
-        | EventKind::NoSuccessor { .. }
-        | EventKind::WantedChanged { .. } => Meaning::Nothing,
-        _ => Meaning::Unclear,
+        let since = self.facts.module(module)?.since_mirrored?;
+        let (dropped_at, primary, server) = since.dropped?;
+        ((primary, server) == (me, peer) && dropped_at > used && since.unclear <= used)
+            .then_some(peer)
     }
 }
 
@@ -110,7 +109,9 @@ mod tests {
 
     fn found(script: &Script, me: u64, used: Epoch) -> Option<u64> {
         let db = "db".parse().unwrap();
-        let peer = script.state.uncounted_copy(&db, ServerId(me), used);
+        let mut state = script.state.clone();
+        state.events.clear();
+        let peer = state.uncounted_copy(&db, ServerId(me), used);
         peer.map(|peer| peer.0)
     }
 

@@ -182,6 +182,7 @@ impl World {
     fn intern(&mut self, index: u64, mut state: ClusterState) -> Applied {
         // History has no influence on what follows.
         state.events.clear();
+        state.facts = Default::default();
         state.last_event = EventId(0);
         state
             .modules

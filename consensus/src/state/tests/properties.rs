@@ -311,8 +311,8 @@ proptest! {
             log.push((index, proposal, result));
         }
         // Members replay the same log, some of them from a snapshot.
-        let encoded = postcard::to_stdvec(&state).unwrap();
-        prop_assert_eq!(&postcard::from_bytes::<ClusterState>(&encoded).unwrap(), &state);
+        let encoded = crate::raft::codec::encode_state(&state).unwrap();
+        prop_assert_eq!(&crate::raft::codec::decode_state(&encoded).unwrap(), &state);
         let mut replayed = begin();
         for (index, proposal, result) in &log {
             let encoded = postcard::to_stdvec(proposal).unwrap();

@@ -11,9 +11,6 @@ pub const READY_FOR: Duration = Duration::from_secs(15);
 /// `defaultprim` would move it to and fro.
 pub const STAYS_FOR: Duration = Duration::from_secs(600);
 
-/// The history may have dropped what led to so many of its oldest events.
-pub const EVENTS_WITHOUT_PAST: usize = 100;
-
 /// The view of a primary on the server that should have its role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Failback {
@@ -76,36 +73,6 @@ impl FailbackRun {
             || now.saturating_sub(self.began) >= FAILBACK_MAX
             || events.into_iter().any(is_arrival)
     }
-}
-
-/// The server that led before the present primary, unless a switchover or a person has moved the role since (`defaultprim="lastprim"`).
-/// The first `with_past` events have a long history before them. A server that lost its role in one of those has led, even when the history
-/// has dropped its start.
-pub fn last_primary<'a>(
-    newest_first: impl IntoIterator<Item = &'a EventKind>,
-    with_past: usize,
-) -> Option<ServerId> {
-    // A server that gave the role back before its application ran has not led.
-    let mut lost_role = None;
-    let mut has_past = false;
-    for (index, kind) in newest_first.into_iter().enumerate() {
-        match kind {
-            EventKind::SwitchedOver { .. }
-            | EventKind::PrimaryClaimed { .. }
-            | EventKind::PrimaryForced { .. } => return None,
-            EventKind::FailedOver { from, .. }
-            | EventKind::HandedOver { from, .. }
-            | EventKind::SteppedDown { server: from, .. } => {
-                lost_role = Some(from.id);
-                has_past = index < with_past;
-            }
-            EventKind::ApplicationStarted { server, .. } if lost_role == Some(server.id) => {
-                return lost_role;
-            }
-            _ => {}
-        }
-    }
-    lost_role.filter(|_| has_past)
 }
 
 /// True when one of a module's `events` keeps the role from moving back to the server `named`.
@@ -261,46 +228,5 @@ mod tests {
                 "{event} {evidence} {seconds_ago} s ago"
             );
         }
-    }
-
-    #[test]
-    fn the_last_primary_is_the_one_that_stopped_or_was_lost() {
-        let lost = EventKind::FailedOver {
-            from: who(NAMED),
-            to: who(OTHER),
-        };
-        let returned = EventKind::SwitchedOver {
-            from: who(OTHER),
-            to: who(NAMED),
-        };
-        let stopped = stepped_down(OTHER, StepDownReason::Stopped);
-        let took = EventKind::TookOver { server: who(NAMED) };
-        let added = EventKind::SecondaryAdded {
-            primary: who(OTHER),
-            server: who(NAMED),
-        };
-        let [ran, other_ran] = [NAMED, OTHER].map(|id| EventKind::ApplicationStarted {
-            server: who(id),
-            after_ms: 1,
-        });
-        // The history has dropped the start of the former primary.
-        assert_eq!(last_primary([&added, &other_ran, &lost], 3), Some(NAMED));
-        assert_eq!(last_primary([&ran, &took, &stopped], 2), None);
-        assert_eq!(
-            last_primary([&added, &other_ran, &lost, &ran], 0),
-            Some(NAMED)
-        );
-        assert_eq!(
-            last_primary([&ran, &returned, &other_ran, &lost, &ran], 0),
-            None
-        );
-        assert_eq!(
-            last_primary([&ran, &took, &stopped, &other_ran, &lost, &ran], 0),
-            Some(OTHER)
-        );
-        assert_eq!(
-            last_primary([&ran, &took, &stopped, &lost, &ran], 0),
-            Some(NAMED)
-        );
     }
 }

@@ -3,8 +3,9 @@
 use std::cmp::Ordering;
 
 use consensus::precedence::{Service, Side};
-use consensus::state::{ClusterState, Epoch, Event, EventKind, MirrorRecord, ServerId, Wanted};
-use evidence::{Cause, Evidence};
+use consensus::state::{
+    ClusterState, Epoch, MirrorRecord, Outline, Request, RequestKind, ServerId, Wanted,
+};
 
 /// A server whose copy is present and may be promoted.
 #[derive(Clone, Copy, Debug)]
@@ -39,14 +40,9 @@ pub fn choose(candidates: [Candidate; 2], last_primary: Option<ServerId>) -> Opt
     }
 }
 
-/// The server on which the application last ran, if the events reach back that far. The last primary on record may be another one,
-/// because a secondary that stops last gets the role without using it.
+/// The server on which the application last ran.
 pub fn last_primary(state: &ClusterState, record: &MirrorRecord) -> Option<ServerId> {
-    events_of(state, record).find_map(|event| match &event.kind {
-        EventKind::ApplicationStarted { server, .. } => Some(server.id),
-        EventKind::SwitchedOver { to, .. } => Some(to.id),
-        _ => None,
-    })
+    state.facts.module(&record.name)?.last_served
 }
 
 /// True when `boot="on"` has started the stopped module on `server`, which would now be promoted.
@@ -55,13 +51,22 @@ pub fn is_started_by_boot(state: &ClusterState, record: &MirrorRecord, server: S
         && record.has_files()
         && record.in_sync.contains(&server)
         && record.wanted_on(server) == Wanted::Started;
-    let start = events_of(state, record)
-        .take_while(|event| event.epoch.is_none_or(|epoch| epoch == record.epoch))
-        .find(
-            |it| matches!(&it.kind, EventKind::WantedChanged { server: on, .. } if on.id == server),
-        );
-    is_eligible
-        && start.is_some_and(|it| matches!(Evidence::read(&it.evidence).cause, Cause::Boot(_)))
+    let start = state
+        .facts
+        .request(&record.name, server, RequestKind::BootStart);
+    is_eligible && start.is_some_and(|it| it.epoch == Some(record.epoch))
+}
+
+/// The stop by which `server` refused its start at boot, unless the module was started or stopped there since.
+pub fn refused_start<'a>(
+    state: &'a ClusterState,
+    record: &Outline,
+    server: ServerId,
+) -> Option<&'a Request> {
+    let stop = state
+        .facts
+        .request(&record.name, server, RequestKind::BootRefusal);
+    stop.filter(|_| record.wanted_on(server) == Wanted::Stopped)
 }
 
 /// True when a copy that has diverged `since` this epoch may have lost to one that was modified while the module was stopped. It is then
@@ -71,29 +76,10 @@ pub fn may_have_lost_to_modified(
     record: &MirrorRecord,
     since: Epoch,
 ) -> bool {
-    let verdict = events_of(state, record).find_map(|event| match event.epoch?.cmp(&since) {
-        Ordering::Greater => None,
-        Ordering::Equal => match event.kind {
-            EventKind::PrimaryClaimed { .. } | EventKind::PrimaryForced { .. } => {
-                Some(Evidence::read(&event.evidence).cause == Cause::Modified)
-            }
-            _ => None,
-        },
-        Ordering::Less => Some(false),
-    });
-    // The events no longer reach back that far.
-    verdict.unwrap_or(true)
-}
-
-/// The events of the present installation, newest first.
-fn events_of<'a>(
-    state: &'a ClusterState,
-    record: &'a MirrorRecord,
-) -> impl Iterator<Item = &'a Event> {
-    let events = state.events.iter().rev();
-    events
-        .take_while(|event| event.entry >= record.installation)
-        .filter(|event| event.module.as_ref() == Some(&record.name))
+    let facts = state.facts.module(&record.name);
+    facts
+        .and_then(|it| it.modified_at_most)
+        .is_none_or(|epoch| epoch >= since)
 }
 
 #[cfg(test)]
@@ -102,6 +88,7 @@ mod tests {
     use crate::story::{S1, S2, Story};
     use consensus::state::command::ClaimFirst;
     use consensus::state::{Command, Proposal};
+    use evidence::Cause;
 
     #[test]
     fn a_copy_that_lost_to_a_modified_one_is_saved_even_when_the_events_are_gone() {
@@ -123,8 +110,9 @@ mod tests {
             let (is_modified, since) = (cause == Cause::Modified, story.record().epoch);
             let is_saved =
                 |story: &Story| may_have_lost_to_modified(&story.state, story.record(), since);
-            assert_eq!(is_saved(&story), is_modified);
             story.state.events.clear();
+            assert_eq!(is_saved(&story), is_modified);
+            story.state.facts = Default::default();
             assert!(is_saved(&story));
             let marked = Vec::from_iter(story.record().diverged.clone());
             assert_eq!(marked, Vec::from_iter(is_modified.then_some((S1, since))));

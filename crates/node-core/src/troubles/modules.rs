@@ -4,11 +4,12 @@ use api::alerts::Kind;
 use api::console::v1::Sentence;
 use api::peer::v1::ModuleReport;
 use api::v1::{ModuleState, Quality};
+use consensus::state::RequestKind::GivenUp;
 use consensus::state::{MirrorRecord, Outline, ServerId, Wanted};
 
 use super::past::{follows_failure, moved};
 use super::{Course, Finding, Findings, HealthInput, Sign};
-use crate::mirror::start_choice::last_primary;
+use crate::mirror::start_choice::{last_primary, refused_start};
 
 /// With long leases the delay is a lease and a half.
 const OUTAGE_DELAY_MS_MIN: u64 = 5_000;
@@ -33,8 +34,14 @@ pub fn sign_of_server(input: &HealthInput<'_>, record: &Outline, server: ServerI
     );
     // The record travels faster than the reports that answer it.
     let lags = report.epoch < record.epoch.0 || shown.wanted != wanted.to_string();
-    let is_given_up =
-        || report.is_given_up || input.past.why_given_up(&record.name, server).is_some();
+    let is_given_up = || {
+        report.is_given_up
+            || input
+                .state
+                .facts
+                .request(&record.name, server, GivenUp)
+                .is_some()
+    };
     match (wanted, shown.quality()) {
         (Wanted::Stopped, _) if is_given_up() => Sign::Down,
         (Wanted::Stopped, _) if has_stopped && !is_active => Sign::Off,
@@ -108,8 +115,10 @@ pub(super) fn judge(input: &HealthInput<'_>, record: &Outline, found: &mut Findi
         report: input.report(&record.name, id),
         last: input.last_report(&record.name, id),
         why_given_up: input
-            .past
-            .why_given_up(&record.name, id)
+            .state
+            .facts
+            .request(&record.name, id, GivenUp)
+            .map(|it| it.reason.as_str())
             .filter(|_| record.wanted_on(id) == Wanted::Stopped),
     };
     let module = Module {
@@ -194,10 +203,11 @@ impl Module<'_> {
     fn is_stopped_on_purpose(&self) -> bool {
         let stopped_last = |host: &Host<'_>| {
             self.input
-                .past
-                .stops(&self.record.name)
-                .next()
-                .is_none_or(|(_, server)| server == host.id)
+                .state
+                .facts
+                .module(&self.record.name)
+                .and_then(|it| it.stopped_last())
+                .is_none_or(|server| server == host.id)
         };
         !self
             .hosts
@@ -237,7 +247,7 @@ impl Module<'_> {
 
     fn boot_refused(&self, host: &Host<'_>) -> Option<Finding> {
         let (mirror, state, module) = (self.mirror?, self.input.state, self.name());
-        let stop = self.input.past.refused_start(self.record, host.id)?;
+        let stop = refused_start(state, self.record, host.id)?;
         let peer = mirror.peer_of(host.id);
         let servers = match peer.filter(|peer| mirror.in_sync.contains(peer)) {
             _ if mirror.primary.is_some() => format!("--server {}", host.name),
@@ -251,7 +261,7 @@ impl Module<'_> {
         };
         let next = format!("skcli module start {module} {servers}");
         let subject = format!("{module}:{}", host.name);
-        let fields = self.in_detail(host, &stop.evidence);
+        let fields = self.in_detail(host, &stop.reason);
         let mut finding = Finding::new(Kind::BootRefused, &subject, &fields, &next);
         if mirror.primary.is_some() {
             finding.sign = Sign::AtRisk;

@@ -1,14 +1,11 @@
-//! Reads from the events how modules and members came to be as they are.
+//! Reads from the events how modules and members came to be as they are, for display. Decisions use `consensus::state::Facts`.
 
 use std::collections::BTreeMap;
 
 use consensus::state::{
-    ClusterState, Event, EventKind, ModuleName, Outline, ServerId, StepDownReason, Wanted,
+    ClusterState, Event, EventKind, ModuleName, ServerId, StepDownReason, Wanted,
 };
-use evidence::{Cause, Evidence, StoppedBy};
-
-/// The kind of the note by which an operator stops a module that a refused start at boot has stopped already. Its field `server_id` says where.
-pub const STOP_CONFIRMED: &str = "stop_confirmed";
+use evidence::{Evidence, StoppedBy};
 
 /// The events that the state keeps, by their subject.
 #[derive(Default)]
@@ -85,45 +82,6 @@ impl<'a> Past<'a> {
         self.since_mirrored(module)
             .find(|event| event.kind.outdates().is_some_and(|who| who.id == server))
             .or_else(|| self.since_mirrored(module).filter(leads_alone).last())
-    }
-
-    /// Why `server` gave the module up, if that was its last start or stop.
-    pub fn why_given_up(&self, module: &ModuleName, server: ServerId) -> Option<&'a str> {
-        let (event, wanted) = self.of_module(module).find_map(|event| match &event.kind {
-            EventKind::WantedChanged {
-                server: who,
-                wanted,
-            } if who.id == server => Some((event, *wanted)),
-            _ => None,
-        })?;
-        let has_failed = wanted == Wanted::Stopped && stopped_by(event) == StoppedBy::Failure;
-        has_failed.then_some(&event.evidence)
-    }
-
-    /// The stop by which `server` refused its start at boot, unless the module was started or stopped there since.
-    ///
-    /// The `boot` attribute has then both started and stopped the module under one configuration, which `boot="off"` never does.
-    pub fn refused_start(&self, record: &Outline, server: ServerId) -> Option<&'a Event> {
-        if record.wanted_on(server) == Wanted::Started {
-            return None;
-        }
-        let is_start_or_stop = |event: &Event| match &event.kind {
-            EventKind::WantedChanged { server: on, .. } => on.id == server,
-            EventKind::Noted { kind, fields, .. } => {
-                kind == STOP_CONFIRMED && fields.get("server_id") == Some(&server.0.to_string())
-            }
-            _ => false,
-        };
-        let is_by_boot = |event: &Event, expected: Wanted| {
-            matches!(event.kind, EventKind::WantedChanged { wanted, .. } if wanted == expected)
-                && matches!(Evidence::read(&event.evidence).cause, Cause::Boot(_))
-        };
-        let mut events = self.of_module(&record.name);
-        let stop = events.find(|event| is_start_or_stop(event))?;
-        let start = events.find(|event| {
-            is_start_or_stop(event) || matches!(event.kind, EventKind::ModuleReconfigured { .. })
-        })?;
-        (is_by_boot(start, Wanted::Started) && is_by_boot(stop, Wanted::Stopped)).then_some(stop)
     }
 
     /// The stops since the last start, each with its server, newest first.

@@ -16,11 +16,11 @@ use consensus::state::command::{
     Declare, DropSecondary, InstallFarm, NoteOnModule, Switchover, UninstallModule,
 };
 use consensus::state::{
-    Command, Document, EventKind, FarmSettings, Incarnation, Note, PackageHash, Round, ServerId,
-    Wanted,
+    Command, Document, EventKind, Facts, FarmSettings, Incarnation, Note, PackageHash, Round,
+    STOP_CONFIRMED, ServerId, Wanted,
 };
 
-use super::past::{Past, STOP_CONFIRMED};
+use super::past::Past;
 use super::*;
 use crate::story::{S1, S2, Story};
 
@@ -151,6 +151,7 @@ impl Scene {
         {
             (event.author, event.evidence) = ("server s1".to_owned(), evidence.to_owned());
         }
+        self.story.state.facts = Facts::of(&self.story.state.events);
     }
 
     /// After a stop everywhere, the `boot` attribute starts the module on s2 and stops it again. `between` happens in between.
@@ -169,6 +170,7 @@ impl Scene {
         for event in self.story.state.events.iter_mut().skip(first) {
             event.evidence = evidence::Cause::Boot("why".to_owned()).to_string();
         }
+        self.story.state.facts = Facts::of(&std::mem::take(&mut self.story.state.events));
     }
 
     fn confirm_stop(&mut self, server: ServerId) {

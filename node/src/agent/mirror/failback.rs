@@ -7,9 +7,7 @@ use module::Service;
 
 use super::context::Context;
 use crate::agent::checks::remote::OtherServer;
-use crate::core::mirror::failback::{
-    EVENTS_WITHOUT_PAST, Failback, FailbackRun, last_primary, stays,
-};
+use crate::core::mirror::failback::{Failback, FailbackRun, stays};
 use crate::member::unix_ms;
 use crate::modules::exclusive_locks::{ExclusiveGuard, Purpose};
 
@@ -79,13 +77,8 @@ pub(super) fn default_primary(
         .filter(|record| record.primary == Some(me))?
         .peer_of(me)?;
     if service.last_primary_returns {
-        let state = cx.member.state();
-        let is_ours = |event: &&Event| event.module.as_ref() == Some(&cx.module);
-        let with_past = state.events.iter().skip(EVENTS_WITHOUT_PAST);
-        let with_past = with_past.filter(is_ours).count();
-        let events = state.events.iter().rev().filter(is_ours);
-        return last_primary(events.map(|event| &event.kind), with_past)
-            .filter(|last| *last == peer);
+        let displaced = cx.member.state().facts.module(&cx.module)?.displaced;
+        return displaced.filter(|last| *last == peer);
     }
     (*service.default_primary.as_ref()? == cx.member.name_of(peer)).then_some(peer)
 }

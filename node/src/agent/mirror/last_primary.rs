@@ -49,10 +49,7 @@ impl LastPrimary {
         let Some(record) = record.filter(|_| !service.failover && !self.is_here) else {
             return;
         };
-        let state = cx.member.state();
-        let events = &mut state.events.iter().rev();
-        let cause = events.find(|event| event.id == record.last_cause);
-        if is_primary || is_chosen(record, cx.me(), cause.map(|event| &event.kind)) {
+        if is_primary || is_chosen(&cx.member.state(), record, cx.me()) {
             self.set(true);
         }
     }

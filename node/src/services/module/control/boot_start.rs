@@ -4,15 +4,16 @@ use std::sync::Arc;
 
 use api::features::Feature;
 use consensus::state::command::{NoteOnModule, SetWanted, WriteDocument};
-use consensus::state::{ClusterState, Command, ModuleName, Note, Outline, ServerId, Wanted};
+use consensus::state::{
+    ClusterState, Command, ModuleName, Note, Outline, STOP_CONFIRMED, ServerId, Wanted,
+};
 use evidence::Cause;
 
 use super::promotion::Start;
 use super::start::start_first;
 use crate::agent::{CheckStart, StartWarning};
-use crate::core::mirror::start_choice::is_started_by_boot;
+use crate::core::mirror::start_choice::{is_started_by_boot, refused_start};
 use crate::core::troubles::ACCEPTANCES;
-use crate::core::troubles::past::{Past, STOP_CONFIRMED};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::setup::preflight::check_releases;
@@ -100,9 +101,8 @@ pub(super) async fn confirm_stop(
     record: &Outline,
     servers: &[ServerId],
 ) -> Result<(), Refusal> {
-    let past = Past::of(state);
     let mut refused = servers.to_vec();
-    refused.retain(|server| past.refused_start(record, *server).is_some());
+    refused.retain(|server| refused_start(state, record, *server).is_some());
     if !refused.is_empty() && member.state().documents.is_empty() {
         // Only a state with a document takes notes, and the first release reads neither.
         let novelty = "stop after a refused start";

@@ -10,7 +10,7 @@ use api::health::{Condition, State};
 use api::peer::v1::{ControlRequest, ModuleTestResults, Verb};
 use api::plan::Line;
 use api::v1::{ChangeReply, ModuleRequest};
-use consensus::state::{MirrorRecord, ModuleName, Note, ServerId, Wanted};
+use consensus::state::{MirrorRecord, ModuleName, Note, RequestKind, ServerId, Wanted};
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
@@ -276,8 +276,11 @@ impl Drill<'_> {
         let served = self.until_served(self.member.id(), began).await;
         // Repeated failures stop the module on the standby, which would leave one copy.
         if served.is_ok()
-            && Past::of(&self.member.state())
-                .why_given_up(self.module, standby)
+            && self
+                .member
+                .state()
+                .facts
+                .request(self.module, standby, RequestKind::GivenUp)
                 .is_some()
         {
             let request = ModuleRequest {
@@ -354,9 +357,10 @@ impl Drill<'_> {
             .last_move(self.module)
             .filter(|it| follows_failure(it))
             .map(|it| it.kind.to_string());
-        let why = past
-            .why_given_up(self.module, server)
-            .map(str::to_owned)
+        let why = state
+            .facts
+            .request(self.module, server, RequestKind::GivenUp)
+            .map(|it| it.reason.clone())
             .or(moved);
         Err(why.map_or(Miss::Interrupted, Miss::Failed))
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, MatchRequest};
-use consensus::state::{ClusterState, EventKind, MirrorRecord, ServerId};
+use consensus::state::{ClusterState, MirrorRecord, ServerId};
 use protect::accounts::Names;
 use protect::inventory::Inspect;
 use protect::standby::Adjust;
@@ -221,13 +221,13 @@ fn direction(
         })
 }
 
-/// When `server` joined the cluster, if that was after the installation of the module and the event is still kept.
+/// When `server` joined the cluster, if that was after the installation of the module.
 fn joined_late(state: &ClusterState, record: &MirrorRecord, server: ServerId) -> Option<i64> {
-    let event = state.events.iter().find(|it| {
-        it.entry > record.installation
-            && matches!(&it.kind, EventKind::MemberAdded { member, .. } if member.id == server)
-    })?;
-    event.at_unix_ms.try_into().ok()
+    let (entry, at_unix_ms) = *state.facts.joined.get(&server)?;
+    at_unix_ms
+        .try_into()
+        .ok()
+        .filter(|_| entry > record.installation)
 }
 
 /// The commands that a server still needs after it has replaced another one. The resync copies only the data.

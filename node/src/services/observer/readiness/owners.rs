@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::state::{ClusterState, EventKind, MirrorRecord, ServerId};
+use consensus::state::{ClusterState, MirrorRecord, ServerId};
 use fs_mirror::copy::OwnerId;
 use tokio::time::{sleep, timeout};
 
@@ -121,14 +121,11 @@ fn assigned_numbers(daemon: &Daemon, mirror: &MirrorRecord) -> BTreeSet<OwnerId>
         .collect()
 }
 
-/// True if all files come from `me`. False also if the events no longer reach back to the installation.
+/// True if all files come from `me`.
 fn is_only_primary_ever(state: &ClusterState, mirror: &MirrorRecord, me: ServerId) -> bool {
-    let events = || {
-        state.events.iter().filter(|it| {
-            it.entry >= mirror.installation && it.module.as_ref() == Some(&mirror.name)
-        })
-    };
-    mirror.primary == Some(me)
-        && events().any(|it| matches!(it.kind, EventKind::ModuleInstalled { .. }))
-        && events().filter(|it| it.kind.moves_primary()).count() == 1
+    let changes = state
+        .facts
+        .module(&mirror.name)
+        .and_then(|it| it.primary_changes);
+    mirror.primary == Some(me) && changes == Some(1)
 }
