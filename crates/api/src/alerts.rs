@@ -188,6 +188,9 @@ kinds! {
     DataOutside "data_outside" Warning
         en "{module} writes data that is not replicated, in {detail}"
         fr "{module} écrit des données non répliquées, dans {detail:en}"
+    DataInMemory "data_in_memory" Warning
+        en "Redis in {module} has no append-only file, so a failover loses the changes since its last snapshot"
+        fr "Redis dans {module} n'a pas de fichier append-only : un basculement perd les modifications depuis son dernier instantané"
     MountInside "mount_inside" Warning
         en "file systems that are mounted inside {module} on {member} are not replicated: {names}"
         fr "des systèmes de fichiers montés dans {module} sur {member} ne sont pas répliqués : {names}"

@@ -147,9 +147,18 @@ pub(crate) fn redis_has_keys(process: &Process) -> bool {
     })
 }
 
+/// Enables the append-only file of a running Redis.
+pub const REDIS_REMEDY: &str = "redis-cli config set appendonly yes && redis-cli config rewrite";
+
+/// Whether a process with this name is a Redis server.
+pub fn is_redis(program: &str) -> bool {
+    KNOWN
+        .iter()
+        .any(|it| it.protocol == "redis" && it.programs.contains(&program))
+}
+
 /// The risk of a Redis without an append-only file. Fails if the restart itself could lose its keys.
 pub(crate) fn redis_risk(process: &Process) -> Result<Option<String>> {
-    const REMEDY: &str = "redis-cli config set appendonly yes && redis-cli config rewrite";
     let (unit, directory) = (&process.unit, process.link("cwd").unwrap_or_default());
     if process
         .written()
@@ -165,11 +174,11 @@ pub(crate) fn redis_risk(process: &Process) -> Result<Option<String>> {
     {
         return Err(Error::new(
             format!("{unit} has saved no snapshot, so its restart could lose all keys"),
-            REMEDY,
+            REDIS_REMEDY,
         ));
     }
     Ok(Some(format!(
-        "{unit} keeps new keys in memory, so a failover loses those since its last snapshot, as does a restart with `save \"\"`; first run: {REMEDY}"
+        "{unit} keeps new keys in memory, so a failover loses those since its last snapshot, as does a restart with `save \"\"`; first run: {REDIS_REMEDY}"
     )))
 }
 

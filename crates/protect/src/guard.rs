@@ -48,8 +48,7 @@ impl Guard {
             .collect()
     }
 
-    /// The systemd that runs its units.
-    pub fn systemd(&self) -> Systemd {
+    fn systemd(&self) -> Systemd {
         Systemd::of(&self.root)
     }
 
@@ -110,9 +109,9 @@ impl Guard {
         }
         let loaded = self.systemd().show(units)?;
         if needs_reload
-            || loaded.iter().any(|it| {
-                it.get("LoadState") == "loaded" && !it.get("DropInPaths").contains(FILE_NAME)
-            })
+            || loaded
+                .iter()
+                .any(|it| it.is_loaded() && !it.get("DropInPaths").contains(FILE_NAME))
         {
             self.systemd().reload()?;
         }
@@ -147,40 +146,39 @@ impl Guard {
         text
     }
 
-    /// The unit that [`Guard::hold_command`] starts.
+    /// The unit that [`Guard::hold`] starts.
     pub fn hold_unit(&self) -> String {
         format!("sidekick-hold-{}.service", self.module)
     }
 
     /// At a shutdown, systemd would stop the units while the daemon still serves. This starts a transient unit that delays them until the
     /// permit is revoked. Ordering them before `sidekick.service` instead could form a cycle.
-    pub fn hold_command(&self) -> std::process::Command {
+    pub async fn hold(&self) -> systemd::Result<()> {
         let wait = format!(
             "--property=ExecStop=/bin/sh -c 'while [ -e /{RUN_DIRECTORY}/{}.primary ]; do /bin/sleep 0.1; done'",
             self.module
         );
-        let mut command = crate::program::command(
-            self.root.join("bin/systemd-run"),
-            &[
-                "--no-block",
-                "--collect",
-                "--remain-after-exit",
-                "--property=TimeoutStopSec=30",
-                "--description=Sidekick switchover at shutdown",
-                &wait,
-                "--unit",
-                &self.hold_unit(),
-            ],
+        let (name, mut units) = (self.hold_unit(), self.units());
+        units.retain(|it| !it.contains("@."));
+        let after = Vec::from_iter(
+            units
+                .iter()
+                .map(|it| format!("--property=After={}", it.replace('\\', "\\\\"))),
         );
-        command
-            .args(
-                self.units()
-                    .iter()
-                    .filter(|it| !it.contains("@."))
-                    .map(|it| format!("--property=After={}", it.replace('\\', "\\\\"))),
-            )
-            .arg("/bin/true");
-        command
+        let mut arguments = vec![
+            "--no-block",
+            "--collect",
+            "--remain-after-exit",
+            "--property=TimeoutStopSec=30",
+            "--description=Sidekick switchover at shutdown",
+            &wait,
+            "--unit",
+            &name,
+        ];
+        arguments.extend(after.iter().map(String::as_str).chain(["/bin/true"]));
+        systemd::Systemd::of(&self.root)
+            .run_transient(&arguments)
+            .await
     }
 
     /// The units that stopping and fencing must reach, in start order.

@@ -17,7 +17,7 @@ mod processes;
 mod program;
 pub mod selinux;
 pub mod standby;
-pub mod systemd;
+mod systemd;
 pub mod task;
 mod tree;
 pub mod updates;

@@ -29,7 +29,7 @@ pub(crate) fn query(command: &mut Command) -> Result<String> {
 }
 
 /// The output of `command`, or the first line of its error message.
-pub fn checked(command: &Command, output: &Output) -> Result<String> {
+fn checked(command: &Command, output: &Output) -> Result<String> {
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }

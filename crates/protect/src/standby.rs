@@ -13,7 +13,7 @@ use crate::error::{Context as _, Error, Result};
 use crate::files::Update;
 use crate::guard::Guard;
 use crate::systemd::{Systemd, Unit, is_among};
-use crate::{databases, processes, program, tree};
+use crate::{databases, processes, tree};
 
 /// Part of the name under which the standby keeps its former data.
 pub(crate) const SAVED: &str = ".sidekick-saved-";
@@ -219,7 +219,7 @@ impl Adjust {
             guard.write_drop_ins(&guard.units())?;
         }
         if !self.enabled.is_empty() {
-            program::run(&mut systemd.command(&["enable", "--no-reload"], &self.enabled))?;
+            systemd.enable(&self.enabled)?;
         }
         systemd.reload()
     }

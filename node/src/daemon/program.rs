@@ -79,22 +79,7 @@ impl Daemon {
         });
     }
 
-    /// Runs the `systemctl` below the root of this daemon, because one with a `--root` of its own does not own the machine.
-    ///
-    /// # Errors
-    /// It is missing, or has failed.
-    pub(crate) async fn systemctl(&self, arguments: &[&str]) -> Result<(), String> {
-        self.systemctl_within(arguments, ANSWER_DEADLINE).await
-    }
-
-    /// The same for a command that may take longer.
-    pub(crate) async fn systemctl_within(
-        &self,
-        arguments: &[&str],
-        deadline: Duration,
-    ) -> Result<(), String> {
-        let places = ["usr/bin/systemctl", "bin/systemctl"].map(|at| self.paths.root().join(at));
-        let program = places.iter().find(|at| at.exists()).unwrap_or(&places[0]);
-        output(program, arguments, deadline).await.map(drop)
+    pub(crate) fn systemd(&self) -> systemd::Systemd {
+        systemd::Systemd::of(self.paths.root()).within(ANSWER_DEADLINE)
     }
 }

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::{Flock, FlockType, fcntl_getlk};
+use systemd::{Systemd, Unit};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::units::run;
 use crate::core::app::intervention::{UnitState, patience};
 use crate::shell::blocking::blocking;
 
@@ -82,61 +82,30 @@ impl CheckedUnits {
 
     /// Starts those that were left stopped. The checkers judge the result.
     pub(crate) async fn start(&self) {
+        let systemd = Systemd::of(&self.root).within(START_MAX);
         for name in &self.names {
-            let _ = timeout(
-                START_MAX,
-                run(protect::systemd::Systemd::of(&self.root).command(&["start"], &[name])),
-            )
-            .await;
+            let _ = systemd.control(&["start"], &[name]).await;
         }
     }
 
-    /// Includes the parts of a unit such as Debian's `postgresql`, which only starts others.
+    /// Includes the parts of a unit such as Debian's `postgresql`. If systemd fails, nothing excuses the failed check.
     async fn states(&self) -> Vec<UnitState> {
-        let own = self.show(&self.names).await;
-        let groups = own
-            .split("\n\n")
-            .filter(|it| value(it, "SubState") == "exited");
-        let parts = self
-            .show(&Vec::from_iter(groups.flat_map(|it| {
-                value(it, "ConsistsOf")
-                    .split_whitespace()
-                    .map(str::to_owned)
-            })))
-            .await;
-        let blocks = own
-            .split("\n\n")
-            .chain(parts.split("\n\n"))
-            .filter(|it| !it.is_empty());
-        let number = |block, key| value(block, key).parse::<u64>().unwrap_or(0);
-        blocks
-            .map(|it| UnitState {
-                active_state: value(it, "ActiveState").to_owned(),
-                has_job: number(it, "Job") > 0,
-                has_crashed: number(it, "NRestarts") > 0
-                    || value(it, "SubState").starts_with("auto-restart"),
-                active_since: Duration::from_micros(number(it, "ActiveEnterTimestampMonotonic")),
-            })
-            .collect()
+        let systemd = Systemd::of(&self.root);
+        let mut units = systemd.show(&self.names).await.unwrap_or_default();
+        let parts = Vec::from_iter(
+            units
+                .iter()
+                .filter(|it| it.is_active())
+                .flat_map(Unit::parts),
+        );
+        units.extend(systemd.show(&parts).await.unwrap_or_default());
+        let state = |unit: &Unit| UnitState {
+            active_state: unit.state().to_owned(),
+            has_job: unit.number("Job") > 0,
+            has_crashed: unit.number("NRestarts") > 0
+                || unit.get("SubState").starts_with("auto-restart"),
+            active_since: Duration::from_micros(unit.number("ActiveEnterTimestampMonotonic")),
+        };
+        units.iter().map(state).collect()
     }
-
-    async fn show(&self, names: &[String]) -> String {
-        if names.is_empty() {
-            return String::new();
-        }
-        let arguments = [
-            "show",
-            "--property=ActiveState,SubState,Job,NRestarts,ConsistsOf,ActiveEnterTimestampMonotonic",
-        ];
-        run(protect::systemd::Systemd::of(&self.root).command(&arguments, names))
-            .await
-            .unwrap_or_default()
-    }
-}
-
-fn value<'a>(block: &'a str, key: &str) -> &'a str {
-    block
-        .lines()
-        .find_map(|it| it.strip_prefix(key)?.strip_prefix('='))
-        .unwrap_or_default()
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use protect::guard::Guard;
-use protect::systemd::{checked, stop_order};
+use systemd::{Systemd, Unit, stop_order};
 use tokio::time::timeout;
 
 use crate::shell::blocking::blocking;
@@ -18,6 +18,7 @@ const SETTLE_DEADLINE: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub(crate) struct Units {
     guard: Guard,
+    systemd: Systemd,
     configured: module::Units,
     /// Also true if only an earlier configuration had units, whose drop-ins must go.
     is_used: bool,
@@ -28,6 +29,7 @@ impl Units {
         let is_used = !configured.is_empty() || protect::guard::blocked(root).contains_key(module);
         Units {
             guard: Guard::new(root, module),
+            systemd: Systemd::of(root),
             configured,
             is_used,
         }
@@ -79,7 +81,6 @@ impl Units {
         {
             return Err(why);
         }
-        let systemd = self.guard.systemd();
         for unit in &self.configured.names {
             let failed = |why| {
                 format!(
@@ -87,34 +88,27 @@ impl Units {
                     module::shell_words(&["journalctl", "-u", unit])
                 )
             };
-            if let Err(why) = run(systemd.command(&["start"], &[unit])).await {
+            if let Err(why) = self.systemd.control(&["start"], &[unit]).await {
                 // A server that shuts down starts nothing. That is no failure of the application, and the agent is about to end this start.
-                if run(systemd.command(&["show", "--property=SystemState"], &[""; 0]))
-                    .await
-                    .is_ok_and(|it| it.trim() == "SystemState=stopping")
-                {
+                if self.systemd.is_shutting_down().await {
                     std::future::pending::<()>().await;
                 }
-                return Err(failed(why));
+                return Err(failed(why.to_string()));
             }
-            let shown = run(systemd.command(
-                &[
-                    "show",
-                    "--property=ConditionResult,ConditionTimestampMonotonic",
-                ],
-                &[unit],
-            ))
-            .await?;
-            // systemd forgets a one-shot unit that has ended, and then shows no time.
-            if shown.contains("ConditionResult=no") && !shown.contains("Monotonic=0") {
+            let shown = self
+                .systemd
+                .show(&[unit])
+                .await
+                .map_err(|it| it.to_string())?;
+            if shown.iter().any(Unit::was_skipped) {
                 return Err(failed(format!("a condition of {unit} is not met")));
             }
         }
         if !self.configured.is_empty()
-            && let Err(why) = run(self.guard.hold_command()).await
+            && let Err(why) = self.guard.hold().await
         {
             tracing::warn!(
-                why,
+                %why,
                 "a shutdown will stop the units before the switchover starts"
             );
         }
@@ -145,7 +139,7 @@ impl Units {
                 return;
             }
             // This fails for a unit that is not installed.
-            let _ = run(self.guard.systemd().stop_command(&unit)).await;
+            let _ = self.systemd.stop(&[unit]).await;
         }
     }
 
@@ -166,15 +160,10 @@ impl Units {
         } else {
             Vec::new()
         };
-        let systemd = self.guard.systemd();
         let both = async {
             let units = [&units[..], &[self.guard.hold_unit()]].concat();
-            for verb in [
-                &["stop", "--job-mode=ignore-dependencies"][..],
-                &["reset-failed"],
-            ] {
-                let _ = run(systemd.command(verb, &units)).await;
-            }
+            let _ = self.systemd.stop(&units).await;
+            let _ = self.systemd.control(&["reset-failed"], &units).await;
         };
         if !units.is_empty() && timeout(SETTLE_DEADLINE, both).await.is_err() {
             tracing::warn!(?units, "systemd has not finished stopping the units");
@@ -189,17 +178,6 @@ impl Units {
             tracing::warn!(%error, "could not clear the list of units");
         }
     }
-}
-
-/// Dropping the future ends systemctl, but not the job that it has queued.
-pub(crate) async fn run(command: std::process::Command) -> Result<String, String> {
-    let mut command = tokio::process::Command::from(command);
-    let output = command
-        .kill_on_drop(true)
-        .output()
-        .await
-        .map_err(|it| format!("could not run systemctl: {it}"))?;
-    checked(command.as_std(), &output).map_err(|it| it.why)
 }
 
 fn revoke(guard: &Guard) {

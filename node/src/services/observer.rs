@@ -4,6 +4,7 @@
 //! overview from them (`views`), and `updates` tells each watcher what has changed for it. All of that runs only while somebody
 //! watches; only `recorder`, `readiness`, `probes`, `connections`, `saved_trees` and `graphs` run always.
 
+mod checked;
 mod connections;
 mod disks;
 mod figures;

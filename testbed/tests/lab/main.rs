@@ -19,4 +19,5 @@ mod maintenance;
 mod no_loss;
 mod resync;
 mod scenarios;
+mod unknown;
 mod updates;

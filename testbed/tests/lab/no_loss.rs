@@ -10,7 +10,7 @@ fn site() -> Site {
 }
 
 impl Site {
-    fn package(&self) -> String {
+    pub(crate) fn package(&self) -> String {
         self.arena
             .lab()
             .site()

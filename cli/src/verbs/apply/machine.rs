@@ -6,8 +6,8 @@ use crate::failure::Failure;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
+use systemd::{Systemd, Unit, wait};
 
 const PORT_DEFAULT: u16 = 9453;
 const CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -70,11 +70,12 @@ pub(super) fn probe(machine: &Machine) -> Port {
 
 /// False for a daemon below another root, which is not the one that this machine's systemd runs.
 pub(super) fn has_units(socket: &Path) -> bool {
-    socket == Path::new("/run/sidekick/control.sock") && Path::new("/run/systemd/system").is_dir()
+    socket == Path::new("/run/sidekick/control.sock") && Systemd::of("/").is_booted()
 }
 
 pub(super) fn is_enabled(unit: &str) -> Result<bool, Failure> {
-    Ok(systemctl("is-enabled", unit)?.stdout == b"enabled\n")
+    let shown = wait(Systemd::of("/").show(&[unit])).map_err(failed("query", unit))?;
+    Ok(shown.iter().any(Unit::is_enabled))
 }
 
 /// Durable on return, because after a power cut a module would not find its copy.
@@ -104,29 +105,17 @@ pub(super) fn disable(name: &str, stops: bool, is_replaced: bool) -> Result<(), 
         &["disable"]
     };
     for verb in verbs {
-        let ended = systemctl(verb, name)?;
-        if !ended.status.success() {
-            let said = String::from_utf8_lossy(&ended.stderr);
-            return Err(Failure::Io {
-                action: "disable",
-                path: name.into(),
-                source: io::Error::other(said.trim().to_owned()),
-            });
-        }
+        wait(Systemd::of("/").control(&[verb], &[name])).map_err(failed("disable", name))?;
     }
     Ok(())
 }
 
-fn systemctl(verb: &str, unit: &str) -> Result<std::process::Output, Failure> {
-    let mut command = Command::new("systemctl");
-    command
-        .args([verb, "--", unit])
-        .env_remove("SIDEKICK_SECRET");
-    command.output().map_err(|source| Failure::Io {
-        action: "run",
-        path: "systemctl".into(),
-        source,
-    })
+fn failed(action: &'static str, unit: &str) -> impl Fn(systemd::Error) -> Failure {
+    move |error| Failure::Io {
+        action,
+        path: unit.into(),
+        source: io::Error::other(error),
+    }
 }
 
 #[cfg(test)]

@@ -3,13 +3,11 @@
 use crate::look::{Fault, Found, Look};
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use std::process::Stdio;
-use tokio::process::Command;
+use systemd::{Systemd, Unit as Properties};
 
 pub(super) struct Unit {
     name: String,
-    /// The program that is asked.
-    systemctl: &'static str,
+    systemd: Systemd,
     restarts: Mutex<Restarts>,
 }
 
@@ -17,7 +15,7 @@ impl Unit {
     pub(super) fn new(name: &str) -> Unit {
         Unit {
             name: name.to_owned(),
-            systemctl: "systemctl",
+            systemd: Systemd::of("/"),
             restarts: Mutex::default(),
         }
     }
@@ -34,11 +32,9 @@ struct Restarts {
 impl Restarts {
     const CHECKS_MAX: u32 = 3;
 
-    fn is_looping(&mut self, answer: &str) -> bool {
-        let count = value(answer, "NRestarts")
-            .and_then(|it| it.parse().ok())
-            .unwrap_or(0);
-        let is_waiting = value(answer, "SubState") == Some("auto-restart");
+    fn is_looping(&mut self, unit: &Properties) -> bool {
+        let count = unit.number("NRestarts");
+        let is_waiting = unit.get("SubState") == "auto-restart";
         let has_restarted = std::mem::replace(&mut self.count, count) < count;
         self.checks = if is_waiting || has_restarted {
             self.checks.saturating_add(1)
@@ -46,25 +42,16 @@ impl Restarts {
             0
         };
         // A worker that exits on purpose is restarted too.
-        self.checks >= Self::CHECKS_MAX && is_waiting && value(answer, "Result") != Some("success")
+        self.checks >= Self::CHECKS_MAX && is_waiting && unit.get("Result") != "success"
     }
 }
-
-/// What `systemctl show` is asked.
-const PROPERTIES: &str =
-    "--property=Id,ActiveState,SubState,LoadState,ConsistsOf,NRestarts,Result,SystemState";
 
 #[async_trait]
 impl Look for Unit {
     async fn look(&self) -> Found {
         let found = self.check().await;
         // systemd stops the unit while the daemon is still handing its role over.
-        if found.is_err()
-            && self
-                .show(&[])
-                .await
-                .is_ok_and(|it| value(&it, "SystemState") == Some("stopping"))
-        {
+        if found.is_err() && self.systemd.is_shutting_down().await {
             return Err(Fault::Unclear("the server is shutting down".to_owned()));
         }
         found
@@ -78,79 +65,50 @@ impl Look for Unit {
 
 impl Unit {
     async fn check(&self) -> Found {
-        let answer = self.show(std::slice::from_ref(&self.name)).await?;
-        if self.restarts.lock().is_looping(&answer) {
+        let shown = self.show(std::slice::from_ref(&self.name)).await?;
+        let unit = shown.into_iter().next().unwrap_or_default();
+        if self.restarts.lock().is_looping(&unit) {
             return Err(Fault::Down(format!(
                 "{} keeps failing, and systemd keeps restarting it",
                 self.name
             )));
         }
-        let found = judge(&self.name, &answer)?;
-        let parts = parts_of(&answer);
+        let found = judge(&self.name, &unit)?;
+        let parts = unit.parts();
         if parts.is_empty() {
             return Ok(found);
         }
         judge_parts(&self.name, &self.show(&parts).await?)
     }
 
-    async fn show(&self, units: &[String]) -> Result<String, Fault> {
-        let asked = Command::new(self.systemctl)
-            .args(["show", PROPERTIES, "--"])
-            .args(units)
-            .stdin(Stdio::null())
-            // A look that takes too long is dropped, and its program must not stay.
-            .kill_on_drop(true)
-            .output();
-        let answer = asked
-            .await
-            .map_err(|error| Fault::Unclear(format!("systemctl cannot run: {error}")))?;
-        let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        if !answer.status.success() {
-            let why = said(&answer.stderr);
-            return Err(Fault::Unclear(format!("systemctl failed: {why}")));
-        }
-        Ok(said(&answer.stdout))
+    async fn show(&self, units: &[String]) -> Result<Vec<Properties>, Fault> {
+        let shown = self.systemd.show(units).await;
+        shown.map_err(|error| Fault::Unclear(error.to_string()))
     }
 }
 
-fn value<'a>(answer: &'a str, key: &str) -> Option<&'a str> {
-    let mut lines = answer.lines().filter_map(|line| line.split_once('='));
-    lines.find(|line| line.0 == key).map(|line| line.1)
-}
-
-fn judge(name: &str, answer: &str) -> Found {
-    match value(answer, "ActiveState") {
-        Some(state @ ("active" | "reloading" | "refreshing")) => Ok(format!("{name} is {state}")),
-        Some(_) if value(answer, "LoadState") == Some("not-found") => {
-            Err(Fault::Down(format!("systemd has no unit {name}")))
-        }
-        Some(state @ ("activating" | "deactivating")) => {
-            Err(Fault::Unclear(format!("{name} is {state}")))
-        }
-        Some(state) => Err(Fault::Down(format!("{name} is {state}"))),
-        None => Err(Fault::Unclear(format!(
+fn judge(name: &str, unit: &Properties) -> Found {
+    match unit.state() {
+        "" => Err(Fault::Unclear(format!(
             "systemctl reports nothing about {name}"
         ))),
+        state if unit.is_active() => Ok(format!("{name} is {state}")),
+        _ if unit.get("LoadState") == "not-found" => {
+            Err(Fault::Down(format!("systemd has no unit {name}")))
+        }
+        state @ ("activating" | "deactivating") => {
+            Err(Fault::Unclear(format!("{name} is {state}")))
+        }
+        state => Err(Fault::Down(format!("{name} is {state}"))),
     }
-}
-
-/// The units that do the work of one without a process. Debian's `postgresql` only starts others, and stays active when they die.
-fn parts_of(answer: &str) -> Vec<String> {
-    let has_process = value(answer, "SubState") != Some("exited");
-    let parts = value(answer, "ConsistsOf").filter(|_| !has_process);
-    let parts = parts.unwrap_or_default().split_whitespace();
-    parts.map(str::to_owned).collect()
 }
 
 /// One part that has failed is enough. Others may be switched off on purpose, but not all of them.
-fn judge_parts(name: &str, answer: &str) -> Found {
-    let state = |part| value(part, "ActiveState").unwrap_or_default();
-    let parts: Vec<&str> = answer.split("\n\n").collect();
-    if let Some(failed) = parts.iter().find(|part| state(part) == "failed") {
-        let part = value(failed, "Id").unwrap_or("a part");
-        return Err(Fault::Down(format!("{part} of {name} has failed")));
+fn judge_parts(name: &str, parts: &[Properties]) -> Found {
+    if let Some(failed) = parts.iter().find(|it| it.state() == "failed") {
+        return Err(Fault::Down(format!("{} of {name} has failed", failed.id())));
     }
-    if parts.iter().all(|part| state(part) == "inactive") {
+    if parts.iter().all(|it| it.state() == "inactive") {
         return Err(Fault::Down(format!("no part of {name} is active")));
     }
     Ok(format!("{name} is active"))
@@ -165,9 +123,9 @@ mod tests {
         let run = |checks: [(u32, &str, &str); 3]| {
             let mut restarts = Restarts::default();
             checks.map(|(count, state, result)| {
-                restarts.is_looping(&format!(
+                restarts.is_looping(&Properties::parse(&format!(
                     "NRestarts={count}\nSubState={state}\nResult={result}"
-                ))
+                )))
             })
         };
         let (failed, running) = (
@@ -204,13 +162,14 @@ mod tests {
             ),
             ("", unclear("systemctl reports nothing about x")),
         ] {
-            assert_eq!(judge("x", answer), found, "{answer}");
+            assert_eq!(judge("x", &Properties::parse(answer)), found, "{answer}");
         }
     }
 
     /// Goal: the death of a database is seen although the unit that starts it has no process and stays active.
     #[test]
     fn a_unit_without_a_process_is_as_good_as_its_parts() {
+        let parts_of = |text| Properties::parse(text).parts();
         let exited = "SubState=exited\nConsistsOf=db@1.service db@2.service";
         assert_eq!(parts_of(exited), ["db@1.service", "db@2.service"]);
         let running = "SubState=running\nConsistsOf=db@1.service";
@@ -226,19 +185,26 @@ mod tests {
             let answer = format!(
                 "Id=db@1.service\nActiveState={first}\n\nId=db@2.service\nActiveState={second}"
             );
-            assert_eq!(judge_parts("db", &answer), found, "{answer}");
+            let parts = Vec::from_iter(answer.split("\n\n").map(Properties::parse));
+            assert_eq!(judge_parts("db", &parts), found, "{answer}");
         }
     }
 
     #[tokio::test]
     async fn without_an_answer_of_systemctl_a_unit_is_not_down() {
         for (systemctl, said) in [
-            ("/nothing/systemctl", "systemctl cannot run: No such file"),
-            ("false", "systemctl failed"),
-            ("true", "systemctl reports nothing about x"),
+            (
+                "/nothing/systemctl",
+                "could not run systemctl: No such file",
+            ),
+            ("/bin/false", "systemctl: exit status"),
+            ("/bin/true", "systemctl reports nothing about x"),
         ] {
+            let root = tempfile::tempdir().unwrap();
+            std::fs::create_dir(root.path().join("bin")).unwrap();
+            std::os::unix::fs::symlink(systemctl, root.path().join("bin/systemctl")).unwrap();
             let found = Unit {
-                systemctl,
+                systemd: Systemd::of(&root),
                 ..Unit::new("x")
             }
             .look()

@@ -24,7 +24,7 @@ pub fn condition_of(kind: Kind) -> Option<Condition> {
     Some(match kind {
         NoPrimary | ApplicationFailed | Unresponsive => Condition::Application,
         CutOff | ClientsBlocked | PortClosed | NfsExport => Condition::Clients,
-        DataOutside | MountInside | LinkOutside => Condition::Data,
+        DataOutside | DataInMemory | MountInside | LinkOutside => Condition::Data,
         StandbyUnwritable | PortTaken | PortWasClosed | DrillFailed | ProgramMissing
         | OwnersDiffer | SettingsDiffer | UnitUnguarded | UnitEnabled | DependencyMissing
         | ScriptsForbidden | LabelsDiffer | SelinuxDiffers | VersionsDiffer | DiskSmaller
@@ -220,6 +220,14 @@ impl<'a> Assessment<'a> {
                     "skcli module restart {module}    # after moving the data into a replicated directory"
                 ),
             ),
+            Kind::DataInMemory => (
+                false,
+                MINUTE_MS,
+                format!(
+                    "{}    # on {member}; then: skcli module match {module}",
+                    protect::databases::REDIS_REMEDY
+                ),
+            ),
             Kind::ReplicationSlow => (
                 true,
                 MINUTE_MS,
@@ -318,6 +326,9 @@ impl<'a> Assessment<'a> {
             );
         }
         self.add(primary, service.files.as_ref(), Kind::DataOutside, primary);
+        if service.is_redis_in_memory {
+            self.raise(Kind::DataInMemory, Some(primary), &[]);
+        }
         if let Some(standby) = mirror
             .peer_of(primary)
             .filter(|it| mirror.in_sync.contains(it))

@@ -278,8 +278,9 @@ fn unchecked(module: &str, server: &str, why: &str) -> Finding {
 fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for &(server, survey) in surveys {
-        let failure = survey.failure.as_ref();
-        findings.extend(failure.map(|why| unchecked(module, server, why)));
+        let unknown = Vec::from_iter(survey.failure.iter().chain(&survey.unknown).cloned());
+        findings
+            .extend((!unknown.is_empty()).then(|| unchecked(module, server, &unknown.join("; "))));
         // A package that no server has any more was replaced by an upgrade.
         let mut packages = survey.missing_packages.clone();
         packages.retain(|name| surveys.iter().any(|it| it.1.versions.contains_key(name)));

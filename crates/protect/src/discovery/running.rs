@@ -53,7 +53,7 @@ fn ports<'a>(processes: impl Iterator<Item = &'a Process>) -> BTreeSet<u16> {
 
 impl ListServices {
     pub(crate) fn run(self, root: &Path) -> Result<Vec<Service>> {
-        if !root.join("run/systemd/system").exists() {
+        if !systemd::Systemd::of(root).is_booted() {
             return Ok(Vec::new());
         }
         let (processes, guarded) = (

@@ -31,7 +31,7 @@ pub(super) fn resolve(
         ));
     }
     triggers.retain(|it| {
-        (it.is_active() || it.id().ends_with(".timer") && it.get("UnitFileState") == "enabled")
+        (it.is_active() || it.id().ends_with(".timer") && it.is_enabled())
             && !is_system_unit(it.id())
             && !without.iter().any(|name| name == it.id())
     });
@@ -48,7 +48,7 @@ pub(super) fn resolve(
 
     let chosen = [named.as_slice(), &units].concat();
     // A service that only its socket or timer starts may exit at any time.
-    units.retain(|it| !is_triggered(it) || it.is_active() && it.get("UnitFileState") == "enabled");
+    units.retain(|it| !is_triggered(it) || it.is_active() && it.is_enabled());
     for trigger in &triggers {
         let is_new = units.iter().all(|it| it.id() != trigger.id());
         if is_new
@@ -72,10 +72,7 @@ pub(super) fn resolve(
             !is_database(it),
         )
     });
-    let enabled = named
-        .iter()
-        .chain(&units)
-        .filter(|it| it.get("UnitFileState") == "enabled");
+    let enabled = named.iter().chain(&units).filter(|it| it.is_enabled());
     let mut found = Application {
         enabled: enabled.map(|it| it.id().to_owned()).collect(),
         units: in_order(units),

@@ -1,16 +1,13 @@
 //! `automatic_reboot`: asks the system for a reboot, after the module has stopped in order and handed its role over.
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 
-use tokio::process::Command;
+use systemd::Systemd;
 use tokio::task::{JoinHandle, JoinSet};
 
 /// The module starts again when the system has not ended the daemon within this time.
 const REBOOTS_WITHIN: Duration = Duration::from_secs(300);
-/// Below the root of the daemon. `PATH` is not searched, because a daemon with a `--root` of its own does not own the machine.
-const SYSTEMCTL: [&str; 2] = ["usr/bin/systemctl", "bin/systemctl"];
 
 /// The way from a rule to a reboot.
 #[derive(Default)]
@@ -61,37 +58,13 @@ async fn reboot(root: PathBuf, counted: JoinHandle<bool>) -> String {
         if !counted.await.unwrap_or(false) {
             return "the count of reboots cannot be saved".to_owned();
         }
-        match ask_system(&root).await {
+        match Systemd::of(&root).command("reboot").await {
             Ok(()) => std::future::pending().await,
-            Err(why) => why,
+            Err(why) => why.to_string(),
         }
     };
     let refused = tokio::time::timeout(REBOOTS_WITHIN, refused).await;
     refused.unwrap_or_else(|_| format!("nothing has happened within {REBOOTS_WITHIN:?}"))
-}
-
-async fn ask_system(root: &Path) -> Result<(), String> {
-    let places = SYSTEMCTL.map(|place| root.join(place));
-    let program = places
-        .iter()
-        .find(|place| place.exists())
-        .unwrap_or(&places[0]);
-    let mut command = Command::new(program);
-    command
-        .arg("reboot")
-        .stdin(Stdio::null())
-        .kill_on_drop(true);
-    let ended = command.output().await;
-    let ended = ended.map_err(|error| format!("{} cannot run: {error}", program.display()))?;
-    if ended.status.success() {
-        return Ok(());
-    }
-    let said = String::from_utf8_lossy(&ended.stderr);
-    Err(format!(
-        "systemctl reboot exited with {}: {}",
-        ended.status,
-        said.trim()
-    ))
 }
 
 #[cfg(test)]

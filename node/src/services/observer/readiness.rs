@@ -11,7 +11,7 @@ pub(in crate::services) mod matching;
 mod names;
 mod needs;
 pub(super) mod owners;
-pub(super) mod system;
+mod system;
 mod walk;
 
 use std::collections::BTreeMap;
@@ -26,6 +26,7 @@ use module::hosts::Hosts;
 use module::{Package, Start};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::checked::Checked as _;
 use super::dial;
 use crate::core::troubles::past::Past;
 use crate::core::troubles::probes::tablespaces::Tablespaces;
@@ -76,7 +77,7 @@ struct Surveyor {
     member: Arc<Member>,
     known: BTreeMap<ModuleName, Known>,
     names: NameWatch,
-    is_daemon_disabled: bool,
+    is_daemon_disabled: systemd::Result<bool>,
 }
 
 /// Surveys each module after each of its events, and all of them every few minutes and on request.
@@ -89,7 +90,7 @@ pub(super) async fn keep_surveyed(daemon: Arc<Daemon>) {
         member,
         known: BTreeMap::new(),
         names: NameWatch::default(),
-        is_daemon_disabled: false,
+        is_daemon_disabled: Ok(false),
     };
     let (mut answered, mut all_at) = (0, Instant::now());
     loop {
@@ -98,9 +99,12 @@ pub(super) async fn keep_surveyed(daemon: Arc<Daemon>) {
         if is_asked {
             surveyor.names.forget();
         }
-        if is_asked || Instant::now() >= all_at {
-            all_at = Instant::now() + SURVEY_EVERY;
+        let is_due = is_asked || Instant::now() >= all_at;
+        if is_due || surveyor.is_daemon_disabled.is_err() {
             surveyor.is_daemon_disabled = system::is_daemon_disabled(&surveyor.member.paths).await;
+        }
+        if is_due {
+            all_at = Instant::now() + SURVEY_EVERY;
             for known in surveyor.known.values_mut() {
                 known.surveyed_after = None;
             }
@@ -141,7 +145,7 @@ impl Surveyor {
         let before = Arc::clone(&self.member.survey.borrow());
         let mut survey = ServerSurvey {
             round,
-            is_daemon_disabled: self.is_daemon_disabled,
+            is_daemon_disabled: matches!(self.is_daemon_disabled, Ok(true)),
             console_certificate_until_unix_ms: console_certificate_until(&self.member, state),
             ..ServerSurvey::default()
         };
@@ -240,13 +244,16 @@ impl Surveyor {
         }
         system::add_to(&mut survey, &self.member.paths, &known.needs).await;
         if !known.needs.directories.is_empty() {
-            survey.failure = survey
-                .failure
-                .or(self.member.updates_failure.lock().clone());
+            survey
+                .unknown
+                .extend(self.member.updates_failure.lock().clone());
         }
+        let daemon = self.is_daemon_disabled.as_ref().map(drop);
+        daemon.or_unknown("that the daemon starts at boot", &mut survey.unknown);
+        let has_failed = survey.failure.is_some() || !survey.unknown.is_empty();
         let since = known.failing_since.unwrap_or_else(Instant::now);
-        known.failing_since = survey.failure.is_some().then_some(since);
-        if survey.failure.is_some() && !is_asked && since.elapsed() < FAILURE_GRACE {
+        known.failing_since = has_failed.then_some(since);
+        if has_failed && !is_asked && since.elapsed() < FAILURE_GRACE {
             return None;
         }
         let started = self

@@ -22,7 +22,7 @@ impl Cgroup {
                     .trim_start_matches('_');
                 if name.ends_with(".slice") {
                     slices.push(path);
-                } else if protect::systemd::is_among(name, units) {
+                } else if systemd::is_among(name, units) {
                     found.push(Cgroup { path });
                 }
             }

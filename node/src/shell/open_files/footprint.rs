@@ -49,6 +49,8 @@ pub(crate) struct Footprint {
     /// See [`plugins::loaded_by`].
     pub(crate) plugins: BTreeSet<String>,
     pub(crate) has_processes: bool,
+    /// A Redis of the module has no append-only file open.
+    pub(crate) is_redis_in_memory: bool,
 }
 
 struct Machine {
@@ -151,6 +153,8 @@ impl Scope {
         for process in processes.iter().take_while(|_| began.elapsed() < SCAN_MAX) {
             self.scan_process(*process, &mut sockets, &mut footprint.outside);
         }
+        footprint.is_redis_in_memory =
+            !self.mirrored.is_empty() && processes.iter().any(|it| is_redis_in_memory(*it));
         footprint.has_processes = !processes.is_empty();
         let mut own = Vec::new();
         let listed = SocketTable::scan(SocketTable::LISTENING, |it| {
@@ -232,6 +236,21 @@ impl Scope {
                 .any(|top| Path::new(&image).starts_with(top))
         })
     }
+}
+
+fn is_redis_in_memory(process: u32) -> bool {
+    if !about(process, "comm")
+        .iter()
+        .any(|it| protect::databases::is_redis(it.trim()))
+    {
+        return false;
+    }
+    let links = fs::read_dir(format!("/proc/{process}/fd"))
+        .into_iter()
+        .flatten();
+    let files = Vec::from_iter(links.filter_map(|it| fs::read_link(it.ok()?.path()).ok()));
+    // A process that has exited has no files. One that starts reads `NAME.aof.1.base.rdb` first.
+    !files.is_empty() && !files.iter().any(|it| it.to_string_lossy().contains(".aof"))
 }
 
 /// Whether `path` exists on a local disk. One that leads through a symbolic link counts, because following that could block.

@@ -26,7 +26,12 @@ const ANSWER_DEADLINE: Duration = Duration::from_secs(25);
 pub(in crate::services) async fn own(daemon: &Daemon, request: ProgramRequest) -> ProgramReply {
     let found = replacement().await;
     let boot_failure = if request.before_reboot {
-        daemon.systemctl(&["is-enabled", "sidekick"]).await.err()
+        daemon
+            .systemd()
+            .control(&["is-enabled"], &["sidekick"])
+            .await
+            .err()
+            .map(|it| it.to_string())
     } else {
         None
     };

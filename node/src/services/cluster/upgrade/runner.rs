@@ -162,7 +162,11 @@ async fn restart(daemon: &Daemon, member: &Member, wishes: &Wishes) -> Result<()
     fit.map_err(sentence)?;
     tracing::info!(reboots = wishes.reboots, "this daemon exits for an upgrade");
     if wishes.reboots {
-        return daemon.systemctl(&["reboot"]).await;
+        return daemon
+            .systemd()
+            .command("reboot")
+            .await
+            .map_err(|it| it.to_string());
     }
     daemon.restart();
     Ok(())

@@ -65,9 +65,10 @@ pub(crate) async fn here(
 ) -> Result<ChangeReply, Refusal> {
     let member = require_member(daemon, WHAT)?;
     let (name, mut lines) = (member.name(), Plan::default());
+    let systemd = daemon.systemd();
     for unit in &request.units {
-        let is_in_use = daemon.systemctl(&["is-enabled", "--", unit]).await.is_ok()
-            || daemon.systemctl(&["is-active", "--", unit]).await.is_ok();
+        let is_in_use = systemd.control(&["is-enabled"], &[unit]).await.is_ok()
+            || systemd.control(&["is-active"], &[unit]).await.is_ok();
         // Another `apply` may have started the module meanwhile, and the module may have started the unit.
         let (_, record) = newest_outline(&member, WHAT, &request.module).await?;
         if !is_in_use || record.active.contains(&member.id()) {
@@ -91,9 +92,10 @@ pub(crate) async fn here(
             continue;
         }
         for verb in ["disable", "stop"] {
-            let done = daemon.systemctl_within(&[verb, "--", unit], STOP_MAX).await;
+            let done = systemd.within(STOP_MAX).control(&[verb], &[unit]).await;
             done.map_err(|why| {
-                Refusal::failed(WHAT, why).next(format!("systemctl status {unit}    # on {name}"))
+                Refusal::failed(WHAT, why.to_string())
+                    .next(format!("systemctl status {unit}    # on {name}"))
             })?;
         }
         tracing::info!(

@@ -214,6 +214,9 @@ impl Prober {
             Ok(reply) => (
                 network::clients(&named, reply),
                 match reply.taken_ports.as_slice() {
+                    [] if !reply.unknown.is_empty() => {
+                        Unknown.with(format!("the standby {}", reply.unknown.join("; ")))
+                    }
                     [] if has_ports => Confirmed
                         .with("it is ready, and the ports of the application are free there"),
                     [] => NotChecked.with("no port of the application is known"),
@@ -247,6 +250,7 @@ impl Prober {
             is_cut_off,
             missing_plugins: reply.missing_plugins,
             running_units: reply.running_units,
+            is_redis_in_memory: self.footprint.is_redis_in_memory,
         }
     }
 

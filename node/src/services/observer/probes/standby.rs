@@ -9,21 +9,21 @@ use consensus::state::{ModuleName, ServerId};
 use futures_util::future::join_all;
 use host_net::{PortState, SocketTable};
 use module::{Configuration, Probe, When};
-use tokio::time::timeout;
+use systemd::{Systemd, Unit};
 
 use super::{scope_of, served};
 use crate::agent::Report;
 use crate::core::troubles::probes::network::{PORTS_MAX, conflicts, is_cut_off};
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::observer::readiness::system::units_with;
+use crate::services::observer::checked::Checked as _;
 use crate::shell::addresses::{Interface, VirtualAddress, find_interface, lan_contact, responds};
 use crate::shell::blocking::blocking;
 use crate::shell::open_files::plugins;
 
 const ATTEMPTS: u16 = 3;
 const RETRY_AFTER: Duration = Duration::from_millis(300);
-/// A stalled systemd must not cost the primary the other results. Its units are then left out until the next probe.
+/// A stalled systemd must not cost the primary the other results.
 const SYSTEMD_DEADLINE: Duration = Duration::from_secs(2);
 
 /// `None` unless `caller` is the other server of a mirror that is loaded here. Only the module's own addresses are probed.
@@ -42,11 +42,15 @@ pub(in crate::services) async fn probe(
         .filter(|peer| *peer == caller)?;
     let report = daemon.agent(&module)?.report().borrow().clone();
     let configuration = report.configuration.as_ref()?;
+    let ports = taken_ports(member, &module, &report, parse(&request.listeners)).await;
+    let units = running_units(member, &report, configuration).await;
+    let mut unknown = Vec::new();
     let mut reply = StandbyProbeReply {
         served_ports: served::ports(&member.probes.entry(&module).served, report.package?).to_vec(),
-        taken_ports: taken_ports(member, &module, &report, parse(&request.listeners)).await,
+        taken_ports: ports.or_unknown("its ports", &mut unknown),
         missing_plugins: missing_plugins(&request.plugins).await,
-        running_units: running_units(member, &report, configuration).await,
+        running_units: units.or_unknown("its units", &mut unknown),
+        unknown,
         ..StandbyProbeReply::default()
     };
     let (endpoints, mut unreachable) = (parse(&request.endpoints), Vec::new());
@@ -94,7 +98,7 @@ async fn running_units(
     member: &Member,
     report: &Report,
     configuration: &Configuration,
-) -> Vec<String> {
+) -> systemd::Result<Vec<String>> {
     let (mut units, mut exempt) = (Vec::new(), configuration.units.names.clone());
     for checker in configuration
         .watching
@@ -109,8 +113,8 @@ async fn running_units(
         }
     }
     units.retain(|it| !exempt.contains(it));
-    let active = units_with(member.paths.root(), &units, "ActiveState", "active");
-    timeout(SYSTEMD_DEADLINE, active).await.unwrap_or_default()
+    let systemd = Systemd::of(member.paths.root()).within(SYSTEMD_DEADLINE);
+    systemd.select(&units, Unit::is_active).await
 }
 
 fn parse(texts: &[String]) -> Vec<SocketAddr> {
@@ -203,20 +207,20 @@ async fn taken_ports(
     module: &ModuleName,
     report: &Report,
     wanted: Vec<SocketAddr>,
-) -> Vec<u32> {
+) -> std::io::Result<Vec<u32>> {
+    if wanted.is_empty() {
+        return Ok(Vec::new());
+    }
     let scope = scope_of(member, module, report);
     blocking(move || {
         let mut existing = Vec::new();
-        if let Err(error) = SocketTable::scan(SocketTable::LISTENING, |it| existing.push(it.local))
-        {
-            tracing::debug!(%error, "could not list the listening sockets");
-        }
+        SocketTable::scan(SocketTable::LISTENING, |it| existing.push(it.local))?;
         if !conflicts(&wanted, &existing).is_empty()
             && let Ok(footprint) = scope.scan(Instant::now())
         {
             existing = footprint.foreign;
         }
-        conflicts(&wanted, &existing)
+        Ok(conflicts(&wanted, &existing))
     })
     .await
 }

@@ -4,21 +4,22 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// What is exported now, and what would be after a takeover or a boot. It blocks.
-pub(super) fn of(directories: &[String]) -> Vec<String> {
-    let more = fs::read_dir("/etc/exports.d")
+pub(super) fn of(directories: &[String]) -> std::io::Result<Vec<String>> {
+    let mut files = Vec::from(["/var/lib/nfs/etab", "/etc/exports"].map(PathBuf::from));
+    for entry in store::unless_missing(fs::read_dir("/etc/exports.d"))?
         .into_iter()
         .flatten()
-        .flatten();
-    let more = more.map(|entry| entry.path());
-    let more = more.filter(|path| path.extension().is_some_and(|end| end == "exports"));
-    let files = ["/var/lib/nfs/etab", "/etc/exports"].map(PathBuf::from);
-    let texts = files
-        .into_iter()
-        .chain(more)
-        .filter_map(|path| fs::read(path).ok());
-    texts
-        .flat_map(|text| exported(&String::from_utf8_lossy(&text), directories))
-        .collect()
+    {
+        files.extend(
+            Some(entry?.path()).filter(|it| it.extension().is_some_and(|end| end == "exports")),
+        );
+    }
+    let mut found = Vec::new();
+    for file in files {
+        let text = store::unless_missing(fs::read(file))?.unwrap_or_default();
+        found.extend(exported(&String::from_utf8_lossy(&text), directories));
+    }
+    Ok(found)
 }
 
 /// An export above a directory reaches its mount with `crossmnt` alone.

@@ -7,7 +7,7 @@ use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Output, Stdio};
+use std::process::Stdio;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -20,13 +20,14 @@ use tokio::time::timeout;
 use super::exports;
 use super::needs::NAMES_MAX;
 use super::walk::Walk;
+use crate::services::observer::checked::Checked as _;
 use crate::shell::blocking::blocking;
 use crate::shell::open_files::footprint::{PLACES_MAX, exists_locally};
 use crate::shell::scripts::ScriptEnvironment;
 
-/// The disks, the directory of users and systemd may take this long together, besides the walk.
+/// The disks, the directory of users and the databases may take this long together, besides the walk.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-const TOO_SLOW: &str = "a disk, getent, systemctl or the program of a database does not respond";
+const TOO_SLOW: &str = "a disk, getent or the program of a database does not respond";
 /// These may not read the files of another release series. Nothing else is run to learn its version.
 const DATABASES: [&str; 3] = ["mariadbd", "postgres", "redis-server"];
 /// By `f_type`. ext2 and ext3 have the number of ext4.
@@ -98,18 +99,15 @@ impl Machine {
         let whole = async {
             let files = blocking(move || read_files(&asked, &roots, &mut walks, walk_max));
             let (mut survey, numbers, databases) = files.await?;
-            match named(&numbers).await {
-                Ok(owners) => survey.owners = owners,
-                Err(error) => survey.failure = Some(format!("getent cannot run: {error}")),
-            }
-            for unit in needs.units.iter().take(NAMES_MAX) {
-                let arguments = ["show", "--property=LoadState", "--", unit].map(str::to_owned);
-                note_unit(&mut survey, unit, run("systemctl", &arguments).await);
-            }
+            survey.owners = named(&numbers)
+                .await
+                .or_unknown("the owners", &mut survey.unknown);
             for (name, path) in databases {
-                let answer = run(path, &["--version".to_owned()]).await;
-                let version = answer.ok().and_then(|answer| series(&answer.stdout));
-                survey.versions.extend(version.map(|found| (name, found)));
+                let version = output_of(path, &["--version"], &[0]).await;
+                let version = version.or_unknown("a version", &mut survey.unknown);
+                survey
+                    .versions
+                    .extend(series(&version).map(|it| (name, it)));
             }
             Some(survey)
         };
@@ -141,10 +139,11 @@ fn read_files(
     }
     let share = walk_max / u32::try_from(roots.len().max(1)).ok()?;
     let mut survey = ModuleSurvey {
-        exported: exports::of(&needs.directories),
         enforces_selinux: Some(protect::selinux::is_enforcing()),
         ..ModuleSurvey::default()
     };
+    survey.exported =
+        exports::of(&needs.directories).or_unknown("the NFS exports", &mut survey.unknown);
     let mut databases = Vec::new();
     for program in needs.programs.iter().take(NAMES_MAX) {
         let places = Vec::from_iter(program.split('|').flat_map(places_of));
@@ -217,8 +216,7 @@ fn places_of(program: &str) -> Vec<(PathBuf, Option<String>)> {
 }
 
 /// The first two numbers of the first version in the answer to `--version`. A series of PostgreSQL has one number.
-fn series(answer: &[u8]) -> Option<String> {
-    let answer = String::from_utf8_lossy(answer);
+fn series(answer: &str) -> Option<String> {
     // MariaDB begins with its own path.
     let (_, answer) = answer.split_once(' ')?;
     let mut words = answer.split(|sign: char| !sign.is_ascii_digit() && sign != '.');
@@ -233,30 +231,30 @@ fn series(answer: &[u8]) -> Option<String> {
     })
 }
 
-async fn run(program: impl AsRef<OsStr>, arguments: &[String]) -> io::Result<Output> {
-    let mut command = Command::new(program);
+/// Fails unless the program exits with one of the `expected` codes.
+pub(super) async fn output_of(
+    program: impl AsRef<Path>,
+    arguments: &[impl AsRef<OsStr>],
+    expected: &[i32],
+) -> io::Result<String> {
+    let mut command = Command::new(program.as_ref());
     command.args(arguments).stdin(Stdio::null());
-    command.kill_on_drop(true).output().await
-}
-
-/// A unit is missing only when systemd says so.
-fn note_unit(survey: &mut ModuleSurvey, unit: &str, answer: io::Result<Output>) {
-    let why = match answer {
-        Ok(answer) if answer.status.success() => {
-            if answer.stdout.trim_ascii() != b"LoadState=loaded" {
-                survey.missing.push(format!("unit {unit}"));
-            }
-            return;
+    let why = match command.kill_on_drop(true).output().await {
+        Ok(output)
+            if output
+                .status
+                .code()
+                .is_some_and(|it| expected.contains(&it)) =>
+        {
+            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
-        Ok(answer) => {
-            let said = String::from_utf8_lossy(&answer.stderr);
-            let first = said.lines().next().map(str::to_owned);
-            first.unwrap_or_else(|| answer.status.to_string())
-        }
+        Ok(output) => output.status.to_string(),
         Err(error) => error.to_string(),
     };
-    let failure = format!("systemctl cannot determine whether the unit {unit} exists: {why}");
-    survey.failure.get_or_insert(failure);
+    Err(io::Error::other(format!(
+        "{}: {why}",
+        program.as_ref().display()
+    )))
 }
 
 /// `getent` also knows the users of a directory server, and can be ended when that one hangs.
@@ -270,8 +268,8 @@ pub(super) async fn named(numbers: &Numbers) -> io::Result<Vec<Owner>> {
         }
         let mut arguments = vec![database.to_owned()];
         arguments.extend(asked.iter().map(u32::to_string));
-        let answer = run("getent", &arguments).await?.stdout;
-        let answer = String::from_utf8_lossy(&answer);
+        // 2: a number has no account.
+        let answer = output_of("getent", &arguments, &[0, 2]).await?;
         let entries = answer.lines().filter_map(|line| {
             let mut fields = line.split(':');
             let name = fields.next()?;
@@ -348,24 +346,8 @@ mod tests {
             ("/opt/1.2/mariadbd  Ver 10.11.6-MariaDB-0+deb12u1", "10.11"),
             ("Redis server v=7.0.15 sha=00000000:0 bits=64", "7.0"),
         ] {
-            assert_eq!(series(answer.as_bytes()).as_deref(), Some(expected));
+            assert_eq!(series(answer).as_deref(), Some(expected));
         }
-    }
-
-    #[tokio::test]
-    async fn regression_an_error_of_systemctl_is_no_missing_unit() {
-        let mut survey = ModuleSurvey::default();
-        for (unit, script) in [
-            ("here", "echo LoadState=loaded"),
-            ("gone", "echo LoadState=not-found"),
-            ("unknown", "echo Failed to connect to bus >&2; exit 1"),
-        ] {
-            let answer = run("sh", &["-c", script].map(str::to_owned)).await;
-            note_unit(&mut survey, unit, answer);
-        }
-        assert_eq!(survey.missing, ["unit gone"]);
-        let failure = survey.failure.unwrap();
-        assert!(failure.ends_with("unknown exists: Failed to connect to bus"));
     }
 
     #[tokio::test]

@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read as _;
 use std::os::fd::BorrowedFd;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use api::peer::v1::{ModuleSurvey, Needs};
-use protect::systemd::Systemd;
+use host_net::SocketTable;
 use rustix::fs::{Mode, OFlags, ResolveFlags, StatVfsMountFlags, openat2, statvfs};
+use systemd::{Systemd, Unit};
 use tokio::time::timeout;
 
-use crate::modules::units::run;
+use super::machine::output_of;
 use crate::paths::Paths;
+use crate::services::observer::checked::Checked as _;
 use crate::services::rpc::disk_threads;
 
 /// In a protected data directory, and in the directory of the template.
@@ -24,14 +24,22 @@ const UNIT: &str = "sidekick.service";
 const DEADLINE: Duration = Duration::from_secs(10);
 
 pub(super) async fn add_to(survey: &mut ModuleSurvey, paths: &Paths, needs: &Needs) {
-    survey.enabled_conflicts =
-        units_with(paths.root(), &needs.conflicts, "UnitFileState", "enabled").await;
+    let (systemd, unknown) = (
+        Systemd::of(paths.root()).within(DEADLINE),
+        &mut survey.unknown,
+    );
+    let missing = missing_units(&systemd, &needs.units).await;
+    survey
+        .missing
+        .extend(missing.or_unknown("that its units exist", unknown));
+    let enabled = systemd.select(&needs.conflicts, Unit::is_enabled).await;
+    survey.enabled_conflicts = enabled.or_unknown("the units that start at boot", unknown);
     // A unit of another module starts only on that module's primary.
     survey
         .enabled_conflicts
         .retain(|it| !protect::guard::drop_in(paths.root(), it).exists());
     if !survey.used_locales.is_empty() {
-        let installed = locales().await;
+        let installed = locales().await.or_unknown("the locales", unknown);
         let words = BTreeSet::from_iter(survey.used_locales.iter().map(|it| comparable(it)));
         let used = installed
             .iter()
@@ -46,22 +54,34 @@ pub(super) async fn add_to(survey: &mut ModuleSurvey, paths: &Paths, needs: &Nee
             let is_noexec = statvfs(&state)?.f_flag.contains(StatVfsMountFlags::NOEXEC);
             Ok(is_noexec.then(|| state.display().to_string()))
         });
-        survey.noexec_directory = noexec.await.ok().flatten();
+        survey.noexec_directory = noexec.await.or_unknown("the mount options", unknown);
+    }
+    if !needs.directories.is_empty() {
+        let listed =
+            crate::shell::blocking::blocking(|| SocketTable::scan(SocketTable::LISTENING, |_| {}));
+        listed
+            .await
+            .or_unknown("ports with the kernel module tcp_diag", unknown);
     }
 }
 
+async fn missing_units(systemd: &Systemd, units: &[String]) -> systemd::Result<Vec<String>> {
+    let mut missing = Vec::new();
+    for unit in units.iter().take(super::needs::NAMES_MAX) {
+        if !systemd.show(&[unit]).await?.iter().any(Unit::is_loaded) {
+            missing.push(format!("unit {unit}"));
+        }
+    }
+    Ok(missing)
+}
+
 /// True if the daemon runs as a unit that does not start at boot.
-pub(super) async fn is_daemon_disabled(paths: &Paths) -> bool {
+pub(super) async fn is_daemon_disabled(paths: &Paths) -> systemd::Result<bool> {
     let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    cgroups.contains(UNIT)
-        && !units_with(
-            paths.root(),
-            &[UNIT.to_owned()],
-            "UnitFileState",
-            "disabled",
-        )
-        .await
-        .is_empty()
+    let units = Vec::from_iter(cgroups.contains(UNIT).then_some(UNIT));
+    let systemd = Systemd::of(paths.root()).within(DEADLINE);
+    let disabled = systemd.select(&units, |it| it.get("UnitFileState") == "disabled");
+    Ok(!disabled.await?.is_empty())
 }
 
 /// The words in PostgreSQL's `pg_database` below `root`, among which are the locales that its databases cannot be opened without.
@@ -97,42 +117,7 @@ fn comparable(locale: &str) -> String {
     locale.to_lowercase().replace('-', "")
 }
 
-async fn locales() -> Vec<String> {
-    let mut command = Command::new("locale");
-    command.arg("--all-locales");
-    output_of(command)
-        .await
-        .lines()
-        .map(str::to_owned)
-        .collect()
-}
-
-/// Empty after any failure.
-async fn output_of(command: Command) -> String {
-    let output = timeout(DEADLINE, run(command)).await;
-    output.ok().and_then(Result::ok).unwrap_or_default()
-}
-
-/// Those of `units` whose `property` has `value`; none without systemd. An alias is reported under the name of its unit.
-pub(in crate::services) async fn units_with(
-    root: &Path,
-    units: &[String],
-    property: &str,
-    value: &str,
-) -> Vec<String> {
-    if units.is_empty() {
-        return Vec::new();
-    }
-    let command = Systemd::of(root).command(&["show", &format!("--property=Id,{property}")], units);
-    let (shown, wanted) = (output_of(command).await, format!("{property}={value}"));
-    let mut names = Vec::from_iter(
-        shown
-            .split("\n\n")
-            .filter(|unit| unit.lines().any(|it| it == wanted))
-            .filter_map(|unit| unit.lines().find_map(|it| it.strip_prefix("Id=")))
-            .map(str::to_owned),
-    );
-    names.sort_unstable();
-    names.dedup();
-    names
+async fn locales() -> std::io::Result<Vec<String>> {
+    let listed = timeout(DEADLINE, output_of("locale", &["--all-locales"], &[0])).await??;
+    Ok(listed.lines().map(str::to_owned).collect())
 }

@@ -1,0 +1,196 @@
+//! The client of systemd. It runs `systemctl`, and a query that fails is an error, never an empty result.
+//!
+//! Dropping a future ends `systemctl`, but not the job that it has queued.
+
+mod unit;
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::process::Command;
+pub use unit::{Unit, is_among, stop_order};
+
+/// That of `systemctl` for a D-Bus call is 25 s, but it waits longer for its connection.
+const QUERY_DEADLINE: Duration = Duration::from_secs(30);
+const NO_UNITS: &[&str] = &[];
+
+/// Why a call has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The program did not start.
+    #[error("could not run {0}: {1}")]
+    NotRun(&'static str, std::io::Error),
+    /// The program, and the first line of its error message.
+    #[error("{0}: {1}")]
+    Failed(&'static str, String),
+    /// The deadline has passed.
+    #[error("systemd did not respond within {0:?}")]
+    TimedOut(Duration),
+}
+
+/// The result of a call.
+pub type Result<T> = std::result::Result<T, Error>;
+
+/// The systemd below a root directory. A daemon with another root than `/` does not own the machine, so `PATH` is not searched.
+#[derive(Clone, Debug)]
+pub struct Systemd {
+    root: PathBuf,
+    deadline: Option<Duration>,
+}
+
+impl Systemd {
+    /// Its queries time out after 30 s. Jobs have the timeouts of their units.
+    pub fn of(root: impl AsRef<Path>) -> Systemd {
+        Systemd {
+            root: root.as_ref().to_owned(),
+            deadline: None,
+        }
+    }
+
+    /// The same with this deadline for each call.
+    #[must_use]
+    pub fn within(&self, deadline: Duration) -> Systemd {
+        Systemd {
+            deadline: Some(deadline),
+            ..self.clone()
+        }
+    }
+
+    /// False on a system that was not booted with systemd, as by sd_booted(3).
+    pub fn is_booted(&self) -> bool {
+        self.root.join("run/systemd/system").exists()
+    }
+
+    /// True if systemd reports that the server is shutting down.
+    pub async fn is_shutting_down(&self) -> bool {
+        let shown = self.query("--property=SystemState", NO_UNITS).await;
+        shown.is_ok_and(|it| Unit::parse(&it).get("SystemState") == "stopping")
+    }
+
+    /// The properties of `units`, which may be patterns.
+    pub async fn show(&self, units: &[impl AsRef<str>]) -> Result<Vec<Unit>> {
+        if units.is_empty() {
+            return Ok(Vec::new());
+        }
+        let text = self.query(unit::PROPERTIES, units).await?;
+        let units = text.split("\n\n").map(Unit::parse);
+        Ok(units.filter(|it| !it.id().is_empty()).collect())
+    }
+
+    /// The real names of those `units` for which `holds` is true. Without systemd there are none.
+    pub async fn select(
+        &self,
+        units: &[impl AsRef<str>],
+        holds: impl Fn(&Unit) -> bool,
+    ) -> Result<Vec<String>> {
+        let units = self
+            .show(if self.is_booted() { units } else { &[] })
+            .await?;
+        let mut names =
+            Vec::from_iter(units.into_iter().filter(holds).map(|it| it.id().to_owned()));
+        names.sort_unstable();
+        names.dedup();
+        Ok(names)
+    }
+
+    /// Stops `units` and no other. Dependent units would not be started again, and during a shutdown they may wait for the daemon.
+    pub async fn stop(&self, units: &[impl AsRef<str>]) -> Result<()> {
+        self.control(&["stop", "--job-mode=ignore-dependencies"], units)
+            .await
+    }
+
+    /// A command without units, such as `reboot`.
+    pub async fn command(&self, verb: &str) -> Result<()> {
+        self.control(&[verb], NO_UNITS).await
+    }
+
+    /// `systemctl ARGUMENTS -- UNITS`, where `NAME@.service` stands for all instances.
+    pub async fn control(&self, arguments: &[&str], units: &[impl AsRef<str>]) -> Result<()> {
+        self.run("systemctl", arguments, units).await.map(drop)
+    }
+
+    /// `systemd-run ARGUMENTS`.
+    pub async fn run_transient(&self, arguments: &[&str]) -> Result<()> {
+        self.run("systemd-run", arguments, NO_UNITS).await.map(drop)
+    }
+
+    async fn query(&self, properties: &str, units: &[impl AsRef<str>]) -> Result<String> {
+        let bounded = self.within(self.deadline.unwrap_or(QUERY_DEADLINE));
+        bounded.run("systemctl", &["show", properties], units).await
+    }
+
+    async fn run(
+        &self,
+        program: &'static str,
+        arguments: &[&str],
+        units: &[impl AsRef<str>],
+    ) -> Result<String> {
+        let [merged, split] = ["usr/bin", "bin"].map(|it| self.root.join(it).join(program));
+        let mut command = Command::new(if merged.exists() { merged } else { split });
+        command
+            .args(arguments)
+            .args(units.first().map(|_| "--"))
+            .args(units.iter().map(|it| it.as_ref().replace("@.", "@*.")))
+            .stdin(Stdio::null())
+            .env_clear()
+            .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
+            .kill_on_drop(true);
+        let deadline = self.deadline.unwrap_or(Duration::MAX);
+        let output = tokio::time::timeout(deadline, command.output())
+            .await
+            .map_err(|_| Error::TimedOut(deadline))?
+            .map_err(|error| Error::NotRun(program, error))?;
+        if output.status.success() {
+            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        }
+        let message = match String::from_utf8_lossy(&output.stderr).lines().next() {
+            Some(line) => line.trim_end_matches('.').to_owned(),
+            None => output.status.to_string(),
+        };
+        Err(Error::Failed(program, message))
+    }
+}
+
+/// Waits for `call` in synchronous code. It uses a thread of its own, because the caller's may belong to a runtime.
+pub fn wait<T: Send>(call: impl Future<Output = Result<T>> + Send) -> Result<T> {
+    let not_run = |error| Error::NotRun("systemctl", error);
+    let run = || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        runtime.map_err(not_run)?.block_on(call)
+    };
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new()
+            .spawn_scoped(scope, run)
+            .map_err(not_run)?;
+        thread
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_that_fails_is_an_error_unless_there_is_no_systemd() {
+        let root = tempfile::tempdir().unwrap();
+        let systemd = Systemd::of(&root);
+        let enabled = || wait(systemd.select(&["shop"], Unit::is_enabled));
+        assert_eq!(enabled().unwrap(), [""; 0]);
+        std::fs::create_dir_all(root.path().join("run/systemd/system")).unwrap();
+        assert!(matches!(enabled(), Err(Error::NotRun(..))));
+        std::fs::create_dir(root.path().join("bin")).unwrap();
+        std::os::unix::fs::symlink("/bin/sh", root.path().join("bin/systemctl")).unwrap();
+        assert!(matches!(enabled(), Err(Error::Failed(..))));
+        let hung = wait(
+            systemd
+                .within(Duration::from_millis(50))
+                .control(&["-c", "exec sleep 60"], NO_UNITS),
+        );
+        assert!(matches!(hung, Err(Error::TimedOut(_))));
+    }
+}
