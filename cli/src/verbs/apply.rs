@@ -143,6 +143,8 @@ struct Progress {
     is_prepared: bool,
     /// The daemon was asked to give up the new cluster. It may have done so although the call failed.
     is_dissolving: bool,
+    /// Another server completes the setup, so the cluster cannot be healthy yet.
+    is_left_to_others: bool,
 }
 
 impl Progress {
@@ -208,7 +210,7 @@ impl Run<'_> {
         loop {
             let taken = progress.taken.len();
             match self.turn(&mut progress).await {
-                Ok(Some(plan)) => return self.finish(&progress, &plan),
+                Ok(Some(plan)) => return self.finish(&progress, &plan).await,
                 Ok(None) if progress.taken.len() > taken => {
                     failing_since = None;
                     continue;
@@ -257,6 +259,7 @@ impl Run<'_> {
                 return Err(stopped(Code::FailedPrecondition, &why, &next));
             }
             Step::LeaveTo(names) => {
+                progress.is_left_to_others = true;
                 plan.pending.push(format!(
                     "not every server has joined; next: the same command on {names}; the last server to join completes the setup"
                 ));
@@ -303,6 +306,7 @@ impl Run<'_> {
                 }
                 let is_witness_in = matches!(step, Step::Join { .. }) && self.goal.is_witness();
                 progress.taken.push(step);
+                progress.is_left_to_others = is_witness_in;
                 return Ok(is_witness_in.then(Plan::default));
             }
         };
@@ -326,9 +330,23 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn finish(&self, progress: &Progress, plan: &Plan) -> Result<u8, Failure> {
+    async fn problems(&self) -> Vec<String> {
+        match super::status::checked(self.daemon).await {
+            Ok(overview) => super::status::problems(&overview),
+            Err(_) => vec!["the checks could not run; next: skcli cluster check".to_owned()],
+        }
+    }
+
+    async fn finish(&self, progress: &Progress, plan: &Plan) -> Result<u8, Failure> {
         plan.remarks()
             .try_for_each(|line| say(self.output, &line))?;
+        let problems = match progress.is_left_to_others {
+            true => Vec::new(),
+            false => self.problems().await,
+        };
+        for problem in &problems {
+            say(self.output, &format!("not healthy: {problem}"))?;
+        }
         let steps = progress.taken.len();
         let text = || match steps {
             0 => "nothing was changed\n".to_owned(),
@@ -336,7 +354,7 @@ impl Run<'_> {
         };
         self.output
             .line(
-                || serde_json::json!({ "changes": steps, "pending": plan.pending }),
+                || serde_json::json!({ "changes": steps, "pending": plan.pending, "problems": problems }),
                 text,
             )
             .map(|()| 0)

@@ -15,13 +15,37 @@ const EVENTS_MAX: usize = 50;
 const CHECK_WAIT_S: u64 = 30;
 
 pub(crate) async fn check(daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let mut observer = daemon.observer().await?;
-    let overview = answer(CHECK_WAIT_S, observer.check(CheckRequest {})).await?;
+    let overview = checked(daemon).await?;
     output.answer(|| json(&overview), || text(&overview))?;
-    let sign = overview.headline.as_ref().map(|each| each.sign.as_str());
-    let is_well = matches!(sign, Some("ready" | "off"))
-        && overview.troubles.iter().all(|each| each.accepted.is_some());
-    Ok(if is_well { 0 } else { NOT_READY })
+    Ok(if problems(&overview).is_empty() {
+        0
+    } else {
+        NOT_READY
+    })
+}
+
+/// Runs all checks now.
+pub(super) async fn checked(daemon: &DaemonClient) -> Result<Overview, Failure> {
+    answer(
+        CHECK_WAIT_S,
+        daemon.observer().await?.check(CheckRequest {}),
+    )
+    .await
+}
+
+/// What is not healthy, each with its next command.
+pub(super) fn problems(overview: &Overview) -> Vec<String> {
+    let open = overview.troubles.iter().filter(|it| it.accepted.is_none());
+    let mut all = Vec::from_iter(open.map(|it| {
+        let what = it.what.as_ref().map_or(&it.kind, |what| &what.text);
+        format!("{}; next: {}", what.replace('\n', " "), it.next_command)
+    }));
+    let headline = overview.headline.clone().unwrap_or_default();
+    if all.is_empty() && !["ready", "off"].contains(&headline.sign.as_str()) {
+        let sentences = Vec::from_iter(headline.sentences.into_iter().map(|it| it.text));
+        all.push(format!("{}; next: skcli status", sentences.join(". ")));
+    }
+    all
 }
 
 pub(crate) async fn status(

@@ -58,3 +58,21 @@ fn a_redis_without_an_append_only_file_is_a_finding_until_it_has_one() {
         site.wait_for(alerts);
     }
 }
+
+#[test]
+fn apply_names_what_is_not_healthy() {
+    let site = Site::with("", PROBE, START);
+    site.shell(
+        "s1",
+        "mkdir site; cd site; skcli export >cluster.yaml; skcli module config web --export web",
+    );
+    let apply = || site.shell("s1", "cd site; skcli apply cluster.yaml");
+    assert!(!apply().contains("not healthy"));
+    site.run("module checkers off -m web");
+    site.wait_for(&["checkers_off:web"]);
+    let output = apply();
+    assert!(
+        output.contains("not healthy: ") && output.contains("next: skcli module checkers on"),
+        "{output}"
+    );
+}
