@@ -9,6 +9,7 @@
 
 mod filling;
 mod left_out;
+mod service;
 
 pub use filling::{Filling, TemplateError};
 

@@ -146,7 +146,7 @@ pub(super) fn started_at_boot(mirror: &Mirror<'_>, roles: Roles<'_>) -> anyhow::
     const EARLY: &str = "/etc/systemd/system/nginx.service.d";
     let Roles { secondary, .. } = roles;
     secondary.run(&format!(
-        r#"mkdir -p {EARLY}
+        r#"rm {EARLY}/zz-sidekick.conf
         printf '[Unit]\nBefore=sidekick.service\n[Service]\nExecStartPre=sknode --uncover\nExecStartPost=sh -c "echo garbage >/srv/unit/index.html && touch /run/damaged"\n' >{EARLY}/early.conf
         systemctl --no-reload enable nginx"#
     ))?;
@@ -157,7 +157,7 @@ pub(super) fn started_at_boot(mirror: &Mirror<'_>, roles: Roles<'_>) -> anyhow::
     mirror.wait_mirrored()?;
     secondary
         .run(&format!(
-            "rm -r /run/damaged {EARLY}; systemctl disable nginx; sync"
+            "rm /run/damaged {EARLY}/early.conf; systemctl disable nginx; sync"
         ))
         .map(drop)
 }

@@ -66,6 +66,11 @@ impl Filling<'_> {
             if self.is_without_files() {
                 *text = left_out::without_files(text);
             }
+            if self.template.name == "service"
+                && let Some(unit) = self.template.words().iter().find(|it| it.name == "UNIT")
+            {
+                super::service::use_systemd(text, &self.value(unit));
+            }
             Configuration::read(text.as_bytes())
                 .map_err(|errors| TemplateError::Configuration { errors })?;
         }

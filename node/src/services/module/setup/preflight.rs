@@ -98,7 +98,7 @@ pub(super) fn needed_features(package: &Package) -> Vec<(Feature, String, &'stat
         (
             Feature::Units,
             "<systemd> and <match>".to_owned(),
-            "the template service works without them",
+            "a module with scripts works without them",
         )
     });
     let nested = configuration.rfs.has_nested().then(|| {

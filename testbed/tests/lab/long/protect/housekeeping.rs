@@ -110,16 +110,16 @@ fn alone_what_would_fail_later_is_reported() {
     pair.wait_healthy();
 }
 
-/// The unit has no port, so `port_taken` does not reveal it.
+/// The unit has no port, so `port_taken` does not reveal it. The module begins without `<systemd>`, as before 0.4.
 #[test]
-fn alone_regression_a_unit_that_also_runs_on_the_standby_is_reported() {
+fn alone_a_unit_on_the_standby_is_reported_and_after_apply_prevented() {
     let pair = Pair::boot(Image::Debian13, "", "true");
     for server in ["s1", "s2"] {
         pair.run(server, r"mkdir /srv/worker; printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/worker.service");
     }
     pair.run(
         "s1",
-        "cd /root; skcli module new worker --template service --unit worker --set ADDRESS=10.77.1.101
+        "cd /root; skcli module new worker --template service --unit docker --set ADDRESS=10.77.1.101; sed -i s/docker/worker/ worker/conf/userconfig.xml
         skcli module install worker --servers s1,s2; skcli module prim worker --server s1 --wait 60; skcli module second worker --server s2",
     );
     for standby in ["s2", "s1"] {
@@ -140,6 +140,25 @@ fn alone_regression_a_unit_that_also_runs_on_the_standby_is_reported() {
             "skcli cluster check; skcli module swap worker --wait 60",
         );
     }
+    let process = pair.run("s1", "systemctl show -P MainPID worker");
+    pair.run("s1", "echo 'modules: [{name: worker, template: service, set: {UNIT: worker, ADDRESS: 10.77.1.101}}]' >>/root/cluster.yaml; skcli apply /root/cluster.yaml");
+    pair.wait_healthy();
+    assert_eq!(pair.run("s1", "systemctl show -P MainPID worker"), process);
+    for (primary, standby) in [("s1", "s2"), ("s2", "s1")] {
+        pair.run(
+            standby,
+            "systemctl start worker || true; ! systemctl is-active worker",
+        );
+        pair.run(
+            primary,
+            "systemctl is-active worker; skcli module swap worker --wait 60",
+        );
+        pair.wait_healthy();
+    }
+    pair.run(
+        "s1",
+        "skcli unprotect worker --yes; systemctl is-active worker",
+    );
 }
 
 #[test]
