@@ -169,8 +169,9 @@ SIDEKICK_SECRET=6d1f0c9be2a44785a3c0f17d5e8b92c4 skcli apply cluster.yaml";
     fn expect(&self, expected: Expected) -> anyhow::Result<()> {
         match expected {
             Alert(kind) => {
+                // 7: the check has run, and found something.
                 let script = format!(
-                    "! skcli cluster check --json >found && grep -q '\"{kind}\"' found || ! skcli status"
+                    "skcli cluster check --json >found && exit 1; [ $? = 7 ]; grep -q '\"{kind}\"' found"
                 );
                 wait::until(kind, MINUTE, || {
                     self.s1.run(&script).map_err(|error| format!("{error:#}"))
