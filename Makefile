@@ -4,7 +4,7 @@ CARGO ?= cargo
 BIN   := $(or $(CARGO_TARGET_DIR),target)/debug
 FAST  := $(or $(CARGO_TARGET_DIR),target)/release
 
-.PHONY: setup build demo check test test-long test-templates soak bench deb dist lint doc clean
+.PHONY: setup build demo check test test-long test-release test-templates soak bench deb dist lint doc clean
 
 setup:
 	@tools/setup
@@ -30,19 +30,15 @@ test: setup
 	@tools/setup test & $(CARGO) build --locked --workspace --bins --tests; built=$$?; wait $$! && exit $$built
 	@tools/test
 
-# Every scenario and test of the console that `make test` leaves out. RESUME=1 runs only those that have not passed yet.
+# The tests that take too long for `make test`, with the same build. RESUME=1 omits those that have passed with the same programs.
 test-long:
 	@tools/setup test
 	@tools/setup templates
-	@tools/setup guests
-	@tools/setup cross
-	tools/cross-build arm64
-	tools/cross-build windows
-	tools/build-release 0a1e0b1
-	tools/build-release --package d4d353eb
-	$(CARGO) build --locked --release --workspace --bins
 	@tools/test --long $(if $(RESUME),--resume)
-	packaging/check-cargo-install
+
+# What needs other builds or emulated machines. PART=NAME runs one part.
+test-release:
+	@tools/test-release $(PART)
 
 # The templates with the applications that they start, also the large ones that `make test` leaves out. One that is missing fails.
 test-templates:

@@ -23,6 +23,7 @@ mod system;
 mod upgrade;
 
 pub use machine::{Fault, Guest};
+pub use scenario::scenario_names;
 
 use crate::lab::namespaces::NetworkHandle;
 use crate::lab::{self, Lab};

@@ -191,6 +191,11 @@ pub(super) const ALL: &[Scenario] = &[
     ),
 ];
 
+/// The names of all scenarios on virtual machines.
+pub fn scenario_names() -> impl Iterator<Item = &'static str> {
+    ALL.iter().map(|it| it.name)
+}
+
 impl Scenario {
     const fn on_system(name: &'static str, about: &'static str, workload: Workload) -> Scenario {
         Scenario {

@@ -1,4 +1,5 @@
-//! The tests of `make test-long`. A test's place states its tier: `make test` runs all but those in this module (`.config/nextest.toml`).
+//! The tests that `make test` omits. A test whose name or module begins with `release_PART` belongs to `make test-release PART=PART`, and any
+//! other to `make test-long`. One that begins with `alone_` measures time (`.config/nextest.toml`).
 
 mod backups;
 mod health;
@@ -22,13 +23,13 @@ fn run(command: &mut Command) {
     assert!(ended.status.success(), "{said}");
 }
 
-/// A program below the target directory that `make test-long` builds.
+/// A program below the target directory that `make test-release` builds.
 fn built(path: &str) -> PathBuf {
     let debug = Path::new(env!("CARGO_BIN_EXE_testbed")).parent().unwrap();
     let program = debug.with_file_name(path);
     needs::that(
         program.is_file(),
-        &format!("{path}, which make test-long builds"),
+        &format!("{path}, which make test-release builds"),
     );
     program
 }
@@ -58,24 +59,10 @@ mod scenarios {
 
     scenarios! {
         active_active_power_cut
-        addition_open_over_restart "--light"
-        bad_input "--light"
         behind_haproxy
         blackout_every_order
-        boot_clocks_differ "--light"
-        boot_decides "--light"
-        change_below_mount "--light"
-        clock_steps "--light"
-        command_relayed "--light"
-        default_primary "--light"
-        dry_runs "--light"
         failed_disk_of_secondary
-        failover_off "--light"
-        farm_bad_input "--light"
-        farm_beside_others "--light"
-        farm_daemon_frozen "--light"
         farm_daemon_frozen_directed
-        farm_firewalls "--light"
         farm_mirror_power_cut
         farm_of_apache
         farm_server_cut_off_directed
@@ -86,41 +73,22 @@ mod scenarios {
         faulty_copy_of_secondary
         faulty_state_of_primary
         faulty_state_of_secondary
-        fence_all_rungs_broken "--light"
-        fence_processes_survive "--light"
-        fence_stop_script_hangs "--light"
-        force_on_the_wrong_side "--light"
-        host_names "--light"
         last_primary
-        members_come_and_go "--light"
-        mirror_without_files "--light"
         n_1_power_cut
         n_1_second_loss
-        old_disk_of_primary "--light"
         old_disk_of_secondary
-        one_lan_lost "--light"
         operator_commands "--minutes 5"
         operator_sequences "--minutes 5"
         operator_sequences_witness
         pair_under_load
         router_power_cut "--repeat 8"
         rules_in_time
-        secondary_does_not_confirm "--light"
-        seven_members "--light"
-        status_and_troubles "--light"
         stop_outlasts_daemon
-        store_blackout "--light"
-        store_farm "--light"
-        store_holder_lost "--light"
-        store_is_unfit "--light"
         store_link_cut "--repeat 4"
         store_misbehaves "--repeat 6"
         store_power_cut "--repeat 8"
-        store_records_takeover_cut "--light"
         store_server_replaced
         storm
-        switch_unused "--light"
-        templates "--light"
         templates_further
         templates_large
         templates_rhel
@@ -141,11 +109,52 @@ mod scenarios {
         virtual_machine_hangs
         virtual_machine_with_uefi
         watch_words
-        watchdog_silent "--light"
+    }
+
+    /// The client rests between its writes, so more labs run side by side.
+    mod light {
+        use super::*;
+
+        scenarios! {
+            addition_open_over_restart "--light"
+            bad_input "--light"
+            boot_clocks_differ "--light"
+            boot_decides "--light"
+            change_below_mount "--light"
+            clock_steps "--light"
+            command_relayed "--light"
+            default_primary "--light"
+            dry_runs "--light"
+            failover_off "--light"
+            farm_bad_input "--light"
+            farm_beside_others "--light"
+            farm_daemon_frozen "--light"
+            farm_firewalls "--light"
+            fence_all_rungs_broken "--light"
+            fence_processes_survive "--light"
+            fence_stop_script_hangs "--light"
+            force_on_the_wrong_side "--light"
+            host_names "--light"
+            members_come_and_go "--light"
+            mirror_without_files "--light"
+            old_disk_of_primary "--light"
+            one_lan_lost "--light"
+            secondary_does_not_confirm "--light"
+            seven_members "--light"
+            status_and_troubles "--light"
+            store_blackout "--light"
+            store_farm "--light"
+            store_holder_lost "--light"
+            store_is_unfit "--light"
+            store_records_takeover_cut "--light"
+            switch_unused "--light"
+            templates "--light"
+            watchdog_silent "--light"
+        }
     }
 
     #[test]
-    fn arm64_witness() {
+    fn release_cross_arm64_witness() {
         needs::programs(&["qemu-aarch64"]);
         let sknode = built("cross/aarch64-unknown-linux-gnu/release/sknode");
         run(scenario("arm64_witness", "--repeat 2").env("SIDEKICK_ARM64_SKNODE", sknode));
@@ -157,22 +166,22 @@ mod scenarios {
     }
 
     #[test]
-    fn earlier_release() {
+    fn release_earlier_release() {
         beside("d4d353eb", "earlier_release", "");
     }
 
     #[test]
-    fn earlier_split() {
+    fn release_earlier_split() {
         beside("d4d353eb", "earlier_split", "--repeat 2");
     }
 
     #[test]
-    fn earlier_pair() {
+    fn release_earlier_pair() {
         beside("0a1e0b1", "earlier_pair", "");
     }
 
     #[test]
-    fn earlier_release_without_newer_words() {
+    fn release_earlier_release_without_newer_words() {
         beside("0a1e0b1", "earlier_release", "");
     }
 }
@@ -180,56 +189,32 @@ mod scenarios {
 mod guests {
     use super::*;
 
-    /// One round of each scenario, with optimized programs, because emulation is slow.
-    fn play(arguments: &str) {
-        run(Command::new(built("release/testbed"))
-            .args(["guests", "run", "--repeat=1"])
-            .args(arguments.split(' ')));
+    /// A test for each run: one round of each scenario, with optimized programs, because emulation is slow.
+    macro_rules! runs {
+        ($($name:ident $arguments:literal)*) => {
+            pub(super) const ARGUMENTS: &[&str] = &[$($arguments),*];
+            $(
+                #[test]
+                fn $name() {
+                    run(Command::new(built("release/testbed")).args(["guests", "run", "--repeat=1"]).args($arguments.split(' ')));
+                }
+            )*
+        };
     }
 
-    #[test]
-    fn alone_on_linux_5_10_with_xfs() {
-        play("--kernel=11 --file-system=xfs setuid_cleared fencing farm_power_cut blackout");
-    }
-
-    #[test]
-    fn alone_on_btrfs_with_a_store_on_nfs() {
-        play("--file-system=btrfs store_on_nfs");
-    }
-
-    #[test]
-    fn alone_with_docker() {
-        play("docker");
-    }
-
-    #[test]
-    fn alone_with_libvirt() {
-        play("libvirt");
-    }
-
-    #[test]
-    fn alone_with_firewalld() {
-        play("firewalld");
-    }
-
-    #[test]
-    fn alone_with_ufw() {
-        play("ufw");
-    }
-
-    #[test]
-    fn alone_with_selinux_protect() {
-        play("selinux_protect");
-    }
-
-    #[test]
-    fn alone_with_selinux_template() {
-        play("selinux_template");
-    }
-
-    #[test]
-    fn alone_with_selinux_docker() {
-        play("selinux_docker");
+    runs! {
+        release_guests_boots "orderly_shutdown boots_alone disk_not_mounted started_at_boot disk_cache_lost"
+        release_guests_faults "primary_power_cut double_power_cut primary_frozen kernel_panic clock_jump primary_reboot"
+        release_guests_on_btrfs "--file-system=btrfs store_on_nfs"
+        release_guests_on_linux_5_10 "--kernel=11 --file-system=xfs setuid_cleared fencing farm_power_cut blackout"
+        release_guests_upgrade_and_samba "upgrade store_on_samba"
+        release_selinux_docker "selinux_docker"
+        release_selinux_protect "selinux_protect"
+        release_selinux_template "selinux_template"
+        release_systems_docker "docker"
+        release_systems_firewalld "firewalld"
+        release_systems_libvirt "libvirt"
+        release_systems_ufw "ufw"
     }
 }
 
@@ -287,7 +272,7 @@ mod console {
     }
 
     #[test]
-    fn windows() {
+    fn release_cross_windows() {
         needs::programs(&["wine", "x86_64-w64-mingw32-gcc"]);
         let file = crate::console::path_of("long/windows");
         let skcli = built("cross/x86_64-pc-windows-gnu/release/skcli.exe");
@@ -303,22 +288,33 @@ mod console {
     }
 
     #[test]
-    fn page_speed() {
+    fn release_optimized_page_speed() {
         with_release_build("long/page-speed");
     }
 
     #[test]
-    fn rest_tabs() {
+    fn release_optimized_rest_tabs() {
         with_release_build("long/rest-tabs");
     }
 }
 
-/// The full names of the tests of this program.
+/// Whether a test runs the guest scenario `name`.
+pub(crate) fn runs_on_guests(name: &str) -> bool {
+    guests::ARGUMENTS
+        .iter()
+        .flat_map(|it| it.split(' '))
+        .any(|it| it == name)
+}
+
+/// The full names of the tests of this program, without the prefix of a release part.
 pub(crate) fn all_tests() -> BTreeSet<String> {
     let listed = Command::new(std::env::current_exe().unwrap())
         .arg("--list")
         .output();
-    let listed = String::from_utf8(listed.unwrap().stdout).unwrap();
+    let mut listed = String::from_utf8(listed.unwrap().stdout).unwrap();
+    for prefix in ["::release_cross_", "::release_optimized_", "::release_"] {
+        listed = listed.replace(prefix, "::");
+    }
     let names = listed
         .lines()
         .filter_map(|line| line.strip_suffix(": test"));

@@ -59,13 +59,19 @@ macro_rules! one_round_of {
 fn every_scenario_has_a_tier() {
     let tests = crate::long::all_tests();
     let has_tier = |name: &&str| {
-        let modules = ["scenarios", "scenarios::full_load", "long::scenarios"];
+        let modules = [
+            "scenarios",
+            "scenarios::full_load",
+            "long::scenarios",
+            "long::scenarios::light",
+        ];
         modules
             .iter()
             .any(|module| tests.contains(&format!("{module}::{name}")))
     };
     let names = testbed::scenario::all().map(|scenario| scenario.name);
-    let lacking = Vec::from_iter(names.filter(|name| !has_tier(name)));
+    let mut lacking = Vec::from_iter(names.filter(|name| !has_tier(name)));
+    lacking.extend(testbed::guest::scenario_names().filter(|it| !crate::long::runs_on_guests(it)));
     assert!(
         lacking.is_empty(),
         "no command runs {lacking:?}: name them in scenarios.rs or long.rs"

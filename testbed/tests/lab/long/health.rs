@@ -114,7 +114,7 @@ fn alone_pgbench_on_saturated_cores_causes_no_restart_and_no_failover() {
 
 /// It judges the programs of `SIDEKICK_BIN_DIR`, or else the release build.
 #[test]
-fn alone_a_hundred_idle_modules_cost_a_tenth_of_a_core() {
+fn release_optimized_a_hundred_idle_modules_cost_a_tenth_of_a_core() {
     if std::env::var_os("SIDEKICK_BIN_DIR").is_none() {
         let mut again = std::process::Command::new(std::env::current_exe().unwrap());
         again.args(std::env::args().skip(1)).env(

@@ -114,7 +114,7 @@ impl Drop for Pair {
 }
 
 #[test]
-fn alone_in_the_console() {
+fn in_the_console() {
     needs::programs(&["node", "chromium"]);
     let pair = Pair::boot(
         Image::Debian13,

@@ -69,7 +69,7 @@ struct Pair<'a> {
 }
 
 #[test]
-fn alone_no_sabotage_goes_unnoticed() -> anyhow::Result<()> {
+fn no_sabotage_goes_unnoticed() -> anyhow::Result<()> {
     needs::skip_if(guest::missing_for_containers());
     needs::programs(&["psql"]);
     let (lab, guests) = Guests::boot_containers(Topology::load("pair")?, guest::Image::Debian13)?;

@@ -132,18 +132,18 @@ fn life_cycle(image: Image) {
 }
 
 #[test]
-fn alone_on_debian_12() {
+fn on_debian_12() {
     life_cycle(Image::Debian12);
 }
 
 #[test]
-fn alone_on_debian_13() {
+fn on_debian_13() {
     life_cycle(Image::Debian13);
 }
 
 /// Data that was moved to another disk years ago, and a tablespace that no process has open.
 #[test]
-fn alone_data_behind_links_and_in_log_directories_is_found() {
+fn data_behind_links_and_in_log_directories_is_found() {
     let setup = r#"
         systemctl stop shop postgresql@17-main mariadb; mkdir /data
         mv /var/lib/postgresql /data/pg; ln -s /data/pg /var/lib/postgresql

@@ -17,7 +17,7 @@ fn shop() -> Pair {
 }
 
 #[test]
-fn alone_bad_input_changes_nothing() {
+fn bad_input_changes_nothing() {
     let pair = shop();
     pair.run("s1", r"unit() { printf '[Service]\nExecStart=sleep 1d\n%b\n' $2 >/etc/systemd/system/$1.service; }
         mkdir /mnt/nas/files; unit stopped; unit empty; unit dynamic 'DynamicUser=yes\nStateDirectory=dynamic'; unit remote ReadWritePaths=/mnt/nas/files
@@ -88,7 +88,7 @@ fn alone_bad_input_changes_nothing() {
 }
 
 #[test]
-fn alone_a_failed_or_interrupted_run_leaves_the_application_running() {
+fn a_failed_or_interrupted_run_leaves_the_application_running() {
     let pair = shop();
     // The standby cannot free the number of postgres, so both servers change it.
     let number = pair.run("s1", "id -u postgres");
@@ -136,7 +136,7 @@ fn alone_a_failed_or_interrupted_run_leaves_the_application_running() {
 }
 
 #[test]
-fn alone_settings_are_compared_and_units_are_fenced() {
+fn settings_are_compared_and_units_are_fenced() {
     let pair = shop();
     pair.run("s1", PROTECT_SHOP);
     compare_settings(&pair);
@@ -203,7 +203,7 @@ fn compare_settings(pair: &Pair) {
 }
 
 #[test]
-fn alone_a_web_site_and_a_socket_follow_a_reboot() {
+fn a_web_site_and_a_socket_follow_a_reboot() {
     let pair = Pair::boot(
         Image::Debian13,
         "nginx-light",

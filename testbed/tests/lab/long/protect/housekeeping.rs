@@ -12,7 +12,7 @@ systemctl start logger; pg_conftool set listen_addresses '*'; systemctl restart 
 const STATUS_IS_WELL: &str = "skcli status | grep 'all is well'";
 
 #[test]
-fn alone_rotation_updates_and_a_new_database_instance() {
+fn rotation_updates_and_a_new_database_instance() {
     let pair = Pair::boot(Image::Debian13, "postgresql", LOGGER);
     pair.run("s1", "skcli protect logger --address 10.77.1.101 --yes");
     pair.run("s1", "skcli protect postgresql --address 10.77.1.100 --yes");
@@ -51,7 +51,7 @@ fn alone_rotation_updates_and_a_new_database_instance() {
 }
 
 #[test]
-fn alone_units_that_compete_with_a_template() {
+fn units_that_compete_with_a_template() {
     let pair = Pair::boot(Image::Debian13, "nginx-light", "true");
     for server in ["s1", "s2"] {
         pair.run(server, "systemctl stop nginx; mkdir /srv/web");
@@ -70,7 +70,7 @@ fn alone_units_that_compete_with_a_template() {
 }
 
 #[test]
-fn alone_what_would_fail_later_is_reported() {
+fn what_would_fail_later_is_reported() {
     let setup = "cd /; pg_conftool set listen_addresses '*'; pg_conftool set max_connections 10
         echo 'host all postgres samenet trust\nhost all all samenet scram-sha-256' >>/etc/postgresql/17/main/pg_hba.conf; systemctl restart postgresql";
     let pair = Pair::boot(Image::Debian13, "postgresql", setup);
@@ -112,7 +112,7 @@ fn alone_what_would_fail_later_is_reported() {
 
 /// The unit has no port, so `port_taken` does not reveal it. The module begins without `<systemd>`, as before 0.4.
 #[test]
-fn alone_a_unit_on_the_standby_is_reported_and_after_apply_prevented() {
+fn a_unit_on_the_standby_is_reported_and_after_apply_prevented() {
     let pair = Pair::boot(Image::Debian13, "", "true");
     for server in ["s1", "s2"] {
         pair.run(server, r"mkdir /srv/worker; printf '[Service]\nExecStart=sleep infinity\n' >/etc/systemd/system/worker.service");
@@ -162,7 +162,7 @@ fn alone_a_unit_on_the_standby_is_reported_and_after_apply_prevented() {
 }
 
 #[test]
-fn alone_regression_the_defaults_of_a_replacement_do_not_overwrite_the_settings() {
+fn regression_the_defaults_of_a_replacement_do_not_overwrite_the_settings() {
     const MATCH: &str = "skcli module match postgresql --from s1";
     let pair = Pair::boot(Image::Debian13, "postgresql", LOGGER);
     pair.run(

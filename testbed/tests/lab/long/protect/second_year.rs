@@ -168,7 +168,7 @@ fn alone_no_acknowledged_row_is_lost() {
 
 /// The unit stays down for longer than its checkers tolerate.
 #[test]
-fn alone_slow_updates_and_restarts_are_no_failures() {
+fn slow_updates_and_restarts_are_no_failures() {
     let pair = Pair::boot(
         Image::Debian13,
         "mariadb-server",
