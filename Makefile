@@ -9,13 +9,16 @@ FAST  := $(or $(CARGO_TARGET_DIR),target)/release
 setup:
 	@tools/setup
 
-build: setup
+build:
+	@tools/setup build
 	@[ -e $(BIN)/testbed ] || echo "building all programs: 5 to 10 minutes on 2 cores, once"
 	$(CARGO) build --locked --workspace --bins
 
 # KEEP=1 leaves the cluster up and prints how to talk to it.
 # With --workspace the dependencies have the same features for any choice of programs, so that they are built only once.
-demo: setup
+demo:
+	@tools/check-machine
+	@tools/setup
 	@[ -e $(BIN)/testbed ] || echo "building the programs of the demonstration: 5 to 10 minutes on 2 cores, once"
 	$(CARGO) build --locked --workspace --bin sknode --bin skcli --bin testbed
 	$(BIN)/testbed demo $(if $(KEEP),--keep)
