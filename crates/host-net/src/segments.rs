@@ -127,6 +127,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn a_probe_finds_a_listener_without_connecting_to_it() {
         needs::root();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -24,6 +24,7 @@ const ACKNOWLEDGED_MIN: usize = 400;
 const KEPT: u64 = 1000;
 
 #[test]
+#[ignore = "needs root"]
 fn acknowledged_commits_survive_power_loss() {
     if let Some(directory) = env::var_os(WRITER_STORE) {
         write_for_ever(Path::new(&directory));
@@ -126,6 +127,7 @@ impl Drop for Writer {
 fn write_until_power_loss(disk: &Disk) -> Vec<(u64, u64)> {
     let child = Command::new(env::current_exe().unwrap())
         .args([
+            "--ignored",
             "--exact",
             "acknowledged_commits_survive_power_loss",
             "--nocapture",

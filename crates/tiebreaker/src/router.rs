@@ -55,6 +55,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs the program nft"]
     async fn a_router_counts_only_while_it_answers() {
         let mut site = Site::new(&["nft"]);
         let router = site.start(Command::new("unshare").args(["--net", "sleep", "infinity"]));
@@ -95,6 +96,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs network and mount namespaces"]
     async fn an_address_that_answers_without_a_network_is_refused() {
         let _site = Site::new(&[]);
         run(

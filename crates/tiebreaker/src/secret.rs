@@ -144,6 +144,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs network and mount namespaces"]
     fn a_file_that_others_can_read_or_change_is_refused() {
         let site = Site::new(&[]);
         let file = site.private("key", "access_key_id=1");

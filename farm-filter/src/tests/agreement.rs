@@ -30,6 +30,7 @@ const XDP_DROP: u32 = 1;
 /// Goal: the same action and the same bytes for each frame, and the same counters after each table. The farms have loopback
 /// addresses, so that the kernel finds real connections.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn kernel_and_reference_agree_on_a_million_frames() {
     let machine = Machine::new();
     machine.within(|| {

@@ -34,6 +34,7 @@ fn serve(network: &Network, farm: u8) -> Filter {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn two_farms_share_an_interface_and_leave_nothing_behind() {
     let network = Network::new();
     let server = &network.servers[0];
@@ -71,6 +72,7 @@ fn two_farms_share_an_interface_and_leave_nothing_behind() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn what_the_operator_has_set_stays() {
     let network = Network::new();
     let server = &network.servers[0];
@@ -86,6 +88,7 @@ fn what_the_operator_has_set_stays() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn a_farm_stops_although_its_interface_and_its_journal_are_gone() {
     let network = Network::new();
     let server = &network.servers[0];
@@ -97,6 +100,7 @@ fn a_farm_stops_although_its_interface_and_its_journal_are_gone() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn a_device_without_xdp_gets_tc() {
     let server = Machine::new();
     server.sh("ip link add lan up type bridge");
@@ -106,6 +110,7 @@ fn a_device_without_xdp_gets_tc() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn a_refusal_says_why_and_changes_nothing() {
     let network = Network::new();
     let server = &network.servers[0];
@@ -169,6 +174,7 @@ fn be_the_daemon(run_dir: &Path) {
 /// The test starts itself as the daemon, with a boot clock that is a day ahead. Directed delivery is the hard case, because the
 /// kernel would accept those frames without any filter.
 #[test]
+#[ignore = "needs the program unshare"]
 fn a_killed_daemon_falls_silent_and_its_leftovers_go() {
     if let Some(run_dir) = std::env::var_os(DAEMON_RUN_DIR) {
         return be_the_daemon(run_dir.as_ref());
@@ -181,7 +187,7 @@ fn a_killed_daemon_falls_silent_and_its_leftovers_go() {
     command
         .args(["--kill-child", "--time", "--boottime", "86400"])
         .arg(std::env::current_exe().unwrap())
-        .args(["a_killed_daemon", "--nocapture"])
+        .args(["a_killed_daemon", "--ignored", "--nocapture"])
         .env(DAEMON_RUN_DIR, server.run_dir.path())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped());
@@ -212,6 +218,7 @@ fn a_killed_daemon_falls_silent_and_its_leftovers_go() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn the_route_of_a_netmask_comes_back_and_goes_with_the_farm() {
     let network = Network::new();
     let server = &network.servers[0];

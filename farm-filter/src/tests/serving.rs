@@ -161,6 +161,7 @@ impl Farm {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn each_question_gets_one_answer_until_the_lease_passes() {
     in_every_way(|farm| {
         for host in 1..=3 {
@@ -188,6 +189,7 @@ fn each_question_gets_one_answer_until_the_lease_passes() {
 
 /// Each server in turn gets all buckets, so some buckets end up with an owner and two stragglers.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn connections_stay_on_their_server_when_buckets_move() {
     in_every_way(|farm| {
         let mut open = Vec::new();
@@ -209,6 +211,7 @@ fn connections_stay_on_their_server_when_buckets_move() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn only_the_clients_of_a_dead_server_are_reset() {
     in_every_way(|farm| {
         let open = farm.connect(60);
@@ -232,6 +235,7 @@ fn only_the_clients_of_a_dead_server_are_reset() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn fragments_reach_the_server_of_their_flow() {
     in_every_way(|farm| {
         let servers = farm
@@ -255,6 +259,7 @@ fn fragments_reach_the_server_of_their_flow() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn xdp_drops_before_a_capture_sees_the_packet() {
     let mut farm = Farm::new(Delivery::Flooded, HookChoice::Xdp);
     farm.set(table(&[&[0]]));
@@ -269,6 +274,7 @@ fn xdp_drops_before_a_capture_sees_the_packet() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn the_guard_keeps_back_what_would_end_the_flooding() {
     let farm = Farm::new(Delivery::Flooded, HookChoice::Automatic);
     let (server, client) = (farm.network.servers[0].tap(), farm.network.client.tap());
@@ -292,6 +298,7 @@ fn the_guard_keeps_back_what_would_end_the_flooding() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn regression_an_address_is_announced_by_request_and_by_reply() {
     in_every_way(|farm| {
         let client = farm.network.client.tap();
@@ -310,6 +317,7 @@ fn regression_an_address_is_announced_by_request_and_by_reply() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn the_self_test_finds_a_port_that_does_not_flood() {
     in_every_way(|farm| {
         let test = |slot: usize| {

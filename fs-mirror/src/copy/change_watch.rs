@@ -154,6 +154,7 @@ mod tests {
     use crate::testing::small::SmallDisk;
 
     #[test]
+    #[ignore = "needs root"]
     fn only_changes_within_the_directory_count() {
         for (script, is_change) in [
             (

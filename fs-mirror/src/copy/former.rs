@@ -137,6 +137,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs trusted extended attributes"]
     fn a_directory_keeps_its_note_until_it_is_replicated_again() {
         let (copy, former) = (TestCopy::new(), FormerCopy::parse("8 newer").unwrap());
         needs::made(copy.copy.set_former(former), "trusted extended attributes");

@@ -284,6 +284,7 @@ impl Fixture {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn without_a_session_nothing_is_shipped() {
     let fixture = Fixture::new(MountAccess::ReadWrite);
     let (_, handle) = fixture.create(NodeId::ROOT, "f");
@@ -294,6 +295,7 @@ fn without_a_session_nothing_is_shipped() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_life_of_a_file() {
     let fixture = Fixture::new(MountAccess::ReadWrite);
     fixture.begin(true);
@@ -346,6 +348,7 @@ fn the_life_of_a_file() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn what_is_not_listed_is_not_shipped() {
     let fixture = Fixture::new(MountAccess::ReadWrite);
     std::fs::create_dir(fixture.path().join("d")).unwrap();
@@ -375,6 +378,7 @@ fn what_is_not_listed_is_not_shipped() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_name_that_moves_into_an_unlisted_directory_has_it_listed_first() {
     let fixture = Fixture::new(MountAccess::ReadWrite);
     std::fs::create_dir_all(fixture.path().join("a/b")).unwrap();
@@ -464,6 +468,7 @@ fn objects_are_bound_on_first_use_in_a_session_that_began_in_sync() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn regression_the_former_path_of_an_open_file_may_lead_through_anything() {
     let cases: [(&str, &[&str]); 3] = [
         ("rm -r logs; ln -s . logs", &[]),
@@ -488,6 +493,7 @@ fn regression_the_former_path_of_an_open_file_may_lead_through_anything() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_binding_outlives_the_use_of_an_object_but_not_the_session() {
     let fixture = Fixture::new(MountAccess::ReadWrite);
     fixture.begin(true);
@@ -511,6 +517,7 @@ fn a_binding_outlives_the_use_of_an_object_but_not_the_session() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_write_by_another_user_takes_setuid_away_on_both_copies() {
     let fixture = Fixture::new(MountAccess::ReadWrite);
     fixture.begin(true);
@@ -617,6 +624,7 @@ fn a_secondary_refuses_every_change() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_fenced_file_system_answers_nothing() {
     let fixture = Fixture::new(MountAccess::ReadWrite);
     let (node, handle) = fixture.create(NodeId::ROOT, "f");
@@ -676,6 +684,7 @@ fn regression_a_link_that_loses_its_listed_name_is_compared_as_a_whole() {
 
 /// Goal: of two sweeps that have both found an object marked, the later one ships nothing. The secondary would refuse it, and be dropped.
 #[test]
+#[ignore = "needs root"]
 fn regression_no_time_follows_the_forgetting_of_an_object() {
     let fixture = Fixture::new(MountAccess::ReadWrite);
     fixture.begin(true);

@@ -77,6 +77,7 @@ fn one_missing_disk_keeps_the_group_closed() {
 
 /// Goal: a peer that takes only the first directory is not added, and nothing waits for it.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_session_that_lacks_a_directory_ends() {
     needs::fuse();
     let (ours, theirs) = (server(), server());

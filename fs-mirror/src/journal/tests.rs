@@ -221,6 +221,7 @@ fn an_older_directory_or_another_rule_for_local_files_ends_the_journal() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_full_disk_ends_the_journal_and_fails_no_change() {
     let disk = crate::testing::small::SmallDisk::new();
     let journal = open(disk.path());

@@ -69,6 +69,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and FUSE"]
     fn regression_a_late_abort_spares_the_next_mount_with_the_same_number() {
         needs::fuse();
         let directory = tempfile::tempdir().unwrap();

@@ -234,6 +234,7 @@ impl Pair {
 /// Goal: when somebody takes the mirror off, nothing is acknowledged any more, and the node is notified at once, on
 /// both servers.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_lost_mount_ends_the_tenure() {
     let mut pair = Pair::new(false, "echo 1 > a");
     pair.follow();
@@ -256,6 +257,7 @@ fn regression_a_lost_mount_ends_the_tenure() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_tree_is_copied_and_follows() {
     let mut pair = Pair::new(false, TREE);
     pair.attach(false);
@@ -268,6 +270,7 @@ fn a_tree_is_copied_and_follows() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn changes_while_the_tree_is_compared() {
     let mut pair = Pair::new(false, TREE);
     sh_in(&pair.theirs, TREE);
@@ -285,6 +288,7 @@ fn changes_while_the_tree_is_compared() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_copy_that_comes_back_gets_what_differs() {
     let mut pair = Pair::new(false, TREE);
     pair.attach(false);
@@ -300,6 +304,7 @@ fn a_copy_that_comes_back_gets_what_differs() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn identical_copies_follow_without_a_comparison() {
     let mut pair = Pair::new(true, TREE);
     let archive = format!("cp -a {}/. .", pair.ours.path().display());
@@ -314,6 +319,7 @@ fn identical_copies_follow_without_a_comparison() {
 /// Goal: acknowledgements from before a restart do not put a peer into the in-sync set. Nothing is in flight, so
 /// without a new barrier the hold would succeed at once.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_what_a_peer_acknowledged_before_proves_nothing() {
     let pair = Pair::new(true, "echo 1 >file");
     let (dialled, mut silent_peer) = links();
@@ -337,6 +343,7 @@ fn regression_what_a_peer_acknowledged_before_proves_nothing() {
 /// Goal: with acknowledgement on receipt a drain and an addition still wait until the secondary has applied everything. Method: its disk
 /// stands still; the application is answered all the same.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_drain_means_applied_whatever_was_acknowledged() {
     let place = SlowPlace::new();
     let mut pair = Pair::of(TestCopy::new(), place.copy(), true, "true");
@@ -358,6 +365,7 @@ fn a_drain_means_applied_whatever_was_acknowledged() {
 /// Goal: a change that another process makes after the drain is applied on the secondary when the primary has stopped,
 /// or the stop reports that it may not be. This also holds when a process uses the directory to the end.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn what_is_changed_after_the_drain_is_applied_before_the_end() {
     for (is_slow, is_used) in [(false, false), (true, false), (false, true), (true, true)] {
         let place = SlowPlace::new();
@@ -384,6 +392,7 @@ fn what_is_changed_after_the_drain_is_applied_before_the_end() {
 
 /// Goal: a stop without changes since the drain asks the secondary nothing more, and does not need it.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_drained_primary_ends_at_once() {
     for is_secondary_gone in [false, true] {
         let mut pair = Pair::new(true, "true");
@@ -407,6 +416,7 @@ fn a_drained_primary_ends_at_once() {
 
 /// Goal: only the secondary can say that it has everything. Method: it is not counted, or was never there, or the end was not in order.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn an_end_without_the_secondary_confirms_nothing() {
     for (counts_peer, how) in [
         (false, Unmount::Clean),
@@ -422,6 +432,7 @@ fn an_end_without_the_secondary_confirms_nothing() {
 
 /// Goal: a drain in one session confirms nothing for the next one, even when that has shipped as many changes.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_drain_of_a_former_session_does_not_count() {
     let mut pair = Pair::new(false, "true");
     pair.attach(false);
@@ -454,6 +465,7 @@ fn regression_a_drain_of_a_former_session_does_not_count() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn nothing_is_acknowledged_after_the_fence() {
     let pair = Pair::new(false, "echo 1 > f");
     pair.sh("echo 2 > f");
@@ -475,6 +487,7 @@ fn nothing_is_acknowledged_after_the_fence() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn processes_in_the_directory_are_cut_off_when_they_do_not_leave() {
     let pair = Pair::new(false, "echo 1 > f");
     let held = std::fs::File::open(pair.ours.path().join("f")).unwrap();
@@ -491,6 +504,7 @@ fn processes_in_the_directory_are_cut_off_when_they_do_not_leave() {
 /// Goal: a process outside the module reads nothing of a former primary. Method: it has read the file before, so the kernel knows the
 /// content.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_an_aborted_mount_shows_no_cached_content() {
     let pair = Pair::new(false, "echo 1 > f");
     let held = std::fs::File::open(pair.ours.path().join("f")).unwrap();
@@ -509,6 +523,7 @@ fn seeds() -> u64 {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_resync_under_load_ends_with_equal_copies() {
     for seed in 0..seeds() {
         let mut pair = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, TREE);
@@ -533,11 +548,13 @@ fn a_resync_under_load_ends_with_equal_copies() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn identical_copies_stay_equal_under_load() {
     stay_equal_under_load(false);
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn copies_acknowledged_on_receipt_are_equal_after_the_load() {
     stay_equal_under_load(true);
 }
@@ -562,6 +579,7 @@ fn stay_equal_under_load(acknowledges_on_receipt: bool) {
 /// Goal: an attempt to attach that is under way during a stop begins no comparison. Nothing would end its thread, and
 /// the stop would wait for it.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_no_session_begins_after_a_stop() {
     let pair = Pair::new(false, "");
     pair.primary().stop(Unmount::Clean).unwrap();

@@ -111,6 +111,7 @@ fn make(primary: &Replicator<Request>, name: &[u8], file: u64) {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn what_is_applied_is_seen_read_only_and_stays_after_the_stop() {
     let fixture = Fixture::new();
     let primary = primary(3);
@@ -140,6 +141,7 @@ fn what_is_applied_is_seen_read_only_and_stays_after_the_stop() {
 /// Goal: a late call for a session that is over does not forget the files that must be set aside before the next
 /// session.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_session_that_is_over_makes_no_copy_whole() {
     let fixture = Fixture::new();
     let primary = primary(3);
@@ -162,6 +164,7 @@ fn regression_a_session_that_is_over_makes_no_copy_whole() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_newer_session_takes_over_and_an_older_one_does_not() {
     let fixture = Fixture::new();
     let (first, second, stale) = (primary(3), primary(4), primary(2));
@@ -201,6 +204,7 @@ fn a_newer_session_takes_over_and_an_older_one_does_not() {
 /// Goal: a session goes on only for the server that opened it, and only where it runs. A refused attempt disturbs
 /// nothing.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_session_goes_on_for_who_opened_it_and_where_it_runs() {
     let mut fixture = Fixture::new();
     let (first, stranger) = (primary(3), primary(3));
@@ -249,6 +253,7 @@ fn a_session_goes_on_for_who_opened_it_and_where_it_runs() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_no_session_begins_while_a_former_write_hangs() {
     let fixture = Fixture::new();
     let hung = fixture.copy.copy.journal.changing();
@@ -299,6 +304,7 @@ fn assert_snapshot_of_one_moment(disk: &SmallDisk, before: &[Op], during: &[Op])
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_snapshot_under_random_changes_is_the_tree_of_one_moment() {
     use proptest::test_runner::{Config, TestRunner};
     let disk = SmallDisk::with_reflinks();
@@ -317,6 +323,7 @@ fn a_snapshot_under_random_changes_is_the_tree_of_one_moment() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn regression_a_snapshot_has_the_time_of_an_exchanged_directory() {
     let disk = SmallDisk::with_reflinks();
     let mkdir = |parent, name| Op::Make {

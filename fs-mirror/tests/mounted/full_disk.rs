@@ -34,6 +34,7 @@ impl Drop for Disk {
 
 /// Quotas hold for the same reason; they are not tried, because the kernels of test machines have none for ext4.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_full_disk_is_full_for_whom_it_would_be_without_a_mirror() {
     needs::fuse();
     needs::programs(&["setpriv", "mkfs.ext4"]);

@@ -19,6 +19,7 @@ fn wait_until(what: &str, mut is_true: impl FnMut() -> bool) {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_secondary_shows_what_changes_below_and_refuses_changes() {
     let mounted = Mounted::with(MountAccess::ReadOnly, |data| {
         std::fs::write(data.join("f"), "one").unwrap()
@@ -47,6 +48,7 @@ fn a_secondary_shows_what_changes_below_and_refuses_changes() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_mount_in_use_is_kept_or_aborted() {
     let mut mounted = Mounted::new(MountAccess::ReadWrite);
     std::fs::write(mounted.path().join("f"), "x").unwrap();
@@ -70,6 +72,7 @@ fn a_mount_in_use_is_kept_or_aborted() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn requests_that_wait_for_the_gate_do_not_keep_an_abort_waiting() {
     let mut mounted = Mounted::new(MountAccess::ReadWrite);
     std::fs::write(mounted.path().join("f"), "x").unwrap();
@@ -130,6 +133,7 @@ impl Drop for Elsewhere {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_copy_of_the_mount_in_another_namespace_does_not_keep_it_alive() {
     let mut mounted = Mounted::new(MountAccess::ReadWrite);
     let _elsewhere = Elsewhere::new();
@@ -152,6 +156,7 @@ fn mount_until_killed(directory: &std::path::Path) {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_dead_mount_is_detached() {
     if let Some(directory) = std::env::var_os("HELPER_DIRECTORY") {
         return mount_until_killed(directory.as_ref());
@@ -174,7 +179,12 @@ fn a_dead_mount_is_detached() {
     };
     for _ in 0..2 {
         let mut daemon = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "--nocapture", "mounts::a_dead_mount_is_detached"])
+            .args([
+                "--ignored",
+                "--exact",
+                "--nocapture",
+                "mounts::a_dead_mount_is_detached",
+            ])
             .env("HELPER_DIRECTORY", directory.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -204,6 +214,7 @@ fn a_dead_mount_is_detached() {
 
 /// Goal: applications can neither see nor change the attribute that marks the copy.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn the_name_of_the_copy_is_not_for_the_application() {
     use rustix::fs::{XattrFlags, getxattr, listxattr, removexattr, setxattr};
     const NAME: &str = "trusted.sidekick.copy";
@@ -231,6 +242,7 @@ fn the_name_of_the_copy_is_not_for_the_application() {
 
 /// The application was started on the dead mount if its threads had not ended yet.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_an_abort_by_somebody_else_is_seen_immediately() {
     let mounted = Mounted::new(MountAccess::ReadWrite);
     let (mount, _busy) = (
@@ -258,6 +270,7 @@ fn run(program: &str, args: &[&std::ffi::OsStr]) {
 /// Goal: an unmount of the mirror by somebody else, or a mount over it, is noticed at once, and our own unmount takes
 /// nothing else off. Method: a data disk below the mirror, as with any directory that is a mount point itself.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_somebody_elses_umount_is_noticed_and_the_disk_below_stays() {
     needs::fuse();
     let directory = tempfile::tempdir().unwrap();
@@ -331,6 +344,7 @@ fn regression_somebody_elses_umount_is_noticed_and_the_disk_below_stays() {
 
 /// Goal: however a mirror comes off, nobody reaches the bare directory while it is covered; and the next daemon adopts the cover.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_covered_directory_is_never_bare() {
     use fs_mirror::SecondaryGroup;
     needs::fuse();

@@ -5,6 +5,7 @@ use fs_mirror::fs::MountAccess;
 use crate::Mounted;
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_shell_session() {
     let mut mounted = Mounted::new(MountAccess::ReadWrite);
     mounted.sh(
@@ -28,6 +29,7 @@ fn a_shell_session() {
 }
 
 #[test]
+#[ignore = "needs the program sqlite3"]
 fn a_database() {
     needs::programs(&["sqlite3"]);
     let mounted = Mounted::new(MountAccess::ReadWrite);
@@ -48,6 +50,7 @@ fn a_database() {
 }
 
 #[test]
+#[ignore = "needs the program git"]
 fn a_repository() {
     needs::programs(&["git"]);
     let mounted = Mounted::new(MountAccess::ReadWrite);
@@ -63,6 +66,7 @@ fn a_repository() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn an_archive_survives_the_round_trip() {
     let mut mounted = Mounted::new(MountAccess::ReadWrite);
     mounted.sh(
@@ -85,6 +89,7 @@ fn an_archive_survives_the_round_trip() {
 }
 
 #[test]
+#[ignore = "needs the program setpriv"]
 fn permissions_of_another_user() {
     needs::programs(&["setpriv"]);
     let mounted = Mounted::new(MountAccess::ReadWrite);
@@ -109,6 +114,7 @@ fn permissions_of_another_user() {
 }
 
 #[test]
+#[ignore = "needs the program python3"]
 fn direct_and_mapped_access() {
     needs::programs(&["python3"]);
     let mounted = Mounted::new(MountAccess::ReadWrite);
@@ -128,6 +134,7 @@ fn passes_as_below(program: &str) {
 
 /// Goal: as `generic/375` of xfstests: an ACL from an owner who is not in the group of the object clears its setgid bit.
 #[test]
+#[ignore = "needs the program python3"]
 fn regression_an_acl_from_outside_the_group_clears_setgid() {
     passes_as_below(
         r#"
@@ -151,6 +158,7 @@ for number, (user, group, groups, expected) in enumerate(callers):
 
 /// Goal: as `generic/448` of xfstests.
 #[test]
+#[ignore = "needs the program python3"]
 fn regression_there_is_neither_hole_nor_data_before_the_start() {
     passes_as_below(
         r#"
@@ -168,6 +176,7 @@ for whence in os.SEEK_HOLE, os.SEEK_DATA:
 /// Goal: as `generic/426` and `generic/467` of xfstests: a file handle that was given out opens its file after the kernel has dropped the
 /// inode. Method: the kernel drops it when the last name that it knows is removed. Without `-I` Python would list the other name.
 #[test]
+#[ignore = "needs Linux 6.9, which can refuse handles"]
 fn regression_no_file_handle_is_given_out_that_goes_stale() {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
     let numbers = release.split(|c: char| !c.is_ascii_digit()).take(2);
@@ -192,6 +201,7 @@ END"#,
 }
 
 #[test]
+#[ignore = "needs the program python3"]
 fn a_reader_that_follows_a_write_only_appender_sees_only_written_bytes() {
     passes_as_below(
         r#"
@@ -219,6 +229,7 @@ for name, first, access in ("a", "writer", os.O_RDONLY), ("b", "writer", os.O_RD
 }
 
 #[test]
+#[ignore = "needs the program python3"]
 fn a_write_only_append_clears_setuid_and_capabilities() {
     passes_as_below(
         r#"
@@ -235,6 +246,7 @@ assert "security.capability" not in os.listxattr("f")
 
 /// Fails with `FUSE_ATOMIC_O_TRUNC`, because the kernel then truncates without the inode lock.
 #[test]
+#[ignore = "needs the program python3"]
 fn truncating_a_busy_log_leaves_no_hole() {
     passes_as_below(
         r#"
@@ -252,6 +264,7 @@ while os.waitpid(-1, os.WNOHANG)[0] == 0:
 
 /// Fails with `FUSE_ATOMIC_O_TRUNC`, because the kernel then checks after the truncation.
 #[test]
+#[ignore = "needs the program python3"]
 fn a_refused_open_does_not_truncate_a_running_program() {
     passes_as_below(
         r#"
@@ -265,6 +278,7 @@ assert os.stat("cat").st_size > 0
 }
 
 #[test]
+#[ignore = "needs the program python3"]
 fn a_shared_mapping_and_a_write_only_writer_keep_each_others_bytes() {
     passes_as_below(
         r#"

@@ -66,6 +66,7 @@ mod tests {
     /// Goal: an application does not outlive a daemon that cannot start again. Method: the state directory cannot be written where the daemon
     /// writes first, as on a full disk.
     #[test]
+    #[ignore = "needs root"]
     fn regression_a_daemon_that_cannot_start_ends_the_application() {
         needs::root();
         let root = tempfile::tempdir().unwrap();

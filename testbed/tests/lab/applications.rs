@@ -41,6 +41,7 @@ fn record(lab: &Lab) -> Recorder {
 
 /// Goal: acknowledged rows survive a power cycle of the ledger's server, and the recorder goes on by itself.
 #[test]
+#[ignore = "needs a lab"]
 fn acknowledged_rows_survive_a_power_cycle() {
     needs::skip_if(testbed::lab::missing());
     let mut lab = Lab::up(Topology::mirror()).unwrap();
@@ -63,6 +64,7 @@ fn acknowledged_rows_survive_a_power_cycle() {
 
 /// Goal: the recorder finds a loss. Method: throw the database away behind its back.
 #[test]
+#[ignore = "needs a lab"]
 fn planted_loss_is_found() {
     needs::skip_if(testbed::lab::missing());
     let mut lab = Lab::up(Topology::mirror()).unwrap();

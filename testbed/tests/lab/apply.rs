@@ -131,6 +131,7 @@ fn assert_says(text: &str, words: &str) {
 
 /// Goal: one file and one secret make a protected module in either order, and nothing else does. Method: two labs at once.
 #[test]
+#[ignore = "needs a lab"]
 fn apply_makes_the_cluster_in_either_order() {
     needs::skip_if(testbed::cluster::missing_for(Some(Tiebreaker::Share)));
     std::thread::scope(|scope| {

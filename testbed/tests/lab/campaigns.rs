@@ -7,6 +7,7 @@ use testbed::{chaos, file_operations, matrix};
 
 /// Goal: all cells in the course of time, a few every day. Method: the matrix itself.
 #[test]
+#[ignore = "needs a lab"]
 fn matrix_slice_of_the_day() {
     matrix_slice(None, false);
 }
@@ -30,6 +31,7 @@ pub(crate) fn matrix_slice(slice: Option<matrix::Slice>, store: bool) {
 
 /// Goal: the harness of the long run works. Method: a run of two faults.
 #[test]
+#[ignore = "needs a lab"]
 fn chaos_of_two_faults() {
     two_faults(SHORT_FAULTS, false);
 }
@@ -55,6 +57,7 @@ pub(crate) fn two_faults(seed: u64, store: bool) {
 
 /// Goal: the journals survive each kind of power cut in each mode, and the campaign notices when they do not.
 #[test]
+#[ignore = "needs a lab"]
 fn power_cuts_of_each_kind() {
     let run = |options: &[&str]| {
         let mut testbed = std::process::Command::new(env!("CARGO_BIN_EXE_testbed"));
@@ -73,6 +76,7 @@ fn power_cuts_of_each_kind() {
 
 /// Goal: copies that are in sync are equal. Method: one round of random file operations for each kind of event.
 #[test]
+#[ignore = "needs a lab"]
 fn file_operations_across_each_event() {
     needs::skip_if(missing_for(None));
     let options = file_operations::Options {

@@ -41,26 +41,31 @@ fn every_file_has_a_tier() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn access() {
     file("access");
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn rest() {
     file("rest");
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn remote() {
     file("remote");
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn page_maintenance() {
     file("page-maintenance");
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn fresh_page() {
     file("fresh-page");
 }

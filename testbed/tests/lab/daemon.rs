@@ -16,6 +16,7 @@ const STOP_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Method: in a mount namespace of its own, the daemon reads the release of RHEL 8.
 #[test]
+#[ignore = "needs a lab"]
 fn a_new_server_refuses_an_unsupported_kernel() {
     needs::root();
     let root = tempfile::tempdir().unwrap();
@@ -34,6 +35,7 @@ fn a_new_server_refuses_an_unsupported_kernel() {
 /// Goal: SIGTERM ends the daemon even if clients keep their connections. Method: one client that has an answer and keeps its
 /// connection without looking at it again, one that never sends anything.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_silent_clients_do_not_keep_the_daemon() {
     needs::skip_if(testbed::cluster::missing());
     let mut lab = Lab::up(Topology::pair(None)).unwrap();
@@ -52,6 +54,7 @@ fn regression_silent_clients_do_not_keep_the_daemon() {
 /// Goal: a daemon that is ending does not lead again after it has given up its role, because its mount and its watchdog would end
 /// with it. Method: a lone primary, and a client that keeps the daemon for half a second after that.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_who_has_left_does_not_lead_again() {
     needs::skip_if(testbed::cluster::missing());
     let mut cluster = Cluster::form(Lab::up(Topology::mirror()).unwrap()).unwrap();
@@ -83,6 +86,7 @@ fn regression_who_has_left_does_not_lead_again() {
 /// Goal: a member that lags does not call a new module unknown. Method: install it while the witness is cut off. The witness then
 /// says that it may lag, and once the links heal it first catches up.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_a_server_that_lags_asks_before_it_calls_a_module_unknown() {
     needs::skip_if(testbed::cluster::missing());
     let cluster = Cluster::form(Lab::up(Topology::mirror()).unwrap()).unwrap();
@@ -118,6 +122,7 @@ fn regression_a_server_that_lags_asks_before_it_calls_a_module_unknown() {
 
 /// Goal: a daemon that fails quickly is started again as long as its server lives. Method: its unit, and a systemd of its own.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_systemd_does_not_give_up_on_the_daemon() {
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging");
     let checked = Command::new(packaging.join("check-unit"))

@@ -184,6 +184,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_hung_application_is_reported_then_restarted_then_failed_over() {
     let site = Site::with(r#"maxloop="1""#, PROBE, START);
     for next in ["s1", "s2"] {
@@ -197,6 +198,7 @@ fn a_hung_application_is_reported_then_restarted_then_failed_over() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_primary_that_is_cut_off_from_its_clients_fails_over() {
     let site = Site::with("", PROBE, START);
     site.shell("switch", "ip link set s1-1 nomaster");
@@ -209,6 +211,7 @@ fn a_primary_that_is_cut_off_from_its_clients_fails_over() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_firewall_that_admits_only_clients_is_reported_and_moves_nothing() {
     let site = Site::with("", PROBE, START);
     site.shell("s1", "nft 'add table ip f; add chain ip f in { type filter hook input priority 0; }; add rule ip f in ip saddr 10.77.1.2 ip daddr 10.77.1.100 drop'");
@@ -228,6 +231,7 @@ fn a_firewall_that_admits_only_clients_is_reported_and_moves_nothing() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn faults_that_only_a_failover_would_expose_are_reported() {
     let site = Site::with("", PROBE, START);
     let evidence = site.wait_for(&[])["evidence"].take();
@@ -269,6 +273,7 @@ fn faults_that_only_a_failover_would_expose_are_reported() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_difference_stays_across_a_switchover_until_it_is_repaired() {
     let site = Site::with("", PROBE, START);
     site.shell("s1", "echo right >web/page; sync web/page");
@@ -294,6 +299,7 @@ fn a_difference_stays_across_a_switchover_until_it_is_repaired() {
 
 /// The module names no port, so Sidekick has to learn it.
 #[test]
+#[ignore = "needs a lab"]
 fn a_drill_returns_from_a_standby_with_other_settings() {
     let site = Site::with("", "", START);
     site.wait_until("the port", |status, _| {
@@ -333,6 +339,7 @@ fn a_drill_returns_from_a_standby_with_other_settings() {
 /// Goal: the status reports an application that survives on the standby, and the command that it suggests stops it. Method: the file
 /// `container` stands for the application, and `stop_prim` cannot remove it while `engine-down` exists.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_a_failed_stop_is_an_alert_until_the_script_succeeds() {
     let start = "#!/bin/sh\ntouch \"${SK_DIRECTORY%/*}/container\"\n";
     let stop = "#!/bin/sh -e\ncd \"${SK_DIRECTORY%/*}\"\n[ ! -e engine-down ]\nrm -f container\n";
@@ -378,6 +385,7 @@ const START_CONTAINER: &str =
 /// Goal: a failed stop is noticed although `start_prim` has also left a process, which does exit. After a power cut, the script must not
 /// run, because its PID file is stale.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_a_container_beside_a_process_is_accounted_for() {
     let start = format!("{START_CONTAINER}sleep 600 &\necho $! >pid\n");
     let stop = "#!/bin/sh -e\ncd \"${SK_DIRECTORY%/*}\"\nkill $(cat pid) || true\n[ ! -e engine-down ]\nrm -f container\n";
@@ -394,6 +402,7 @@ fn regression_a_container_beside_a_process_is_accounted_for() {
 
 /// Goal: a container that its restart policy brings back after a power cut does not stay on the standby.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_a_container_is_stopped_after_a_power_cut() {
     let stop = "#!/bin/sh\nrm -f \"${SK_DIRECTORY%/*}/container\"\n";
     let mut site = Site::with_scripts("", "", START_CONTAINER, stop);
@@ -403,6 +412,7 @@ fn regression_a_container_is_stopped_after_a_power_cut() {
 
 /// Goal: a busy engine gets the time to remove its container from the standby, but a hung engine does not delay a promotion for that long.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_a_slow_engine_delays_only_the_resync() {
     let stop = "#!/bin/sh\ncd \"${SK_DIRECTORY%/*}\"\nsleep $(cat delay)\nrm -f container\n";
     let mut site = Site::with_scripts("", "", START_CONTAINER, stop);
@@ -433,6 +443,7 @@ pub(crate) fn scheduled_drill() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_thousand_waiting_clients_are_released_within_three_seconds_of_the_promotion() {
     let listener = r#"#!/bin/sh
 cd "$SK_DIRECTORY/.."

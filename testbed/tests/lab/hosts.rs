@@ -23,6 +23,7 @@ impl Site {
 
 /// Goal: logs that fill `/var` on both servers stop neither a restart nor a failover. Method: the disk is filled again before each step.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_roles_change_while_the_state_disks_are_full() {
     let mut site = Site::with_files();
     let states = ["s1", "s2"].map(|it| (it, site.arena.lab().root(it).join("var/lib/sidekick")));
@@ -60,6 +61,7 @@ fn regression_roles_change_while_the_state_disks_are_full() {
 
 /// Goal: an isolated standby does not call its outdated copy up to date, before or after a restart.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_a_standby_without_a_quorum_is_not_ready() {
     let mut site = Site::with_files();
     site.arena.lab().isolate("s2").unwrap();
@@ -79,6 +81,7 @@ fn regression_a_standby_without_a_quorum_is_not_ready() {
 
 /// Goal: a switch that silently drops jumbo frames does not stall the resync. Method: only the servers get a large MTU, without offload.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_a_resync_passes_a_switch_that_drops_jumbo_frames() {
     let mut site = Site::with_files();
     for server in ["s1", "s2"] {
@@ -95,6 +98,7 @@ fn regression_a_resync_passes_a_switch_that_drops_jumbo_frames() {
 
 /// Goal: a standby whose `/var` is mounted with `noexec` is not reported as ready, and the suggested command fixes that.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_a_standby_that_cannot_run_scripts_is_reported() {
     let site = Site::with_files();
     let state = site.arena.lab().root("s2").join("var/lib/sidekick");

@@ -15,6 +15,7 @@ fn is_running(pid: u32) -> bool {
 
 /// Goal: after a lab's end there is no process, directory or cgroup of it. Method: look before and after.
 #[test]
+#[ignore = "needs a lab"]
 fn lab_leaves_nothing() {
     needs::skip_if(testbed::lab::missing());
     let lab = Lab::up(Topology::mirror()).unwrap();
@@ -34,6 +35,7 @@ fn lab_leaves_nothing() {
 
 /// Goal: even a SIGKILL of the testbed ends all it started, and `lab clean` removes the rest. Method: do it to a child.
 #[test]
+#[ignore = "needs a lab"]
 fn killed_testbed_leaves_nothing_that_runs() {
     needs::skip_if(testbed::lab::missing());
     let mut child = Command::new(env!("CARGO_BIN_EXE_testbed"))
@@ -79,6 +81,7 @@ fn killed_testbed_leaves_nothing_that_runs() {
 
 /// Goal: a server that lost power comes back with its disk and nothing else. Method: files, shared memory, processes, cgroups.
 #[test]
+#[ignore = "needs a lab"]
 fn power_cycle_keeps_the_disk_only() {
     needs::skip_if(testbed::lab::missing());
     let mut lab = Lab::up(Topology::mirror()).unwrap();

@@ -50,6 +50,7 @@ mod scenarios {
         ($($name:ident $($options:literal)?)*) => {
             $(
                 #[test]
+                #[ignore = "needs a lab"]
                 fn $name() {
                     run(&mut scenario(stringify!($name), concat!("" $(, $options)?)));
                 }
@@ -154,6 +155,7 @@ mod scenarios {
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn release_cross_arm64_witness() {
         needs::programs(&["qemu-aarch64"]);
         let sknode = built("cross/aarch64-unknown-linux-gnu/release/sknode");
@@ -166,21 +168,25 @@ mod scenarios {
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn release_earlier_release() {
         beside("d4d353eb", "earlier_release", "");
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn release_earlier_split() {
         beside("d4d353eb", "earlier_split", "--repeat 2");
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn release_earlier_pair() {
         beside("0a1e0b1", "earlier_pair", "");
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn release_earlier_release_without_newer_words() {
         beside("0a1e0b1", "earlier_release", "");
     }
@@ -195,6 +201,7 @@ mod guests {
             pub(super) const ARGUMENTS: &[&str] = &[$($arguments),*];
             $(
                 #[test]
+                #[ignore = "needs a lab"]
                 fn $name() {
                     run(Command::new(built("release/testbed")).args(["guests", "run", "--repeat=1"]).args($arguments.split(' ')));
                 }
@@ -220,11 +227,13 @@ mod guests {
 
 mod campaigns {
     #[test]
+    #[ignore = "needs a lab"]
     fn matrix_slice_with_a_store() {
         crate::campaigns::matrix_slice("1/320".parse().ok(), true);
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn chaos_of_two_faults_with_a_store() {
         crate::campaigns::two_faults(7, true);
     }
@@ -238,6 +247,7 @@ mod console {
         ($folder:literal: $($name:ident)*) => {
             $(
                 #[test]
+                #[ignore = "needs a lab"]
                 fn $name() {
                     crate::console::file(&concat!($folder, stringify!($name)).replace('_', "-"));
                 }
@@ -272,6 +282,7 @@ mod console {
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn release_cross_windows() {
         needs::programs(&["wine", "x86_64-w64-mingw32-gcc"]);
         let file = crate::console::path_of("long/windows");
@@ -288,11 +299,13 @@ mod console {
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn release_optimized_page_speed() {
         with_release_build("long/page-speed");
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn release_optimized_rest_tabs() {
         with_release_build("long/rest-tabs");
     }

@@ -103,6 +103,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn an_application_in_maintenance_is_left_alone_and_still_fenced() {
     let mut site = Site::with(STRICT, PROBE, START);
     site.run("module maintenance on web --dry-run");
@@ -134,6 +135,7 @@ fn an_application_in_maintenance_is_left_alone_and_still_fenced() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_package_update_changes_no_standby_and_is_no_failure() {
     let mut site = Site::with(STRICT, PROBE, START);
     site.shell("s1", "echo 1 >web/orders");
@@ -163,6 +165,7 @@ fn a_package_update_changes_no_standby_and_is_no_failure() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_server_in_maintenance_releases_its_disk_across_a_reboot() {
     needs::programs(&["mkfs.xfs"]);
     let mut site = Site::with(r#"boot="on""#, PROBE, START);
@@ -200,6 +203,7 @@ fn a_server_in_maintenance_releases_its_disk_across_a_reboot() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn off_cancels_an_on_that_is_still_switching_over() {
     let site = Site::with("", "", START);
     site.shell(
@@ -214,6 +218,7 @@ fn off_cancels_an_on_that_is_still_switching_over() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_moved_directory_is_adopted_and_a_differing_one_needs_consent() {
     let site = Site::with("", PROBE, START);
     site.shell(
@@ -246,6 +251,7 @@ fn a_moved_directory_is_adopted_and_a_differing_one_needs_consent() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn directories_are_added_and_removed_with_one_restart() {
     let mut site = Site::with(STRICT, PROBE, &format!("{START}echo >>starts\n"));
     site.shell("s1", "mkdir logs; echo 1 >web/orders; echo 2 >logs/log");
@@ -287,6 +293,7 @@ fn directories_are_added_and_removed_with_one_restart() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_change_of_directories_that_loses_its_daemon_leaves_the_module_running() {
     let mut site = Site::with("", "", START);
     site.shell("s1", "mkdir logs; kill -STOP $(cat pid)");
@@ -306,6 +313,7 @@ fn a_change_of_directories_that_loses_its_daemon_leaves_the_module_running() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn the_lease_profile_of_a_running_cluster_is_changed() {
     let mut site = Site::with("", PROBE, START);
     site.prints("cluster lease default", "nothing to do");
@@ -331,6 +339,7 @@ fn the_lease_profile_of_a_running_cluster_is_changed() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_backup_sees_all_directories_as_of_one_moment() {
     let site = Site::with("", PROBE, START);
     for server in ["s1", "s2"] {
@@ -355,6 +364,7 @@ fn a_backup_sees_all_directories_as_of_one_moment() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_backup_that_fails_or_hangs_raises_an_alert_and_leaves_nothing() {
     let mut site = Site::with("", PROBE, START);
     site.refuses("module backup web", "no scheduled command");

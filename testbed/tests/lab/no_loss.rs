@@ -22,6 +22,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_restore_beside_a_change_of_directories_keeps_the_newer_files() {
     let site = site();
     site.shell(
@@ -43,6 +44,7 @@ fn a_restore_beside_a_change_of_directories_keeps_the_newer_files() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn the_standby_can_be_forced_while_an_added_directory_is_copied() {
     let mut site = site();
     site.shell(
@@ -68,6 +70,7 @@ fn the_standby_can_be_forced_while_an_added_directory_is_copied() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn adopt_notices_other_content_acls_and_links() {
     needs::programs(&["setfacl"]);
     let site = site();
@@ -99,6 +102,7 @@ fn adopt_notices_other_content_acls_and_links() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_volume_inside_a_directory_is_reported_and_then_replicated() {
     let mut site = site();
     site.shell("s1", "mkdir web/wal; truncate -s 64M disk; mkfs.ext4 -q disk; mount -o loop disk web/wal; echo 1 >web/wal/log");
@@ -135,6 +139,7 @@ fn a_volume_inside_a_directory_is_reported_and_then_replicated() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_restart_keeps_the_volume_of_an_operator_but_not_that_of_a_script() {
     needs::programs(&["bindfs"]);
     let site = site();
@@ -169,6 +174,7 @@ fn a_restart_keeps_the_volume_of_an_operator_but_not_that_of_a_script() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_volume_that_vanishes_in_a_crash_keeps_its_alert() {
     let mut site = site();
     site.shell("s1", "mkdir web/wal disk; mount --bind disk web/wal");
@@ -181,6 +187,7 @@ fn a_volume_that_vanishes_in_a_crash_keeps_its_alert() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_volume_can_be_given_up() {
     let site = site();
     site.shell(
@@ -201,6 +208,7 @@ fn a_volume_can_be_given_up() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_removed_directory_keeps_its_saved_files_listed_and_outdates_the_backup() {
     let site = site();
     site.shell("s1", "mkdir reports");
@@ -218,6 +226,7 @@ fn a_removed_directory_keeps_its_saved_files_listed_and_outdates_the_backup() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_change_through_a_shared_mapping_survives_a_failover() {
     let mut site = site();
     site.shell("s1", r#"python3 -c "import mmap, os, time
@@ -235,6 +244,7 @@ view = mmap.mmap(file, 3); view[:] = b'new'; open('written', 'w'); time.sleep(10
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn the_standby_releases_removed_files_that_it_has_listed() {
     let site = site();
     let is_held =
@@ -255,6 +265,7 @@ fn the_standby_releases_removed_files_that_it_has_listed() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_backup_schedule_outlasts_its_module() {
     let site = site();
     let schedule = "skcli module backup web --schedule '0 2 29 2 *'";

@@ -48,6 +48,7 @@ macro_rules! one_round_of {
     ($options:ident: $($name:ident)*) => {
         $(
             #[test]
+            #[ignore = "needs a lab"]
             fn $name() {
                 run($options(stringify!($name)));
             }
@@ -133,6 +134,7 @@ one_round_of! { light:
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn flapping_link() {
     run(RunOptions {
         seconds: Some(8),
@@ -142,12 +144,14 @@ fn flapping_link() {
 
 /// The seed selects a store.
 #[test]
+#[ignore = "needs a lab"]
 fn operator_sequences() {
     needs::skip_if(Tiebreaker::Share.missing());
     run(light("operator_sequences"));
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn saved_tree_postgresql() {
     run(RunOptions {
         app: Application::Postgresql,
@@ -156,6 +160,7 @@ fn saved_tree_postgresql() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn tiebreaker_bad_input() {
     needs::skip_if(Tiebreaker::Bucket.missing());
     run(light("tiebreaker_bad_input"));
@@ -181,6 +186,7 @@ mod full_load {
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn primary_daemon_frozen() {
         run(RunOptions {
             seconds: Some(4),
@@ -189,6 +195,7 @@ mod full_load {
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn primary_power_cut_with_a_fast_lease_written_behind() {
         run(RunOptions {
             mode: Mode::new(Acknowledgement::Disk, Cache::Writebehind),
@@ -209,26 +216,31 @@ mod full_load {
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn blackout_semisync() {
         in_mode("blackout", Acknowledgement::Semisync, Cache::Writethrough);
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn primary_power_cut_on_receipt() {
         on_receipt("primary_power_cut");
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn secondary_power_cut_on_receipt() {
         on_receipt("secondary_power_cut");
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn swap_on_receipt_written_behind() {
         in_mode("swap", Acknowledgement::Receipt, Cache::Writebehind);
     }
 
     #[test]
+    #[ignore = "needs a lab"]
     fn store_power_cut() {
         run(RunOptions {
             app: Application::Postgresql,

@@ -20,6 +20,7 @@ fn site() -> Site {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn no_broken_source_leaves_the_module_healthy() {
     let site = site();
     site.shell("s2", "printf '#!/bin/sh\\nexit 1\\n' | install /dev/stdin fails; cp -a /etc etc; mkdir -p etc/exports.d/unreadable.exports");
@@ -46,6 +47,7 @@ fn no_broken_source_leaves_the_module_healthy() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_redis_without_an_append_only_file_is_a_finding_until_it_has_one() {
     needs::programs(&["redis-server"]);
     let redis = "redis-server --dir \"$SK_DIRECTORY\" --appendonly yes --daemonize yes --pidfile ../redis.pid\n";
@@ -60,6 +62,7 @@ fn a_redis_without_an_append_only_file_is_a_finding_until_it_has_one() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn apply_names_what_is_not_healthy() {
     let site = Site::with("", PROBE, START);
     site.shell(

@@ -72,6 +72,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn an_update_reaches_the_data_in_either_order() {
     let site = Site::with_shop();
     site.update("s2", "2");
@@ -102,6 +103,7 @@ fn an_update_reaches_the_data_in_either_order() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_failover_between_two_calls_of_dpkg_kills_their_caller() {
     let mut site = Site::with_shop();
     let lock = site
@@ -120,6 +122,7 @@ fn a_failover_between_two_calls_of_dpkg_kills_their_caller() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_script_that_began_on_the_overlay_never_reaches_the_data() {
     let mut site = Site::with_shop();
     site.shell(
@@ -145,6 +148,7 @@ fn a_script_that_began_on_the_overlay_never_reaches_the_data() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn updates_that_cannot_be_recorded_are_reported() {
     let site = Site::with_shop();
     let file = site.record("s2");
@@ -157,6 +161,7 @@ fn updates_that_cannot_be_recorded_are_reported() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn the_scripts_run_once_and_from_the_version_of_the_data() {
     let site = Site::with_shop();
     site.update("s1", "2");
@@ -181,6 +186,7 @@ fn the_scripts_run_once_and_from_the_version_of_the_data() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_version_that_never_met_the_data_does_not_clear_the_alert() {
     let site = Site::with_shop();
     site.update("s2", "2");

@@ -18,6 +18,7 @@ const IN_PRODUCTION: &str = "cd /; sudo -u postgres psql -c 'create table kept a
 const DEADLINE: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "needs a lab"]
 fn the_installation_works_as_written_on_booted_systems() {
     needs::skip_if(guest::missing_for_containers());
     needs::programs(&["psql"]);

@@ -54,6 +54,7 @@ fn what_no_lab_can_run_is_a_target_of_make_or_named() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn the_readme_works_as_written() {
     needs::skip_if(cluster::missing_for(Some(Tiebreaker::Share)));
     needs::programs(&["curl", "python3"]);
@@ -61,6 +62,7 @@ fn the_readme_works_as_written() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn the_tutorial_works_as_written() {
     needs::skip_if(cluster::missing_for(Some(Tiebreaker::Share)));
     needs::programs(&["psql", "pg_ctlcluster"]);

@@ -100,6 +100,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs an ICMP socket"]
     async fn this_machine_answers_over_both_families() {
         need_icmp().await;
         for host in ["127.0.0.1", "::1", "[::1]", "localhost"] {
@@ -109,6 +110,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs an ICMP socket"]
     async fn many_pings_at_once_find_their_own_answers() {
         need_icmp().await;
         let pings: Vec<Ping> = (1..=50)
@@ -121,6 +123,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs an ICMP socket"]
     async fn one_host_that_answers_is_enough() {
         need_icmp().await;
         // Too long for a name: nobody is asked for it.

@@ -61,6 +61,7 @@ fn the_place_of_the_schema_is_accepted() {
 
 /// Goal: who follows the schema writes what the reader accepts, and the other way round.
 #[test]
+#[ignore = "needs the program xmllint"]
 fn the_example_modules_follow_the_schema() {
     needs::programs(&["xmllint"]);
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");

@@ -300,6 +300,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn files_keep_their_modes_and_other_trees_their_owners() {
         needs::root();
         let directory = tempfile::tempdir().unwrap();

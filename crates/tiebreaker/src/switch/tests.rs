@@ -47,6 +47,7 @@ fn scripted(script: &str) -> Site {
 }
 
 #[tokio::test]
+#[ignore = "needs the program ipmi_sim"]
 async fn a_server_is_switched_off_and_only_with_the_right_password() {
     let mut site = Site::new(&["ipmi_sim", "ipmitool", "fence_ipmilan"]);
     for (name, text) in [
@@ -96,6 +97,7 @@ async fn a_server_is_switched_off_and_only_with_the_right_password() {
 }
 
 #[tokio::test]
+#[ignore = "needs network and mount namespaces"]
 async fn no_agent_runs_with_what_would_not_switch_off() {
     let site = scripted("touch ran");
     let client = Client::default();
@@ -126,6 +128,7 @@ async fn no_agent_runs_with_what_would_not_switch_off() {
 }
 
 #[tokio::test]
+#[ignore = "needs network and mount namespaces"]
 async fn what_a_failed_agent_says_is_shown_without_secrets() {
     let script = r#"echo "$# arguments"; grep -v pasword; echo "unknown option 'pasword=hush3'" >&2; exit 2"#;
     let site = scripted(script);
@@ -145,6 +148,7 @@ async fn what_a_failed_agent_says_is_shown_without_secrets() {
 }
 
 #[tokio::test]
+#[ignore = "needs network and mount namespaces"]
 async fn an_agent_that_is_given_up_ends_with_what_it_has_started() {
     let site = scripted("sleep 100 & echo $! >new; mv new child; wait");
     let (client, switch) = (Client::default(), switch(&site, "fence_script", ""));
@@ -167,6 +171,7 @@ async fn an_agent_that_is_given_up_ends_with_what_it_has_started() {
 }
 
 #[tokio::test]
+#[ignore = "needs the program fence_ifmib"]
 async fn regression_an_agent_that_cuts_no_power_fails_the_check() {
     let agents = ["fence_ifmib", "fence_brocade"];
     let site = Site::new(&agents);
@@ -180,6 +185,7 @@ async fn regression_an_agent_that_cuts_no_power_fails_the_check() {
 }
 
 #[tokio::test]
+#[ignore = "needs network and mount namespaces"]
 async fn an_agent_that_can_only_reboot_fails_the_check() {
     let site = scripted("");
     site.private(
@@ -194,6 +200,7 @@ async fn an_agent_that_can_only_reboot_fails_the_check() {
 }
 
 #[tokio::test]
+#[ignore = "needs the program fence_ipmilan"]
 async fn the_delay_follows_the_timeouts_of_the_agent_unless_it_is_set() {
     let site = Site::new(&["fence_ipmilan"]);
     let client = Client::default();
@@ -215,6 +222,7 @@ async fn the_delay_follows_the_timeouts_of_the_agent_unless_it_is_set() {
 }
 
 #[tokio::test]
+#[ignore = "needs network and mount namespaces"]
 async fn regression_the_agent_gets_its_own_spelling_and_no_delay() {
     let site = scripted("cat; exit 1");
     let switch = switch(&site, "fence_script", "tenantId=T\nDelay=30\nPASSWORD=hush");

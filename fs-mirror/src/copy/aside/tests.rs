@@ -198,6 +198,7 @@ fn a_set_is_discarded_alone_and_the_last_takes_the_place_along() {
 /// Goal: a copy that would fill the file system is refused, says how much it needs, and leaves nothing behind that counts.
 /// Method: the directory is a small file system of its own, so that its sets are below the state directory, in it as well.
 #[test]
+#[ignore = "needs root"]
 fn without_room_nothing_is_touched() {
     needs::root();
     let dir = tempfile::tempdir().unwrap();
@@ -241,6 +242,7 @@ fn small_disk(dir: &tempfile::TempDir) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn regression_links_and_pipes_are_kept_on_another_file_system() {
     needs::root();
     let dir = tempfile::tempdir().unwrap();
@@ -313,6 +315,7 @@ fn regression_a_restored_file_is_copied_from_its_beginning() {
 /// Goal: files stay foreign although a power loss took their notes, which are on another disk than the copy. Method:
 /// the notes are removed, and the one that is synced is older than the machine's start.
 #[test]
+#[ignore = "needs root"]
 fn regression_a_lost_note_makes_no_file_replications() {
     needs::root();
     let dir = tempfile::tempdir().unwrap();

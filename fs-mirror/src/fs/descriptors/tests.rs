@@ -34,6 +34,7 @@ fn number_of(held: &Arc<HeldObject>) -> u64 {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn more_objects_than_descriptors_are_all_reached() {
     let (directory, descriptors, held) = with_files(500);
     for _ in 0..2 {
@@ -48,6 +49,7 @@ fn more_objects_than_descriptors_are_all_reached() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn what_has_no_name_or_is_in_use_keeps_its_descriptor() {
     let (directory, _, held) = with_files(3);
     std::fs::remove_file(directory.path().join("0")).unwrap();
@@ -68,6 +70,7 @@ fn what_has_no_name_or_is_in_use_keeps_its_descriptor() {
 
 /// Goal: the path of a file is remembered when the system does not know it any more. Method: it is given another one outside the directory.
 #[test]
+#[ignore = "needs root"]
 fn regression_a_path_that_is_none_replaces_no_other() {
     let (directory, _, held) = with_files(10 * LIMIT);
     let path = directory.path().join("0");
@@ -85,6 +88,7 @@ fn regression_a_path_that_is_none_replaces_no_other() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_object_found_again_is_told_from_another_one() {
     let (directory, _, held) = with_files(10 * LIMIT);
     assert!(held[0].open_fd().is_none());
@@ -101,6 +105,7 @@ fn an_object_found_again_is_told_from_another_one() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_object_that_was_removed_behind_our_back_is_stale() {
     let (directory, _, held) = with_files(10 * LIMIT);
     std::fs::remove_file(directory.path().join("0")).unwrap();
@@ -108,6 +113,7 @@ fn an_object_that_was_removed_behind_our_back_is_stale() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn regression_a_removed_object_is_stale_while_its_inode_number_is_reused() {
     let (directory, _, held) = with_files(10 * LIMIT);
     let path = directory.path().join("0");

@@ -41,6 +41,7 @@ impl Fixture {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn more_files_than_descriptors_are_listed_read_and_removed() {
     let fixture = Fixture::with_descriptors(LIMIT);
     fixture.begin(true);
@@ -61,6 +62,7 @@ fn more_files_than_descriptors_are_listed_read_and_removed() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn what_is_removed_while_it_has_no_descriptor_lives_on_for_its_users() {
     let fixture = Fixture::with_descriptors(LIMIT);
     let (node, handle) = fixture.create(NodeId::ROOT, "f");
@@ -81,6 +83,7 @@ fn what_is_removed_while_it_has_no_descriptor_lives_on_for_its_users() {
 /// Goal: a request that has changed something need not open it again to ship the change, which could fail. Method: everything else is opened
 /// while the request uses its object.
 #[test]
+#[ignore = "needs root"]
 fn regression_an_object_keeps_its_descriptor_during_a_request() {
     let fixture = Fixture::with_descriptors(LIMIT);
     let (node, handle) = fixture.create(NodeId::ROOT, "f");
@@ -96,6 +99,7 @@ fn regression_an_object_keeps_its_descriptor_during_a_request() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_file_without_a_descriptor_can_be_named_to_the_secondary() {
     let fixture = Fixture::with_descriptors(LIMIT);
     std::fs::create_dir(fixture.path().join("d")).unwrap();

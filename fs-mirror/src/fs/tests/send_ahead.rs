@@ -3,6 +3,7 @@
 use crate::fs::tests::*;
 
 #[test]
+#[ignore = "needs root"]
 fn only_an_append_is_sent_ahead_and_its_failure_waits_for_the_truncation() {
     let fixture = Fixture::following(CacheMode::WriteThrough);
     let (node, file) = fixture.create(NodeId::ROOT, "f");

@@ -28,6 +28,7 @@ impl Fixture {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn with_write_behind_a_sync_covers_the_fresh_names_on_its_way_and_no_others() {
     let fixture = Fixture::following(CacheMode::WriteBehind);
     let a = fixture.new_directory(NodeId::ROOT, "a");
@@ -54,6 +55,7 @@ fn with_write_behind_a_sync_covers_the_fresh_names_on_its_way_and_no_others() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_name_is_fresh_until_the_secondary_has_synced_it() {
     let fixture = Fixture::following(CacheMode::WriteBehind);
     let acknowledges = &fixture.recorder.acknowledges;
@@ -68,6 +70,7 @@ fn a_name_is_fresh_until_the_secondary_has_synced_it() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_sync_of_a_directory_covers_its_own_name_and_those_in_it() {
     let fixture = Fixture::following(CacheMode::WriteBehind);
     let directory = fixture.new_directory(NodeId::ROOT, "d");
@@ -82,6 +85,7 @@ fn the_sync_of_a_directory_covers_its_own_name_and_those_in_it() {
 
 /// Method: the file is moved out of the copy behind the back of the file system. The directory `b` has no fresh name.
 #[test]
+#[ignore = "needs root"]
 fn a_sync_without_a_path_covers_each_directory_that_may_have_fresh_names() {
     let listed = ["sync 1 false", "sync 2 false", "sync 4 true"];
     let all = [
@@ -109,6 +113,7 @@ fn a_sync_without_a_path_covers_each_directory_that_may_have_fresh_names() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn by_default_a_sync_covers_its_file_alone() {
     let fixture = Fixture::following(CacheMode::WriteThrough);
     let (_, file) = fixture.create(NodeId::ROOT, "f");
@@ -116,6 +121,7 @@ fn by_default_a_sync_covers_its_file_alone() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_first_request_of_a_call_with_two_does_not_wait() {
     let fixture = Fixture::following(CacheMode::WriteThrough);
     let (node, file) = fixture.create(NodeId::ROOT, "f");
@@ -137,6 +143,7 @@ fn the_first_request_of_a_call_with_two_does_not_wait() {
 
 /// The kernel chooses direct I/O when the file is opened. It sends no fsync then, even after `fcntl` has cleared `O_DIRECT`.
 #[test]
+#[ignore = "needs root"]
 fn regression_a_synced_write_is_synced_after_o_direct_was_cleared() {
     let fixture = Fixture::following(CacheMode::WriteThrough);
     let (node, _) = fixture.create(NodeId::ROOT, "f");
@@ -159,6 +166,7 @@ fn regression_a_synced_write_is_synced_after_o_direct_was_cleared() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_directory_is_not_synced_again_after_its_new_file_unless_something_changed() {
     let fixture = Fixture::following(CacheMode::WriteBehind);
     let (fs, root) = (&fixture.fs, NodeId::ROOT);

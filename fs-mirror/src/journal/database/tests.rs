@@ -39,6 +39,7 @@ fn regression_a_blocked_process_does_not_outlive_the_daemon() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_failed_write_is_reported_before_the_response_timeout() {
     for round in 0..30 {
         let disk = SmallDisk::with_options(&format!("size={}k", 400 + 20 * round));

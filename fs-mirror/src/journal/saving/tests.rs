@@ -205,6 +205,7 @@ fn a_damaged_missing_or_stale_database_costs_a_comparison() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn without_room_for_a_database_the_coarse_marks_stay() {
     let disk = crate::testing::small::SmallDisk::new();
     let journal = open(disk.path());

@@ -108,6 +108,7 @@ impl Drop for Mounted {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_direct_write_that_must_be_durable_is_synced_on_both_copies() {
     let mounted = Mounted::new();
     let file = std::fs::OpenOptions::new()
@@ -125,6 +126,7 @@ fn a_direct_write_that_must_be_durable_is_synced_on_both_copies() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn each_synchronous_write_to_a_write_only_file_is_synced_once() {
     let (mounted, none) = (Mounted::new(), ReadWriteFlags::empty());
     let cases = [
@@ -152,6 +154,7 @@ fn each_synchronous_write_to_a_write_only_file_is_synced_once() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_slow_syncs_do_not_block_other_requests() {
     let mounted = Mounted::new();
     let other = mounted.copy.path().join("other");
@@ -179,6 +182,7 @@ fn regression_slow_syncs_do_not_block_other_requests() {
 
 /// The closed gate stands in for a slow disk. It does not stop `statfs`.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn waiting_reads_do_not_block_other_requests_and_fencing_fails_them() {
     let mounted = Mounted::new();
     mounted.create(0, 0).set_len(1).unwrap();
@@ -206,6 +210,7 @@ fn waiting_reads_do_not_block_other_requests_and_fencing_fails_them() {
 
 /// After fencing, only the kernel's cache can answer.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn the_kernel_caches_symbolic_links() {
     let mounted = Mounted::new();
     let link = mounted.copy.path().join("link");
@@ -216,6 +221,7 @@ fn the_kernel_caches_symbolic_links() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn files_prefer_large_writes_and_statfs_keeps_the_block_size() {
     let mounted = Mounted::new();
     let file = mounted.create(0, 0);

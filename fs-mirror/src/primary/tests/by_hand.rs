@@ -29,6 +29,7 @@ pub(super) fn set_aside(pair: &Pair) -> Vec<(String, bool)> {
 /// Goal: no file that somebody put into the second copy disappears, before its first start or while it is stopped, and
 /// files that are merely out of date are not kept.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_files_that_replication_did_not_write_are_set_aside() {
     let theirs = TestCopy::new();
     sh_in(
@@ -74,6 +75,7 @@ fn regression_files_that_replication_did_not_write_are_set_aside() {
 /// keep their times, also when the first session after that ends halfway. Adding or removing a file in a directory
 /// makes nothing else in it foreign. Method: the files are older than the gap, as outdated ones are.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_directory_that_was_moved_in_is_set_aside() {
     let fill = "mkdir -p d/e m/sub; for f in d/f d/g d/e/f m/f m/sub/f; do echo old > $f; done";
     let mut pair = Pair::new(false, fill);
@@ -126,6 +128,7 @@ fn regression_a_directory_that_was_moved_in_is_set_aside() {
 
 /// Goal: a session that ends halfway does not make foreign files look like ours: it has changed their attributes, and so their time.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_foreign_file_stays_foreign_over_a_broken_session() {
     let theirs = TestCopy::new();
     sh_in(&theirs, "echo mine > a; chmod 600 a");
@@ -148,6 +151,7 @@ fn regression_a_foreign_file_stays_foreign_over_a_broken_session() {
 /// Goal: a restored backup is noticed also when all it does is remove a name and set the time of the directory back, as `rsync -a --delete`
 /// does; a mere restart is no change.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_removed_name_is_a_change_by_hand() {
     let mut pair = Pair::new(false, "mkdir d; touch d/f d/g; touch -d @77 d");
     pair.follow();
@@ -163,6 +167,7 @@ fn regression_a_removed_name_is_a_change_by_hand() {
 /// Goal: if somebody changes a file again after a session that set it aside ended halfway, the second change is not
 /// lost.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_file_that_is_changed_again_is_set_aside_again() {
     let theirs = TestCopy::new();
     sh_in(&theirs, "echo first > a");
@@ -191,6 +196,7 @@ fn regression_a_file_that_is_changed_again_is_set_aside_again() {
 /// Goal: a takeover does not read the whole tree, unless the copy was out of use before as well. Method: a change in the
 /// moment between the two mounts, which only such a reader finds.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_takeover_does_not_look_for_changes_by_hand() {
     let mut pair = Pair::new(false, "touch f");
     pair.follow();
@@ -208,6 +214,7 @@ fn regression_a_takeover_does_not_look_for_changes_by_hand() {
 /// Goal: copies that a switchover took for equal stop counting as that when either server finds a change from the time between its
 /// mounts, also when the application hides the time of that change.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_change_during_a_switchover_ends_the_session() {
     for (on_primary, is_hidden) in [(true, false), (true, true), (false, false), (false, true)] {
         println!("on the primary: {on_primary}; hidden: {is_hidden}");

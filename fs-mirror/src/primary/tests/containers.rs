@@ -6,6 +6,7 @@ use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 use super::*;
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_first_copy_has_more_files_than_descriptors() {
     let mut sets = capabilities(None).unwrap();
     sets.effective -= CapabilitySet::DAC_READ_SEARCH | CapabilitySet::SYS_RESOURCE;

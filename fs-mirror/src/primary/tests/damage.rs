@@ -14,6 +14,7 @@ fn returned() -> Pair {
 /// Goal: a reintegration does not disguise damage. Method: the secondary loses something below its mount, where no search for changes
 /// by hand looks; the application changes the same thing, with the secondary or without it.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_what_the_secondary_has_lost_is_sent_again() {
     let cases = [
         ("rm table", "echo row >> table"),
@@ -51,6 +52,7 @@ fn regression_what_the_secondary_has_lost_is_sent_again() {
 
 /// Goal: the damage that a refused change has shown need not be the only one.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_after_a_refused_change_everything_is_compared() {
     let mut pair = returned();
     let below = pair.below_secondary();

@@ -44,6 +44,7 @@ fn damage(file: &Path, random: &mut StdRng) {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn randomly_damaged_databases_end_with_equal_copies() {
     let mut pair = Pair::in_sync("truncate -s 400K table");
     let mut full_resyncs = 0;

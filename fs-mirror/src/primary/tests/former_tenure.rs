@@ -4,6 +4,7 @@ use super::*;
 use crate::journal::marks::Marked;
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_second_stop_does_not_end_the_next_use() {
     let mut pair = Pair::new(false, "true");
     pair.primary().stop(Unmount::Abort).unwrap();
@@ -15,6 +16,7 @@ fn regression_a_second_stop_does_not_end_the_next_use() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_no_tenure_begins_while_a_former_write_hangs() {
     needs::fuse();
     let ours = TestCopy::in_memory();
@@ -31,6 +33,7 @@ fn regression_no_tenure_begins_while_a_former_write_hangs() {
 
 /// Method: the sweeper has a time to ship, and the test holds its lock as a hung request would.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_an_abort_does_not_wait_behind_a_hung_write() {
     let mut pair = Pair::new(false, "echo 1 > a");
     let root = pair.primary().fs.begin_resync(0, Marked::whole());

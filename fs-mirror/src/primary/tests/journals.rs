@@ -41,6 +41,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn only_what_changed_after_an_orderly_leave_is_compared() {
     let mut pair = Pair::in_sync(TREE);
     pair.sh("seq 900000 > a/table");
@@ -61,6 +62,7 @@ fn only_what_changed_after_an_orderly_leave_is_compared() {
 
 /// Most of it is sent without digests, the hole too.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_large_new_file_arrives_with_its_hole() {
     let mut pair = Pair::in_sync("true");
     pair.stop_secondary();
@@ -74,6 +76,7 @@ fn a_large_new_file_arrives_with_its_hole() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn each_kind_of_change_is_sent_or_taken_back() {
     let changes = [
         CHANGES,
@@ -107,6 +110,7 @@ fn each_kind_of_change_is_sent_or_taken_back() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_file_that_has_lost_its_first_name_keeps_the_secondary() {
     for history in [
         "echo 1 > first; ln first kept; rm first",
@@ -132,6 +136,7 @@ fn regression_a_file_that_has_lost_its_first_name_keeps_the_secondary() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_write_to_a_file_without_a_known_name_keeps_the_secondary() {
     // The other name is replicated, or outside the directory.
     for (other, expected) in [("d/b", "a\nrow\n"), ("../outside", "")] {
@@ -152,6 +157,7 @@ fn regression_a_write_to_a_file_without_a_known_name_keeps_the_secondary() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_file_that_was_changed_below_a_stopped_module_is_found() {
     const BY_HAND: &str = "printf X | dd of=a/sparse bs=1 seek=4500000 conv=notrunc status=none";
     // The application's own write to the file hides the time of the change.
@@ -175,6 +181,7 @@ fn a_file_that_was_changed_below_a_stopped_module_is_found() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_peer_without_a_journal_is_compared_as_a_whole() {
     let mut pair = Pair::in_sync(TREE);
     for (is_peer_old, is_from_journals) in [(true, false), (false, false), (false, true)] {
@@ -187,6 +194,7 @@ fn a_peer_without_a_journal_is_compared_as_a_whole() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_checkpoint_does_not_show_in_the_times_of_the_directory() {
     let pair = Pair::in_sync("true");
     let changed = || {
@@ -207,6 +215,7 @@ fn a_checkpoint_does_not_show_in_the_times_of_the_directory() {
 /// more of them while it comes back. The fine marks are saved between the changes and during them, and crashes read them back.
 /// The trees are compared byte by byte after each round.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn random_histories_end_with_equal_copies() {
     const ROUNDS: u64 = 6;
     let (mut from_journals, mut saves) = (0, 0);
@@ -256,6 +265,7 @@ fn random_histories_end_with_equal_copies() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_crash_after_a_save_costs_only_the_changed_pages() {
     let mut pair = Pair::in_sync("seq 900000 > table");
     pair.stop_secondary();
@@ -272,6 +282,7 @@ fn a_crash_after_a_save_costs_only_the_changed_pages() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_primary_that_is_alone_saves_many_marks_by_itself() {
     use crate::journal::marks::Part;
 
@@ -290,6 +301,7 @@ fn a_primary_that_is_alone_saves_many_marks_by_itself() {
 /// Goal: files lose their numbers at any moment without harm. Method: it happens all the time during a whole comparison with a copy in which
 /// they are all one file.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn files_that_are_unbound_stay_equal_and_are_synced() {
     const DIRECTORIES: &str =
         "mkdir -p d{0..3}/d{0..3} x{0..99}; seq 9 > kept; for d in d?/d? x*; do";
@@ -314,6 +326,7 @@ fn files_that_are_unbound_stay_equal_and_are_synced() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_change_by_hand_during_a_switchover_outlasts_the_checkpoints() {
     for (on_primary, has_journals) in [(false, true), (true, true), (false, false), (true, false)] {
         let pair = Pair::in_sync(TREE);

@@ -6,6 +6,7 @@ use crate::testing::small::SmallDisk;
 
 /// ext4 shows content as `delalloc` until its writeback starts. A checkpoint would also write the last MiB back.
 #[test]
+#[ignore = "needs the program filefrag"]
 fn both_copies_start_writeback_of_a_growing_file() {
     needs::programs(&["filefrag"]);
     let disk = SmallDisk::ext4();
@@ -53,6 +54,7 @@ fn append_beyond_the_limit(pair: &Pair) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_short_or_failed_append_is_undone_on_the_secondary() {
     let disk = disk_with_size_limit();
     let mut pair = Pair::of(disk.copy(), TestCopy::in_memory(), true, "");
@@ -61,6 +63,7 @@ fn a_short_or_failed_append_is_undone_on_the_secondary() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn with_little_free_space_a_failing_append_does_not_reach_the_secondary() {
     let disk = disk_with_size_limit();
     std::fs::write(disk.path().join("filler"), vec![0; 64 << 20]).unwrap();

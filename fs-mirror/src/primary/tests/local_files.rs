@@ -75,6 +75,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn each_server_keeps_its_own_local_files() {
     for is_identical in [false, true] {
         let fill = "mkdir -p d1/sub a b c; for f in f1 d1/x d1/sub/y a/f1 b/f1 c/f1; do echo old >$f; done";
@@ -104,6 +105,7 @@ fn pair_in_sync(fill: &str, own: &str) -> Pair {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_reintegration_sets_local_files_aside() {
     let mut pair = pair(false, "mkdir -p a/sub b; touch a/row");
     pair.write_local_files("echo audit >a/sub/f1; echo key >b/f1");
@@ -115,6 +117,7 @@ fn regression_a_reintegration_sets_local_files_aside() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn no_missed_rename_moves_a_local_file() {
     let mut pair = pair(false, "mkdir -p a/sub b c e; seq 99999 >e/row");
     pair.write_local_files("echo a >a/sub/f1; echo c >c/f1");
@@ -141,6 +144,7 @@ impl Drop for InnerMount {
 
 /// Goal: a mount of the secondary stays on the path that the module names. Method: it is empty, so no local file holds it back.
 #[test]
+#[ignore = "needs root"]
 fn regression_no_rename_carries_a_mount_away() {
     needs::root();
     let rule = LocalFiles::new(|path, _| {
@@ -168,6 +172,7 @@ fn regression_no_rename_carries_a_mount_away() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_local_files_of_a_removed_directory_are_set_aside() {
     let own = "echo key >d1/key; echo first >a/f1; ln a/f1 b/f1; ln a/f1 f1; echo last >e/f1";
     let mut pair = pair_in_sync("mkdir d1 a b c e", own);
@@ -188,6 +193,7 @@ fn regression_local_files_of_a_removed_directory_are_set_aside() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_rename_sets_aside_the_local_files_that_would_cross() {
     use rustix::fs::{CWD, RenameFlags, renameat_with};
     let own = "mkdir d1/sub; for f in d1/x d1/sub/y d1/f1 a/d1/z; do echo own >$f; done";
@@ -207,6 +213,7 @@ fn regression_a_rename_sets_aside_the_local_files_that_would_cross() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn no_rename_or_link_crosses_the_border() {
     let pair = pair(false, "mkdir -p a d1/sub; touch f1 a/row");
     let path = |name| pair.ours.path().join(name);
@@ -226,6 +233,7 @@ fn no_rename_or_link_crosses_the_border() {
 
 /// Goal: a file that had a name on each side before the module loses no write that goes through its local name.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_file_with_a_replicated_name_is_replicated() {
     let mut pair = pair(true, "echo old >row; ln row f1");
     pair.attach(true);
@@ -240,6 +248,7 @@ fn a_file_with_a_replicated_name_is_replicated() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_file_with_two_local_names_keeps_the_secondary() {
     let mut pair = pair_in_sync("mkdir d1; echo old >f1; ln f1 d1/x", "true");
     pair.primary().set_record(Epoch(1), false).unwrap();
@@ -249,6 +258,7 @@ fn regression_a_file_with_two_local_names_keeps_the_secondary() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_local_files_leave_the_times_of_directories_equal() {
     const SAME_TIMES: &str = "find . -exec touch -d @1 {} +";
     for change in [
@@ -266,6 +276,7 @@ fn regression_local_files_leave_the_times_of_directories_equal() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn under_load_the_secondary_gets_everything_but_the_local_files() {
     for seed in 0..seeds() {
         let mut pair = pair(false, "");
@@ -285,6 +296,7 @@ fn under_load_the_secondary_gets_everything_but_the_local_files() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_local_file_whose_first_name_is_gone_gets_no_replicated_name() {
     let mut pair = pair(false, "mkdir d1");
     pair.follow();

@@ -20,6 +20,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_reintegration_keeps_capabilities() {
     let (ours, theirs) = (TestCopy::in_memory(), TestCopy::in_memory());
     let mut pair = Pair::of(ours, theirs, false, "seq 99999 > program");
@@ -33,6 +34,7 @@ fn regression_a_reintegration_keeps_capabilities() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_a_cut_in_the_listing_of_the_root_loses_none_of_its_attributes() {
     let mut pair = Pair::in_sync("true");
     pair.set_xattr("", "trusted.x", b"1");
@@ -52,6 +54,7 @@ fn regression_a_cut_in_the_listing_of_the_root_loses_none_of_its_attributes() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn regression_a_write_that_fails_leaves_the_times_equal() {
     let disk = SmallDisk::new();
     let pair = Pair::in_sync_on(disk.copy(), TestCopy::in_memory(), "true");

@@ -8,6 +8,7 @@ use crate::testing::PATIENCE;
 const FILL: &str = "mkdir -p d/e other; for f in top d/f d/g d/e/f other/f; do head -c 2M /dev/urandom >$f; done; echo 1 >d/e/link; ln d/e/link other/link";
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn an_offline_change_costs_the_changed_files() {
     // The most MiB that are compared; `None` for a full resync.
     for (change, application, mib) in [
@@ -44,6 +45,7 @@ fn an_offline_change_costs_the_changed_files() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn the_secondary_keeps_what_an_offline_change_of_the_primary_replaces() {
     let (ours, theirs) = Pair::in_sync(FILL).crash();
     by_hand(&ours, "echo restored >d/f");
@@ -56,6 +58,7 @@ fn the_secondary_keeps_what_an_offline_change_of_the_primary_replaces() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn random_offline_changes_end_with_equal_copies() {
     let mut from_journals = 0;
     for seed in 0..seeds() * 4 {
@@ -79,6 +82,7 @@ fn random_offline_changes_end_with_equal_copies() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn an_earlier_primary_compares_everything_after_an_offline_change_of_names() {
     let mut pair = Pair::in_sync(FILL);
     pair.stop_secondary();
@@ -90,6 +94,7 @@ fn an_earlier_primary_compares_everything_after_an_offline_change_of_names() {
 
 /// Method: a write through a descriptor, which passes below the cover, shows when the search runs.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn the_search_is_deferred_only_while_the_same_cover_stayed_on() {
     for has_stayed in [true, false] {
         let theirs = TestCopy::in_memory();

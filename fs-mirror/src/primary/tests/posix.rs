@@ -51,6 +51,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn gathered_writes_reach_the_secondary_at_fsync_close_and_drain() {
     let mut pair = pair(CacheMode::WriteBack, "printf 'old ' >file; touch -d @5 .");
     pair.attach(true);
@@ -72,6 +73,7 @@ fn gathered_writes_reach_the_secondary_at_fsync_close_and_drain() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn gathered_writes_do_not_delay_fencing() {
     let mut pair = pair(CacheMode::WriteBack, "touch file");
     pair.attach(true);
@@ -85,6 +87,7 @@ fn gathered_writes_do_not_delay_fencing() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn locks_mappings_direct_writes_and_attributes_in_each_cache_mode() {
     for (mode, cache) in [
         (CacheMode::WriteThrough, "writethrough"),
@@ -116,6 +119,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_copy_sends_its_bytes_only_to_the_first_release() {
     for is_peer_old in [false, true] {
         let mut pair = pair(
@@ -132,6 +136,7 @@ fn a_copy_sends_its_bytes_only_to_the_first_release() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_copy_in_a_resync_does_not_use_the_stale_source() {
     let mut pair = Pair::of(
         TestCopy::in_memory(),
@@ -153,6 +158,7 @@ fn a_copy_in_a_resync_does_not_use_the_stale_source() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn the_journal_knows_copies_and_unnamed_files() {
     let mut pair = Pair::of(
         TestCopy::in_memory(),
@@ -189,6 +195,7 @@ fn the_journal_knows_copies_and_unnamed_files() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_copy_shares_its_blocks_on_both_servers() {
     let disk = SmallDisk::with_reflinks();
     let mut pair = Pair::of(
@@ -210,6 +217,7 @@ fn a_copy_shares_its_blocks_on_both_servers() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn gathered_writes_that_find_no_room_fail_at_fsync() {
     let disk = SmallDisk::new();
     let ours = disk.copy();
@@ -222,6 +230,7 @@ fn gathered_writes_that_find_no_room_fail_at_fsync() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_large_file_that_is_read_stays_in_memory_above_the_mount_only() {
     // /tmp may be in memory.
     let ours = TestCopy::with(tempfile::tempdir_in("/var/tmp").unwrap(), None);

@@ -10,6 +10,7 @@ const ACL: &[u8] = b"\x02\0\0\0\x01\0\x06\0\xff\xff\xff\xff\x02\0\x04\0\xd2\x04\
 const ACL_NAME: &str = "system.posix_acl_access";
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_resync_without_proof_saves_content_and_attributes() {
     for has_journal in [true, false] {
         let pair = Pair::in_sync(
@@ -56,6 +57,7 @@ fn a_resync_without_proof_saves_content_and_attributes() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_first_sync_and_an_ordinary_return_save_nothing() {
     let mut pair = Pair::in_sync("chown 7 .; echo 1 >orders; echo 1 >old");
     for (has_journal, change) in [
@@ -74,6 +76,7 @@ fn a_first_sync_and_an_ordinary_return_save_nothing() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_new_directory_on_the_primary_proves_nothing() {
     let pair = Pair::in_sync("echo 1 >orders");
     pair.assert_equal();

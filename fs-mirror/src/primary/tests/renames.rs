@@ -25,6 +25,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn what_was_renamed_is_not_sent_again() {
     for (change, bytes_sent) in [
         ("mv d e", 0),
@@ -54,6 +55,7 @@ fn what_was_renamed_is_not_sent_again() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn renames_survive_a_restart_of_the_primary() {
     let mut pair = alone();
     for change in ["mv d e", "mv e/sub sub"] {
@@ -69,6 +71,7 @@ fn renames_survive_a_restart_of_the_primary() {
 
 /// The primary has no mark for the hole, where the file that the secondary moves has data.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_renamed_file_keeps_nothing_that_was_cut_off() {
     let mut pair = alone();
     pair.sh("truncate -s 100K file; mv file f; echo far | dd of=f bs=4K seek=200 conv=notrunc");
@@ -79,6 +82,7 @@ fn a_renamed_file_keeps_nothing_that_was_cut_off() {
 /// Goal: no rename is followed twice, and the secondary's journal has what it has moved. Method: a slow resync is cut after its first
 /// block. One rename is invented, so the primary has no mark for it.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_resync_that_is_cut_after_the_renames_goes_on_in_either_direction() {
     for is_taken_back in [false, true] {
         let mut pair = alone();
@@ -107,6 +111,7 @@ fn a_resync_that_is_cut_after_the_renames_goes_on_in_either_direction() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_peer_of_version_4_hears_of_no_rename() {
     let mut pair = alone();
     pair.sh("mv file f");
@@ -119,6 +124,7 @@ fn a_peer_of_version_4_hears_of_no_rename() {
 
 /// The move would give the file a new change time, and it would not be set aside.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_copy_that_was_changed_by_hand_follows_no_rename() {
     let mut pair = alone();
     pair.sh("mv file f");
@@ -130,6 +136,7 @@ fn a_copy_that_was_changed_by_hand_follows_no_rename() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn no_rename_leads_out_of_the_directory() {
     let mut pair = alone();
     let outside = pair.theirs.path().with_file_name("outside");
@@ -161,6 +168,7 @@ fn no_rename_leads_out_of_the_directory() {
 /// Goal: a wrong rename costs only bytes. Method: random changes, with renames and hard links, and invented renames between the same
 /// names; the application goes on while the secondary comes back.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn invented_renames_end_with_equal_copies() {
     const PATHS: [&str; 7] = ["d0", "d1/d0", "f1", "d2/f2", "d3/d3/d1", "d1/f0", "d2"];
     for seed in 0..seeds() {

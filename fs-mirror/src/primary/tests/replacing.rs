@@ -40,6 +40,7 @@ fn assert_allocated_after(cache: CacheMode, replace: &str) {
 }
 
 #[test]
+#[ignore = "needs the program perl"]
 fn regression_a_rename_does_not_overtake_the_writes_of_its_file() {
     needs::programs(&["perl"]);
     // One process, so that the write and the rename travel together.
@@ -48,6 +49,7 @@ fn regression_a_rename_does_not_overtake_the_writes_of_its_file() {
 }
 
 #[test]
+#[ignore = "needs the program filefrag"]
 fn regression_a_truncated_file_is_written_back_when_it_is_closed() {
     for cache in [CacheMode::WriteThrough, CacheMode::WriteBehind] {
         assert_allocated_after(cache, "dd if=/dev/zero of=$f bs=40k count=1");

@@ -47,6 +47,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_first_copy_resumes_after_both_daemons_have_crashed() {
     let mut pair = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, FILES);
     for bytes in [2 << 20, 4 << 20] {
@@ -58,6 +59,7 @@ fn a_first_copy_resumes_after_both_daemons_have_crashed() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn the_marks_of_a_former_primary_survive_a_resume_point() {
     let mut pair = Pair::in_sync(FILES);
     pair.stop_secondary();
@@ -72,6 +74,7 @@ fn the_marks_of_a_former_primary_survive_a_resume_point() {
 
 /// Method: marks of a file that does not exist use up what a resync loads at once.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn stored_blocks_are_cleared_as_the_resync_advances() {
     let mut pair = Pair::in_sync("truncate -s 16M table");
     pair.stop_secondary();
@@ -99,6 +102,7 @@ fn stored_blocks_are_cleared_as_the_resync_advances() {
 
 /// Method: the only resume point follows the listing of the root, so one name is done and the other is not.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn hard_links_are_neither_separated_nor_overwritten() {
     const LINKED: &str = "mkdir d; touch a; ln a d/b; head -c 1M /dev/urandom >large";
     const SEPARATE: &str = "mkdir d; touch a; echo b >d/b; head -c 1M /dev/urandom >large";
@@ -130,6 +134,7 @@ fn hard_links_are_neither_separated_nor_overwritten() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn an_earlier_release_gets_no_resume_point() {
     let mut pair = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, FILES);
     pair.peer_version = Some(5);
@@ -142,6 +147,7 @@ fn an_earlier_release_gets_no_resume_point() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn random_interruptions_under_load_end_with_equal_copies() {
     for seed in 0..seeds() {
         println!("seed {seed}");

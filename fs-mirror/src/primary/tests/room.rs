@@ -7,6 +7,7 @@ use crate::testing::small::SmallDisk;
 
 /// Each change is made in both directions, because the order of the names decides whether adding comes first.
 #[test]
+#[ignore = "needs root"]
 fn regression_the_secondary_removes_before_it_adds() {
     let cases = [
         ("mkdir a b $A/t; touch $A/t/{1..250}", "mv $A/t $B/"),
@@ -40,6 +41,7 @@ fn regression_the_secondary_removes_before_it_adds() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn regression_what_a_reader_has_seen_on_the_secondary_keeps_no_room() {
     let disk = SmallDisk::new();
     let fill = "head -c 3M /dev/urandom > old";
@@ -56,6 +58,7 @@ fn regression_what_a_reader_has_seen_on_the_secondary_keeps_no_room() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_holes_take_no_room_on_the_secondary() {
     let mut pair = Pair::in_sync("head -c 1M /dev/urandom > f");
     pair.stop_secondary();
@@ -68,6 +71,7 @@ fn regression_holes_take_no_room_on_the_secondary() {
 
 /// ext4 has one block for all attributes of a file.
 #[test]
+#[ignore = "needs root"]
 fn regression_an_attribute_shrinks_before_another_one_grows() {
     let disk = SmallDisk::ext4();
     let mut pair = Pair::in_sync_on(TestCopy::in_memory(), disk.copy(), "touch f");
@@ -90,6 +94,7 @@ fn regression_an_attribute_shrinks_before_another_one_grows() {
 
 /// tmpfs counts attributes among the inodes.
 #[test]
+#[ignore = "needs root"]
 fn regression_a_secondary_without_a_free_inode_keeps_its_attributes() {
     let disk = SmallDisk::with_options("size=4m,nr_inodes=60");
     let mut pair = Pair::in_sync_on(TestCopy::in_memory(), disk.copy(), "touch f");
@@ -114,6 +119,7 @@ fn regression_a_secondary_without_a_free_inode_keeps_its_attributes() {
 
 /// tmpfs cannot zero a range.
 #[test]
+#[ignore = "needs root"]
 fn regression_a_mode_of_allocation_that_the_secondary_lacks_does_not_drop_it() {
     let (ext4, tmpfs) = (SmallDisk::ext4(), SmallDisk::new());
     let pair = Pair::in_sync_on(ext4.copy(), tmpfs.copy(), "seq 9999 > f");

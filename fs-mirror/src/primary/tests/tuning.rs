@@ -15,6 +15,7 @@ fn pair(bytes_per_second: u64) -> Pair {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_resync_keeps_to_its_bandwidth() {
     let mut pair = pair(2 << 20);
     let began = Instant::now();
@@ -24,6 +25,7 @@ fn a_resync_keeps_to_its_bandwidth() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_resync_that_waits_delays_neither_writes_nor_a_stop() {
     let mut pair = pair(4096);
     let began = Instant::now();

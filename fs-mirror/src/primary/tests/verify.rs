@@ -33,6 +33,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn each_kind_of_difference_is_listed_and_mended() {
     const DAMAGE: &str = r#"
         rm $S/d/e/f1 $S/d/e/f2; mkdir $S/d/e/f2; touch $S/d/e/new; chown 8 $S/d/e/f3; chmod 600 $S/d/e/f4; touch -d @1 $S/d/e/f5
@@ -73,6 +74,7 @@ fn each_kind_of_difference_is_listed_and_mended() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_scan_finds_writes_below_the_mount() {
     for (change, expected) in [
         ("touch -d @1 $S/f", None),
@@ -95,6 +97,7 @@ fn a_scan_finds_writes_below_the_mount() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_scan_beside_writers_and_verifications_finds_nothing() {
     let pair = mirrored("mkdir -p d{0,1,2}/d{0,1}");
     let load = load::Load::start(&pair.ours.path(), 3, 1);
@@ -112,6 +115,7 @@ fn a_scan_beside_writers_and_verifications_finds_nothing() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn hundreds_of_differences_are_all_listed() {
     let pair = mirrored("touch f{1..300}");
     pair.sh(&format!(
@@ -126,6 +130,7 @@ fn hundreds_of_differences_are_all_listed() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn changes_under_way_are_no_differences() {
     let pair = mirrored("mkdir -p d{0,1,2}/d{0,1}");
     let load = load::Load::start(&pair.ours.path(), 3, 1);
@@ -139,6 +144,7 @@ fn changes_under_way_are_no_differences() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_lost_or_old_peer_gives_no_result() {
     let mut pair = mirrored("true");
     let begun = pair.primary().verifier().unwrap();

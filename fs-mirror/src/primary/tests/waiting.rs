@@ -79,6 +79,7 @@ fn sync(path: &Path) {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn with_write_behind_only_syncs_wait() {
     let stalled = Stalled::new(CacheMode::WriteBehind);
     let (f, new) = (stalled.path("f"), stalled.path("new"));
@@ -104,6 +105,7 @@ fn with_write_behind_only_syncs_wait() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_sync_after_a_queued_change_that_is_refused_waits_for_the_record() {
     let stalled = Stalled::new(CacheMode::WriteBehind);
     let (pair, f) = (&stalled.pair, stalled.path("f"));
@@ -133,6 +135,7 @@ fn a_sync_after_a_queued_change_that_is_refused_waits_for_the_record() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn write_behind_waits_when_the_secondary_is_far_behind() {
     let stalled = Stalled::new(CacheMode::WriteBehind);
     let (file, primary) = (open(&stalled.path("f"), 0), stalled.pair.primary());
@@ -148,6 +151,7 @@ fn write_behind_waits_when_the_secondary_is_far_behind() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn gathered_pages_are_queued_and_the_close_waits_for_them() {
     let stalled = Stalled::new(CacheMode::WriteBack);
     let f = stalled.path("f");
@@ -166,6 +170,7 @@ fn gathered_pages_are_queued_and_the_close_waits_for_them() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn by_default_a_write_waits_and_so_does_a_synchronous_one() {
     let stalled = Stalled::new(CacheMode::WriteThrough);
     let f = stalled.path("f");
@@ -183,6 +188,7 @@ fn by_default_a_write_waits_and_so_does_a_synchronous_one() {
 
 /// The syncs queue up on the secondary, which merges them.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn concurrent_synchronous_writes_all_wait_and_are_all_acknowledged() {
     let stalled = Stalled::new(CacheMode::WriteThrough);
     let file = &open(&stalled.path("f"), libc::O_DIRECT | libc::O_DSYNC);

@@ -296,6 +296,7 @@ mod tests {
     /// Goal: the end of a former custom checker does not kill the new one. Method: the cgroups of two runs of one module, as two
     /// configurations make them.
     #[test]
+    #[ignore = "needs cgroups"]
     fn regression_runs_of_two_configurations_share_no_cgroup() {
         let folder = tempfile::tempdir().unwrap();
         let root = needs::made(Cgroup::of_root(folder.path()), "cgroups");

@@ -66,6 +66,7 @@ mod tests {
     use crate::shell::test_network::{in_own_network, output, run};
 
     #[test]
+    #[ignore = "needs root and network namespaces"]
     fn learnt_entries_are_pinned_and_those_of_an_operator_stay() {
         in_own_network(|| {
             cable();

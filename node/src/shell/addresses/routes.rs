@@ -170,6 +170,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root and network namespaces"]
     fn routes_come_and_go_with_their_address() {
         in_own_network(|| {
             cable();

@@ -64,6 +64,7 @@ pub(super) fn eventually(what: &str, within: Duration, condition: impl Fn() -> b
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn address_lives_while_renewed_and_expires_when_renewals_stop() {
     // The renewals stop but nobody removes the address, as when the daemon is frozen.
     in_own_network(|| {
@@ -99,6 +100,7 @@ fn address_lives_while_renewed_and_expires_when_renewals_stop() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn losing_the_right_removes_the_address_at_the_next_renewal() {
     in_own_network(|| {
         cable();
@@ -118,6 +120,7 @@ fn losing_the_right_removes_the_address_at_the_next_renewal() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn addresses_that_share_a_thread_keep_and_lose_their_right_separately() {
     in_own_network(|| {
         cable();
@@ -152,6 +155,7 @@ fn addresses_that_share_a_thread_keep_and_lose_their_right_separately() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn drop_now_has_removed_the_address_when_it_returns() {
     in_own_network(|| {
         cable();
@@ -167,6 +171,7 @@ fn drop_now_has_removed_the_address_when_it_returns() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn right_lost_during_a_renewal_leaves_no_address() {
     // The right ends between the check before a renewal and the renewal itself.
     in_own_network(|| {
@@ -187,6 +192,7 @@ fn right_lost_during_a_renewal_leaves_no_address() {
 /// Goal: the server's own connections do not come from an address that may leave it. Method: ask for the way to a neighbour whose address
 /// is nearer to the virtual one.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn regression_an_ipv6_address_is_not_the_source_of_the_server() {
     in_own_network(|| {
         cable();
@@ -197,6 +203,7 @@ fn regression_an_ipv6_address_is_not_the_source_of_the_server() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn without_the_right_nothing_is_added() {
     in_own_network(|| {
         cable();
@@ -207,6 +214,7 @@ fn without_the_right_nothing_is_added() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn address_removed_by_somebody_else_comes_back() {
     in_own_network(|| {
         cable();
@@ -241,6 +249,7 @@ fn next_claim(lan: &PacketSocket, address: IpAddr) -> Mac {
 /// Goal: the neighbours hear of an address before anybody can use it, and again later. Method: the keeper is dropped at once, so only the
 /// announcement before its return can arrive; `announce.rs` tests the repetitions.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn address_is_announced_on_the_lan_at_once_and_again() {
     in_own_network(|| {
         cable();
@@ -265,6 +274,7 @@ fn address_is_announced_on_the_lan_at_once_and_again() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn neighbours_follow_an_announced_address() {
     // The host remembers another owner of the address; one announcement must correct it.
     in_own_network(|| {
@@ -291,6 +301,7 @@ fn neighbours_follow_an_announced_address() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn probe_finds_a_machine_that_has_the_address() {
     in_own_network(|| {
         cable();
@@ -312,6 +323,7 @@ fn probe_finds_a_machine_that_has_the_address() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn own_address_does_not_answer_its_own_probe() {
     in_own_network(|| {
         cable();
@@ -327,6 +339,7 @@ fn own_address_does_not_answer_its_own_probe() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn leftovers_of_a_killed_daemon_are_removed_and_permanent_addresses_stay() {
     in_own_network(|| {
         cable();
@@ -345,6 +358,7 @@ fn leftovers_of_a_killed_daemon_are_removed_and_permanent_addresses_stay() {
 /// Goal: a server that lost the right to lead keeps none of its addresses. Method: somebody has configured one of them by hand meanwhile,
 /// permanently and with the prefix of the network.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn regression_fencing_takes_an_address_away_whoever_configured_it() {
     in_own_network(|| {
         cable();
@@ -360,6 +374,7 @@ fn regression_fencing_takes_an_address_away_whoever_configured_it() {
 /// Goal: removing an address that somebody configured does not cut the server off. Method: that address was configured first, so the kernel
 /// treats the server's own address in the same subnet as dependent on it.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn regression_a_configured_address_goes_without_the_others_of_its_subnet() {
     in_own_network(|| {
         run("ip link add here type veth peer name there");
@@ -382,6 +397,7 @@ fn regression_a_configured_address_goes_without_the_others_of_its_subnet() {
 }
 
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn permanent_address_of_this_machine_is_refused() {
     in_own_network(|| {
         cable();
@@ -400,6 +416,7 @@ fn permanent_address_of_this_machine_is_refused() {
 /// Goal: clients learn at once that they must connect again when an address leaves, also those of a socket for both families; connections
 /// of other addresses go on.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn connections_of_an_address_end_before_it_leaves() {
     in_own_network(|| {
         cable();

@@ -42,6 +42,7 @@ fn cgroup_that_does_not_exist_is_empty_and_removed() {
 /// Goal: a watcher ends, and releases its descriptors, although the cgroup is removed before the kernel has reported it empty. Method:
 /// the process ends within the kernel's notification interval.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn regression_a_watch_ends_when_its_cgroup_is_removed() {
     let root = tempfile::tempdir().unwrap();
     let top = needs::made(Cgroup::of_root(root.path()), "cgroups");
@@ -67,6 +68,7 @@ async fn regression_a_watch_ends_when_its_cgroup_is_removed() {
 /// Goal: the limits of the unit hold for the applications, and those that an earlier release has left are ended first. Method: a cgroup of
 /// this test stands for the hierarchy, and one below it is marked as systemd marks a delegated unit.
 #[test]
+#[ignore = "needs cgroups"]
 fn regression_modules_live_below_a_delegated_unit() {
     let root = tempfile::tempdir().unwrap();
     let top = needs::made(Cgroup::of_root(root.path()), "cgroups");

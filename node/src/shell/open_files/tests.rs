@@ -66,6 +66,7 @@ fn who_uses_the_directory_is_named() {
 
 /// Goal: a process that came before the cover is found below it.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn regression_the_search_looks_below_the_cover() {
     needs::fuse();
     let place = tempfile::tempdir().unwrap();
@@ -88,6 +89,7 @@ fn regression_the_search_looks_below_the_cover() {
 
 /// Goal: a backup or a log shipper, which only reads, is not the application. Method: a process that is the first of its control group.
 #[test]
+#[ignore = "needs cgroups"]
 fn regression_who_only_reads_is_no_application() {
     let place = tempfile::tempdir().unwrap();
     let directory = place.path().join("app");

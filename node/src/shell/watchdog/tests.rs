@@ -210,7 +210,7 @@ fn a_disk_that_hangs_puts_no_reset_off() {
 /// Goal: the real interface works. Method: arm and disarm at once, only where the environment asks for it, because a machine must survive
 /// its tests.
 #[test]
-#[ignore = "few machines meet its need; tools/test runs it all the same"]
+#[ignore = "needs a watchdog that may be armed"]
 fn real_device_is_armed_and_disarmed() {
     let path = Path::new("/dev/watchdog");
     let is_wanted = std::env::var("SIDEKICK_TEST_WATCHDOG").is_ok_and(|wanted| wanted == "1");

@@ -36,6 +36,7 @@ fn script(path: &Path, text: &str) {
 /// Goal: a start serves the restored files, saves the data that they replace on the last primary,
 /// and no command promotes a directory that is not the copy.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_a_start_chooses_the_copy_by_its_changes() {
     let site = Site::skipped_or_new();
     let apply = site.apply_with(SECRET);
@@ -111,6 +112,7 @@ fn regression_a_start_chooses_the_copy_by_its_changes() {
 
 /// Goal: if a modified secondary starts while the last primary is off, that server saves its whole copy when it returns.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_an_absent_last_primary_saves_what_a_restore_replaces() {
     let mut site = Site::skipped_or_new();
     let apply = site.apply_with(SECRET);
@@ -161,6 +163,7 @@ fn regression_an_absent_last_primary_saves_what_a_restore_replaces() {
 /// Goal: `apply` refuses before it changes or stops anything, in a dry run too, and names a pending restart. Method: each daemon finds a
 /// `systemctl` below its root that records the calls.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_apply_checks_first_and_names_what_is_pending() {
     needs::programs(&["redis-server"]);
     let site = Site::skipped_or_new();
@@ -219,6 +222,7 @@ fn regression_apply_checks_first_and_names_what_is_pending() {
 /// Goal: an upgrade stops no application for a server that cannot start it, and the advised command clears its failure.
 /// Method: s2 lacks a program at first, and loses it again during its turn.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_an_upgrade_checks_readiness_before_a_switchover() {
     let site = Site::skipped_or_new();
     let (package, data) = (site.path("package"), site.lab.data_path());

@@ -99,6 +99,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn regression_prim_on_a_modified_secondary_saves_the_last_primary() {
     let site = Site::serving();
     site.run("s1", STOP);
@@ -112,6 +113,7 @@ fn regression_prim_on_a_modified_secondary_saves_the_last_primary() {
 
 /// The primary has written nothing alone, so its journal is empty.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_a_force_onto_a_restored_copy_saves_the_idle_primary() {
     let site = Site::serving();
     site.run("s2", "module stop app --wait 30");
@@ -133,6 +135,7 @@ fn regression_a_force_onto_a_restored_copy_saves_the_idle_primary() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn regression_an_emptied_copy_does_not_start_beside_an_outdated_one() {
     let site = Site::serving();
     site.run("s2", "module stop app --wait 30");
@@ -147,6 +150,7 @@ fn regression_an_emptied_copy_does_not_start_beside_an_outdated_one() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn regression_a_start_at_boot_checks_the_copies() {
     let mut site = Site::serving_from_boot();
 
@@ -170,6 +174,7 @@ fn regression_a_start_at_boot_checks_the_copies() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_start_at_boot_without_the_last_primary_warns_in_its_event() {
     let mut site = Site::serving_from_boot();
     site.run("s1", STOP);
@@ -181,6 +186,7 @@ fn a_start_at_boot_without_the_last_primary_warns_in_its_event() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn the_alert_of_a_refused_start_ends_with_a_stop_or_start_on_that_server() {
     let mut site = Site::serving_from_boot();
     site.run("s1", STOP);

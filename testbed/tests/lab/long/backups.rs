@@ -71,16 +71,19 @@ fn under_pgbench(mkfs: &str, stays_in_sync: bool) {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn alone_on_ext4() {
     under_pgbench("mkfs.ext4", false);
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn alone_on_xfs() {
     under_pgbench("mkfs.xfs", true);
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn power_cuts_and_a_killed_command_leave_nothing_stuck() {
     let (mut site, client) = database("mkfs.xfs");
     for option in ["", "--pause-replication"] {

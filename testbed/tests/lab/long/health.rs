@@ -20,6 +20,7 @@ fn from_template(site: &Site, name: &str, template: &str, words: &str) {
 
 /// Goal: a database that refuses ordinary users is reported while its superuser slots are free, and a raised limit ends the alert.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_postgresql_at_the_limit_for_ordinary_users_is_reported() {
     needs::programs(&["psql"]);
     let site = Site::empty();
@@ -64,6 +65,7 @@ fn regression_postgresql_at_the_limit_for_ordinary_users_is_reported() {
 
 /// Goal: the template's Redis accepts writes after a failed snapshot. Method: a directory has the name of the snapshot.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_redis_accepts_writes_after_a_failed_snapshot() {
     needs::programs(&["redis-server"]);
     let site = Site::empty();
@@ -78,12 +80,14 @@ fn regression_redis_accepts_writes_after_a_failed_snapshot() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_drill_runs_by_schedule() {
     health::scheduled_drill();
 }
 
 /// `SIDEKICK_LOAD_MINUTES` sets the duration.
 #[test]
+#[ignore = "needs a lab"]
 fn alone_pgbench_on_saturated_cores_causes_no_restart_and_no_failover() {
     needs::programs(&["pgbench"]);
     let minutes: u64 = std::env::var("SIDEKICK_LOAD_MINUTES").map_or(5, |it| it.parse().unwrap());
@@ -114,6 +118,7 @@ fn alone_pgbench_on_saturated_cores_causes_no_restart_and_no_failover() {
 
 /// It judges the programs of `SIDEKICK_BIN_DIR`, or else the release build.
 #[test]
+#[ignore = "needs a lab"]
 fn release_optimized_a_hundred_idle_modules_cost_a_tenth_of_a_core() {
     if std::env::var_os("SIDEKICK_BIN_DIR").is_none() {
         let mut again = std::process::Command::new(std::env::current_exe().unwrap());
@@ -164,6 +169,7 @@ fn release_optimized_a_hundred_idle_modules_cost_a_tenth_of_a_core() {
 
 /// Goal: with the lease `wide`, a server that takes more than a second to respond is not shown as UNKNOWN.
 #[test]
+#[ignore = "needs a lab"]
 fn regression_a_slow_server_is_shown_with_the_wide_lease() {
     let site = Site::with("", "", health::START);
     site.run("cluster lease wide --settle 1");

@@ -16,6 +16,7 @@ open(path, 'wb').write(data[:at] + (new + data[at + len(new):] if new else b''))
 "#;
 
 #[test]
+#[ignore = "needs a lab"]
 fn two_hundred_damaged_journals_end_with_equal_copies_and_a_running_daemon() {
     let mut site = Site::with_files();
     let state = site

@@ -21,6 +21,7 @@ const READER: &str = r#"until [ -s web/time ]; do sleep 0.1; done
 while seen=$(cat web/time); do echo $((($(date +%s%N) - seen) / 1000000)); sleep 0.1; done | sort -n | tail -n 1"#;
 
 #[test]
+#[ignore = "needs a lab"]
 fn alone_lmdb_reaches_the_standby_within_seconds() {
     needs::that(
         std::path::Path::new("/usr/lib/python3/dist-packages/lmdb").exists(),

@@ -114,6 +114,7 @@ impl Drop for Pair {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn in_the_console() {
     needs::programs(&["node", "chromium"]);
     let pair = Pair::boot(

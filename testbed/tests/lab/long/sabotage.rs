@@ -69,6 +69,7 @@ struct Pair<'a> {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn no_sabotage_goes_unnoticed() -> anyhow::Result<()> {
     needs::skip_if(guest::missing_for_containers());
     needs::programs(&["psql"]);

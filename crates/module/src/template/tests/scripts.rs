@@ -130,6 +130,7 @@ fn with_database(template: &str) -> Server {
 
 /// Goal: the application takes over although its user has another number on the second server.
 #[test]
+#[ignore = "needs root"]
 fn regression_files_of_the_other_servers_user_are_taken_over() {
     needs::root();
     for (template, owner) in OWNERS {

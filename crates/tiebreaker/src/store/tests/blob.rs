@@ -26,6 +26,7 @@ fn token(permissions: &str, expiry: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs the program azurite-blob"]
 async fn a_container_picks_one_winner_and_names_its_troubles() {
     let mut site = Site::new(&["azurite-blob", "curl", "openssl"]);
     site.start(

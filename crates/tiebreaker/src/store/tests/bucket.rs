@@ -56,6 +56,7 @@ fn place(location: &str, endpoint: &str, key: &Path) -> Place {
 }
 
 #[tokio::test]
+#[ignore = "needs the program minio"]
 async fn a_bucket_picks_one_winner() {
     let mut site = site();
     let shop = start(&mut site, PLAIN);
@@ -69,6 +70,7 @@ async fn a_bucket_picks_one_winner() {
 }
 
 #[tokio::test]
+#[ignore = "needs the program minio"]
 async fn each_trouble_of_a_bucket_has_its_own_sentence() {
     let mut site = site();
     let (client, shop, key) = (
@@ -131,6 +133,7 @@ async fn each_trouble_of_a_bucket_has_its_own_sentence() {
 }
 
 #[tokio::test]
+#[ignore = "needs the program minio"]
 async fn an_authority_counts_from_when_the_system_trusts_it() {
     let mut site = site();
     site.distrust_all();
@@ -198,6 +201,7 @@ fn behind(variable: &str, proxy: &str) -> Client {
 }
 
 #[tokio::test]
+#[ignore = "needs the program minio"]
 async fn a_proxy_leads_to_a_bucket_and_is_named_when_it_does_not() {
     let mut site = site();
     let near = store(&start(&mut site, PLAIN), "first");
@@ -248,6 +252,7 @@ async fn bad_line(delay: Option<Duration>) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs the program minio"]
 async fn a_late_answer_counts_and_a_lost_one_is_an_error() {
     let mut site = site();
     let (client, shop) = (Client::default(), store(&start(&mut site, PLAIN), "first"));

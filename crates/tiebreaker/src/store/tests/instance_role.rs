@@ -62,6 +62,7 @@ async fn takes_a_vote_without_the_service(site: &Site, place: &Place) {
 }
 
 #[tokio::test]
+#[ignore = "needs the program minio"]
 async fn a_bucket_accepts_an_instance_role() {
     let mut site = bucket::site();
     let place = bucket::start(&mut site, bucket::PLAIN);
@@ -83,6 +84,7 @@ async fn a_bucket_accepts_an_instance_role() {
 }
 
 #[tokio::test]
+#[ignore = "needs the program azurite-blob"]
 async fn a_container_with_a_self_signed_certificate_accepts_a_managed_identity() {
     let mut site = Site::new(&["azurite-blob", "curl", "openssl"]);
     site.distrust_all();
@@ -114,6 +116,7 @@ async fn a_container_with_a_self_signed_certificate_accepts_a_managed_identity()
 }
 
 #[test]
+#[ignore = "needs network and mount namespaces"]
 fn credentials_are_renewed_in_the_background_and_not_used_after_they_expire() {
     let site = Site::new(&[]);
     let secret = SecretFile::read(&metadata_service(&site, MANAGED_IDENTITY)).unwrap();

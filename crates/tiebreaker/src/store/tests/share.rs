@@ -41,6 +41,7 @@ async fn claimed(place: &Place, folder: &str) -> (Client, Store) {
 }
 
 #[tokio::test]
+#[ignore = "needs root and FUSE"]
 async fn a_share_picks_one_winner_although_its_clients_remember_absent_names() {
     let mut site = site();
     let (here, _) = mount(&mut site, "here", "negative_timeout=600");
@@ -50,6 +51,7 @@ async fn a_share_picks_one_winner_although_its_clients_remember_absent_names() {
 }
 
 #[tokio::test]
+#[ignore = "needs root and FUSE"]
 async fn stored_marks_are_read_and_written_as_ever() {
     let mut site = site();
     let (place, _) = mount(&mut site, "here", "rw");
@@ -69,6 +71,7 @@ async fn stored_marks_are_read_and_written_as_ever() {
 }
 
 #[tokio::test]
+#[ignore = "needs root and FUSE"]
 async fn a_share_that_is_full_or_unmounted_decides_nothing() {
     let mut site = site();
     let (place, _) = mount(&mut site, "here", "rw");
@@ -102,6 +105,7 @@ fn threads() -> usize {
 }
 
 #[tokio::test]
+#[ignore = "needs root and FUSE"]
 async fn a_hung_share_costs_a_few_threads_and_leaves_some_for_a_take() {
     let mut site = site();
     let (place, server) = mount(&mut site, "here", "rw");

@@ -37,6 +37,7 @@ fn sh(directory: &Path, script: &str) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_saved_tree_equals_the_copy() {
     let disk = SmallDisk::ext4();
     let copy = disk.copy();
@@ -68,6 +69,7 @@ fn paths_may_be_longer_than_path_max() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn with_reflinks_a_tree_needs_no_space() {
     let disk = SmallDisk::with_reflinks();
     let copy = disk.copy();
@@ -78,6 +80,7 @@ fn with_reflinks_a_tree_needs_no_space() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn all_directories_are_saved_or_none() {
     let disk = SmallDisk::new();
     let (first, second) = (TestCopy::in_memory(), disk.copy());

@@ -47,6 +47,7 @@ proptest! {
     })]
 
     #[test]
+    #[ignore = "needs root"]
     fn nothing_that_only_this_copy_has_is_lost(ours in ops(0..80), theirs in ops(0..80), live in ops(0..40)) {
         let (source, copy) = (tempfile::tempdir().unwrap(), TestCopy::new());
         Primary::alone(source.path().to_owned()).apply(&ours);

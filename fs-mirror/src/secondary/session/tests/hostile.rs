@@ -345,6 +345,7 @@ fn no_change_leaves_the_directory() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_primary_that_goes_on_sending_cannot_hold_up_the_end() {
     let mirror = Mirror::of_empty_trees();
     let Mirror {

@@ -87,6 +87,7 @@ impl Mirror {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_change_is_acknowledged_before_a_slow_disk_has_it() {
     let (place, mirror) = slow_mirror(options(Some(3)));
     mirror.ship(&create(b"file", 2));
@@ -105,6 +106,7 @@ fn a_change_is_acknowledged_before_a_slow_disk_has_it() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn without_leave_a_change_is_acknowledged_when_it_is_applied() {
     let (place, mirror) = slow_mirror(options(None));
     mirror.ship(&create(b"file", 2));
@@ -117,6 +119,7 @@ fn without_leave_a_change_is_acknowledged_when_it_is_applied() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn with_semisync_a_sync_is_acknowledged_on_receipt_if_the_record_allows_it() {
     for through in [Some(3), None] {
         let (place, mirror) = slow_mirror(options(through));
@@ -140,6 +143,7 @@ fn with_semisync_a_sync_is_acknowledged_on_receipt_if_the_record_allows_it() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_sync_and_a_barrier_are_acknowledged_when_the_disk_has_it_all() {
     for question in [sync(2), Change::Barrier] {
         let (place, mirror) = slow_mirror(options(Some(3)));
@@ -160,6 +164,7 @@ fn a_sync_and_a_barrier_are_acknowledged_when_the_disk_has_it_all() {
 
 /// Goal: a frame of an epoch that the secondary's own record does not reach may belong to a record that does not tie it to its run.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_frame_of_a_later_epoch_is_acknowledged_when_it_is_applied() {
     let options = options(Some(3));
     let (place, mirror) = slow_mirror(options.clone());
@@ -181,6 +186,7 @@ fn a_frame_of_a_later_epoch_is_acknowledged_when_it_is_applied() {
 /// Goal: a copy that cannot apply an acknowledged change reports that before the call that ends the session returns.
 /// Method: the disk waits until the acknowledgement has arrived. Otherwise the refusal may overtake it, and the change is never acknowledged.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_change_that_was_acknowledged_and_cannot_be_applied_is_told() {
     let (place, mirror) = slow_mirror(options(Some(3)));
     mirror.ship(&create(b"file", 2));
@@ -234,6 +240,7 @@ fn fill(replicator: &Replicator<Request>, file: u64, acknowledged: &AtomicU64) {
 
 /// Goal: a takeover has every acknowledged change, however many were only received when the primary was lost.
 #[test]
+#[ignore = "needs root"]
 fn a_takeover_applies_everything_that_was_acknowledged() {
     const FILES: std::ops::Range<u64> = 2..6;
     for round in 0..5 {
@@ -279,6 +286,7 @@ proptest! {
     })]
 
     #[test]
+    #[ignore = "needs root"]
     fn replaying_what_was_only_received_gives_the_same_tree(ops in ops(1..120)) {
         let mut mirror = Mirror::of_empty_trees_with(options(Some(3)));
         mirror.primary.apply(&ops);

@@ -8,6 +8,7 @@ use crate::testing::small::SmallDisk;
 
 /// Goal: space that the application reserves does not take the room of this server's own log, and a hole takes none.
 #[test]
+#[ignore = "needs root"]
 fn regression_reserved_space_leaves_room_for_the_log() {
     let disk = SmallDisk::new();
     let mirror = Mirror::with(
@@ -58,6 +59,7 @@ fn regression_reserved_space_leaves_room_for_the_log() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn what_the_disk_cannot_store_is_named() {
     let disk = SmallDisk::ext4();
     let (source, copy) = (tempfile::tempdir().unwrap(), disk.copy());

@@ -47,6 +47,7 @@ proptest! {
     #![proptest_config(cases(24))]
 
     #[test]
+    #[ignore = "needs root"]
     fn replaying_every_change_gives_the_same_tree(ops in ops(1..120)) {
         let mut mirror = Mirror::of_empty_trees();
         mirror.primary.apply(&ops);
@@ -55,6 +56,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_resync_makes_any_two_trees_equal(ours in ops(0..80), theirs in ops(0..80), live in ops(0..40)) {
         let (source, copy) = (tempfile::tempdir().unwrap(), TestCopy::new());
         Primary::alone(source.path().to_owned()).apply(&ours);
@@ -71,6 +73,7 @@ proptest! {
     #![proptest_config(cases(12))]
 
     #[test]
+    #[ignore = "needs root"]
     fn a_session_that_goes_on_over_another_link_loses_nothing(
         before in ops(0..60),
         lost in ops(1..60),
@@ -210,6 +213,7 @@ fn names_of_another_kind_and_whole_trees_make_way() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn set_id_bits_survive_the_change_of_owner() {
     let mirror = Mirror::of_empty_trees();
     let attributes = Attributes {
@@ -253,6 +257,7 @@ fn set_id_bits_survive_the_change_of_owner() {
 }
 
 #[test]
+#[ignore = "needs access control lists"]
 fn access_control_lists_are_kept() {
     // user::rwx, user:1:rw-, group::r-x, mask::rwx, other::r--
     let acl: Vec<u8> = [
@@ -285,6 +290,7 @@ fn access_control_lists_are_kept() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn changes_of_one_file_keep_their_order_among_many() {
     let mirror = Mirror::of_empty_trees();
     let replicator = &mirror.replicator;
@@ -331,6 +337,7 @@ fn changes_of_one_file_keep_their_order_among_many() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn files_without_a_name_are_written_until_they_are_forgotten() {
     let mirror = Mirror::of_empty_trees();
     let replicator = &mirror.replicator;
@@ -376,6 +383,7 @@ fn files_without_a_name_are_written_until_they_are_forgotten() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn more_files_than_may_be_open_are_written() {
     let mirror = Mirror::of_empty_trees();
     let count = object::OPEN_FILES_MAX as u64 + 300;
@@ -415,6 +423,7 @@ fn more_files_than_may_be_open_are_written() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn more_files_than_descriptors_are_followed() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     const FILES: u64 = 600;
@@ -491,6 +500,7 @@ fn copies_that_are_identical_bind_on_use() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn everything_that_arrived_is_applied_before_the_session_is_over() {
     let mirror = Mirror::of_empty_trees();
     let Mirror {

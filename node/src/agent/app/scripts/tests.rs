@@ -41,6 +41,7 @@ async fn end_of(application: &mut Application) -> ScriptEnd {
 
 /// Goal: the agent notices that an application died, whoever killed it.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn what_the_start_script_left_running_is_missed_when_it_has_ended() {
     let (module, mut application) = application(APPLICATION, "");
     application.start(ScriptState::Prim);
@@ -55,6 +56,7 @@ async fn what_the_start_script_left_running_is_missed_when_it_has_ended() {
 
 /// Goal: an unresponsive application is killed in time although its stop scripts are delayed, as on a server that is out of memory.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn regression_a_late_stop_script_does_not_delay_the_kill() {
     let module = Module::new(LOG_BYTES);
     module.script("start_prim", "sleep 999 & echo $! >$SAFE/pid");
@@ -88,6 +90,7 @@ async fn service_beside(module: &Module) -> (PathBuf, Module) {
 /// Goal: an application that its start script has started elsewhere does not count as dead when a short helper of that script ends, but one
 /// that runs nowhere does. Method: a process of another control group that has a file of the directory open.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn regression_the_end_of_a_helper_is_not_the_death_of_a_service() {
     let (module, mut application) = application(HELPER, "");
     let (data, service) = service_beside(&module).await;
@@ -112,6 +115,7 @@ async fn regression_the_end_of_a_helper_is_not_the_death_of_a_service() {
 
 /// Goal: the death of an application that runs elsewhere is noticed. Method: as above.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn regression_a_service_that_runs_elsewhere_is_missed_when_it_has_ended() {
     let (module, mut application) = application(HELPER, "");
     let (data, service) = service_beside(&module).await;
@@ -130,6 +134,7 @@ async fn regression_a_service_that_runs_elsewhere_is_missed_when_it_has_ended() 
 /// Goal: a program of a rule that ends the application and starts it again has done its work: that is no death, and what it has started is
 /// the application from then on. When it starts nothing, the application is dead.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn regression_a_program_that_restarts_the_application_is_not_its_death() {
     let start = "sleep 1000 & echo $! >$SAFE/pid";
     for (mend, lives) in [("sleep 1000 & echo $! >$SAFE/pid", true), ("exit 0", false)] {
@@ -152,6 +157,7 @@ async fn regression_a_program_that_restarts_the_application_is_not_its_death() {
 
 /// Goal: what a program of a rule starts sees the same host name as what `start_prim` starts.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn regression_a_program_of_a_rule_sees_the_virtual_host_name() {
     let (module, mut application) = application("exit 0", "");
     module.script("mend", "uname -n >$SAFE/host");
@@ -166,6 +172,7 @@ async fn regression_a_program_of_a_rule_sees_the_virtual_host_name() {
 /// Goal: an application that runs elsewhere, for example as a unit of systemd, does not count as dead. A process that only reads the
 /// script's output does not count as the application.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn a_start_that_leaves_nothing_running_is_not_taken_for_dead() {
     for start in [
         "exit 0",
@@ -187,6 +194,7 @@ async fn a_start_that_leaves_nothing_running_is_not_taken_for_dead() {
 
 /// Goal: an application that dies within its next start is not shown as running.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn after_a_death_a_start_that_leaves_nothing_is_another_death() {
     let (_module, mut application) = application("exit 0", "");
     application.expect_life(true);
@@ -198,6 +206,7 @@ async fn after_a_death_a_start_that_leaves_nothing_is_another_death() {
 
 /// Goal: a stop script whose last test fails has worked when no process is left, and has failed when one is.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn a_stop_is_judged_by_what_is_left_running() {
     let table = [
         ("kill $(cat $SAFE/pid); [ 1 = 2 ]", "PRIM\n"),
@@ -218,6 +227,7 @@ async fn a_stop_is_judged_by_what_is_left_running() {
 
 /// Goal: the state names a start script that stays in the foreground, from the tenth second on and only while it runs.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn a_start_that_does_not_return_is_named() {
     let (_module, mut application) = application("sleep 1000", "");
     let at = |seconds| Instant::now() + Duration::from_secs(seconds);
@@ -239,6 +249,7 @@ async fn a_start_that_does_not_return_is_named() {
 
 /// Goal: a stop does not wait for a start script that stays in the foreground.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn a_stop_ends_a_start_that_does_not_return() {
     let (module, mut application) = application("sleep 1000", "");
     application.start(ScriptState::Prim);
@@ -254,6 +265,7 @@ async fn a_stop_ends_a_start_that_does_not_return() {
 
 /// Goal: every script of the module's states runs, in order, with its arguments. A module without such scripts waits for nothing.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn the_scripts_of_each_state_run() {
     let (module, mut application) = application(APPLICATION, "");
     assert!(!application.prestart() && !application.poststop());
@@ -307,6 +319,7 @@ async fn the_scripts_of_each_state_run() {
 
 /// Goal: `postconfig` prepares a server once for each package, and tries again until it has succeeded.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn a_server_is_prepared_once() {
     let module = Module::new(LOG_BYTES);
     module.script("start_prim", "");
@@ -328,6 +341,7 @@ async fn a_server_is_prepared_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn scripts_hear_of_a_first_a_changed_and_a_removed_configuration() {
     let module = Module::new(LOG_BYTES);
     for name in ["config", "postconfig", "update", "deconfig"] {
@@ -351,6 +365,7 @@ async fn scripts_hear_of_a_first_a_changed_and_a_removed_configuration() {
 }
 
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn regression_an_update_waits_for_the_one_before() {
     let (module, mut application) = application("", "");
     module.script("update", "echo begins >>$SAFE/ran; until [ -e $SAFE/go ]; do sleep 0.01; done; echo ends >>$SAFE/ran");
@@ -368,6 +383,7 @@ async fn regression_an_update_waits_for_the_one_before() {
 }
 
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn regression_what_an_earlier_program_started_stays_watched() {
     let (module, mut application) = application("sleep 1000 & echo $! >$SAFE/pid", "");
     application.start(ScriptState::Prim);
@@ -393,6 +409,7 @@ async fn regression_what_an_earlier_program_started_stays_watched() {
 /// Goal: a unit of systemd does not outlive a daemon that was killed, and one that the module has not started is left alone. Method: a
 /// second `Application` with the same mark is the next daemon.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn regression_the_next_daemon_stops_what_the_last_one_has_not() {
     let (module, mut last) = application("exit 0", "");
     let mut next = Application::with(Arc::clone(&module.scripts), Some(user()));
@@ -414,6 +431,7 @@ async fn regression_the_next_daemon_stops_what_the_last_one_has_not() {
 }
 
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn regression_a_stop_that_outlasts_the_fencing_is_completed() {
     let (module, mut application) = application("exit 0", "sleep 4; touch $SAFE/stopped");
     assert!(application.kill().await);
@@ -426,6 +444,7 @@ async fn regression_a_stop_that_outlasts_the_fencing_is_completed() {
 }
 
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn regression_a_stop_is_not_forced_when_nothing_was_started() {
     for (start, expected) in [("exit 0", "PRIM\n"), ("true", "PRIM\nforce\n")] {
         let (module, mut application) = application(start, "exit 1");
@@ -440,6 +459,7 @@ async fn regression_a_stop_is_not_forced_when_nothing_was_started() {
 
 /// Goal: a stop that was cut off or has failed is still due, and the next daemon gives it the module's own time.
 #[tokio::test]
+#[ignore = "needs cgroups"]
 async fn regression_a_stop_that_has_not_succeeded_is_still_due() {
     let (module, mut last) = application("exit 0", "exit 1");
     last.mark = StartedMark::new(module.folder(), module.folder(), "db");

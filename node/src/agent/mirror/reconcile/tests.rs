@@ -35,6 +35,7 @@ const SERVING: Running = Running::Leading(Stage::Serving);
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and FUSE"]
 async fn the_agent_follows_the_record_from_start_to_stop() {
     let mut rig = Rig::new("").await;
     assert_eq!(rig.report().running, Running::Nothing);
@@ -55,6 +56,7 @@ async fn the_agent_follows_the_record_from_start_to_stop() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and FUSE"]
 async fn a_primary_that_is_excluded_from_the_cluster_is_fenced() {
     let mut rig = Rig::new("").await;
     rig.promote().await;
@@ -73,6 +75,7 @@ async fn a_primary_that_is_excluded_from_the_cluster_is_fenced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and FUSE"]
 async fn a_lone_primary_keeps_its_role_when_the_daemon_stops() {
     let mut rig = Rig::new("").await;
     rig.promote().await;
@@ -83,6 +86,7 @@ async fn a_lone_primary_keeps_its_role_when_the_daemon_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and FUSE"]
 async fn a_switchover_is_refused_with_its_reason() {
     let mut rig = Rig::new("").await;
     assert!(matches!(rig.swap(None).await, SwapRefused::NotPrimary));
@@ -98,6 +102,7 @@ async fn a_switchover_is_refused_with_its_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and FUSE"]
 async fn a_restart_is_answered_when_the_application_runs_again() {
     let mut rig = Rig::new("").await;
     let restart = |done| Request::Restart {
@@ -127,6 +132,7 @@ async fn a_restart_is_answered_when_the_application_runs_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and FUSE"]
 async fn the_application_waits_for_the_lock_of_its_exclusive_group() {
     let mut rig = Rig::new(r#"exclusive="big""#).await;
     let (locks, other) = (rig.member.exclusive_locks.clone(), "mail".parse().unwrap());
@@ -149,6 +155,7 @@ async fn the_application_waits_for_the_lock_of_its_exclusive_group() {
 
 /// Goal: with `failover="off"` the choice of an operator is on disk before the first step as primary.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and FUSE"]
 async fn the_upkeep_notes_a_chosen_primary_before_any_step() {
     let mut rig = Rig::new(r#"failover="off""#).await;
     let note = rig.member.paths.module(&name()).join("led-last");
@@ -163,6 +170,7 @@ async fn the_upkeep_notes_a_chosen_primary_before_any_step() {
 
 /// Goal: a primary without a lease hears at once when it returns, and no agent sleeps past the next look.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and FUSE"]
 async fn a_renewal_wakes_an_agent_that_awaits_the_lease() {
     let mut rig = Rig::new("").await;
     let turn = rig.feed(|event| matches!(event, Event::LeaseChanged)).await;
@@ -172,6 +180,7 @@ async fn a_renewal_wakes_an_agent_that_awaits_the_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and FUSE"]
 async fn a_failed_disk_wakes_the_agent() {
     let mut rig = Rig::new("").await;
     rig.agent.health.disk_failure().note("errno 5".to_owned());
@@ -181,6 +190,7 @@ async fn a_failed_disk_wakes_the_agent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and FUSE"]
 async fn the_agent_ends_with_its_module_and_removes_its_state() {
     let mut rig = Rig::new("").await;
     let state = rig.member.paths.module(&name());

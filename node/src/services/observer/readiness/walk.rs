@@ -165,6 +165,7 @@ mod tests {
 
     /// Goal: a tree that is too large for one survey is still read to its end. Method: each call has time for one entry.
     #[test]
+    #[ignore = "needs root"]
     fn a_walk_without_time_goes_on_where_it_stopped_and_forgets_a_former_owner() {
         needs::root();
         let top = tempfile::tempdir().unwrap();
@@ -188,6 +189,7 @@ mod tests {
 
     /// Goal: the walk sends no request to the mount over its root. Method: nobody serves that mount, so a request would wait.
     #[test]
+    #[ignore = "needs root and FUSE"]
     fn regression_a_walk_stays_below_the_mount_over_its_root() {
         use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 

@@ -46,6 +46,7 @@ fn text(holder: &AddressHolder) -> String {
 
 /// Goal: the holder does not take an address that another machine has, names that machine, and adds the address as soon as it is free.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn an_address_in_use_is_not_taken_until_it_is_free() {
     in_own_network(|| {
         cable();
@@ -76,6 +77,7 @@ fn an_address_in_use_is_not_taken_until_it_is_free() {
 
 /// Goal: a takeover does not wait for an address that no machine has.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn a_free_address_is_here_when_it_is_wanted() {
     in_own_network(|| {
         cable();
@@ -103,6 +105,7 @@ fn a_free_address_is_here_when_it_is_wanted() {
 /// Goal: two servers never have one address, however long the kernel of a frozen one keeps it. Method: nobody renews the address, and
 /// another one is added to the same machine before it expires, so that the kernel checks a second later.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn regression_an_address_that_outlives_its_lifetime_is_waited_for() {
     in_own_network(|| {
         cable();
@@ -136,6 +139,7 @@ fn regression_an_address_that_outlives_its_lifetime_is_waited_for() {
 
 /// Goal: the holder finds a machine that takes the address later without announcing it, announces the address again, and keeps it.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn a_second_owner_is_found_and_the_address_defended() {
     in_own_network(|| {
         cable();
@@ -163,6 +167,7 @@ fn a_second_owner_is_found_and_the_address_defended() {
 
 /// Goal: another interface of this server in the same LAN, which answers for all its addresses, does not count as another machine.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn own_answers_on_another_interface_are_no_conflict() {
     in_own_network(|| {
         cable();
@@ -178,6 +183,7 @@ fn own_answers_on_another_interface_are_no_conflict() {
 
 /// Goal: an address comes back with the right to it, whatever the agent does.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn an_address_returns_with_the_right_to_it() {
     in_own_network(|| {
         cable();
@@ -204,6 +210,7 @@ fn an_address_returns_with_the_right_to_it() {
 
 /// Goal: an idle holder reacts to the loss of its address before its next probe, which is 2 s away.
 #[test]
+#[ignore = "needs root and network namespaces"]
 fn an_idle_holder_is_woken_when_its_address_is_removed() {
     in_own_network(|| {
         cable();

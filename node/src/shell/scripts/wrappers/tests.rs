@@ -106,6 +106,7 @@ impl State {
 
 /// Goal: the application runs without the module only where nothing is lost by it.
 #[test]
+#[ignore = "needs root"]
 fn the_application_runs_without_a_module_that_is_stopped() {
     let server = Server::new();
     let refused = [
@@ -179,6 +180,7 @@ fn the_application_runs_without_a_module_that_is_stopped() {
 
 /// Goal: a second start does not touch the application that runs. After a boot, or a stop, it may start again.
 #[test]
+#[ignore = "needs root"]
 fn regression_a_second_start_leaves_the_application_alone() {
     let server = Server::new();
     let start = || server.run("start_wrapper.sh", &STOPPED.text());
@@ -200,6 +202,7 @@ fn regression_a_second_start_leaves_the_application_alone() {
 
 /// Goal: what is undone after a failure is told, and no address stays.
 #[test]
+#[ignore = "needs root"]
 fn regression_a_failure_is_told_and_leaves_no_address() {
     let server = Server::new();
     let ip = format!(
@@ -223,6 +226,7 @@ fn regression_a_failure_is_told_and_leaves_no_address() {
 
 /// Goal: scripts see what the daemon gives them, whatever names the module's variables have.
 #[test]
+#[ignore = "needs root"]
 fn regression_scripts_run_as_the_daemon_runs_them() {
     let server = Server::new();
     let seen = server.folder.path().join("seen");
@@ -241,6 +245,7 @@ fn regression_scripts_run_as_the_daemon_runs_them() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn it_ends_whatever_the_daemon_says_unless_the_module_leads_here() {
     let server = Server::new();
     let elsewhere = State {
@@ -262,6 +267,7 @@ fn it_ends_whatever_the_daemon_says_unless_the_module_leads_here() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn regression_a_directory_that_was_moved_away_is_not_in_place() {
     let server = Server::new();
     let [data, away] = ["my data", "away"].map(|name| server.folder.path().join(name));

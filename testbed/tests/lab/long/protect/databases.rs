@@ -132,17 +132,20 @@ fn life_cycle(image: Image) {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn on_debian_12() {
     life_cycle(Image::Debian12);
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn on_debian_13() {
     life_cycle(Image::Debian13);
 }
 
 /// Data that was moved to another disk years ago, and a tablespace that no process has open.
 #[test]
+#[ignore = "needs a lab"]
 fn data_behind_links_and_in_log_directories_is_found() {
     let setup = r#"
         systemctl stop shop postgresql@17-main mariadb; mkdir /data
@@ -172,6 +175,7 @@ fn data_behind_links_and_in_log_directories_is_found() {
 
 /// The pause is the longest time between two commits of a local client.
 #[test]
+#[ignore = "needs a lab"]
 fn alone_five_gigabytes_do_not_lengthen_the_pause() {
     let pair = Pair::boot(
         Image::Debian13,

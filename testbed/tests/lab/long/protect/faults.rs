@@ -17,6 +17,7 @@ fn shop() -> Pair {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn bad_input_changes_nothing() {
     let pair = shop();
     pair.run("s1", r"unit() { printf '[Service]\nExecStart=sleep 1d\n%b\n' $2 >/etc/systemd/system/$1.service; }
@@ -88,6 +89,7 @@ fn bad_input_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_failed_or_interrupted_run_leaves_the_application_running() {
     let pair = shop();
     // The standby cannot free the number of postgres, so both servers change it.
@@ -136,6 +138,7 @@ fn a_failed_or_interrupted_run_leaves_the_application_running() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn settings_are_compared_and_units_are_fenced() {
     let pair = shop();
     pair.run("s1", PROTECT_SHOP);
@@ -203,6 +206,7 @@ fn compare_settings(pair: &Pair) {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_web_site_and_a_socket_follow_a_reboot() {
     let pair = Pair::boot(
         Image::Debian13,

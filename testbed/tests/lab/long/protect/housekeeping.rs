@@ -12,6 +12,7 @@ systemctl start logger; pg_conftool set listen_addresses '*'; systemctl restart 
 const STATUS_IS_WELL: &str = "skcli status | grep 'all is well'";
 
 #[test]
+#[ignore = "needs a lab"]
 fn rotation_updates_and_a_new_database_instance() {
     let pair = Pair::boot(Image::Debian13, "postgresql", LOGGER);
     pair.run("s1", "skcli protect logger --address 10.77.1.101 --yes");
@@ -51,6 +52,7 @@ fn rotation_updates_and_a_new_database_instance() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn units_that_compete_with_a_template() {
     let pair = Pair::boot(Image::Debian13, "nginx-light", "true");
     for server in ["s1", "s2"] {
@@ -70,6 +72,7 @@ fn units_that_compete_with_a_template() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn what_would_fail_later_is_reported() {
     let setup = "cd /; pg_conftool set listen_addresses '*'; pg_conftool set max_connections 10
         echo 'host all postgres samenet trust\nhost all all samenet scram-sha-256' >>/etc/postgresql/17/main/pg_hba.conf; systemctl restart postgresql";
@@ -112,6 +115,7 @@ fn what_would_fail_later_is_reported() {
 
 /// The unit has no port, so `port_taken` does not reveal it. The module begins without `<systemd>`, as before 0.4.
 #[test]
+#[ignore = "needs a lab"]
 fn a_unit_on_the_standby_is_reported_and_after_apply_prevented() {
     let pair = Pair::boot(Image::Debian13, "", "true");
     for server in ["s1", "s2"] {
@@ -162,6 +166,7 @@ fn a_unit_on_the_standby_is_reported_and_after_apply_prevented() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn regression_the_defaults_of_a_replacement_do_not_overwrite_the_settings() {
     const MATCH: &str = "skcli module match postgresql --from s1";
     let pair = Pair::boot(Image::Debian13, "postgresql", LOGGER);

@@ -16,6 +16,7 @@ const SHOP: &str = r#"cd /root; for v in 1 2; do
 done; dpkg -i shop-1.deb; systemctl enable shop"#;
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_log_volume_is_protected_with_its_database() {
     // A container has no block devices, so a bind mount stands in for the volume.
     let setup = format!("systemctl stop postgresql@17-main; mv {WAL} /var/wal; mkdir {WAL}; echo '/var/wal {WAL} none bind' >>/etc/fstab; mount {WAL}
@@ -49,6 +50,7 @@ fn a_log_volume_is_protected_with_its_database() {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn a_rolling_update_and_a_match_keep_data_and_owners() {
     let pair = Pair::boot(Image::Services, "acl", "true");
     for server in ["s1", "s2"] {

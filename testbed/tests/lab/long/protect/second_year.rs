@@ -58,6 +58,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "needs a lab"]
 fn alone_no_acknowledged_row_is_lost() {
     needs::programs(&["psql"]);
     let pair = Pair::boot(Image::Services, "postgresql restic rsync", SETUP);
@@ -168,6 +169,7 @@ fn alone_no_acknowledged_row_is_lost() {
 
 /// The unit stays down for longer than its checkers tolerate.
 #[test]
+#[ignore = "needs a lab"]
 fn slow_updates_and_restarts_are_no_failures() {
     let pair = Pair::boot(
         Image::Debian13,

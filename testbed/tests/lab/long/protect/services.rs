@@ -50,6 +50,7 @@ const SERVICES: [Service; 5] = [
 ];
 
 #[test]
+#[ignore = "needs a lab"]
 fn five_more_services_keep_their_data() {
     let setup = String::from_iter(
         SERVICES.map(|it| format!("{}\nsystemctl restart {}\n", it.setup, it.unit)),

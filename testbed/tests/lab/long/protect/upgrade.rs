@@ -24,6 +24,7 @@ const WRITER: &str = r#"for row in $(seq 20000); do
 done; touch stopped"#;
 
 #[test]
+#[ignore = "needs a lab"]
 fn release_earlier_a_loaded_pair_of_the_last_release_is_upgraded() {
     needs::programs(&["psql"]);
     needs::skip_if(guest::missing_for_containers());

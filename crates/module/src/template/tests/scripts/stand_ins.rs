@@ -81,6 +81,7 @@ exit "${OCF_RESKEY_status:-0}""#;
 
 /// Method: the stand-in listens on its port, as a child of the process that was started.
 #[test]
+#[ignore = "needs the program python3"]
 fn sql_server_starts_only_when_set_up_and_stops_with_its_child() {
     needs::programs(&["python3", "pgrep"]);
     let listens = r#"python3 -c '
