@@ -46,6 +46,8 @@ pub struct Run {
     on_data: BTreeSet<String>,
     /// By module, the packages that dpkg has worked on while its paths may have led elsewhere.
     off_data: BTreeMap<String, BTreeSet<String>>,
+    /// The same for the step that configures a package.
+    configured_off_data: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// What a write to a replicated directory changes.
@@ -83,6 +85,8 @@ pub struct Pending {
     pub to: String,
     /// This server has been primary since, so the other one may have got the package without the data.
     pub was_primary: bool,
+    /// dpkg has converted the real data, so only the files are missing.
+    pub is_converted: bool,
     /// The paths of earlier versions.
     former_files: BTreeSet<PathBuf>,
     /// Each directory, and where the files that this version wrote to it are saved.
@@ -140,6 +144,17 @@ impl Run {
             if target != Target::Data || !were_on_data.contains(&module) {
                 let off_data = self.off_data.entry(module.clone()).or_default();
                 off_data.extend(worked_on.clone().map(|it| it.0.clone()));
+                let was_configured = |(name, now): &(&String, &Package)| {
+                    self.seen.get(*name).map_or("", |it| &it.configured) != now.configured
+                };
+                let configured = worked_on
+                    .clone()
+                    .filter(was_configured)
+                    .map(|it| it.0.clone());
+                self.configured_off_data
+                    .entry(module.clone())
+                    .or_default()
+                    .extend(configured);
             }
             let known = self.targets.entry(module).or_insert(target);
             if *known != target {
@@ -165,6 +180,17 @@ impl Run {
                     .off_data
                     .get(module)
                     .is_some_and(|it| !it.contains(package))
+    }
+
+    /// The same for its `postinst` alone.
+    pub fn was_configured_on_data(&self, module: &str, package: &str, after: &Packages) -> bool {
+        let now = after.get(package).filter(|it| it.configured == it.version);
+        let is_observed = self.seen.get(package) == now
+            && self
+                .configured_off_data
+                .get(module)
+                .is_some_and(|it| !it.contains(package));
+        now.is_some() && (is_observed || self.was_on_data(module, package, after))
     }
 
     /// The packages with a new version in `after` that are `named` by a module or concern its `directories`.
@@ -216,8 +242,12 @@ impl ModuleUpdates {
             // An earlier pending update stays, because the scripts of this one were told that it had happened.
             let pending = self.pending.entry(name).or_insert_with(|| update.clone());
             if pending.to != update.to {
+                if std::mem::take(&mut pending.is_converted) {
+                    pending.from = pending.to.clone();
+                }
                 (pending.to, pending.saved) = (update.to, Vec::new());
             }
+            pending.is_converted |= update.is_converted && update.from == pending.from;
             pending.former_files.extend(update.former_files);
             pending.saved.extend_from_slice(missed.unwrap_or_default());
             pending.saved.dedup();

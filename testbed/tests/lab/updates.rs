@@ -119,6 +119,19 @@ fn a_failover_between_two_calls_of_dpkg_kills_their_caller() {
     site.wait_served_by("s2");
     site.shell("s2", "rm killed");
     site.wait_for(&[INCOMPLETE]);
+    // apt advises this, and it converts the data.
+    site.shell(
+        "s2",
+        &site
+            .dpkg("s2", "2")
+            .replace("-i shop-2.deb", "--configure -a"),
+    );
+    site.until("s2", &format!(r#"grep '"run":null' {}"#, site.record("s2")));
+    site.shell("s2", "skcli module finish-update web");
+    assert_eq!(
+        site.shell("s2", "cat configured web/plugin"),
+        ">1\n1>2\n2\n"
+    );
 }
 
 #[test]

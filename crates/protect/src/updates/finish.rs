@@ -44,7 +44,9 @@ pub fn finish(root: &Path, module: &str, is_dry_run: bool) -> Result<Vec<String>
     }
     for (name, pending) in &own.pending {
         let Pending { from, to, .. } = pending;
-        if from.is_empty() {
+        if pending.is_converted {
+            // No script may run again.
+        } else if from.is_empty() {
             dpkg.run_script(name, "preinst", &["install"])?;
         } else {
             dpkg.run_script(name, "prerm", &["upgrade", to])?;
@@ -69,7 +71,9 @@ pub fn finish(root: &Path, module: &str, is_dry_run: bool) -> Result<Vec<String>
     };
     for (name, pending) in &own.pending {
         let configured = &installed[name].configured;
-        if *configured == pending.to || !has_reached(&pending.from, configured) {
+        if !pending.is_converted
+            && (*configured == pending.to || !has_reached(&pending.from, configured))
+        {
             dpkg.run_script(name, "postinst", &["configure", &pending.from])?;
             record(name, pending)?;
         }

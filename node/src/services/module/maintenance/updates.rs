@@ -233,7 +233,10 @@ impl Tracker {
         let (run, packages) = (run.clone(), Arc::clone(packages));
         let directories = Vec::from_iter(record.directories.iter().map(PathBuf::from));
         blocking(move || {
-            let updated = run.updated(&Dpkg::of(&root), &packages, &named, &directories);
+            let mut updated = run.updated(&Dpkg::of(&root), &packages, &named, &directories);
+            for (name, update) in &mut updated {
+                update.is_converted = run.was_configured_on_data(&module, name, &packages);
+            }
             let open = copies.as_deref().map_or(&[][..], CopyGroup::copies);
             let changes = open
                 .iter()
