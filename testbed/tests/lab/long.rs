@@ -2,6 +2,7 @@
 //! other to `make test-long`. One that begins with `alone_` measures time (`.config/nextest.toml`).
 
 mod backups;
+mod event_ring;
 mod health;
 mod journals;
 mod mapped;
