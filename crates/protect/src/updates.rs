@@ -9,6 +9,7 @@ mod finish;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +39,7 @@ pub struct Run {
     /// Where the paths of each module have led while dpkg ran.
     pub targets: BTreeMap<String, Target>,
     before: Packages,
+    started: Option<SystemTime>,
     /// The paths that packages had in replicated directories.
     files: BTreeMap<String, BTreeSet<PathBuf>>,
     /// The packages at the last observation.
@@ -125,6 +127,7 @@ impl Run {
             .map(|it| (it.clone(), dpkg.files_in(it, directories)));
         Ok(Run {
             files: files.filter(|it| !it.1.is_empty()).collect(),
+            started: Some(SystemTime::now()),
             seen: before.clone(),
             before,
             ..Run::default()
@@ -193,6 +196,23 @@ impl Run {
         now.is_some() && (is_observed || self.was_on_data(module, package, after))
     }
 
+    /// True if dpkg has unpacked the installed version of a package of the module again. The data lacks nothing that its scripts write.
+    pub fn has_reinstalled(
+        &self,
+        dpkg: &Dpkg,
+        after: &Packages,
+        named: &BTreeSet<String>,
+        directories: &[PathBuf],
+    ) -> bool {
+        after.iter().any(|(name, now)| {
+            self.before.get(name) == Some(now)
+                && self
+                    .started
+                    .is_some_and(|it| dpkg.unpacked_at(name) >= Some(it))
+                && belongs_to_module(dpkg, name, named, directories)
+        })
+    }
+
     /// The packages with a new version in `after` that are `named` by a module or concern its `directories`.
     pub fn updated(
         &self,
@@ -208,10 +228,8 @@ impl Run {
             }
             let mut former_files = self.files.get(name).cloned().unwrap_or_default();
             former_files.retain(|it| tree::is_below(it, directories));
-            let is_ours = named.contains(name)
-                || named.contains(name.split(':').next()?)
-                || !former_files.is_empty()
-                || dpkg.concerns(name, directories);
+            let is_ours =
+                !former_files.is_empty() || belongs_to_module(dpkg, name, named, directories);
             is_ours.then(|| {
                 (
                     name.clone(),
@@ -226,6 +244,18 @@ impl Run {
         };
         after.iter().filter_map(update).collect()
     }
+}
+
+fn belongs_to_module(
+    dpkg: &Dpkg,
+    package: &str,
+    named: &BTreeSet<String>,
+    directories: &[PathBuf],
+) -> bool {
+    let without_architecture = package.split(':').next().unwrap_or(package);
+    named.contains(package)
+        || named.contains(without_architecture)
+        || dpkg.concerns(package, directories)
 }
 
 impl ModuleUpdates {

@@ -85,6 +85,10 @@ impl Dpkg {
             .into_owned()
     }
 
+    pub(super) fn unpacked_at(&self, package: &str) -> Option<std::time::SystemTime> {
+        self.info(package, "list").metadata().ok()?.modified().ok()
+    }
+
     /// The paths of `package` in `directories`, those included.
     pub(super) fn files_in(&self, package: &str, directories: &[PathBuf]) -> BTreeSet<PathBuf> {
         let prefixes = Vec::from_iter(directories.iter().filter_map(|it| it.to_str()));

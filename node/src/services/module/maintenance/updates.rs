@@ -252,8 +252,9 @@ impl Tracker {
             let (applied, updated): (BTreeMap<_, _>, BTreeMap<_, _>) = updated
                 .into_iter()
                 .partition(|it| run.was_on_data(&module, &it.0, &packages));
-            let is_unexplained = updated.is_empty();
-            let has_missed = !is_unexplained
+            let is_unexplained = updated.is_empty()
+                && !run.has_reinstalled(&Dpkg::of(&root), &packages, &named, &directories);
+            let has_missed = !updated.is_empty()
                 && match (target, &copies) {
                     (Target::Data, _) | (Target::Overlay, Some(_)) => !saved.is_empty(),
                     (Target::OutdatedCopy, Some(copies)) => {
