@@ -49,7 +49,7 @@ const CASES: &[(&str, &str, &str, &str, Expected)] = &[
     ("virtual IP configured manually", "s2", "ip address add 10.77.1.100/24 dev lan1", "true", Harmless),
     ("data disk full", "s2", "fallocate -l 950M /srv/fill", "rm /srv/fill", Alert("disk_full")),
     ("no inodes left", "s2", "mkdir /srv/fill; seq -f /srv/fill/%g 9000 | xargs touch 2>/dev/null || true", "rm -r /srv/fill", Alert("standby_unwritable")),
-    ("corrupt copy", "s2", "unshare -m sh -ec 'mount --bind /srv /mnt; echo 9 >/mnt/db/data/PG_VERSION'; ! skcli module verify db", "skcli module verify db --repair", Alert("copies_differ")),
+    ("corrupt copy", "s2", "unshare -m sh -ec 'mount --bind /srv /mnt; echo 9 >/mnt/db/data/PG_VERSION'; ! skcli module verify db", "skcli module verify db --repair; skcli module diverged db --discard $(ls /srv/.db.sidekick-diverged)", Alert("copies_differ")),
     ("share read-only", "s2", "mount -i -o remount,bind,ro /mnt/nas", "mount -i -o remount,bind,rw /mnt/nas", Alert("tiebreaker_failed")),
     ("share not mounted", "s2", "mount -t tmpfs none /mnt/nas", "umount /mnt/nas", Alert("tiebreaker_failed")),
     ("share cleaned up", "s2", "mkdir /mnt/nas/.old; mv /mnt/nas/* /mnt/nas/.old", "mv /mnt/nas/.old/* /mnt/nas", Alert("tiebreaker_failed")),
