@@ -57,11 +57,26 @@ pub(super) async fn publish(
     published: Vec<PendingUpdate>,
 ) -> anyhow::Result<()> {
     let (me, primary_modules) = (member.id().0, primary_modules(member));
-    let before = published.clone();
-    let wanted = blocking(move || {
-        let (own, mut all): (Vec<_>, Vec<_>) =
-            published.into_iter().partition(|it| it.server == me);
-        for entry in all.iter_mut().filter(|it| !it.is_superseded) {
+    let mut own = Vec::new();
+    for (module, known) in &updates.modules {
+        own.extend(
+            known
+                .pending
+                .iter()
+                .map(|(package, pending)| PendingUpdate {
+                    module: module.clone(),
+                    server: me,
+                    package: package.clone(),
+                    version: pending.to.clone(),
+                    was_primary: pending.was_primary,
+                    ..PendingUpdate::default()
+                }),
+        );
+    }
+    let mut others = published.clone();
+    others.retain(|it| it.server != me && !it.is_superseded);
+    let others = blocking(move || {
+        for entry in &mut others {
             let known = updates
                 .modules
                 .get(&entry.module)
@@ -79,26 +94,10 @@ pub(super) async fn publish(
                 entry.data_version = Some(version.clone());
             }
         }
-        for (module, known) in &updates.modules {
-            all.extend(known.pending.iter().map(|(package, pending)| {
-                let same = own.iter().find(|it| {
-                    (&it.module, &it.package, &it.version) == (module, package, &pending.to)
-                });
-                PendingUpdate {
-                    module: module.clone(),
-                    server: me,
-                    package: package.clone(),
-                    version: pending.to.clone(),
-                    was_primary: pending.was_primary,
-                    ..same.cloned().unwrap_or_default()
-                }
-            }));
-        }
-        all.sort_by_key(|it| it.server);
-        all
+        others
     })
     .await;
-    if wanted == before {
+    if merged(&published, me, &own, &others) == published {
         return Ok(());
     }
     let author = format!("server {}", member.name());
@@ -112,14 +111,70 @@ pub(super) async fn publish(
         require_documents(member, WHAT).await?;
         editor
             .edit(None, |all: &mut Maintenance| {
-                // Otherwise the other server was faster, and the next step starts from its entries.
-                if all.updates == before {
-                    all.updates.clone_from(&wanted);
-                }
+                all.updates = merged(&all.updates, me, &own, &others);
             })
             .await
     }
     .await;
     // Without a quorum, the next step repeats it.
     written.map(drop).map_err(|it| anyhow::anyhow!("{it}"))
+}
+
+/// Both servers write at the same time, so each changes only its part: its `own` entries, and the version of the data in those of `others`.
+fn merged(
+    published: &[PendingUpdate],
+    me: u64,
+    own: &[PendingUpdate],
+    others: &[PendingUpdate],
+) -> Vec<PendingUpdate> {
+    let mut all = Vec::from_iter(
+        published
+            .iter()
+            .filter(|it| it.server != me)
+            .chain(own)
+            .cloned(),
+    );
+    let key = |it: &PendingUpdate| {
+        (
+            it.server,
+            it.module.clone(),
+            it.package.clone(),
+            it.version.clone(),
+        )
+    };
+    for entry in &mut all {
+        if let Some(known) = others
+            .iter()
+            .chain(published)
+            .find(|it| key(it) == key(entry))
+        {
+            entry.is_superseded |= known.is_superseded;
+            entry.data_version = known.data_version.clone().or(entry.data_version.take());
+        }
+    }
+    all.sort_by_key(key);
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_changes_of_both_servers_survive_in_either_order() {
+        let entry = |server, was_primary, is_superseded| PendingUpdate {
+            server,
+            was_primary,
+            is_superseded,
+            ..PendingUpdate::default()
+        };
+        let first = |all: &[PendingUpdate]| merged(all, 1, &[entry(1, true, false)], &[]);
+        let second = |all: &[PendingUpdate]| {
+            merged(all, 2, &[entry(2, false, false)], &[entry(1, false, true)])
+        };
+        let before = [entry(1, false, false)];
+        for after in [first(&second(&before)), second(&first(&before))] {
+            assert_eq!(after, [entry(1, true, true), entry(2, false, false)]);
+        }
+    }
 }
