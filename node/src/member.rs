@@ -21,6 +21,7 @@ use crate::listener::MemberDialer;
 use crate::membership::activity::ActivityFile;
 use crate::membership::lease_watch::LeaseWatch;
 use crate::modules::exclusive_locks::ExclusiveLocks;
+use crate::modules::package_updates::PackageUpdates;
 use crate::modules::probe_table::ProbeTable;
 use crate::modules::start_times::StartTimes;
 use crate::on_demand::OnDemand;
@@ -61,10 +62,8 @@ pub struct Member {
     pub survey: watch::Sender<Arc<ServerSurvey>>,
     /// Counts the requests for a new survey.
     pub surveys_asked: watch::Sender<u64>,
-    /// The package manager has finished, so the survey is out of date.
-    pub packages_updated: tokio::sync::Notify,
-    /// Why the package updates of this server are not being recorded.
-    pub updates_failure: parking_lot::Mutex<Option<String>>,
+    /// The runs of its package manager.
+    pub(crate) updates: PackageUpdates,
     /// An application has given a file to a new user or group.
     pub owners_assigned: Arc<tokio::sync::Notify>,
     /// What the probes of its modules have found.
@@ -80,7 +79,7 @@ pub struct Member {
 
 thread_safe! { Member:
     paths identity consensus security dialer tiebreakers incarnation watchdog lease_watch start_times exclusive_locks reported survey
-    surveys_asked packages_updated updates_failure owners_assigned probes tiebreaker_check activity start_is_applied is_excluded sessions
+    surveys_asked updates owners_assigned probes tiebreaker_check activity start_is_applied is_excluded sessions
 }
 
 /// The last check of the tie-breaker from this server.
@@ -145,8 +144,7 @@ impl Member {
             reported: OnDemand::default(),
             survey: watch::Sender::default(),
             surveys_asked: watch::Sender::default(),
-            packages_updated: tokio::sync::Notify::new(),
-            updates_failure: parking_lot::Mutex::default(),
+            updates: PackageUpdates::default(),
             owners_assigned: Arc::default(),
             probes: ProbeTable::default(),
             tiebreaker_check: parking_lot::Mutex::default(),

@@ -3,6 +3,7 @@
 pub(crate) mod covered;
 pub mod exclusive_locks;
 pub(crate) mod interventions;
+pub(crate) mod package_updates;
 pub mod packages;
 pub(crate) mod probe_table;
 pub(crate) mod slots;

@@ -223,3 +223,25 @@ fn a_version_that_never_met_the_data_does_not_clear_the_alert() {
         "for _ in 1 2 3 4; do sleep 1; skcli status | grep 'have not reached the data'; done",
     );
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_package_that_is_installed_just_after_a_failover_is_converted_once() {
+    let mut site = Site::with_shop();
+    site.shell("s2", r#"mkdir -p other/DEBIAN; sed s/shop/other/ build/1/DEBIAN/control >other/DEBIAN/control
+        printf '%s\n' '#!/bin/sh' "cd $PWD; touch waiting" 'while grep -q "overlay sidekick" /proc/self/mountinfo || ! touch web; do sleep 0.01; done' |
+            install /dev/stdin other/DEBIAN/preinst; dpkg-deb -b other other.deb"#);
+    let both = site.dpkg("s2", "2").replace(" -i ", " -i other.deb ");
+    site.shell("s2", &format!("({both}) >/dev/null 2>&1 &"));
+    site.until("s2", "test -e waiting");
+    site.arena.lab_mut().power_cut("s1").unwrap();
+    site.until("s2", &format!(r#"grep '"run":null' {}"#, site.record("s2")));
+    site.shell(
+        "s2",
+        "skcli module finish-update web | grep 'nothing to do'",
+    );
+    assert_eq!(
+        site.shell("s2", "cat configured web/orders.v2"),
+        ">1\n1>2\nfirst\n"
+    );
+}

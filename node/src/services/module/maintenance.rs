@@ -106,7 +106,7 @@ impl Maintenance for MaintenanceService {
                 .await;
             tokio::spawn(async move {
                 if interventions::package_update_ended(member.paths.root()).await {
-                    member.packages_updated.notify_one();
+                    member.updates.finished.notify_one();
                 }
             });
         }

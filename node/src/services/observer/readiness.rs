@@ -125,7 +125,7 @@ pub(super) async fn keep_surveyed(daemon: Arc<Daemon>) {
                 Err(_ended) => return,
             },
             _ = asked.changed() => {}
-            () = surveyor.member.packages_updated.notified() => all_at = Instant::now(),
+            () = surveyor.member.updates.finished.notified() => all_at = Instant::now(),
             () = sleep(OPEN_AGAIN), if !is_whole => {}
             () = sleep_until(all_at) => {}
         }
@@ -246,7 +246,7 @@ impl Surveyor {
         if !known.needs.directories.is_empty() {
             survey
                 .unknown
-                .extend(self.member.updates_failure.lock().clone());
+                .extend(self.member.updates.failure.lock().clone());
         }
         let daemon = self.is_daemon_disabled.as_ref().map(drop);
         daemon.or_unknown("that the daemon starts at boot", &mut survey.unknown);

@@ -1,12 +1,18 @@
 //! Lets package scripts write to the directories of a standby while the package manager runs. The copy stays unchanged, and
 //! `services/module/maintenance/updates.rs` evaluates the writes.
 
+use std::sync::Arc;
+
+use consensus::state::ModuleName;
 use fs_mirror::{Copy, CopyGroup, SecondaryGroup};
 use protect::updates::Dpkg;
 use tokio::time::Instant;
 
 use crate::agent::mirror::context::Context;
+use crate::member::Member;
 use crate::modules::interventions::{LOCKED_WITHIN, is_updating_packages};
+use crate::modules::package_updates::OnData;
+use crate::shell::blocking::blocking;
 
 #[derive(Default)]
 pub(crate) struct PackageOverlay {
@@ -43,6 +49,26 @@ impl PackageOverlay {
             let _ = secondary.set_overlay(false);
         }
     }
+}
+
+/// Call it when the primary has mounted, and its gate is still closed. A package that is configured by then has missed the data, and any
+/// later one reaches it.
+pub(crate) async fn before_first_write(
+    member: &Member,
+    module: &ModuleName,
+    copies: &Arc<CopyGroup>,
+) -> Arc<OnData> {
+    let (on_data, root) = (
+        member.updates.set_on_data(module),
+        member.paths.root().to_owned(),
+    );
+    if !copies.copies().is_empty() && is_updating_packages(&root) {
+        // A script may have started on the cover.
+        let copies = Arc::clone(copies);
+        blocking(move || interrupt_update(&root, &copies)).await;
+        member.updates.observe().await;
+    }
+    on_data
 }
 
 /// Call it before the paths lead to the real data. A script that has copied a file on the overlay would otherwise remove the original.

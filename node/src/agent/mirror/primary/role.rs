@@ -23,6 +23,7 @@ use super::pending_add::PendingAdd;
 use super::tuning::MirrorTuning;
 use crate::agent::mirror::copy::disk_failure::DiskFailure;
 use crate::agent::mirror::copy::offline_changes::OfflineChanges;
+use crate::agent::mirror::copy::overlay;
 use crate::core::mirror::hand_over::Ending;
 use crate::core::mirror::plan::Stage;
 use crate::core::replication::peer_stream::PeerStream;
@@ -30,6 +31,7 @@ use crate::core::replication::resync_progress::{Reintegration, ShownProgress};
 use crate::core::vip::lifetime::AddressTimes;
 use crate::member::Member;
 use crate::membership::activity::record_lone_write;
+use crate::modules::package_updates::OnData;
 use crate::shell::addresses::{
     AddressError, AddressHolder, AddressTrouble, Repeats, Urgency, VipOptions, VirtualAddress,
 };
@@ -74,6 +76,7 @@ pub(crate) struct PrimaryRole {
     reintegration: Arc<Mutex<Reintegration>>,
     pub(crate) peer_commands: PeerCommands,
     tasks: Tasks,
+    _on_data: Arc<OnData>,
 }
 
 /// Receives the events of the mounted copy.
@@ -175,6 +178,7 @@ impl PrimaryRole {
             adjusted: Notify::new(),
             adjusting: Mutex::default(),
         });
+        let on_data = overlay::before_first_write(&parts.member, &parts.module, &parts.copy).await;
         // Set the gate now, because the task below may start after the first request.
         lease_gate.adjust(&lease);
         let lan_failover = LanFailover {
@@ -200,6 +204,7 @@ impl PrimaryRole {
             offline_changes: OfflineChanges::of(&primary, parts.was_covered, on_offline_change),
         };
         Ok(PrimaryRole {
+            _on_data: on_data,
             stage: Stage::Mounted,
             primary,
             gate,

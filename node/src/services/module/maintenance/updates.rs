@@ -89,14 +89,19 @@ impl Tracker {
 
     async fn run(self: Arc<Self>) {
         let member = self.daemon.until_member().await;
+        let mut requested = member.updates.requested.subscribe();
         loop {
-            tokio::time::sleep(fs_mirror::tick::until_tick(INTERVAL)).await;
+            let _ =
+                tokio::time::timeout(fs_mirror::tick::until_tick(INTERVAL), requested.changed())
+                    .await;
+            let request = *requested.borrow_and_update();
             let stepped = Box::pin(self.step(&member)).await;
+            member.updates.observed.send_replace(request);
             let failure = stepped.err().map(|error| format!("{WHAT}: {error:#}"));
-            let before = std::mem::replace(&mut *member.updates_failure.lock(), failure.clone());
+            let before = std::mem::replace(&mut *member.updates.failure.lock(), failure.clone());
             if before.is_some() != failure.is_some() {
                 failure.inspect(|why| tracing::warn!("{why}"));
-                member.packages_updated.notify_one();
+                member.updates.finished.notify_one();
             }
         }
     }
@@ -196,7 +201,7 @@ impl Tracker {
             .agent(&record.name)
             .map(|it| it.report().borrow().running)
         {
-            Some(Running::Leading(_)) => Target::Data,
+            _ if member.updates.is_on_data(&record.name) => Target::Data,
             Some(Running::Following) => Target::Overlay,
             _ if record.wanted_on(member.id()) == Wanted::Started => Target::Unknown,
             _ if record.in_sync.is_empty() || record.in_sync.contains(&member.id()) => Target::Data,
