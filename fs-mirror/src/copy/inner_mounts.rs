@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
 
+use super::lost_volumes::{Mounted, VolumeError};
 use super::{Copy, CopyConfig, mount_table, open_root};
 
 /// A mount point inside a replicated directory that the module does not name.
@@ -110,7 +111,8 @@ impl Copy {
                 tracing::warn!(module = self.module, %error, "{} is unmounted with the mirror; mount it again before the module starts", point.display());
             }
         }
-        self.lost_volumes();
+        // The status reports a failure.
+        let _ = self.lost_volumes();
         self.volumes.lock().added.clear();
     }
 
@@ -120,30 +122,32 @@ impl Copy {
     }
 
     /// Records the operator's volumes on the mirror, and returns those that have vanished with an earlier mount. Blocks.
-    pub fn lost_volumes(&self) -> Vec<PathBuf> {
-        let mut mounts = mount_table::mounts_on_mirror(&self.directory);
-        {
-            let volumes = self.volumes.lock();
-            let is_manual = |point| {
-                !volumes.of_scripts.contains(&point)
-                    && volumes
-                        .before_start
-                        .as_ref()
-                        .is_none_or(|it| it.contains(&point))
-            };
-            mounts.retain(|(mount, _)| is_persistent(mount) && is_manual(mount.point.clone()));
-        }
+    pub fn lost_volumes(&self) -> Result<Vec<PathBuf>, VolumeError> {
         let is_named = |path: &Path| self.border.as_ref().is_some_and(|it| it.allows_mount(path));
         let is_below_mirror = |path: &Path| error_of(self.root(), path) == Some(Errno::XDEV);
-        let mounted = mounts.into_iter().map(|it| it.1).collect();
-        let lost = self
-            .volume_record
-            .update(mounted, |it| is_named(it) || is_below_mirror(it));
-        // A state disk that fails has its own alert.
-        lost.iter()
-            .flatten()
-            .map(|it| self.directory.join(it))
-            .collect()
+        let lost = self.volume_record.update(
+            || self.manual_volumes(),
+            |it| is_named(it) || is_below_mirror(it),
+        )?;
+        Ok(lost.iter().map(|it| self.directory.join(it)).collect())
+    }
+
+    fn manual_volumes(&self) -> std::io::Result<Mounted> {
+        let (table, known) = (mountinfo::read("self")?, self.volumes.lock());
+        let is_manual = |point| {
+            !known.of_scripts.contains(&point)
+                && known
+                    .before_start
+                    .as_ref()
+                    .is_none_or(|it| it.contains(&point))
+        };
+        let ids = table.iter().map(|it| it.id).collect();
+        let volumes = mount_table::on_mirror_in(table, &self.directory)
+            .into_iter()
+            .filter(|(mount, _)| is_persistent(mount) && is_manual(mount.point.clone()))
+            .map(|(mount, path)| (path, mount.parent))
+            .collect();
+        Ok(Mounted { volumes, ids })
     }
 
     /// The mount points of `table` in this directory, above or below the mirror, that the module does not name.

@@ -1,8 +1,9 @@
 //! Records the unreplicated volumes on the running mirror. Fencing, a crash or a power cut unmounts them with it, and the next start would
 //! serve the outdated files below them without an alert.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
+use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,11 +17,31 @@ const MAGIC: &[u8; 8] = b"SKVOLUM1";
 
 type Points = BTreeSet<PathBuf>;
 
+/// One reading of the mount table.
+#[derive(Default)]
+pub(super) struct Mounted {
+    /// Each volume, with the id of the mirror's mount.
+    pub(super) volumes: BTreeMap<PathBuf, u64>,
+    /// The ids of all mounts.
+    pub(super) ids: BTreeSet<u64>,
+}
+
+/// Why it is unknown whether a volume was lost.
+#[derive(Debug, thiserror::Error)]
+pub enum VolumeError {
+    /// The kernel's table is unreadable.
+    #[error("read the mount table")]
+    Table(#[from] io::Error),
+    /// The file cannot be read or written.
+    #[error(transparent)]
+    Record(#[from] SealedError),
+}
+
 #[derive(Debug)]
 pub(super) struct VolumeRecord {
     state_dir: PathBuf,
     /// Those that were mounted at the last update.
-    mounted: Mutex<Points>,
+    mounted: Mutex<BTreeMap<PathBuf, u64>>,
     /// Not under the lock, because fencing must not wait for the disk.
     is_aborted: AtomicBool,
 }
@@ -39,15 +60,21 @@ impl VolumeRecord {
         self.is_aborted.store(true, Ordering::SeqCst);
     }
 
-    /// Records the volumes that are `mounted` now, and returns the recorded ones that are gone although nobody has unmounted them.
+    /// Records the volumes that `read` finds, and returns the recorded ones that are gone although nobody has unmounted them.
     /// A point for which `is_settled` holds is dropped.
     pub(super) fn update(
         &self,
-        mounted: Points,
+        read: impl FnOnce() -> io::Result<Mounted>,
         is_settled: impl Fn(&Path) -> bool,
-    ) -> Result<Points, SealedError> {
+    ) -> Result<Points, VolumeError> {
         let mut before = self.mounted.lock();
-        let mut unmounted = &*before - &mounted;
+        // Under the lock, so that an older table never follows a newer one.
+        let now = read()?;
+        let mounted = Points::from_iter(now.volumes.keys().cloned());
+        let gone = before
+            .iter()
+            .filter(|(point, mirror)| !mounted.contains(*point) && now.ids.contains(mirror));
+        let mut unmounted = Points::from_iter(gone.map(|it| it.0.clone()));
         if self
             .is_aborted
             .fetch_and(!mounted.is_empty(), Ordering::SeqCst)
@@ -63,8 +90,8 @@ impl VolumeRecord {
             let paths = Vec::from_iter(all.iter().map(|it| it.as_os_str().as_bytes()));
             sealed::replace(&self.state_dir, FILE, MAGIC, &paths.join(&0))?;
         }
-        *before = mounted;
-        Ok(&all - &before)
+        *before = now.volumes;
+        Ok(&all - &mounted)
     }
 }
 
@@ -78,8 +105,17 @@ mod tests {
         sealed::replace(state.path(), "volumes", b"SKVOLUM1", b"named\0wal").unwrap();
         let record = VolumeRecord::new(state.path());
         let lost = |mounted: &Points| {
+            let volumes = mounted.iter().map(|it| (it.clone(), 7)).collect();
             record
-                .update(mounted.clone(), |it| it.ends_with("named"))
+                .update(
+                    || {
+                        Ok(Mounted {
+                            volumes,
+                            ids: [7].into(),
+                        })
+                    },
+                    |it| it.ends_with("named"),
+                )
                 .unwrap()
         };
         let (none, wal) = (Points::new(), Points::from(["wal".into()]));
@@ -90,5 +126,8 @@ mod tests {
         assert_eq!(lost(&none), wal);
         assert_eq!(lost(&wal), none);
         assert_eq!(lost(&none), none);
+        assert_eq!(lost(&wal), none);
+        let without_mirror = record.update(|| Ok(Mounted::default()), |_| false);
+        assert_eq!(without_mirror.unwrap(), wal);
     }
 }

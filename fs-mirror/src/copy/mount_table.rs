@@ -76,7 +76,11 @@ pub(crate) fn foreign_points_below<'a>(
 
 /// The other file systems on the mirror of `directory`, each with its relative path.
 pub(crate) fn mounts_on_mirror(directory: &Path) -> Vec<(Mount, PathBuf)> {
-    let all = Vec::from_iter(mounts());
+    on_mirror_in(mounts().collect(), directory)
+}
+
+/// The same in the table `all`.
+pub(crate) fn on_mirror_in(all: Vec<Mount>, directory: &Path) -> Vec<(Mount, PathBuf)> {
     let mirrors = Vec::from_iter(
         all.iter()
             .filter(|it| it.point == directory && is_ours(it))

@@ -21,6 +21,7 @@ mod units;
 mod watch;
 
 pub use watch::Watch;
+pub(crate) use watch::register;
 
 /// How often processes are signalled again: kernels before 5.14 lack `cgroup.kill`, and none reports that another thread removed the cgroup.
 const KILL_AGAIN: Duration = Duration::from_millis(20);

@@ -178,11 +178,23 @@ fn a_restart_keeps_the_volume_of_an_operator_but_not_that_of_a_script() {
 fn a_volume_that_vanishes_in_a_crash_keeps_its_alert() {
     let mut site = site();
     site.shell("s1", "mkdir web/wal disk; mount --bind disk web/wal");
-    site.wait_for(&["mount_inside:web:s1"]);
+    let modules = site.arena.lab().root("s1").join("var/lib/sidekick/modules");
+    let find = format!("find {} -name volumes", modules.display());
+    let record = site.shell(
+        "s1",
+        &format!(
+            "echo 1 >web/wal/log; sync; timeout 2 sh -c 'until {find} | grep .; do sleep 0.1; done'"
+        ),
+    );
     site.power_cycle("s1");
     site.until(
         "s2",
         "skcli status | grep 'web/wal (unmounted by a failure'",
+    );
+    site.shell("s1", &format!("echo damage >>{record}"));
+    site.until(
+        "s2",
+        "skcli status | grep 'could not check for lost volumes: .*volumes is damaged'",
     );
 }
 

@@ -227,6 +227,18 @@ fn of_module(input: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<F
         }
     }
     findings.extend(compare(module, &surveys));
+    for (host, name) in &hosts {
+        let disks = input.live(*host).and_then(|it| it.member.disks.as_ref());
+        let unknown = disks
+            .iter()
+            .flat_map(|it| &it.unknown)
+            .filter(|it| it.module == module);
+        let finding =
+            listed(unknown.map(|it| it.why.clone())).map(|why| unchecked(module, name, &why));
+        findings.extend(
+            finding.filter(|new| findings.iter().all(|it| it.trouble.id != new.trouble.id)),
+        );
+    }
     findings
 }
 

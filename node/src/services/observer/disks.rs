@@ -7,12 +7,15 @@ use std::path::Path;
 use std::sync::Weak;
 use std::time::{Duration, Instant};
 
-use api::peer::v1::{DiskReport, InnerMount, Room, SavedSet, SetAside};
+use api::peer::v1::{DiskReport, InnerMount, Room, SavedSet, SetAside, UnknownCheck};
 use fs_mirror::CopyGroup;
+use tokio::io::Interest;
 use tokio::sync::{Semaphore, watch};
 
+use super::checked::Checked as _;
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::rpc::refusal::chain;
 use crate::shell::blocking::blocking;
 
 const MEASURE_EVERY: Duration = Duration::from_secs(10);
@@ -44,16 +47,21 @@ pub(super) async fn keep_measured(
         counted = blocking(move || {
             let _permit = permit;
             count(&copies, &mut counted);
-            measured.send_replace(Some(DiskReport {
+            let mut report = DiskReport {
                 rooms: rooms(&state_directory, &copies),
-                saved_sets: saved_sets(&copies),
-                inner_mounts: inner_mounts(&copies),
                 machine: crate::shell::usage::machine(),
                 set_aside: counted
                     .values()
                     .flat_map(|(_, sets)| sets.clone())
                     .collect(),
-            }));
+                ..DiskReport::default()
+            };
+            for (module, group) in &copies {
+                if let Some(group) = group.upgrade() {
+                    add_findings(&mut report, module, &group);
+                }
+            }
+            measured.send_replace(Some(report));
             counted
         })
         .await;
@@ -61,13 +69,30 @@ pub(super) async fn keep_measured(
     }
 }
 
-/// Lets each copy record its volumes while nobody watches the status.
+/// Lets each copy record its volumes when the mount table changes, also while nobody watches the status.
 pub(super) async fn keep_volumes_recorded(daemon: std::sync::Arc<Daemon>) {
     let member = daemon.until_member().await;
+    let table = File::open("/proc/self/mountinfo")
+        .and_then(crate::shell::cgroup::register)
+        .inspect_err(
+            |error| tracing::warn!(%error, "cannot watch the mount table, so it is polled"),
+        );
     loop {
-        tokio::time::sleep(fs_mirror::tick::until_tick(MEASURE_EVERY)).await;
-        let copies = copies(&daemon, &member);
-        blocking(move || inner_mounts(&copies)).await;
+        let changed = async { table.as_ref().ok()?.ready(Interest::PRIORITY).await.ok() };
+        tokio::select! {
+            Some(mut ready) = changed => ready.clear_ready(),
+            () = tokio::time::sleep(fs_mirror::tick::until_tick(MEASURE_EVERY)) => {}
+        }
+        let (copies, began) = (copies(&daemon, &member), Instant::now());
+        blocking(move || {
+            for group in copies.values().filter_map(Weak::upgrade) {
+                // The status reports a failure.
+                group.copies().iter().for_each(|it| drop(it.lost_volumes()));
+            }
+        })
+        .await;
+        // A host of containers changes its table all the time.
+        tokio::time::sleep(MEASURE_EVERY.min(began.elapsed() * 10)).await;
     }
 }
 
@@ -114,50 +139,44 @@ fn room(directory: &Path, open: BorrowedFd<'_>) -> Option<(u64, Room)> {
     Some((rustix::fs::fstat(open).ok()?.st_dev, room))
 }
 
-fn saved_sets(copies: &Copies) -> Vec<SavedSet> {
-    let mut all = Vec::new();
-    for (module, group) in copies {
-        let Some(group) = group.upgrade() else {
-            continue;
-        };
-        for aside in group.aside().places() {
-            let sets = aside
-                .summaries()
-                .inspect_err(|error| tracing::debug!(%error, "could not list the saved files"));
-            all.extend(
-                sets.into_iter()
-                    .flatten()
-                    .rev()
-                    .take(REPORTED_MAX)
-                    .map(|set| SavedSet {
-                        module: module.to_string(),
-                        directory: set.directory.display().to_string(),
-                        needs_review: set.needs_review,
-                        at_unix_ms: set.at_unix_ms,
-                    }),
-            );
-        }
+fn add_findings(report: &mut DiskReport, module: &str, group: &CopyGroup) {
+    let mut unknown = Vec::new();
+    for aside in group.aside().places() {
+        let sets = aside
+            .summaries()
+            .map_err(chain)
+            .or_unknown("the saved files", &mut unknown);
+        report
+            .saved_sets
+            .extend(sets.iter().rev().take(REPORTED_MAX).map(|set| SavedSet {
+                module: module.to_owned(),
+                directory: set.directory.display().to_string(),
+                needs_review: set.needs_review,
+                at_unix_ms: set.at_unix_ms,
+            }));
     }
-    all
-}
-
-fn inner_mounts(copies: &Copies) -> Vec<InnerMount> {
-    let (table, mut all) = (mountinfo::read("self").unwrap_or_default(), Vec::new());
-    for group in copies.values().filter_map(Weak::upgrade) {
-        for copy in group.copies() {
-            for (points, is_lost) in [
-                (copy.lost_volumes(), true),
-                (copy.unreplicated_mounts(&table), false),
-            ] {
-                all.extend(points.iter().take(REPORTED_MAX).map(|point| InnerMount {
-                    module: copy.module().to_owned(),
+    let table = mountinfo::read("self").or_unknown("the mounts", &mut unknown);
+    for copy in group.copies() {
+        let lost = copy
+            .lost_volumes()
+            .map_err(chain)
+            .or_unknown("for lost volumes", &mut unknown);
+        for (points, is_lost) in [(lost, true), (copy.unreplicated_mounts(&table), false)] {
+            report
+                .inner_mounts
+                .extend(points.iter().take(REPORTED_MAX).map(|point| InnerMount {
+                    module: module.to_owned(),
                     point: point.display().to_string(),
                     is_lost,
                 }));
-            }
         }
     }
-    all
+    report
+        .unknown
+        .extend(unknown.into_iter().map(|why| UnknownCheck {
+            module: module.to_owned(),
+            why,
+        }));
 }
 
 fn count(copies: &Copies, counted: &mut Counted) {

@@ -99,7 +99,7 @@ impl Cgroup {
 }
 
 #[expect(unsafe_code, reason = "tokio has no safe way to register a file")]
-fn register(events: File) -> io::Result<AsyncFd<File>> {
+pub(crate) fn register(events: File) -> io::Result<AsyncFd<File>> {
     // SAFETY: a `File` keeps its one descriptor open until it is dropped, and nothing here exchanges it.
     let registered = unsafe { AsyncFd::register_with_interest(events, Interest::PRIORITY) };
     registered.map_err(|error| error.into_parts().1)
