@@ -15,6 +15,46 @@ const OVERDUE_AFTER_MS: u64 = 3_600_000;
 #[serde(default)]
 pub struct Backups {
     pub modules: BTreeMap<u64, Backup>,
+    /// False if 0.3 wrote the document last.
+    is_complete: bool,
+}
+
+/// A copy of the schedules. 0.3 drops those of uninstalled modules, and the fields that it does not know, whenever it records a backup.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Schedules {
+    modules: BTreeMap<u64, Scheduled>,
+}
+
+impl JsonDocument for Schedules {
+    const NAME: &str = "backup-schedules";
+
+    fn prune(&mut self, _: &ClusterState) {}
+}
+
+impl Backups {
+    pub fn schedules(&self) -> Schedules {
+        let all = self
+            .modules
+            .iter()
+            .filter_map(|(key, it)| Some((*key, it.scheduled.clone()?)));
+        Schedules {
+            modules: all.collect(),
+        }
+    }
+
+    fn restore(&mut self, copy: Schedules) {
+        for (installation, kept) in copy.modules {
+            // A schedule that an operator has removed leaves its entry.
+            let backup = self.modules.entry(installation).or_insert_with(|| Backup {
+                scheduled: Some(kept.clone()),
+                ..Backup::default()
+            });
+            if let Some(same) = backup.scheduled.as_mut().filter(|it| it.job == kept.job) {
+                (same.module, same.directories) = (kept.module, kept.directories);
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -44,7 +84,7 @@ pub struct Scheduled {
     pub cron: String,
     /// A missed time stays due until a backup begins.
     pub due_unix_ms: u64,
-    /// The name of the module. Empty if a release before 0.4 wrote the document last.
+    /// The name of the module. Empty if 0.3 has scheduled the command.
     pub module: String,
     /// The directories that the module had when the command was scheduled.
     pub directories: Vec<String>,
@@ -65,6 +105,9 @@ impl JsonDocument for Backups {
     const NAME: &str = "backups";
 
     fn follow(&mut self, state: &ClusterState) {
+        if !std::mem::replace(&mut self.is_complete, true) {
+            self.restore(Schedules::of(state));
+        }
         for (installation, backup) in self.modules.clone() {
             let heir = state
                 .modules
@@ -232,6 +275,39 @@ mod tests {
             .modules
             .remove(&7)
             .unwrap()
+    }
+
+    #[test]
+    fn what_an_earlier_release_drops_is_restored_but_not_what_an_operator_removes() {
+        let read = |backups: &str| {
+            let copy = r#"{"modules":{"7":{"job":{"command":["restic"]},"cron":"0 2 * * *","module":"db","directories":["/old"]}}}"#;
+            let mut state = ClusterState::default();
+            for (name, text) in [("backups", backups), ("backup-schedules", copy)] {
+                let document = consensus::state::Document {
+                    version: 1,
+                    content: text.into(),
+                };
+                state.documents.insert(name.to_owned(), document);
+            }
+            Backup::of(&state, 7)
+                .scheduled
+                .map(|it| it.module + &it.directories.concat())
+        };
+        for (backups, restored) in [
+            (r#"{"modules":{}}"#, Some("db/old")),
+            (
+                r#"{"modules":{"7":{"scheduled":{"job":{"command":["restic"]}}}}}"#,
+                Some("db/old"),
+            ),
+            (
+                r#"{"modules":{"7":{"scheduled":{"job":{"command":["borg"]}}}}}"#,
+                Some(""),
+            ),
+            (r#"{"modules":{"7":{"scheduled":null}}}"#, None),
+            (r#"{"modules":{},"is_complete":true}"#, None),
+        ] {
+            assert_eq!(read(backups).as_deref(), restored, "{backups}");
+        }
     }
 
     #[test]
