@@ -302,7 +302,10 @@ impl Copy {
             calls: Arc::default(),
             owners: Arc::default(),
             volumes: Mutex::default(),
-            volume_record: lost_volumes::VolumeRecord::new(&config.state_dir),
+            volume_record: lost_volumes::VolumeRecord::new(
+                &config.state_dir,
+                mounted_note.with_extension("volumes"),
+            ),
             mounted_note,
             watch: Mutex::default(),
             current_use: Mutex::default(),

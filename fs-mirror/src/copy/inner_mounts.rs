@@ -112,7 +112,7 @@ impl Copy {
             }
         }
         // The status reports a failure.
-        let _ = self.lost_volumes();
+        let _ = self.record_volumes();
         self.volumes.lock().added.clear();
     }
 
@@ -122,18 +122,23 @@ impl Copy {
     }
 
     /// Records the operator's volumes on the mirror, and returns those that have vanished with an earlier mount. Blocks.
-    pub fn lost_volumes(&self) -> Result<Vec<PathBuf>, VolumeError> {
+    pub fn record_volumes(&self) -> Result<Vec<PathBuf>, VolumeError> {
         let is_named = |path: &Path| self.border.as_ref().is_some_and(|it| it.allows_mount(path));
-        let is_below_mirror = |path: &Path| error_of(self.root(), path) == Some(Errno::XDEV);
-        let lost = self.volume_record.update(
-            || self.manual_volumes(),
-            |it| is_named(it) || is_below_mirror(it),
-        )?;
+        let lost = self
+            .volume_record
+            .update(|| self.manual_volumes(), is_named)?;
         Ok(lost.iter().map(|it| self.directory.join(it)).collect())
     }
 
     fn manual_volumes(&self) -> std::io::Result<Mounted> {
-        let (table, known) = (mountinfo::read("self")?, self.volumes.lock());
+        let (table, known) = (mountinfo::read("self")?, self.volumes.lock().clone());
+        let preserved = table
+            .iter()
+            .filter(|it| is_persistent(it))
+            .filter_map(|it| it.point.strip_prefix(&self.directory).ok())
+            .filter(|it| error_of(self.root(), it) == Some(Errno::XDEV))
+            .map(Path::to_owned)
+            .collect();
         let is_manual = |point| {
             !known.of_scripts.contains(&point)
                 && known
@@ -147,7 +152,11 @@ impl Copy {
             .filter(|(mount, _)| is_persistent(mount) && is_manual(mount.point.clone()))
             .map(|(mount, path)| (path, mount.parent))
             .collect();
-        Ok(Mounted { volumes, ids })
+        Ok(Mounted {
+            volumes,
+            preserved,
+            ids,
+        })
     }
 
     /// The mount points of `table` in this directory, above or below the mirror, that the module does not name.

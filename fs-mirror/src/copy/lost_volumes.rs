@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use store::StateFile;
 
 use super::sealed::{self, SealedError};
 
@@ -22,6 +23,8 @@ type Points = BTreeSet<PathBuf>;
 pub(super) struct Mounted {
     /// Each volume, with the id of the mirror's mount.
     pub(super) volumes: BTreeMap<PathBuf, u64>,
+    /// The volumes in the real directory, which outlast the mirror but not a reboot.
+    pub(super) preserved: Points,
     /// The ids of all mounts.
     pub(super) ids: BTreeSet<u64>,
 }
@@ -29,8 +32,8 @@ pub(super) struct Mounted {
 /// Why it is unknown whether a volume was lost.
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
-    /// The kernel's table is unreadable.
-    #[error("read the mount table")]
+    /// The kernel's table or the list of preserved volumes is inaccessible.
+    #[error("list the volumes")]
     Table(#[from] io::Error),
     /// The file cannot be read or written.
     #[error(transparent)]
@@ -40,6 +43,8 @@ pub enum VolumeError {
 #[derive(Debug)]
 pub(super) struct VolumeRecord {
     state_dir: PathBuf,
+    /// Lists the preserved volumes until the next boot, so one that is listed and missing was unmounted by an operator.
+    preserved: StateFile,
     /// Those that were mounted at the last update.
     mounted: Mutex<BTreeMap<PathBuf, u64>>,
     /// Not under the lock, because fencing must not wait for the disk.
@@ -47,9 +52,10 @@ pub(super) struct VolumeRecord {
 }
 
 impl VolumeRecord {
-    pub(super) fn new(state_dir: &Path) -> VolumeRecord {
+    pub(super) fn new(state_dir: &Path, until_boot: PathBuf) -> VolumeRecord {
         VolumeRecord {
             state_dir: state_dir.to_owned(),
+            preserved: StateFile::new(until_boot),
             mounted: Mutex::default(),
             is_aborted: AtomicBool::new(false),
         }
@@ -81,18 +87,32 @@ impl VolumeRecord {
         {
             unmounted.clear();
         }
-        let bytes = sealed::read(&self.state_dir, FILE, MAGIC)?.unwrap_or_default();
-        let paths = bytes.split(|byte| *byte == 0).filter(|it| !it.is_empty());
-        let stored = Points::from_iter(paths.map(|it| OsStr::from_bytes(it).into()));
-        let mut all = &(&stored - &unmounted) | &mounted;
+        let preserved = decode(self.preserved.read()?);
+        let stored = decode(sealed::read(&self.state_dir, FILE, MAGIC)?);
+        let present = &mounted | &now.preserved;
+        let mut all = &(&stored - &(&unmounted | &preserved)) | &present;
         all.retain(|it| !is_settled(it));
         if all != stored {
-            let paths = Vec::from_iter(all.iter().map(|it| it.as_os_str().as_bytes()));
-            sealed::replace(&self.state_dir, FILE, MAGIC, &paths.join(&0))?;
+            sealed::replace(&self.state_dir, FILE, MAGIC, &encode(&all))?;
+        }
+        if preserved != now.preserved {
+            self.preserved.write(encode(&now.preserved))?;
         }
         *before = now.volumes;
-        Ok(&all - &mounted)
+        Ok(&all - &present)
     }
+}
+
+fn encode(points: &Points) -> Vec<u8> {
+    Vec::from_iter(points.iter().map(|it| it.as_os_str().as_bytes())).join(&0)
+}
+
+fn decode(bytes: Option<Vec<u8>>) -> Points {
+    let paths = bytes.iter().flat_map(|it| it.split(|byte| *byte == 0));
+    paths
+        .filter(|it| !it.is_empty())
+        .map(|it| OsStr::from_bytes(it).into())
+        .collect()
 }
 
 #[cfg(test)]
@@ -100,10 +120,33 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_preserved_volume_is_lost_only_by_a_reboot() {
+        let (state, wal) = (tempfile::tempdir().unwrap(), Points::from(["wal".into()]));
+        let lost = |boot: &str, preserved: Points| {
+            let record = VolumeRecord::new(state.path(), state.path().join(boot));
+            record
+                .update(
+                    || {
+                        Ok(Mounted {
+                            preserved,
+                            ..Mounted::default()
+                        })
+                    },
+                    |_| false,
+                )
+                .unwrap()
+        };
+        for preserved in [wal.clone(), Points::new(), wal.clone()] {
+            assert_eq!(lost("first", preserved), Points::new());
+        }
+        assert_eq!(lost("second", Points::new()), wal);
+    }
+
+    #[test]
     fn the_sample_opens_and_only_a_deliberate_unmount_ends_an_entry() {
         let state = tempfile::tempdir().unwrap();
         sealed::replace(state.path(), "volumes", b"SKVOLUM1", b"named\0wal").unwrap();
-        let record = VolumeRecord::new(state.path());
+        let record = VolumeRecord::new(state.path(), state.path().join("boot"));
         let lost = |mounted: &Points| {
             let volumes = mounted.iter().map(|it| (it.clone(), 7)).collect();
             record
@@ -112,6 +155,7 @@ mod tests {
                         Ok(Mounted {
                             volumes,
                             ids: [7].into(),
+                            ..Mounted::default()
                         })
                     },
                     |it| it.ends_with("named"),

@@ -87,7 +87,10 @@ pub(super) async fn keep_volumes_recorded(daemon: std::sync::Arc<Daemon>) {
         blocking(move || {
             for group in copies.values().filter_map(Weak::upgrade) {
                 // The status reports a failure.
-                group.copies().iter().for_each(|it| drop(it.lost_volumes()));
+                group
+                    .copies()
+                    .iter()
+                    .for_each(|it| drop(it.record_volumes()));
             }
         })
         .await;
@@ -142,10 +145,11 @@ fn room(directory: &Path, open: BorrowedFd<'_>) -> Option<(u64, Room)> {
 fn add_findings(report: &mut DiskReport, module: &str, group: &CopyGroup) {
     let mut unknown = Vec::new();
     for aside in group.aside().places() {
-        let sets = aside
+        let mut sets = aside
             .summaries()
             .map_err(chain)
             .or_unknown("the saved files", &mut unknown);
+        sets.sort_by_key(|it| it.needs_review);
         report
             .saved_sets
             .extend(sets.iter().rev().take(REPORTED_MAX).map(|set| SavedSet {
@@ -158,7 +162,7 @@ fn add_findings(report: &mut DiskReport, module: &str, group: &CopyGroup) {
     let table = mountinfo::read("self").or_unknown("the mounts", &mut unknown);
     for copy in group.copies() {
         let lost = copy
-            .lost_volumes()
+            .record_volumes()
             .map_err(chain)
             .or_unknown("for lost volumes", &mut unknown);
         for (points, is_lost) in [(lost, true), (copy.unreplicated_mounts(&table), false)] {
