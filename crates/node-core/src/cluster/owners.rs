@@ -31,6 +31,8 @@ pub struct OwnerRecord {
     recorded: Accounts,
     /// By server, the names that it has for other numbers of the files, or instead of the recorded ones.
     proposed: BTreeMap<u64, Accounts>,
+    /// By server, the numbers for which it has had the recorded name. If it has another name now, an operator may have reused the number.
+    confirmed: BTreeMap<u64, BTreeSet<(u32, Kind)>>,
 }
 
 /// Which of two servers has the right number for each account.
@@ -38,7 +40,7 @@ pub struct OwnerRecord {
 pub struct Verdict {
     /// For each server, the recorded accounts that only it has.
     pub right: [Names; 2],
-    /// For each server, its names of the numbers that are not recorded and that the other one names differently.
+    /// For each server, its names of the numbers that the other one names differently, and that are not recorded or were reused.
     pub undecided: [Names; 2],
 }
 
@@ -51,15 +53,16 @@ impl JsonDocument for Owners {
                 .modules
                 .values()
                 .find(|it| it.installation == *installation);
-            record.proposed.retain(|server, _| {
-                mirror.is_some_and(|it| it.servers.contains(&ServerId(*server)))
-            });
+            let is_host =
+                |server: &u64| mirror.is_some_and(|it| it.servers.contains(&ServerId(*server)));
+            record.proposed.retain(|it, _| is_host(it));
+            record.confirmed.retain(|it, _| is_host(it));
             mirror.is_some()
         });
     }
 }
 
-/// Those of a survey that have a name.
+/// The accounts of a survey that have a name.
 pub fn accounts_of(owners: &[Owner]) -> Accounts {
     let account = |it: &Owner| {
         (
@@ -97,6 +100,12 @@ impl OwnerRecord {
                 self.recorded.insert(agreed);
             }
         }
+        for (number, kind, _) in found.intersection(&self.recorded) {
+            self.confirmed
+                .entry(server.0)
+                .or_default()
+                .insert((*number, *kind));
+        }
         self.proposed.insert(server.0, found.clone());
         self.proposed.retain(|_, accounts| {
             accounts.retain(|it| !self.recorded.contains(it));
@@ -105,7 +114,7 @@ impl OwnerRecord {
     }
 
     /// `found` is as in [`OwnerRecord::report`], for each server.
-    pub fn judge(&self, found: [&Accounts; 2]) -> Verdict {
+    pub fn judge(&self, servers: [ServerId; 2], found: [&Accounts; 2]) -> Verdict {
         let mut verdict = Verdict::default();
         for (side, (own, other)) in [(found[0], found[1]), (found[1], found[0])]
             .into_iter()
@@ -113,9 +122,16 @@ impl OwnerRecord {
         {
             for account @ (number, kind, name) in own.difference(other) {
                 let rival = other.iter().find(|it| (it.0, it.1) == (*number, *kind));
-                if self.recorded.contains(account) {
+                let is_recorded = self.recorded.contains(account);
+                let deviant = servers[if is_recorded { 1 - side } else { side }];
+                let is_reused = rival.is_some()
+                    && self
+                        .confirmed
+                        .get(&deviant.0)
+                        .is_some_and(|it| it.contains(&(*number, *kind)));
+                if is_recorded && !is_reused {
                     verdict.right[side].insert((*kind, name.clone()));
-                } else if rival.is_some_and(|it| !self.recorded.contains(it)) {
+                } else if is_reused || rival.is_some_and(|it| !self.recorded.contains(it)) {
                     verdict.undecided[side].insert((*kind, name.clone()));
                 }
             }
@@ -149,7 +165,7 @@ mod tests {
         let (mut record, both) = (OwnerRecord::default(), names(&["payroll", "sales"]));
         record.report(ServerId(2), &users(&[]), &second);
         assert_eq!(
-            record.judge([&first, &second]),
+            record.judge([1, 2].map(ServerId), [&first, &second]),
             Verdict {
                 undecided: [both.clone(), both.clone()],
                 ..Verdict::default()
@@ -158,7 +174,7 @@ mod tests {
         record.report(ServerId(1), &first, &first);
         record.report(ServerId(2), &second, &second);
         assert_eq!(
-            record.judge([&second, &first]),
+            record.judge([2, 1].map(ServerId), [&second, &first]),
             Verdict {
                 right: [names(&[]), both],
                 ..Verdict::default()
@@ -174,11 +190,22 @@ mod tests {
         record.report(ServerId(1), &renamed, &renamed);
         assert_eq!(record.recorded, users(&[(1000, "sales")]));
         record.report(ServerId(2), &users(&[]), &renamed);
+        assert_eq!((record.recorded, record.proposed.len()), (renamed, 0));
+    }
+
+    #[test]
+    fn a_number_that_one_server_has_reused_is_undecided() {
+        let (former, reused) = (users(&[(1000, "sales")]), users(&[(1000, "shop")]));
+        let mut record = OwnerRecord::default();
+        for (server, found) in [(1, &former), (2, &former), (1, &reused)] {
+            record.report(ServerId(server), found, found);
+        }
+        let undecided = [names(&["shop"]), names(&["sales"])];
         assert_eq!(
-            record,
-            OwnerRecord {
-                recorded: renamed,
-                ..OwnerRecord::default()
+            record.judge([1, 2].map(ServerId), [&reused, &former]),
+            Verdict {
+                undecided,
+                ..Verdict::default()
             }
         );
     }

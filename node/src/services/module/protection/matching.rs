@@ -49,7 +49,7 @@ pub(super) async fn run(
     let Verdict {
         right: [right, right_on_target],
         undecided: [undecided, _],
-    } = owners.judge(found.each_ref());
+    } = owners.judge(servers, found.each_ref());
     if request.from.is_empty() && !undecided.is_empty() {
         let why = format!(
             "the servers have different accounts for the numbers of {}, and it is not recorded which of them owns the files",
