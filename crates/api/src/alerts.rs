@@ -138,8 +138,8 @@ kinds! {
         en "packages were updated on a standby, and their changes have not reached the data of {module}: {names}"
         fr "des paquets ont été mis à jour sur un serveur de secours, et leurs modifications n'ont pas atteint les données de {module} : {names}"
     FilesReplaced "files_replaced" Warning
-        en "{member} had files of {module} that are not served; they are saved there in {names}"
-        fr "{member} avait des fichiers de {module} qui ne sont pas servis ; ils y sont sauvegardés dans {names}"
+        en "files of {module} on {member} differed from the primary, and were saved in {names}"
+        fr "des fichiers de {module} sur {member} différaient du primaire, et ont été sauvegardés dans {names}"
     NotReady "not_ready" Warning
         en "{module} is not ready on {member}: {detail}"
         fr "{module} n'est pas prêt sur {member} : {detail:en}"

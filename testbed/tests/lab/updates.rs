@@ -56,6 +56,12 @@ impl Site {
         );
     }
 
+    /// Builds `shop-NAME.deb`, the package NAME with one script.
+    fn build(&self, server: &str, name: &str, script: &str, line: &str) {
+        self.shell(server, &format!(r#"mkdir -p {name}/DEBIAN; sed 's/^Package: shop/Package: {name}/' build/1/DEBIAN/control >{name}/DEBIAN/control
+            printf '%s\n' '#!/bin/sh -e' "cd $PWD" '{line}' | install /dev/stdin {name}/DEBIAN/{script}; dpkg-deb -b {name} shop-{name}.deb"#));
+    }
+
     fn record(&self, server: &str) -> String {
         let root = self.arena.lab().root(server);
         format!("{}/var/lib/sidekick/package-updates.json", root.display())
@@ -181,7 +187,7 @@ fn the_scripts_run_once_and_from_the_version_of_the_data() {
     site.update("s2", "3");
     site.until("s2", &format!(r#"grep '"from":"2"' {}"#, site.record("s2")));
     site.run("module swap web --wait 30");
-    site.shell("s2", "mkdir -p other/DEBIAN; sed s/shop/other/ build/1/DEBIAN/control >other/DEBIAN/control; cp /bin/false other/DEBIAN/postinst; dpkg-deb -b other shop-other.deb");
+    site.build("s2", "other", "postinst", "false");
     site.shell(
         "s2",
         &format!("{} || rm configured", site.dpkg("s2", "other")),
@@ -228,10 +234,8 @@ fn a_version_that_never_met_the_data_does_not_clear_the_alert() {
 #[ignore = "needs a lab"]
 fn a_package_that_is_installed_just_after_a_failover_is_converted_once() {
     let mut site = Site::with_shop();
-    site.shell("s2", r#"mkdir -p other/DEBIAN; sed s/shop/other/ build/1/DEBIAN/control >other/DEBIAN/control
-        printf '%s\n' '#!/bin/sh' "cd $PWD; touch waiting" 'while grep -q "overlay sidekick" /proc/self/mountinfo || ! touch web; do sleep 0.01; done' |
-            install /dev/stdin other/DEBIAN/preinst; dpkg-deb -b other other.deb"#);
-    let both = site.dpkg("s2", "2").replace(" -i ", " -i other.deb ");
+    site.build("s2", "other", "preinst", r#"touch waiting; while grep -q "overlay sidekick" /proc/self/mountinfo || ! touch web; do sleep 0.01; done"#);
+    let both = site.dpkg("s2", "2").replace(" -i ", " -i shop-other.deb ");
     site.shell("s2", &format!("({both}) >/dev/null 2>&1 &"));
     site.until("s2", "test -e waiting");
     site.arena.lab_mut().power_cut("s1").unwrap();
@@ -244,4 +248,17 @@ fn a_package_that_is_installed_just_after_a_failover_is_converted_once() {
         site.shell("s2", "cat configured web/orders.v2"),
         ">1\n1>2\nfirst\n"
     );
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_removal_by_an_unknown_package_is_reported() {
+    let site = Site::with_shop();
+    site.build("s2", "other", "postinst", "rm web/orders.v1");
+    site.update("s2", "other");
+    site.discard_replaced(
+        "s2",
+        "pwd | grep '/9000001$'; grep -x orders.v1 update/sidekick-changed-paths",
+    );
+    site.has_version("s1", 1, "first");
 }

@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write as _};
 use std::ops::ControlFlow;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
@@ -22,6 +22,8 @@ use crate::{Copy, Epoch};
 
 /// The writable directory of a layer.
 pub(crate) const UPPER: &str = "upper";
+/// In a saved layer, lists the paths that were changed without new content.
+const CHANGES: &str = "sidekick-changed-paths";
 /// Other sets are numbered by epoch. They must not share a number with an update, which an operator discards without reading it.
 const FIRST_SET: u64 = 9_000_001;
 
@@ -96,6 +98,9 @@ impl Copy {
         };
         if let Some((target, set)) = target.zip(target.and_then(Path::parent)) {
             let (upper, mut has_content) = (layer.join(UPPER), false);
+            if needs_review {
+                self.list_changes_without_content(&upper)?;
+            }
             self.any_in_layer(&upper, |path, is_directory, difference| {
                 has_content |= difference == Difference::Content;
                 if difference != Difference::Content && !is_directory {
@@ -115,6 +120,26 @@ impl Copy {
             }
         }
         self.remove_layer(&layer)
+    }
+
+    /// Adds the file [`CHANGES`], because a removal, another owner or an empty directory leaves nothing else to review.
+    fn list_changes_without_content(&self, upper: &Path) -> io::Result<()> {
+        self.any_in_layer(upper, |path, is_directory, difference| {
+            if difference == Difference::Metadata
+                || is_directory && difference == Difference::Content
+            {
+                let flags = OFlags::WRONLY
+                    | OFlags::CREATE
+                    | OFlags::APPEND
+                    | OFlags::NOFOLLOW
+                    | OFlags::NONBLOCK
+                    | OFlags::CLOEXEC;
+                let list = rustix::fs::open(upper.join(CHANGES), flags, Mode::RUSR | Mode::WUSR)?;
+                writeln!(File::from(list), "{}", path.display())?;
+            }
+            Ok(false)
+        })
+        .map(drop)
     }
 
     /// Visits each path of the layer, with whether it is a directory, until `visit` returns true.
