@@ -89,6 +89,8 @@ pub struct Pending {
     pub was_primary: bool,
     /// dpkg has converted the real data, so only the files are missing.
     pub is_converted: bool,
+    /// `prerm` and `preinst` have run on the real data. A second run could overwrite their backup with half-converted files.
+    is_prepared: bool,
     /// The paths of earlier versions.
     former_files: BTreeSet<PathBuf>,
     /// Each directory, and where the files that this version wrote to it are saved.
@@ -259,6 +261,21 @@ fn belongs_to_module(
 }
 
 impl ModuleUpdates {
+    /// The version of `package` that this server knows the data to have, and whether its files are there too. `installed` is its own
+    /// version, if no other server can have changed the data.
+    pub fn data_version<'a>(
+        &'a self,
+        package: &str,
+        installed: Option<&'a String>,
+    ) -> Option<(&'a String, bool)> {
+        let applied = self.applied.get(package);
+        match self.pending.get(package) {
+            Some(pending) if pending.is_converted => Some((&pending.to, false)),
+            Some(_) => Some((applied?, true)),
+            None => Some((installed.or(applied)?, true)),
+        }
+    }
+
     /// Adds the result of a run. `missed` is `None` if the data lacks nothing that the run wrote, and otherwise lists what was saved.
     pub fn record(
         &mut self,
@@ -275,7 +292,7 @@ impl ModuleUpdates {
                 if std::mem::take(&mut pending.is_converted) {
                     pending.from = pending.to.clone();
                 }
-                (pending.to, pending.saved) = (update.to, Vec::new());
+                (pending.to, pending.saved, pending.is_prepared) = (update.to, Vec::new(), false);
             }
             pending.is_converted |= update.is_converted && update.from == pending.from;
             pending.former_files.extend(update.former_files);
@@ -312,6 +329,19 @@ mod tests {
         assert_eq!(module.pending, update("1", "3"));
         module.record(update("3", "1"), Some(&[]));
         assert!(module.pending.is_empty());
+    }
+
+    #[test]
+    fn a_conversion_counts_for_the_data_while_its_files_are_pending() {
+        let (mut module, installed) = (ModuleUpdates::default(), "2".to_owned());
+        assert_eq!(
+            module.data_version("shop", Some(&installed)),
+            Some((&installed, true))
+        );
+        module.record(update("1", "2"), Some(&[]));
+        assert_eq!(module.data_version("shop", Some(&installed)), None);
+        module.pending.get_mut("shop").unwrap().is_converted = true;
+        assert_eq!(module.data_version("shop", None), Some((&installed, false)));
     }
 
     #[test]

@@ -157,7 +157,6 @@ fn a_script_that_began_on_the_overlay_never_reaches_the_data() {
     site.arena.lab_mut().power_cut("s1").unwrap();
     site.wait_served_by("s2");
     site.shell("s2", "rm hold killed");
-    site.wait_for(&[INCOMPLETE]);
     site.shell(
         "s2",
         "test -e web/orders.v1; skcli module finish-update web",
@@ -261,4 +260,44 @@ fn a_removal_by_an_unknown_package_is_reported() {
         "pwd | grep '/9000001$'; grep -x orders.v1 update/sidekick-changed-paths",
     );
     site.has_version("s1", 1, "first");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_rolling_downgrade_reaches_the_data_after_a_directory_is_removed() {
+    let site = Site::with_shop();
+    for server in ["s1", "s2"] {
+        site.update(server, "2");
+        site.shell(server, "mkdir reports");
+    }
+    site.run(&site.configure(&["web", "reports"]));
+    site.wait_for(&[]);
+    site.update("s2", "1");
+    site.run(&site.configure(&["web"]));
+    site.until("s2", "skcli module swap web --wait 30");
+    site.wait_for(&[INCOMPLETE]);
+    site.shell("s2", "skcli module finish-update web; grep -x 1 web/plugin");
+    site.wait_for(&[]);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn scripts_run_in_the_order_of_dependencies_and_only_the_failed_one_is_repeated() {
+    let site = Site::with_shop();
+    site.build("s2", "addon", "preinst", "echo preinst >>configured");
+    site.build(
+        "s2",
+        "addon",
+        "postinst",
+        "[ ! -e broken ]; echo postinst >>configured",
+    );
+    site.shell("s2", "echo 'Depends: shop (>= 2)' >>addon/DEBIAN/control; mkdir -p addon$PWD/web; touch addon$PWD/web/addon; dpkg-deb -b addon shop-addon.deb");
+    site.update("s2", "2");
+    site.update("s2", "addon");
+    site.run("module swap web --wait 30");
+    site.shell("s2", "mv configured broken; skcli module finish-update web 2>&1 | grep 'postinst failed'; rm broken; skcli module finish-update web");
+    assert_eq!(
+        site.shell("s2", "cat configured"),
+        "preinst\n1>2\npostinst\n"
+    );
 }

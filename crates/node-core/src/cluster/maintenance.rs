@@ -85,6 +85,8 @@ pub struct PendingUpdate {
     pub server: u64,
     pub package: String,
     pub version: String,
+    /// The version before it, which is the higher one after a downgrade.
+    pub former_version: String,
     /// The other server has applied this version or a later one to the data.
     pub is_superseded: bool,
     /// The version that the other server knows the data to have.

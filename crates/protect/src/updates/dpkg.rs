@@ -40,7 +40,7 @@ pub fn has_reached(version: &str, wanted: &str) -> bool {
 pub struct Dpkg(PathBuf);
 
 impl Dpkg {
-    /// That below the root directory of the daemon.
+    /// The database below the root directory of the daemon.
     pub fn of(root: &Path) -> Dpkg {
         Dpkg(root.join("var/lib/dpkg"))
     }
@@ -182,19 +182,55 @@ impl Dpkg {
         )
     }
 
-    /// True while a script runs whose package has a path in one of the `directories`, or names one.
-    pub fn runs_script_for(&self, directories: &[PathBuf]) -> bool {
+    /// True while a script runs whose package is `named` by a module, or concerns its `directories`.
+    pub fn runs_script_for(&self, named: &BTreeSet<String>, directories: &[PathBuf]) -> bool {
         tree::children(Path::new("/proc")).iter().any(|process| {
             let environment = fs::read(process.join("environ")).unwrap_or_default();
             let environment = String::from_utf8_lossy(&environment);
-            environment
-                .split('\0')
-                .find_map(|it| it.strip_prefix("DPKG_MAINTSCRIPT_PACKAGE="))
-                .is_some_and(|it| self.concerns(it, directories))
+            let variable = |prefix| {
+                environment
+                    .split('\0')
+                    .find_map(|it| it.strip_prefix(prefix))
+            };
+            let script =
+                variable("DPKG_MAINTSCRIPT_PACKAGE=").zip(variable("DPKG_MAINTSCRIPT_ARCH="));
+            script.is_some_and(|(name, architecture)| {
+                [name, &format!("{name}:{architecture}")]
+                    .iter()
+                    .any(|it| super::belongs_to_module(self, it, named, directories))
+            })
         })
     }
 
-    /// Kills a running dpkg with all its descendants, and returns true if there was one. If it lived, it would undo the failed script by others.
+    /// Sorts `packages` so that each follows those that it depends on, directly or through others.
+    pub(super) fn in_dependency_order<'a>(
+        &self,
+        packages: impl Iterator<Item = &'a String>,
+    ) -> Result<Vec<&'a String>> {
+        const FORMAT: &str = "${Package},${Pre-Depends},${Depends}\n";
+        let listed = run(&mut self.command("dpkg-query", &["--show", "--showformat", FORMAT]))?;
+        let needs = BTreeMap::from_iter(listed.lines().filter_map(|it| it.split_once(',')));
+        let mut sorted = Vec::from_iter(packages);
+        // A package needs all that its dependencies need, and itself.
+        sorted.sort_by_cached_key(|package| {
+            let (mut needed, mut open) = (BTreeSet::new(), vec![package.as_str()]);
+            while let Some(entry) = open.pop() {
+                let name = entry.trim().split([' ', ':']).next().unwrap_or_default();
+                if needed.insert(name) {
+                    open.extend(
+                        needs
+                            .get(name)
+                            .into_iter()
+                            .flat_map(|it| it.split([',', '|'])),
+                    );
+                }
+            }
+            needed.len()
+        });
+        Ok(sorted)
+    }
+
+    /// Kills a running dpkg with all its descendants, and returns true if there was one. A surviving dpkg would run its rollback scripts.
     pub fn kill(&self) -> bool {
         // Between two calls of dpkg, apt holds only the second lock.
         let holder = ["lock", "lock-frontend"].iter().find_map(|name| {

@@ -6,15 +6,19 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use super::{Dpkg, Pending, Updates, has_reached};
 use crate::error::{Context as _, Error, Result};
 use crate::program::{command, run};
 use crate::tree;
 
+/// Longer than the daemon waits for a copy before it evaluates a run of dpkg.
+const EVALUATION_MAX: Duration = Duration::from_secs(70);
+
 /// Applies the pending updates of `module`, and returns a line for each. It can be repeated after a failure.
 pub fn finish(root: &Path, module: &str, is_dry_run: bool) -> Result<Vec<String>> {
-    let (dpkg, mut updates) = (Dpkg::of(root), Updates::read(root)?);
+    let (dpkg, mut updates) = (Dpkg::of(root), read_evaluated(root)?);
     let own = updates.modules.remove(module).unwrap_or_default();
     let lines = Vec::from_iter(own.pending.iter().map(|(name, it)| {
         format!(
@@ -36,15 +40,19 @@ pub fn finish(root: &Path, module: &str, is_dry_run: bool) -> Result<Vec<String>
             .is_none_or(|it| it.version != pending.to)
         {
             return Err(Error::new(
-                format!("{name} has just changed again"),
+                format!(
+                    "the pending update is for {name} {}, which is no longer installed",
+                    pending.to
+                ),
                 "repeat the command in a few seconds",
             ));
         }
         require_files(&dpkg, name, pending, &own.directories)?;
     }
-    for (name, pending) in &own.pending {
-        let Pending { from, to, .. } = pending;
-        if pending.is_converted {
+    let order = dpkg.in_dependency_order(own.pending.keys())?;
+    for &name in &order {
+        let pending @ Pending { from, to, .. } = &own.pending[name];
+        if pending.is_converted || pending.is_prepared {
             // No script may run again.
         } else if from.is_empty() {
             dpkg.run_script(name, "preinst", &["install"])?;
@@ -52,6 +60,13 @@ pub fn finish(root: &Path, module: &str, is_dry_run: bool) -> Result<Vec<String>
             dpkg.run_script(name, "prerm", &["upgrade", to])?;
             dpkg.run_script(name, "preinst", &["upgrade", from, to])?;
         }
+        Updates::edit(root, |all| {
+            let now = all.modules.entry(module.to_owned()).or_default();
+            now.pending
+                .entry(name.clone())
+                .and_modify(|it| it.is_prepared = true);
+            Ok(())
+        })?;
         install_files(&dpkg, name, pending, &own.directories)?;
     }
     // Each success is recorded at once, because a second conversion could damage the data.
@@ -69,8 +84,8 @@ pub fn finish(root: &Path, module: &str, is_dry_run: bool) -> Result<Vec<String>
             Ok(())
         })
     };
-    for (name, pending) in &own.pending {
-        let configured = &installed[name].configured;
+    for name in order {
+        let (pending, configured) = (&own.pending[name], &installed[name].configured);
         if !pending.is_converted
             && (*configured == pending.to || !has_reached(&pending.from, configured))
         {
@@ -89,6 +104,26 @@ pub fn finish(root: &Path, module: &str, is_dry_run: bool) -> Result<Vec<String>
         }
     }
     configured.map(|()| lines)
+}
+
+/// Waits for the daemon to evaluate the last run of dpkg, because its updates are not pending before that.
+fn read_evaluated(root: &Path) -> Result<Updates> {
+    let (mut updates, began) = (Updates::read(root)?, Instant::now());
+    if updates.run.is_some() {
+        // This fails while the run continues.
+        Dpkg::of(root).lock()?;
+    }
+    while updates.run.is_some() {
+        if began.elapsed() > EVALUATION_MAX {
+            return Err(Error::new(
+                "the daemon has not evaluated the last run of dpkg",
+                "skcli status",
+            ));
+        }
+        std::thread::sleep(Duration::from_millis(100));
+        updates = Updates::read(root)?;
+    }
+    Ok(updates)
 }
 
 /// The mount of each directory. Fails unless this server is the primary.
@@ -139,7 +174,7 @@ fn require_files(
     match outdated.find(|it| tree::is_below(it, directories) && pending.saved_file(it).is_none()) {
         Some(path) => Err(Error::new(
             format!(
-                "{} is not that of {name} {}, and that version of it is not saved here",
+                "{} does not match {name} {}, and no saved copy exists",
                 path.display(),
                 pending.to
             ),

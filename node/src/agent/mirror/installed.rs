@@ -222,6 +222,7 @@ pub(super) async fn open_copy(
         configuration.rfs.directories.clone(),
     );
     let root = member.paths.root().to_owned();
+    let packages = configuration.matching.packages.clone();
     let owners_assigned = Arc::clone(&member.owners_assigned);
     let module_dir = member.module_dir(&record.name)?;
     let replicated = Vec::from_iter(
@@ -239,7 +240,7 @@ pub(super) async fn open_copy(
             &replicated,
         )?);
         // The previous daemon may have died during an update.
-        super::copy::overlay::interrupt_update(&root, &copy);
+        super::copy::overlay::interrupt_update(&root, &copy, &packages);
         for copy in copy.copies() {
             let assigned = Arc::clone(&owners_assigned);
             copy.owners.on_new(move || assigned.notify_one());

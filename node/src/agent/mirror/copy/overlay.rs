@@ -1,6 +1,7 @@
 //! Lets package scripts write to the directories of a standby while the package manager runs. The copy stays unchanged, and
 //! `services/module/maintenance/updates.rs` evaluates the writes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use consensus::state::ModuleName;
@@ -57,6 +58,7 @@ pub(crate) async fn before_first_write(
     member: &Member,
     module: &ModuleName,
     copies: &Arc<CopyGroup>,
+    packages: BTreeSet<String>,
 ) -> Arc<OnData> {
     let (on_data, root) = (
         member.updates.set_on_data(module),
@@ -65,18 +67,23 @@ pub(crate) async fn before_first_write(
     if !copies.copies().is_empty() && is_updating_packages(&root) {
         // A script may have started on the cover.
         let copies = Arc::clone(copies);
-        blocking(move || interrupt_update(&root, &copies)).await;
+        blocking(move || interrupt_update(&root, &copies, &packages)).await;
         member.updates.observe().await;
     }
     on_data
 }
 
 /// Call it before the paths lead to the real data. A script that has copied a file on the overlay would otherwise remove the original.
-pub(crate) fn interrupt_update(root: &std::path::Path, copies: &CopyGroup) {
+pub(crate) fn interrupt_update(
+    root: &std::path::Path,
+    copies: &CopyGroup,
+    packages: &BTreeSet<String>,
+) {
     let dpkg = Dpkg::of(root);
     let is_affected = |copy: &Copy| {
         copy.is_overlay_written()
-            || copy.layer().is_some() && dpkg.runs_script_for(&[copy.directory().to_owned()])
+            || copy.layer().is_some()
+                && dpkg.runs_script_for(packages, &[copy.directory().to_owned()])
     };
     if is_updating_packages(root)
         && let Some(copy) = copies.copies().iter().find(|it| is_affected(it))

@@ -49,6 +49,8 @@ pub(crate) struct PrimaryParts {
     pub module: ModuleName,
     /// The copy to mount.
     pub copy: Arc<CopyGroup>,
+    /// The packages of `<match>`.
+    pub packages: std::collections::BTreeSet<String>,
     /// Names the LAN of replication.
     pub tuning: MirrorTuning,
     /// The note of a proposed addition.
@@ -178,7 +180,9 @@ impl PrimaryRole {
             adjusted: Notify::new(),
             adjusting: Mutex::default(),
         });
-        let on_data = overlay::before_first_write(&parts.member, &parts.module, &parts.copy).await;
+        let on_data =
+            overlay::before_first_write(&parts.member, &parts.module, &parts.copy, parts.packages)
+                .await;
         // Set the gate now, because the task below may start after the first request.
         lease_gate.adjust(&lease);
         let lan_failover = LanFailover {

@@ -217,6 +217,7 @@ impl MirrorAgent {
         if let Role::Secondary(secondary) = std::mem::replace(&mut self.role, Role::Nothing) {
             let was_covered = !secondary.has_lost_mount();
             let is_leaving = self.is_leaving_a_primary();
+            let packages = self.installed.configuration.matching.packages.clone();
             let (paths, copy) = (
                 self.cx.member.paths.clone(),
                 Arc::clone(&self.installed.copy),
@@ -225,7 +226,11 @@ impl MirrorAgent {
                 if is_leaving {
                     secondary.take_leave();
                 }
-                crate::agent::mirror::copy::overlay::interrupt_update(paths.root(), &copy);
+                crate::agent::mirror::copy::overlay::interrupt_update(
+                    paths.root(),
+                    &copy,
+                    &packages,
+                );
                 secondary.stop()
             })
             .await?;
@@ -256,6 +261,7 @@ impl MirrorAgent {
             module: self.cx.module.clone(),
             copy: Arc::clone(&self.installed.copy),
             tuning: self.installed.tuning.clone(),
+            packages: self.installed.configuration.matching.packages.clone(),
             addition: Arc::clone(&self.installed.addition),
             disk_failure: self.health.disk_failure().clone(),
             is_first_tenure,

@@ -45,6 +45,8 @@ struct State {
     has_work: bool,
     /// This daemon has observed the targets before.
     has_observed: bool,
+    /// dpkg has started, and its run does not exist yet.
+    awaits_run: bool,
     /// The installed packages, until dpkg runs again.
     packages: Option<Arc<Packages>>,
     /// The run while the file cannot be written, because the former versions cannot be determined later.
@@ -57,6 +59,7 @@ impl Tracker {
             busy_at: Instant::now(),
             has_work: true,
             has_observed: false,
+            awaits_run: false,
             packages: None,
             unwritten: None,
         };
@@ -169,7 +172,8 @@ impl Tracker {
                 .map(PathBuf::from),
         );
         let has_restarted = !std::mem::replace(&mut state.has_observed, true);
-        let starts = is_active == Some(true) && !targets.is_empty();
+        state.awaits_run = (state.awaits_run || is_active == Some(true)) && !targets.is_empty();
+        let starts = state.awaits_run;
         let unwritten = state.unwritten.clone();
         let (known, run) = blocking(move || {
             let known = Updates::read(&root);
@@ -189,7 +193,7 @@ impl Tracker {
             run.observe(targets, blocking(move || dpkg.packages()).await?);
         }
         run.is_active = is_active.unwrap_or(run.is_active);
-        state.unwritten = Some(run.clone());
+        (state.unwritten, state.awaits_run) = (Some(run.clone()), false);
         let written = edit(member, |all| all.run = Some(run)).await?;
         state.unwritten = None;
         Ok(written)
@@ -275,6 +279,8 @@ impl Tracker {
                     own.applied
                         .insert(name.clone(), packages[name].configured.clone());
                 }
+                // The other server decides what the data has from now on.
+                own.applied.retain(|name, _| !updated.contains_key(name));
                 own.record(applied, None);
                 own.record(updated, has_missed.then_some(&saved));
                 own.pending.retain(|name, _| packages.contains_key(name));

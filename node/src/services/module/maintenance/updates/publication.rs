@@ -26,10 +26,18 @@ pub(super) async fn follow_cluster(
     if published.is_empty() {
         return Ok(());
     }
-    let primary_modules = primary_modules(member);
+    let (primary_modules, state) = (primary_modules(member), member.state());
     edit(member, move |all| {
         for entry in published {
-            let pending = &mut all.modules.entry(entry.module.clone()).or_default().pending;
+            let known = all.modules.entry(entry.module.clone()).or_default();
+            if let Some(mirror) = state
+                .modules
+                .values()
+                .find(|it| it.name.as_str() == entry.module)
+            {
+                known.directories = mirror.directories.iter().map(Into::into).collect();
+            }
+            let pending = &mut known.pending;
             let Some(own) = pending
                 .get_mut(&entry.package)
                 .filter(|it| it.to == entry.version)
@@ -39,6 +47,8 @@ pub(super) async fn follow_cluster(
             own.was_primary |= primary_modules.contains(&entry.module);
             if entry.is_superseded {
                 pending.remove(&entry.package);
+            } else if entry.data_version.as_ref() == Some(&own.to) {
+                own.is_converted = true;
             } else if let Some(version) = entry.data_version.filter(|it| has_reached(it, &own.from))
             {
                 own.from = version;
@@ -68,6 +78,7 @@ pub(super) async fn publish(
                     server: me,
                     package: package.clone(),
                     version: pending.to.clone(),
+                    former_version: pending.from.clone(),
                     was_primary: pending.was_primary,
                     ..PendingUpdate::default()
                 }),
@@ -82,17 +93,20 @@ pub(super) async fn publish(
                 .get(&entry.module)
                 .cloned()
                 .unwrap_or_default();
-            let is_only_primary = primary_modules.contains(&entry.module)
-                && !entry.was_primary
-                && !known.pending.contains_key(&entry.package);
-            let installed = packages.get(&entry.package).filter(|_| is_only_primary);
-            let version = installed
-                .map(|it| &it.configured)
-                .or(known.applied.get(&entry.package));
-            if let Some(version) = version.filter(|it| Some(*it) != entry.data_version.as_ref()) {
-                entry.is_superseded = has_reached(version, &entry.version);
-                entry.data_version = Some(version.clone());
-            }
+            let is_only_primary = primary_modules.contains(&entry.module) && !entry.was_primary;
+            let installed = packages
+                .get(&entry.package)
+                .filter(|_| is_only_primary)
+                .map(|it| &it.configured);
+            let Some((version, has_files)) = known.data_version(&entry.package, installed) else {
+                continue;
+            };
+            // Each comparison runs dpkg.
+            let is_new = entry.data_version.replace(version.clone()).as_ref() != Some(version);
+            let is_beyond = is_new
+                && has_reached(version, &entry.version)
+                && has_reached(&entry.version, &entry.former_version);
+            entry.is_superseded = has_files && (*version == entry.version || is_beyond);
         }
         others
     })
