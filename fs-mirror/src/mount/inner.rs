@@ -81,7 +81,8 @@ pub(crate) fn move_below(point: &Path, target: OwnedFd) -> io::Result<()> {
     let mut bind = Command::new("mount");
     bind.args(["--no-mtab", "--no-canonicalize", "--bind"])
         .arg(point)
-        .arg("/proc/self/fd/0")
+        // The `mount` of util-linux 2.41 does not follow a link at the end of its target.
+        .arg("/proc/self/fd/0/.")
         .stdin(target);
     program::run(&mut bind, DONE_WITHIN)?;
     detach(point)

@@ -84,6 +84,12 @@ fn a_rolling_update_and_a_match_keep_data_and_owners() {
     pair.run("s2", "skcli status || true; skcli module finish-update shop; grep 2 /var/lib/shop/plugin; grep s1 /var/lib/shop/orders.v2");
     pair.wait_healthy();
 
+    pair.run("s2", r#"cd /root; mkdir /srv/log /var/lib/shop/log; mount --bind /srv/log /var/lib/shop/log; echo new >/srv/log/row
+        skcli module config shop --export shop; sed -i 's|</rfs>|<replicated dir="/var/lib/shop/log"/>&|' shop/conf/userconfig.xml
+        skcli module config shop shop"#);
+    pair.wait_healthy();
+    pair.run("s1", "grep new /var/lib/shop/log/row");
+
     pair.run("s1", "useradd -u 3001 sales; useradd -u 3002 payroll");
     pair.run("s2", "useradd -u 3001 payroll; useradd -u 3002 sales
         for it in payroll sales; do install -o $it -g $it -m 600 /etc/hostname /var/lib/shop/$it; done; systemctl restart sidekick");
