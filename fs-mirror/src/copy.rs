@@ -64,7 +64,7 @@ pub use inner_mounts::MountInside;
 pub(crate) use inode_key::InodeKey;
 pub(crate) use local_files::Border;
 pub use local_files::LocalFiles;
-pub use lost_volumes::VolumeError;
+pub use lost_volumes::{RecordedVolumes, VolumeError};
 pub use mount_table::points_below;
 pub use nesting::{exclude_nested, path_below_mirror};
 pub use owners::{AssignedOwners, OwnerId};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
 
-use super::lost_volumes::{Mounted, VolumeError};
+use super::lost_volumes::{Mounted, RecordedVolumes, VolumeError};
 use super::{Copy, CopyConfig, mount_table, open_root};
 
 /// A mount point inside a replicated directory that the module does not name.
@@ -121,13 +121,15 @@ impl Copy {
         self.volume_record.on_abort();
     }
 
-    /// Records the operator's volumes on the mirror, and returns those that have vanished with an earlier mount. Blocks.
-    pub fn record_volumes(&self) -> Result<Vec<PathBuf>, VolumeError> {
+    /// Records the operator's volumes on the mirror, and returns all recorded ones. Blocks.
+    pub fn record_volumes(&self) -> Result<RecordedVolumes, VolumeError> {
         let is_named = |path: &Path| self.border.as_ref().is_some_and(|it| it.allows_mount(path));
-        let lost = self
+        let RecordedVolumes { used, lost } = self
             .volume_record
             .update(|| self.manual_volumes(), is_named)?;
-        Ok(lost.iter().map(|it| self.directory.join(it)).collect())
+        let [used, lost] =
+            [used, lost].map(|all| all.iter().map(|it| self.directory.join(it)).collect());
+        Ok(RecordedVolumes { used, lost })
     }
 
     fn manual_volumes(&self) -> std::io::Result<Mounted> {
@@ -147,9 +149,13 @@ impl Copy {
                     .is_none_or(|it| it.contains(&point))
         };
         let ids = table.iter().map(|it| it.id).collect();
+        // The mirror of a standby is read-only.
+        let writable =
+            BTreeSet::from_iter(table.iter().filter(|it| it.is_writable).map(|it| it.id));
         let volumes = mount_table::on_mirror_in(table, &self.directory)
             .into_iter()
             .filter(|(mount, _)| is_persistent(mount) && is_manual(mount.point.clone()))
+            .filter(|(mount, _)| writable.contains(&mount.parent))
             .map(|(mount, path)| (path, mount.parent))
             .collect();
         Ok(Mounted {

@@ -29,6 +29,15 @@ pub(super) struct Mounted {
     pub(super) ids: BTreeSet<u64>,
 }
 
+/// The volumes that are not replicated, by their mount points.
+#[derive(Debug, Default)]
+pub struct RecordedVolumes {
+    /// Those that were mounted on the mirror while this server was the primary.
+    pub used: BTreeSet<PathBuf>,
+    /// Those of them that are gone, although no operator has unmounted them.
+    pub lost: BTreeSet<PathBuf>,
+}
+
 /// Why it is unknown whether a volume was lost.
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
@@ -66,13 +75,12 @@ impl VolumeRecord {
         self.is_aborted.store(true, Ordering::SeqCst);
     }
 
-    /// Records the volumes that `read` finds, and returns the recorded ones that are gone although nobody has unmounted them.
-    /// A point for which `is_settled` holds is dropped.
+    /// Records the volumes that `read` finds. A point for which `is_settled` holds is dropped.
     pub(super) fn update(
         &self,
         read: impl FnOnce() -> io::Result<Mounted>,
         is_settled: impl Fn(&Path) -> bool,
-    ) -> Result<Points, VolumeError> {
+    ) -> Result<RecordedVolumes, VolumeError> {
         let mut before = self.mounted.lock();
         // Under the lock, so that an older table never follows a newer one.
         let now = read()?;
@@ -90,7 +98,8 @@ impl VolumeRecord {
         let preserved = decode(self.preserved.read()?);
         let stored = decode(sealed::read(&self.state_dir, FILE, MAGIC)?);
         let present = &mounted | &now.preserved;
-        let mut all = &(&stored - &(&unmounted | &preserved)) | &present;
+        let removed = &(&unmounted | &preserved) - &present;
+        let mut all = &(&stored - &removed) | &mounted;
         all.retain(|it| !is_settled(it));
         if all != stored {
             sealed::replace(&self.state_dir, FILE, MAGIC, &encode(&all))?;
@@ -99,7 +108,10 @@ impl VolumeRecord {
             self.preserved.write(encode(&now.preserved))?;
         }
         *before = now.volumes;
-        Ok(&all - &present)
+        Ok(RecordedVolumes {
+            lost: &all - &present,
+            used: all,
+        })
     }
 }
 
@@ -135,11 +147,13 @@ mod tests {
                     |_| false,
                 )
                 .unwrap()
+                .lost
         };
-        for preserved in [wal.clone(), Points::new(), wal.clone()] {
-            assert_eq!(lost("first", preserved), Points::new());
+        for (next_boot, expected) in [("first", Points::new()), ("second", wal.clone())] {
+            sealed::replace(state.path(), FILE, MAGIC, b"wal").unwrap();
+            assert_eq!(lost("first", wal.clone()), Points::new());
+            assert_eq!(lost(next_boot, Points::new()), expected);
         }
-        assert_eq!(lost("second", Points::new()), wal);
     }
 
     #[test]
@@ -161,6 +175,7 @@ mod tests {
                     |it| it.ends_with("named"),
                 )
                 .unwrap()
+                .lost
         };
         let (none, wal) = (Points::new(), Points::from(["wal".into()]));
         assert_eq!(lost(&none), wal);
@@ -172,6 +187,6 @@ mod tests {
         assert_eq!(lost(&none), none);
         assert_eq!(lost(&wal), none);
         let without_mirror = record.update(|| Ok(Mounted::default()), |_| false);
-        assert_eq!(without_mirror.unwrap(), wal);
+        assert_eq!(without_mirror.unwrap().lost, wal);
     }
 }

@@ -175,7 +175,7 @@ fn a_restart_keeps_the_volume_of_an_operator_but_not_that_of_a_script() {
 
 #[test]
 #[ignore = "needs a lab"]
-fn a_volume_that_vanishes_in_a_crash_keeps_its_alert() {
+fn a_volume_that_vanishes_in_a_crash_keeps_its_alert_and_its_data() {
     let mut site = site();
     site.shell("s1", "mkdir web/wal disk; mount --bind disk web/wal");
     let modules = site.arena.lab().root("s1").join("var/lib/sidekick/modules");
@@ -186,11 +186,26 @@ fn a_volume_that_vanishes_in_a_crash_keeps_its_alert() {
             "echo 1 >web/wal/log; sync; timeout 2 sh -c 'until {find} | grep .; do sleep 0.1; done'"
         ),
     );
-    site.power_cycle("s1");
+    site.arena.lab_mut().power_cut("s1").unwrap();
+    site.wait_served_by("s2");
+    site.power_on("s1");
     site.until(
         "s2",
         "skcli status | grep 'web/wal (unmounted by a failure'",
     );
+    site.until("s1", "skcli module state -q web --server s1 | grep SECOND");
+    let add = site.configure(&["web", "web/wal"]);
+    site.refuses(&add, "would get older files");
+    site.shell(
+        "s2",
+        "skcli status | sed -n 's/.*next: \\(.*switchover\\)/\\1/p' >advice; . ./advice",
+    );
+    site.refuses(&add, "would get older files");
+    site.shell("s1", "mount --bind disk web/wal");
+    site.run(&add);
+    site.run(START_ALL);
+    site.wait_for(&[]);
+    site.shell("s2", "grep 1 web/wal/log");
     site.shell("s1", &format!("echo damage >>{record}"));
     site.until(
         "s2",

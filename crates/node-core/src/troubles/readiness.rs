@@ -208,7 +208,7 @@ fn of_module(input: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<F
     let hosts: Vec<(ServerId, String)> = hosts.collect();
     let (mut surveys, mut findings) = (Vec::new(), Vec::new());
     for (host, name) in &hosts {
-        findings.extend(mount_inside(input, module, *host));
+        findings.extend(mount_inside(input, record, *host));
         let whole = input
             .reports
             .get(host)
@@ -242,7 +242,11 @@ fn of_module(input: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<F
     findings
 }
 
-fn mount_inside(input: &HealthInput<'_>, module: &str, server: ServerId) -> Option<Finding> {
+fn mount_inside(input: &HealthInput<'_>, record: &Outline, server: ServerId) -> Option<Finding> {
+    let module = record.name.as_str();
+    // An added directory starts from the files of the last primary.
+    let is_standby = record.active.iter().any(|it| *it != server);
+    let switchover = is_standby.then(|| format!("skcli module switchover {module} --wait 300 && "));
     let mounts = &input
         .reports
         .get(&server)?
@@ -266,7 +270,8 @@ fn mount_inside(input: &HealthInput<'_>, module: &str, server: ServerId) -> Opti
     let point = &first.point;
     let next = match first.is_lost {
         true => format!(
-            "skcli module stop {module} --all    # then mount {point} on {server} again, and add it to the module"
+            "{}skcli module stop {module} --all --wait 300    # then mount {point} on {server} again, and add it to the module",
+            switchover.unwrap_or_default()
         ),
         false => format!(
             "skcli module config {module} --export DIRECTORY    # add <replicated dir=\"{point}\"/>, then: skcli module config {module} DIRECTORY"

@@ -19,6 +19,7 @@ use crate::services::rpc::refusal::chain;
 use crate::shell::blocking::blocking;
 
 const MEASURE_EVERY: Duration = Duration::from_secs(10);
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Counting reads every name, and its result matters only after days.
 const COUNT_EVERY: Duration = Duration::from_secs(3600);
 
@@ -37,7 +38,7 @@ pub(super) async fn keep_measured(
     member: &Member,
     measured: watch::Sender<Option<DiskReport>>,
 ) {
-    let mut counted = Counted::new();
+    let (mut counted, mut applied) = (Counted::new(), member.consensus.watch());
     while let Ok(permit) = MEASURING.acquire().await {
         let (copies, state_directory, measured) = (
             copies(daemon, member),
@@ -65,7 +66,9 @@ pub(super) async fn keep_measured(
             counted
         })
         .await;
-        tokio::time::sleep(MEASURE_EVERY).await;
+        // A copy that opens, or a resync that ends, must not leave the status green until the next interval.
+        tokio::time::sleep(PAUSE_MIN).await;
+        let _ = tokio::time::timeout(MEASURE_EVERY - PAUSE_MIN, applied.changed()).await;
     }
 }
 
@@ -161,11 +164,14 @@ fn add_findings(report: &mut DiskReport, module: &str, group: &CopyGroup) {
     }
     let table = mountinfo::read("self").or_unknown("the mounts", &mut unknown);
     for copy in group.copies() {
-        let lost = copy
+        let volumes = copy
             .record_volumes()
             .map_err(chain)
             .or_unknown("for lost volumes", &mut unknown);
-        for (points, is_lost) in [(lost, true), (copy.unreplicated_mounts(&table), false)] {
+        for (points, is_lost) in [
+            (Vec::from_iter(volumes.lost), true),
+            (copy.unreplicated_mounts(&table), false),
+        ] {
             report
                 .inner_mounts
                 .extend(points.iter().take(REPORTED_MAX).map(|point| InnerMount {

@@ -17,6 +17,7 @@ use consensus::state::{ClusterState, Command, MirrorRecord, Outline, ServerId, W
 use super::preflight::check_releases;
 use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance};
 use crate::core::mirror::start_choice::last_primary;
+use crate::core::troubles::acceptances;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::modules::slots;
@@ -24,6 +25,7 @@ use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
 use crate::services::module::control::{numbered, run_on, stop};
 use crate::services::module::maintenance::documents::{Editor, own_run, require_release};
 use crate::services::module::protection::module_request;
+use crate::services::rpc::agents::open_copy;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::disk_threads::{COPIES, STATE};
 use crate::services::rpc::lookup::{newest_mirror, require_member};
@@ -250,8 +252,13 @@ impl DirectoryChange {
         let mut trial = VerbChange::new(member, WHAT, "", true);
         for server in self.record.hosts() {
             trial.make(self.want(server, Wanted::Stopped)).await?;
+            let is_resync_target = self.source(member).is_some_and(|it| it != server);
+            let request = ControlRequest {
+                is_resync_target,
+                ..self.preparation(true)
+            };
             risks.extend(
-                run_on(daemon, member, server, self.preparation(true), WHAT)
+                run_on(daemon, member, server, request, WHAT)
                     .await?
                     .into_plan(),
             );
@@ -424,6 +431,50 @@ async fn check_nested(member: &Member, record: &MirrorRecord, path: &str) -> Res
     Ok(())
 }
 
+/// Refuses to add a volume that the application has used on this server, if the older files below its mount point would replace its data.
+async fn check_volume(
+    daemon: &Daemon,
+    record: &MirrorRecord,
+    server: &str,
+    path: &str,
+    is_resync_target: bool,
+) -> Result<(), Refusal> {
+    let (name, point) = (&record.name, std::path::PathBuf::from(path));
+    let _open = open_copy(daemon, name).await;
+    let copies = daemon
+        .agent(name)
+        .and_then(|it| it.report().borrow().copies.upgrade());
+    let is_at_risk = COPIES.run(WHAT, move || {
+        let mut is_at_risk = false;
+        for copy in copies
+            .ok_or_else(|| std::io::Error::other("the copy cannot be opened"))?
+            .copies()
+        {
+            let volumes = copy.record_volumes().map_err(std::io::Error::other)?;
+            is_at_risk |= if is_resync_target {
+                volumes.used
+            } else {
+                volumes.lost
+            }
+            .contains(&point);
+        }
+        Ok(is_at_risk)
+    });
+    if !is_at_risk.await? {
+        return Ok(());
+    }
+    let why = format!(
+        "{name} has used a volume at {path} on {server}, and would get older files instead"
+    );
+    let first = match is_resync_target {
+        true => format!(
+            "skcli module start {name} --all --wait 300 && skcli module switchover {name} --wait 300 && "
+        ),
+        false => String::new(),
+    };
+    Err(Refusal::not_now(WHAT, why).next(format!("{first}skcli module stop {name} --all --wait 300    # with the volume unmounted; then mount it on {server}, and repeat the command")))
+}
+
 /// Runs on each server. A process that uses a new directory would keep the whole module from starting.
 pub(crate) async fn here(
     daemon: &Daemon,
@@ -434,6 +485,21 @@ pub(crate) async fn here(
     let (mut directories, server) = (request.directories.clone(), member.name());
     for path in directories.iter().filter(|it| is_nested(&record, it)) {
         check_nested(&member, &record, path).await?;
+        // The operator has given up the data of a lost volume.
+        let alert = api::alerts::Kind::MountInside.id(&format!("{}:{server}", record.name));
+        let is_accepted = acceptances(&member.state())
+            .iter()
+            .any(|it| it.id == alert && it.installation == record.installation);
+        if request.dry_run && !is_accepted {
+            check_volume(
+                daemon,
+                &record,
+                server.as_str(),
+                path,
+                request.is_resync_target,
+            )
+            .await?;
+        }
     }
     // The search of the module's own directories at each start covers these.
     directories.retain(|it| !is_nested(&record, it));
