@@ -108,15 +108,17 @@ impl Planner {
         else {
             return Ok(account.id);
         };
+        // A user brings the group of the same name.
+        let is_owner = |kind| owners.contains(&(kind, holder.name.clone()));
         let is_ours =
-            SYSTEM_IDS.contains(&holder.id) || owners.contains(&(holder.kind, holder.name.clone()));
+            SYSTEM_IDS.contains(&holder.id) || is_owner(holder.kind) || is_owner(Kind::User);
         let to = self.spare(account)?;
         if let Some(why) =
             obstacle(&holder).or((!is_ours).then(|| "it is not a service account".to_owned()))
         {
             require_movable(account, "primary")?;
             let why = format!(
-                "{} {} has the number {} on the standby, and {why}",
+                "{} {} has the number {} on the other server, and {why}",
                 holder.kind, holder.name, holder.id
             );
             self.plan.on_primary.push((
@@ -251,6 +253,15 @@ mod tests {
                 assert_eq!(primary.named(kind, &name).unwrap().id, standby.named(kind, &name).unwrap().id);
             }
         }
+    }
+
+    #[test]
+    fn the_own_group_of_an_owner_makes_way() {
+        let primary = Accounts::parse("", "sales:x:2001:\n");
+        let standby = Accounts::parse("", "u0:x:2001:\nsales:x:2002:\n");
+        let owners = &first(1) | &Names::from([(Kind::Group, "sales".to_owned())]);
+        let plan = Alignment::plan(&primary, &standby, &owners, &first(0)).unwrap();
+        assert_eq!((plan.on_primary.len(), plan.on_standby[1][0].to), (0, 2001));
     }
 
     #[test]

@@ -186,11 +186,11 @@ fn require_numbers(adjustment: &Adjustment) -> Result<(), Refusal> {
         return Ok(());
     };
     let why = format!(
-        "{} {} cannot get its number on {target}: {why}",
-        step.account.kind, step.account.name
+        "{} {} of {} cannot keep its number: {why}",
+        step.account.kind, step.account.name, adjustment.source.name
     );
     Err(Refusal::not_now(WHAT, why).next(format!(
-        "on {target}, stop that process or renumber that account; then repeat the command"
+        "on {target}, stop the processes of that account, or renumber it with usermod or groupmod and chown its files outside the module; then repeat the command"
     )))
 }
 
