@@ -10,6 +10,7 @@ pub mod activity;
 pub mod backups;
 pub mod forecast;
 pub mod maintenance;
+pub mod operation;
 pub mod owners;
 pub mod tiebreaker;
 pub mod upgrade;

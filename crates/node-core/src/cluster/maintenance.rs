@@ -39,6 +39,8 @@ pub struct Maintenance {
     pub needs_directories_feature: bool,
     /// Package updates that have not reached the data. Each server restores its own entries, which a release before 0.4 drops.
     pub updates: Vec<PendingUpdate>,
+    /// A release before 0.4 drops these, and an interrupted command must then be repeated.
+    pub operations: BTreeMap<ModuleName, super::operation::Operation>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -103,6 +105,8 @@ impl JsonDocument for Maintenance {
         self.modules.retain(|it, _| installed.contains(it));
         self.updates
             .retain(|it| state.members.contains_key(&ServerId(it.server)));
+        self.operations
+            .retain(|_, it| state.members.contains_key(&it.server));
         self.restarts.retain(|it, _| installed.contains(it));
         self.servers
             .retain(|it, _| state.members.contains_key(&ServerId(*it)));

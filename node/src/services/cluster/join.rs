@@ -18,7 +18,7 @@ use crate::daemon::Daemon;
 use crate::listener::{is_here, try_listen};
 use crate::membership::leave;
 use crate::security::{Enrolment, Identity, JoinToken};
-use crate::services::module::protection::matching::after_replacement;
+use crate::services::module::protection::replacement::after_replacement;
 use crate::services::rpc::arguments::parse;
 use crate::services::rpc::lookup::require_member;
 use crate::services::rpc::refusal::{Refusal, chain};
@@ -189,6 +189,7 @@ async fn enter(daemon: &Arc<Daemon>, request: Request<JoinRequest>) -> Result<Jo
             request.address
         )]);
         plan.extend(Plan::received(reply.typed, &reply.plan));
+        plan.extend((!is_addition).then(|| Line::step("this server gets the accounts and configuration files of its protected applications; its own files are saved")));
         plan.extend(doubts.iter().map(Line::risk));
         return Ok(JoinReply {
             plan: plan.printed(),
@@ -216,7 +217,7 @@ async fn enter(daemon: &Arc<Daemon>, request: Request<JoinRequest>) -> Result<Jo
     };
     let mut notices = Vec::from_iter(notice);
     if hears && !is_addition {
-        notices.extend(after_replacement(&member).await);
+        notices.extend(after_replacement(Arc::clone(daemon), Arc::clone(&member), author).await);
     }
     Ok(JoinReply {
         server_id: member.id().0,

@@ -222,6 +222,6 @@ fn wait_of(request: &MaintenanceRequest) -> Duration {
     }
 }
 
-fn is_up(state: &ClusterState, server: ServerId) -> bool {
+pub(super) fn is_up(state: &ClusterState, server: ServerId) -> bool {
     state.members.get(&server).is_some_and(|it| !it.is_down)
 }

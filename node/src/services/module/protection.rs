@@ -3,9 +3,12 @@
 //! The crate `protect` reads and changes the servers. The verbs here put its tasks in order with the ordinary verbs of a module.
 
 mod adjustment;
-pub(in crate::services) mod matching;
+mod matching;
 mod proposal;
 mod protecting;
+pub(in crate::services) mod replacement;
+mod runner;
+mod steps;
 mod unprotecting;
 
 use std::sync::Arc;
@@ -16,7 +19,6 @@ use api::v1::{
     ServiceView, ServicesView, UnprotectRequest,
 };
 use protect::discovery::ListServices;
-use tokio::sync::Mutex;
 use tonic::{Request, Response, Status};
 
 use crate::daemon::Daemon;
@@ -26,17 +28,13 @@ use crate::services::rpc::task;
 
 pub(crate) struct ProtectionService {
     daemon: Arc<Daemon>,
-    /// One change at a time. A command that is repeated after Ctrl-C waits for the first one.
-    turn: Arc<Mutex<()>>,
 }
 
 impl ProtectionService {
     pub(crate) fn server(daemon: Arc<Daemon>) -> ProtectionServer<Self> {
         daemon.spawn_for_server(task::resume(daemon.paths.root().to_owned()));
-        ProtectionServer::new(Self {
-            daemon,
-            turn: Arc::default(),
-        })
+        daemon.spawn_for_server(runner::keep_resuming(Arc::clone(&daemon)));
+        ProtectionServer::new(Self { daemon })
     }
 
     /// Runs `work` to its end, even if the caller disconnects.
@@ -44,7 +42,7 @@ impl ProtectionService {
         &self,
         work: impl Future<Output = Result<T, Refusal>> + Send + 'static,
     ) -> Result<Response<T>, Status> {
-        let (turn, work) = (Arc::clone(&self.turn).lock_owned().await, Box::pin(work));
+        let (turn, work) = (runner::TURN.lock().await, Box::pin(work));
         Ok(Response::new(
             super::maintenance::detached(async move { (work.await, turn).0 }).await?,
         ))
@@ -102,6 +100,7 @@ impl Protection for ProtectionService {
         self.detached(matching::run(
             Arc::clone(&self.daemon),
             request.into_inner(),
+            matching::Caller::Operator,
         ))
         .await
     }

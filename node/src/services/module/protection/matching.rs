@@ -18,15 +18,23 @@ use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::setup::config;
 use crate::services::observer::readiness::{matching, renewed_everywhere};
-use crate::services::rpc::lookup::{newest_mirror, newest_state, require_member};
+use crate::services::rpc::lookup::{newest_mirror, require_member};
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
 
 const WHAT: &str = "the accounts and configuration files were not matched";
 
+#[derive(PartialEq)]
+pub(super) enum Caller {
+    Operator,
+    /// Nobody has seen the plan, so only what the replacement had before its join may change.
+    Join,
+}
+
 pub(super) async fn run(
     daemon: Arc<Daemon>,
     request: MatchRequest,
+    caller: Caller,
 ) -> Result<ChangeReply, Refusal> {
     let (member, module) = (require_member(&daemon, WHAT)?, &request.module);
     let (state, record) = newest_mirror(&member, WHAT, module).await?;
@@ -84,6 +92,17 @@ pub(super) async fn run(
     let reverse = plan_accounts(&member, [target, source], &right_on_target).await?;
     adjustment.require_software(WHAT)?;
     require_safe(&adjustment, &request, joined_late(&state, &record, source))?;
+    let joined_unix_ms = joined_late(&state, &record, target).unwrap_or(i64::MAX);
+    let is_edited =
+        adjustment.unchanged_on_target(joined_unix_ms) != adjustment.unchanged_on_target(i64::MAX);
+    if caller == Caller::Join
+        && (is_edited || reverse.as_ref().is_some_and(|it| !it.steps().is_empty()))
+    {
+        return Err(Refusal::not_now(
+            WHAT,
+            "that would replace a recent edit, or renumber an account of the surviving server",
+        ));
+    }
 
     let mut steps = Vec::from_iter(
         reverse
@@ -228,22 +247,6 @@ fn joined_late(state: &ClusterState, record: &MirrorRecord, server: ServerId) ->
         .try_into()
         .ok()
         .filter(|_| entry > record.installation)
-}
-
-/// The commands that a server still needs after it has replaced another one. The resync copies only the data.
-pub(in crate::services) async fn after_replacement(member: &Arc<Member>) -> Vec<String> {
-    // The join has succeeded, and the status reports the differences too, so a failure only omits the notice.
-    let state = newest_state(member, WHAT).await.unwrap_or_default();
-    let mut notices = Vec::new();
-    for (module, record) in &state.modules {
-        if let Some(peer) = record.peer_of(member.id())
-            && let Ok(package) = config::read_package(member, WHAT, &record.package).await
-            && matching::of(package.configuration()).is_some()
-        {
-            notices.push(format!("{module} needs its accounts and configuration files on this server: skcli module match {module} --from {}", state.name_of(peer)));
-        }
-    }
-    notices
 }
 
 fn require_safe(

@@ -1,38 +1,26 @@
 //! `skcli protect`.
 //!
 //! The application runs untouched until the cluster state makes this server primary. The module's agent then restarts it, also after a
-//! crash or a power cut. So no step needs a journal, and a second run continues from what it finds.
+//! crash or a power cut. A second run continues from what it finds.
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use api::plan::{Line, Plan};
-use api::v1::{
-    ChangeReply, InstallRequest, ModuleRequest, ProtectReply, ProtectRequest, UnprotectRequest,
-};
+use api::v1::{ChangeReply, InstallRequest, ModuleRequest, ProtectReply, ProtectRequest};
 use consensus::state::{MirrorRecord, ModuleName, Wanted};
-use protect::accounts::Renumber;
-use protect::application::Application;
-use protect::discovery::AwaitStart;
-use protect::standby::Vacate;
 
-use super::adjustment::replicated_on;
+use super::module_request;
 use super::proposal::{Proposal, WHAT};
-use super::{joined, module_request, unprotecting};
+use super::runner::Runner;
+use crate::core::cluster::operation::{Operation, Step};
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
-use crate::services::module::control::{prim, start};
+use crate::services::module::control::start;
 use crate::services::module::setup::{config, install, uninstall};
 use crate::services::rpc::arguments::parse;
 use crate::services::rpc::lookup::{newest_state, require_member};
 use crate::services::rpc::refusal::Refusal;
-use crate::services::rpc::task;
-
-const UNFINISHED: &str = "the application is not protected yet; repeat the command to continue";
-/// The units have their own timeouts for stopping and starting.
-const RESTART_DEADLINE: Duration = Duration::from_secs(1800);
 
 struct Run {
     daemon: Arc<Daemon>,
@@ -203,17 +191,12 @@ impl Run {
             .peer_of(self.member.id())
             .filter(|it| !self.request.dry_run && record.unfilled.contains(it))
         {
-            let goal = WaitGoal {
-                module: &self.module,
-                servers: &[self.member.id()],
-                until: Until::TakesPart,
-            };
             start::start(&self.daemon, self.on("")).await?;
-            if let Err(refusal) =
-                wait_until(&self.daemon, &self.member, goal, RESTART_DEADLINE).await
-            {
-                return Err(self.roll_back(refusal, &self.member.name_of(standby)).await);
-            }
+            let runner = self.runner(
+                Some(record.installation),
+                &[Step::AwaitStart, Step::StartPeer],
+            );
+            return self.finish(runner, &self.member.name_of(standby)).await;
         }
         Ok(start::start(
             &self.daemon,
@@ -226,123 +209,50 @@ impl Run {
         .into_plan())
     }
 
-    async fn carry_out(&self, proposal: Proposal) -> Result<Plan, Refusal> {
-        let (member, module) = (&self.member, &self.request.module);
-        let (steps, risks) = (proposal.standby_steps(), proposal.risks());
-        let Proposal {
-            application,
-            adjustment,
-            standby_data,
+    fn runner(&self, installation: Option<u64>, steps: &[Step]) -> Runner {
+        let plan = Operation::new(
+            "protect",
+            &self.request.author,
+            self.member.id(),
             installation,
-            ..
-        } = proposal;
-        let (standby, standby_name) = (adjustment.target.id, adjustment.target.name.clone());
-        let moves = Vec::from_iter(adjustment.accounts.on_primary.iter().map(|it| it.0.clone()));
-        tracing::info!(
-            module,
-            author = self.request.author,
-            ?steps,
-            "protecting an application"
+            steps,
         );
-        task::run(
-            member,
-            standby,
-            UNFINISHED,
-            Vacate {
-                module: module.clone(),
-                units: application.guarded.clone(),
-                data: standby_data,
-            },
-        )
-        .await?;
-        adjustment
-            .apply(member, UNFINISHED, module, application.enabled.clone())
-            .await?;
-        let renumber = Renumber {
-            rounds: vec![moves],
-            units: application.units.clone(),
-            skipped: replicated_on(member, member.id()),
-        };
-        task::run(member, member.id(), UNFINISHED, renumber).await?;
-        install::install(&self.daemon, installation).await?;
-        let closed = match self.restart(application).await {
-            Ok(closed) => closed,
-            Err(refusal) => return Err(self.roll_back(refusal, &standby_name).await),
-        };
-        prim::second(&self.daemon, self.on(&standby_name))
-            .await
-            .map_err(|it| it.also(UNFINISHED))?;
-        let mut lines = Plan::from_iter([format!(
-            "the application runs on {} as module {module}, and {standby_name} is its standby",
-            member.name()
-        )]);
-        lines.extend(self.address.map(|it| format!("point its clients to {it}")));
-        lines.extend((!closed.is_empty()).then(|| {
-            Line::risk(format!(
-                "it has not opened these ports again yet: {}",
-                joined(closed)
-            ))
-        }));
+        Runner::new(&self.daemon, &self.member, &self.module, plan)
+    }
+
+    async fn carry_out(&self, proposal: Proposal) -> Result<Plan, Refusal> {
+        let (standby, risks) = (proposal.adjustment.target.name.clone(), proposal.risks());
+        let mut runner = self.runner(None, Step::PROTECT);
+        runner.memory.proposal = Some(proposal);
+        let mut lines = self.finish(runner, &standby).await?;
         lines.extend(risks);
         Ok(lines)
     }
 
-    /// Fails at the first problem, because the application is down meanwhile. Returns the ports that are still closed.
-    async fn restart(&self, application: Application) -> Result<Vec<u16>, Refusal> {
-        let (daemon, member) = (&self.daemon, &self.member);
-        prim::prim(daemon, self.on("")).await?;
-        let goal = WaitGoal {
-            module: &self.module,
-            servers: &[member.id()],
-            until: Until::Leads,
-        };
-        let problem = async {
-            let mut reports = daemon.agent(&self.module)?.report();
-            let report = reports
-                .wait_for(|it| it.trouble.is_some() || it.application_trouble.is_some())
-                .await
-                .ok()?;
-            report
-                .application_trouble
-                .clone()
-                .or(report.trouble.clone())
-        };
-        tokio::select! {
-            started = wait_until(daemon, member, goal, RESTART_DEADLINE) => started?,
-            Some(why) = problem => return Err(Refusal::failed(UNFINISHED, why)),
-        };
-        task::run(member, member.id(), UNFINISHED, AwaitStart(application)).await
-    }
-
-    async fn roll_back(&self, cause: Refusal, standby: &str) -> Refusal {
-        let module = &self.request.module;
-        tracing::warn!(
-            module,
-            why = cause.why(),
-            "the application does not run as a module; undoing"
-        );
-        let request = UnprotectRequest {
-            module: module.clone(),
-            author: self.request.author.clone(),
-            ..UnprotectRequest::default()
-        };
-        let log = Vec::from_iter(
-            self.request
-                .units
-                .iter()
-                .map(|it| format!("--unit={}*", stem(it))),
-        );
-        match unprotecting::unprotect(Arc::clone(&self.daemon), request).await {
-            Ok(_) => Refusal::failed(
+    async fn finish(&self, mut runner: Runner, standby: &str) -> Result<Plan, Refusal> {
+        let result = runner.run(false).await;
+        if let Some(cause) = runner.plan.undoes {
+            result.map_err(|it| {
+                it.also(&format!(
+                    "this was to undo the protection, which failed: {cause}"
+                ))
+            })?;
+            let units = self.request.units.iter();
+            let log = Vec::from_iter(units.map(|it| format!("--unit={}*", stem(it))));
+            return Err(Refusal::failed(
                 "the application did not start as a module, and was restarted as before",
-                cause.why(),
+                cause,
             )
             .also(&format!("its units stay blocked on {standby}"))
-            .next(format!("journalctl -e {}", module::shell_words(&log))),
-            Err(failure) => failure.also(&format!(
-                "this was to undo the protection, which failed: {}",
-                cause.why()
-            )),
+            .next(format!("journalctl -e {}", module::shell_words(&log))));
         }
+        result?;
+        let (server, module) = (self.member.name(), &self.module);
+        let mut lines = Plan::from_iter([format!(
+            "the application runs on {server} as module {module}, and {standby} is its standby"
+        )]);
+        lines.extend(self.address.map(|it| format!("point its clients to {it}")));
+        lines.extend(runner.memory.lines);
+        Ok(lines)
     }
 }

@@ -1,29 +1,28 @@
-//! `skcli unprotect`. The module is uninstalled last, so that an interrupted run still knows which server has the newest data.
+//! `skcli unprotect`.
 
 use std::sync::Arc;
 
 use api::plan::{Line, Plan};
-use api::v1::{ChangeReply, ModuleRequest, UnprotectRequest};
+use api::v1::{ChangeReply, UnprotectRequest};
 use consensus::state::{ClusterState, MirrorRecord, ModuleName, ServerId};
 use protect::guard::{Release, blocked};
-use protect::standby::Vacate;
 
-use super::{joined, module_request};
+use super::joined;
+use super::runner::Runner;
+use crate::core::cluster::operation::{Operation, Step};
 use crate::core::mirror::start_choice::last_primary;
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::module::control::{copy_check, stop};
-use crate::services::module::setup::{config, uninstall};
+use crate::services::module::control::copy_check;
+use crate::services::module::maintenance::is_up;
+use crate::services::module::setup::config;
 use crate::services::rpc::arguments::parse;
 use crate::services::rpc::disk_threads::STATE;
-use crate::services::rpc::lookup::{newest_mirror, newest_state, require_member};
+use crate::services::rpc::lookup::{newest_state, require_member};
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
 
 const WHAT: &str = "nothing was changed";
-const UNFINISHED: &str = "the protection was not removed completely";
-/// In addition to `stoptimeout`.
-const STOP_WAIT_S: u64 = 600;
 
 pub(super) async fn unprotect(
     daemon: Arc<Daemon>,
@@ -70,17 +69,18 @@ pub(super) async fn unprotect(
         ));
         return Ok(ChangeReply::new(lines, record.epoch.0));
     }
-    let done = carry_out(&daemon, &member, record, keeper, units, &request.author).await;
-    match done.map_err(|it| {
-        Refusal::failed(UNFINISHED, it.why()).next(format!("skcli unprotect {module}"))
-    })? {
-        Some(why) => Err(Refusal::failed(
-            "the protection was removed, but the application does not start",
-            why,
-        )
-        .next("systemctl --failed")),
-        None => Ok(ChangeReply::new(lines, 0)),
-    }
+    let server = keeper.or(record.hosts().next()).unwrap_or(member.id());
+    let plan = Operation::new(
+        "unprotect",
+        &request.author,
+        server,
+        Some(record.installation),
+        Step::UNPROTECT,
+    );
+    Runner::new(&daemon, &member, &module, plan)
+        .run(false)
+        .await?;
+    Ok(ChangeReply::new(lines, 0))
 }
 
 /// The server with the newest data; `None` if the module has never run.
@@ -94,81 +94,6 @@ fn keeper(state: &ClusterState, record: &MirrorRecord) -> Result<Option<ServerId
         .next("skcli status")),
         keeper => Ok(keeper),
     }
-}
-
-fn is_up(state: &ClusterState, server: ServerId) -> bool {
-    state.members.get(&server).is_some_and(|it| !it.is_down)
-}
-
-/// Returns why a unit did not start again.
-async fn carry_out(
-    daemon: &Arc<Daemon>,
-    member: &Arc<Member>,
-    record: &MirrorRecord,
-    keeper: Option<ServerId>,
-    units: &module::Units,
-    author: &str,
-) -> Result<Option<String>, Refusal> {
-    let module = record.name.as_str();
-    // A server on which the module has never started has no drop-ins yet.
-    for &server in record
-        .unfilled
-        .iter()
-        .filter(|it| keeper.is_some_and(|keeper| keeper != **it) && is_up(&member.state(), **it))
-    {
-        let vacate = Vacate {
-            module: module.to_owned(),
-            units: units.names.clone(),
-            data: Vec::new(),
-        };
-        if let Err(refusal) = task::run(member, server, UNFINISHED, vacate).await {
-            tracing::warn!(
-                module,
-                why = refusal.why(),
-                "could not block the units on the other server"
-            );
-        }
-    }
-    // The standby stops first, or it would take over. It may be dead, so nothing waits for it.
-    let mut servers = Vec::from_iter(record.outline().hosts());
-    servers.sort_by_key(|it| Some(*it) == keeper);
-    for server in servers {
-        let wait_s = if Some(server) == keeper {
-            STOP_WAIT_S + units.stop_timeout.as_secs()
-        } else {
-            0
-        };
-        stop::stop(
-            daemon,
-            ModuleRequest {
-                wait_s,
-                ..module_request(module, author, &member.name_of(server))
-            },
-        )
-        .await?;
-    }
-    let mut failure = None;
-    if let Some(keeper) = keeper {
-        if !newest_mirror(member, UNFINISHED, module)
-            .await?
-            .1
-            .in_sync
-            .contains(&keeper)
-        {
-            return Err(Refusal::not_now(
-                UNFINISHED,
-                "the other server has received newer data in the meantime",
-            ));
-        }
-        let release = Release {
-            module: module.to_owned(),
-            start: units.names.clone(),
-            directories: record.directories.iter().map(Into::into).collect(),
-        };
-        failure = task::run(member, keeper, UNFINISHED, release).await?;
-    }
-    uninstall::uninstall(daemon, module_request(module, author, "")).await?;
-    Ok(failure)
 }
 
 fn remainder(state: &ClusterState, record: &MirrorRecord, keeper: Option<ServerId>) -> Vec<Line> {

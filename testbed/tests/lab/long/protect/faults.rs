@@ -127,7 +127,10 @@ fn a_failed_or_interrupted_run_leaves_the_application_running() {
     pair.cut("s1");
     pair.power_on("s1");
     pair.until("s1", SERVES);
-    pair.until("s1", PROTECT_SHOP);
+    pair.until(
+        "s1",
+        "skcli cluster events | grep 'interrupted .skcli protect. of shop was completed'",
+    );
     assert!(pair.run("s1", PROTECT_SHOP).contains("already protected"));
     pair.wait_healthy();
     pair.run("s1", "skcli module drill shop");
@@ -135,6 +138,20 @@ fn a_failed_or_interrupted_run_leaves_the_application_running() {
     for server in ["s1", "s2"] {
         pair.run(server, "systemctl is-active sidekick-console; [ ~postgres = /var/lib/postgresql ]; ! find / /run -xdev -nouser -print -o -nogroup -print | grep .");
     }
+
+    // The server on which the command was typed never returns.
+    pair.run("s1", r"printf '[Service]\nExecStop=sleep 3\n' >/etc/systemd/system/shop.service.d/slow.conf; systemctl daemon-reload");
+    pair.run("s2", "systemd-run --collect skcli unprotect shop --yes");
+    pair.run(
+        "s1",
+        "while systemctl -q is-active shop; do sleep 0.01; done",
+    );
+    pair.cut("s2");
+    pair.until(
+        "s1",
+        "skcli cluster events | grep 'interrupted .skcli unprotect. of shop was completed'",
+    );
+    pair.until("s1", SERVES_PLAIN);
 }
 
 #[test]

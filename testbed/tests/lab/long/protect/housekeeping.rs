@@ -183,6 +183,14 @@ fn regression_the_defaults_of_a_replacement_do_not_overwrite_the_settings() {
         "s2",
         &format!("skcli cluster join 10.77.1.1 {token} --replaces s2 --server s2"),
     );
+    assert!(joined.contains("postgresql.conf is replaced"), "{joined}");
+    // As after a join that could not match, and after another module has pushed that join out of the events.
+    pair.run(
+        "s2",
+        "pg_conftool show work_mem | grep 12MB; pg_conftool remove work_mem",
+    );
+    pair.run("s1", "skcli module new busy --template mirror --set ADDRESS=none DIR=none; skcli module install busy --servers s1,s2
+        for _ in $(seq 500); do skcli module start busy --server s1; skcli module stop busy --server s1; done >/dev/null");
     pair.until(
         "s1",
         "skcli module swap postgresql --dry-run | grep 'risk: .*postgresql.conf'",
@@ -190,7 +198,6 @@ fn regression_the_defaults_of_a_replacement_do_not_overwrite_the_settings() {
     let switched = pair.run("s1", "skcli module swap postgresql --wait 60");
 
     pair.fails("s2", "skcli module match postgresql --yes", MATCH);
-    assert!(joined.contains(MATCH), "{joined}");
     assert!(switched.contains("postgresql.conf"), "{switched}");
     let matched = pair.run(
         "s2",

@@ -1,0 +1,214 @@
+//! A long operation on a module as a stored plan: `protect`, `unprotect`, and the matching of a replacement server.
+//!
+//! The plan lists the steps that remain, and is stored before each. So a step may run twice, or a week late. A daemon that finds an
+//! interrupted plan completes it if it has taken the application down. Otherwise it cancels the plan, because nobody expects a restart then.
+
+#[cfg(test)]
+mod tests;
+
+use consensus::state::{ClusterState, MirrorRecord, ModuleName, RequestKind, ServerId, Wanted};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Step {
+    /// Changes the accounts and files that the operator has approved, and installs the module. Its input has secrets, and is not stored.
+    Prepare,
+    /// Makes the server primary, whose agent then restarts the application.
+    Promote,
+    AwaitStart,
+    StartPeer,
+    /// A server on which the module has never started has no drop-ins yet.
+    BlockPeer,
+    /// Before [`Step::Stop`], or the peer would take over.
+    StopPeer,
+    Stop,
+    /// Starts the application without Sidekick.
+    Release,
+    /// Last, because the module knows which server has the newest data.
+    Uninstall,
+    /// Copies the accounts and configuration files of the peer.
+    Match,
+    /// A step of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Operation {
+    /// The command that it carries out, for the history.
+    pub command: String,
+    pub author: String,
+    /// The member that stored it last.
+    pub runner: ServerId,
+    /// The server of the application, or the replacement. It continues when the runner is gone.
+    pub server: ServerId,
+    /// `None` before the module is installed.
+    installation: Option<u64>,
+    steps: Vec<Step>,
+    /// The peer was started when the plan began.
+    had_peer: bool,
+    /// Why the application did not start as a module, if the steps undo a `protect`.
+    pub undoes: Option<String>,
+}
+
+/// What the cluster state says about the module, from the side of [`Operation::server`].
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct View {
+    installation: Option<u64>,
+    has_run: bool,
+    is_primary: bool,
+    is_in_sync: bool,
+    is_started: bool,
+    /// Why the module was stopped after failures.
+    given_up: Option<String>,
+    is_peer_started: bool,
+}
+
+#[derive(Debug, PartialEq)]
+pub enum Action {
+    Perform(Step),
+    /// The present step has failed for this reason.
+    Fail(String),
+    /// The plan no longer applies, for this reason.
+    Cancel(&'static str),
+    Finish,
+}
+
+impl View {
+    pub fn of(state: &ClusterState, module: &ModuleName, server: ServerId) -> View {
+        let view = |record: &MirrorRecord| View {
+            installation: Some(record.installation),
+            has_run: !record.in_sync.is_empty(),
+            is_primary: record.primary == Some(server),
+            is_in_sync: record.in_sync.contains(&server),
+            is_started: record.wanted_on(server) == Wanted::Started,
+            given_up: state
+                .facts
+                .request(module, server, RequestKind::GivenUp)
+                .map(|it| it.reason.clone()),
+            is_peer_started: record
+                .peer_of(server)
+                .is_some_and(|it| record.wanted_on(it) == Wanted::Started),
+        };
+        state.modules.get(module).map(view).unwrap_or_default()
+    }
+}
+
+impl Step {
+    pub const PROTECT: &[Step] = &[
+        Step::Prepare,
+        Step::Promote,
+        Step::AwaitStart,
+        Step::StartPeer,
+    ];
+    pub const UNPROTECT: &[Step] = &[
+        Step::BlockPeer,
+        Step::StopPeer,
+        Step::Stop,
+        Step::Release,
+        Step::Uninstall,
+    ];
+}
+
+impl Operation {
+    pub fn new(
+        command: &str,
+        author: &str,
+        server: ServerId,
+        installation: Option<u64>,
+        steps: &[Step],
+    ) -> Operation {
+        Operation {
+            command: command.to_owned(),
+            author: author.to_owned(),
+            runner: server,
+            server,
+            installation,
+            steps: steps.to_vec(),
+            had_peer: false,
+            undoes: None,
+        }
+    }
+
+    /// True if the server `me` must continue it, unless it is running it already.
+    pub fn is_left_to(&self, state: &ClusterState, me: ServerId) -> bool {
+        let is_up = |server| state.members.get(&server).is_some_and(|it| !it.is_down);
+        is_up(self.server) && (self.runner == me || self.server == me && !is_up(self.runner))
+    }
+
+    /// `is_resumed`: the command that began it has been interrupted.
+    pub fn next(&self, view: &View, is_resumed: bool) -> Action {
+        use Step::*;
+        const NOT_RESTARTED: Action = Action::Cancel("it had not restarted the application yet");
+        let Some(&step) = self.steps.first() else {
+            return Action::Finish;
+        };
+        match step {
+            Unknown => Action::Cancel("it was begun by a later release"),
+            Prepare if is_resumed => NOT_RESTARTED,
+            Uninstall if view.installation.is_none() => Action::Finish,
+            _ if view.installation != self.installation => {
+                Action::Cancel("the module was uninstalled or replaced")
+            }
+            Promote | AwaitStart | StartPeer if is_resumed && view.is_peer_started => {
+                Action::Finish
+            }
+            Promote | AwaitStart | StartPeer
+                if !view.is_started && (is_resumed || step != Promote) =>
+            {
+                view.given_up
+                    .clone()
+                    .map_or(Action::Cancel("the module is stopped"), Action::Fail)
+            }
+            // The next step cancels the plan.
+            StopPeer | Stop
+                if is_resumed && view.is_started && self.had_peer && !view.is_peer_started =>
+            {
+                Action::Perform(StartPeer)
+            }
+            BlockPeer | StopPeer | Stop
+                if is_resumed
+                    && (view.is_peer_started || view.is_started && self.undoes.is_none()) =>
+            {
+                NOT_RESTARTED
+            }
+            Stop | Release if view.has_run && !view.is_in_sync => {
+                Action::Cancel("the other server has received newer data in the meantime")
+            }
+            Release | Uninstall if view.is_started || view.is_peer_started => {
+                Action::Cancel("the module was started again")
+            }
+            Match if view.is_primary => Action::Cancel("the new server is the primary by now"),
+            Prepare | Promote | AwaitStart | StartPeer | BlockPeer | StopPeer | Stop | Release
+            | Uninstall | Match => Action::Perform(step),
+        }
+    }
+
+    /// True if only its next step starts the application again.
+    pub fn holds_application(&self, view: &View) -> bool {
+        matches!(
+            self.next(view, true),
+            Action::Perform(Step::Stop | Step::Release)
+        )
+    }
+
+    /// The present step has succeeded, and has led to `view`.
+    pub fn advance(&mut self, view: &View) {
+        self.installation = self.installation.or(view.installation);
+        self.had_peer |= view.is_peer_started;
+        self.steps = self.steps.iter().skip(1).copied().collect();
+    }
+
+    /// The present step has failed. Returns true if the plan continues, in order to restart the application as it was.
+    pub fn undo(&mut self, view: &View, why: &str) -> bool {
+        let is_down = match self.steps.first() {
+            Some(Step::Promote | Step::AwaitStart) => true,
+            step => step == Some(&Step::StartPeer) && !view.is_started,
+        };
+        if is_down {
+            (self.steps, self.undoes) = (Step::UNPROTECT.to_vec(), Some(why.to_owned()));
+        }
+        is_down
+    }
+}

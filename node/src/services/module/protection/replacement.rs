@@ -1,0 +1,59 @@
+//! Gives a server that has replaced another one the accounts and configuration files of its modules. The resync copies only the data.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::runner::{Runner, TURN, UNFINISHED};
+use crate::core::cluster::operation::{Operation, Step};
+use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::services::module::setup::config;
+use crate::services::observer::readiness::matching;
+use crate::services::rpc::lookup::newest_state;
+
+/// `skcli cluster join` does not wait much longer, and renumbering an account reads all disks.
+const WAIT_MAX: Duration = Duration::from_secs(25);
+
+/// Returns notices. The join has succeeded, and the status reports any remaining difference, so a failure is only a notice too.
+pub(in crate::services) async fn after_replacement(
+    daemon: Arc<Daemon>,
+    member: Arc<Member>,
+    author: String,
+) -> Vec<String> {
+    let matching = tokio::spawn(Box::pin(match_all(daemon, member, author)));
+    match tokio::time::timeout(WAIT_MAX, matching).await {
+        Ok(notices) => notices.unwrap_or_default(),
+        Err(_) => vec!["the accounts and configuration files are still being copied; next: skcli cluster check".to_owned()],
+    }
+}
+
+async fn match_all(daemon: Arc<Daemon>, member: Arc<Member>, author: String) -> Vec<String> {
+    let _turn = TURN.lock().await;
+    let state = newest_state(&member, UNFINISHED).await.unwrap_or_default();
+    let (mut runners, mut notices) = (Vec::new(), Vec::new());
+    for (module, record) in &state.modules {
+        if let Some(peer) = record.peer_of(member.id())
+            && let Ok(package) = config::read_package(&member, UNFINISHED, &record.package).await
+            && matching::of(package.configuration()).is_some()
+        {
+            let plan = Operation::new(
+                "module match",
+                &author,
+                member.id(),
+                Some(record.installation),
+                &[Step::Match],
+            );
+            let mut runner = Runner::new(&daemon, &member, module, plan);
+            // All are stored before the first one runs. A failure recurs below.
+            let _ = runner.store().await;
+            runners.push((runner, module, state.name_of(peer)));
+        }
+    }
+    for (mut runner, module, peer) in runners {
+        match runner.run(false).await {
+            Ok(()) => notices.extend(runner.memory.lines.printed()),
+            Err(refusal) => notices.push(format!("{module} still needs its accounts and configuration files on this server: {}; next: skcli module match {module} --from {peer}", refusal.why())),
+        }
+    }
+    notices
+}

@@ -1,0 +1,187 @@
+//! Performs the steps of a stored plan. Each can be repeated.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::plan::Line;
+use api::v1::{MatchRequest, ModuleRequest};
+use consensus::state::{MirrorRecord, ServerId};
+use protect::accounts::Renumber;
+use protect::discovery::AwaitStart;
+use protect::guard::Release;
+use protect::standby::Vacate;
+
+use super::adjustment::replicated_on;
+use super::matching::Caller;
+use super::proposal::Proposal;
+use super::runner::{Runner, UNFINISHED};
+use super::{joined, matching, module_request};
+use crate::core::cluster::operation::Step;
+use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
+use crate::services::module::control::{copy_check, prim, stop};
+use crate::services::module::maintenance::is_up;
+use crate::services::module::setup::{config, install, uninstall};
+use crate::services::rpc::lookup::newest_mirror;
+use crate::services::rpc::refusal::Refusal;
+use crate::services::rpc::task;
+
+/// The units have their own timeouts for stopping and starting.
+const RESTART_DEADLINE: Duration = Duration::from_secs(1800);
+/// In addition to `stoptimeout`.
+const STOP_WAIT_S: u64 = 600;
+
+impl Runner {
+    pub(super) async fn perform(&mut self, step: Step, is_resumed: bool) -> Result<(), Refusal> {
+        if let Some(proposal) = self.memory.proposal.take_if(|_| step == Step::Prepare) {
+            self.memory.application = Some(proposal.application.clone());
+            return self.prepare(proposal).await;
+        }
+        let (daemon, member, server) = (&self.daemon, &self.member, self.plan.server);
+        let (_, record) = newest_mirror(member, UNFINISHED, self.module.as_str()).await?;
+        let package = config::read_package(member, UNFINISHED, &record.package).await?;
+        let (units, module) = (&package.configuration().units, self.module.to_string());
+        match (step, record.peer_of(server)) {
+            (Step::Promote, _) => _ = prim::prim(daemon, self.on(server)).await?,
+            (Step::AwaitStart, _) => self.await_start().await?,
+            (Step::StartPeer, Some(peer)) => _ = prim::second(daemon, self.on(peer)).await?,
+            (Step::BlockPeer, Some(peer)) => self.block(&record, peer, units.names.clone()).await,
+            // It may be dead, so nothing waits for it.
+            (Step::StopPeer, Some(peer)) => _ = stop::stop(daemon, self.on(peer)).await?,
+            // No server has run the application as a module.
+            (Step::Stop, _) if record.in_sync.is_empty() => {
+                _ = stop::stop(daemon, self.on(server)).await?
+            }
+            (Step::Release, _) if record.in_sync.is_empty() => {}
+            (Step::Stop, _) => {
+                let wait_s = STOP_WAIT_S + units.stop_timeout.as_secs();
+                stop::stop(
+                    daemon,
+                    ModuleRequest {
+                        wait_s,
+                        ..self.on(server)
+                    },
+                )
+                .await?;
+            }
+            (Step::Release, _) => {
+                // The server may have booted without its data disk.
+                if is_resumed {
+                    copy_check::require(daemon, member, &record, server, UNFINISHED).await?;
+                }
+                let release = Release {
+                    module,
+                    start: units.names.clone(),
+                    directories: record.directories.iter().map(Into::into).collect(),
+                };
+                self.memory.start_failure = task::run(member, server, UNFINISHED, release).await?;
+            }
+            (Step::Uninstall, _) => _ = uninstall::uninstall(daemon, self.on(server)).await?,
+            (Step::Match, Some(peer)) => {
+                let request = MatchRequest {
+                    module,
+                    from: member.name_of(peer),
+                    author: self.plan.author.clone(),
+                    dry_run: false,
+                };
+                self.memory.lines = matching::run(Arc::clone(daemon), request, Caller::Join)
+                    .await?
+                    .into_plan();
+            }
+            (Step::StartPeer | Step::BlockPeer | Step::StopPeer | Step::Match, None)
+            | (Step::Prepare | Step::Unknown, _) => {}
+        }
+        Ok(())
+    }
+
+    fn on(&self, server: ServerId) -> ModuleRequest {
+        module_request(
+            self.module.as_str(),
+            &self.plan.author,
+            &self.member.name_of(server),
+        )
+    }
+
+    async fn prepare(&self, proposal: Proposal) -> Result<(), Refusal> {
+        let (member, module) = (&self.member, self.module.as_str());
+        tracing::info!(module, author = self.plan.author, steps = ?proposal.standby_steps(), "protecting an application");
+        let (application, adjustment) = (proposal.application, proposal.adjustment);
+        let vacate = Vacate {
+            module: module.to_owned(),
+            units: application.guarded,
+            data: proposal.standby_data,
+        };
+        let moves = adjustment.accounts.on_primary.iter();
+        let renumber = Renumber {
+            rounds: vec![moves.map(|it| it.0.clone()).collect()],
+            units: application.units,
+            skipped: replicated_on(member, member.id()),
+        };
+        task::run(member, adjustment.target.id, UNFINISHED, vacate).await?;
+        adjustment
+            .apply(member, UNFINISHED, module, application.enabled)
+            .await?;
+        task::run(member, member.id(), UNFINISHED, renumber).await?;
+        install::install(&self.daemon, proposal.installation)
+            .await
+            .map(drop)
+    }
+
+    /// Fails at the first problem, because the application is down meanwhile. After a boot, a problem may pass, so a resumed plan waits.
+    async fn await_start(&mut self) -> Result<(), Refusal> {
+        let (daemon, member) = (&self.daemon, &self.member);
+        let application = self.memory.application.take();
+        let goal = WaitGoal {
+            module: &self.module,
+            servers: &[self.plan.server],
+            until: application
+                .as_ref()
+                .map_or(Until::TakesPart, |_| Until::Leads),
+        };
+        let problem = async {
+            let mut reports = daemon.agent(&self.module)?.report();
+            let failed =
+                reports.wait_for(|it| it.trouble.is_some() || it.application_trouble.is_some());
+            let report = failed.await.ok()?;
+            report
+                .application_trouble
+                .clone()
+                .or(report.trouble.clone())
+        };
+        tokio::select! {
+            started = wait_until(daemon, member, goal, RESTART_DEADLINE) => started?,
+            Some(why) = problem, if application.is_some() => return Err(Refusal::failed(UNFINISHED, why)),
+        };
+        if let Some(application) = application {
+            let closed = task::run(
+                member,
+                self.plan.server,
+                UNFINISHED,
+                AwaitStart(application),
+            )
+            .await?;
+            let risk = format!(
+                "it has not opened these ports again yet: {}",
+                joined(&closed)
+            );
+            self.memory
+                .lines
+                .extend((!closed.is_empty()).then(|| Line::risk(risk)));
+        }
+        Ok(())
+    }
+
+    async fn block(&self, record: &MirrorRecord, peer: ServerId, units: Vec<String>) {
+        let vacate = Vacate {
+            module: self.module.to_string(),
+            units,
+            data: Vec::new(),
+        };
+        if !record.in_sync.is_empty()
+            && record.unfilled.contains(&peer)
+            && is_up(&self.member.state(), peer)
+            && let Err(refusal) = task::run(&self.member, peer, UNFINISHED, vacate).await
+        {
+            tracing::warn!(module = %self.module, why = refusal.why(), "could not block the units on the other server");
+        }
+    }
+}
