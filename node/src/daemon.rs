@@ -497,7 +497,7 @@ impl Daemon {
         }
         let root = self.paths.root().to_owned();
         crate::shell::blocking::blocking(move || {
-            crate::modules::units::kill_all(&root, LEFTOVERS_DEADLINE)
+            crate::modules::workload::kill_all(&root, LEFTOVERS_DEADLINE)
         })
         .await?;
         Cgroup::of_root(self.paths.root())?

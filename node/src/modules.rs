@@ -9,5 +9,5 @@ pub(crate) mod probe_table;
 pub(crate) mod slots;
 pub mod start_times;
 pub(crate) mod unfinished;
-pub(crate) mod units;
 pub mod versions;
+pub(crate) mod workload;

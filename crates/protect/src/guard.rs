@@ -39,12 +39,12 @@ impl Guard {
         }
     }
 
-    /// The guards of the modules that are started on this server, or were when the last daemon ended.
-    pub fn all(root: &Path) -> Vec<Guard> {
+    /// The modules that are started on this server, or were when the last daemon ended.
+    pub fn modules(root: &Path) -> Vec<String> {
         let lists = tree::children(&root.join(RUN_DIRECTORY));
         lists
             .iter()
-            .filter_map(|it| Some(Guard::new(root, tree::name(it).strip_suffix(".units")?)))
+            .filter_map(|it| Some(tree::name(it).strip_suffix(".units")?.to_owned()))
             .collect()
     }
 
@@ -311,6 +311,7 @@ ConditionPathExists=/run/sidekick/units/shop.primary
         Guard::new(root.path(), "shop")
             .set_units(&["a.timer", "a.service"].map(str::to_owned))
             .unwrap();
-        assert_eq!(Guard::all(root.path())[0].missing(), ["a.service"]);
+        assert_eq!(Guard::modules(root.path()), ["shop"]);
+        assert_eq!(Guard::new(root.path(), "shop").missing(), ["a.service"]);
     }
 }

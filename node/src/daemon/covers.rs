@@ -28,7 +28,7 @@ pub fn fence(paths: &Paths) -> anyhow::Result<()> {
         Err(error) if error.is::<StartError>() => Ok(()),
         _lock => {
             modules(paths).for_each(|module| CoveredList::of(paths, &module).detach_overlays());
-            Ok(crate::modules::units::kill_all(
+            Ok(crate::modules::workload::kill_all(
                 paths.root(),
                 super::LEFTOVERS_DEADLINE,
             )?)

@@ -35,7 +35,7 @@ pub(super) fn take_lock(paths: &Paths) -> anyhow::Result<File> {
 /// again before it reports its start.
 pub(super) fn end_processes(root: &Path, deadline: Duration) {
     let killed = Cgroup::of_root(root).and_then(|cgroup| cgroup.kill_blocking(deadline));
-    match killed.and(crate::modules::units::kill_all(root, deadline)) {
+    match killed.and(crate::modules::workload::kill_all(root, deadline)) {
         Ok(()) | Err(CgroupError::NoHierarchy) => {}
         Err(error) => {
             let error = format!("{:#}", anyhow::Error::new(error));

@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::{Flock, FlockType, fcntl_getlk};
-use systemd::{Systemd, Unit};
+use systemd::Systemd;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::core::app::intervention::{UnitState, patience};
+use super::workload::Workload as _;
+use super::workload::units::Units;
+use crate::core::app::intervention::patience;
 use crate::shell::blocking::blocking;
 
 const LOCKS: [&str; 4] = [
@@ -61,6 +63,7 @@ pub(crate) fn monotonic() -> Duration {
 /// The units that the checkers of an application expect to be active.
 pub(crate) struct CheckedUnits {
     pub(crate) root: PathBuf,
+    pub(crate) module: String,
     pub(crate) names: Vec<String>,
 }
 
@@ -68,9 +71,12 @@ impl CheckedUnits {
     /// True after somebody was at work and has finished in time.
     pub(crate) async fn await_intervention(&self, started: Duration) -> bool {
         let (began, mut has_waited) = (Instant::now(), false);
+        let checked = Units::new(&self.root, &self.module, self.names.clone());
         loop {
             let is_updating = is_updating_packages(&self.root);
-            let units = timeout(QUERY_MAX, self.states()).await.unwrap_or_default();
+            let units = timeout(QUERY_MAX, checked.probe())
+                .await
+                .unwrap_or_default();
             match patience(&units, is_updating, started, monotonic()) {
                 None => return has_waited,
                 Some(limit) if began.elapsed() >= limit => return false,
@@ -86,26 +92,5 @@ impl CheckedUnits {
         for name in &self.names {
             let _ = systemd.control(&["start"], &[name]).await;
         }
-    }
-
-    /// Includes the parts of a unit such as Debian's `postgresql`. If systemd fails, nothing excuses the failed check.
-    async fn states(&self) -> Vec<UnitState> {
-        let systemd = Systemd::of(&self.root);
-        let mut units = systemd.show(&self.names).await.unwrap_or_default();
-        let parts = Vec::from_iter(
-            units
-                .iter()
-                .filter(|it| it.is_active())
-                .flat_map(Unit::parts),
-        );
-        units.extend(systemd.show(&parts).await.unwrap_or_default());
-        let state = |unit: &Unit| UnitState {
-            active_state: unit.state().to_owned(),
-            has_job: unit.number("Job") > 0,
-            has_crashed: unit.number("NRestarts") > 0
-                || unit.get("SubState").starts_with("auto-restart"),
-            active_since: Duration::from_micros(unit.number("ActiveEnterTimestampMonotonic")),
-        };
-        units.iter().map(state).collect()
     }
 }

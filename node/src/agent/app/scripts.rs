@@ -23,7 +23,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::core::app::script_order::{ScriptState, StopAction};
 use crate::core::mirror::planner::ScriptActivity;
 use crate::member::Member;
-use crate::modules::units::Units;
+use crate::modules::workload::{Fence, Guarding, Workloads};
 use crate::paths;
 use crate::shell::cgroup::{Cgroup, CgroupError};
 use crate::shell::scripts::{ScriptEnvironment, ScriptOutcome, Scripts, write_wrappers};
@@ -158,7 +158,7 @@ impl Application {
         let cgroup = Cgroup::of_root(member.paths.root())?.child(module.as_ref())?;
         let scripts = Arc::new(Scripts::new(cgroup, environment, log_bytes_max));
         let mut application = Self::with(scripts, configuration.user.clone());
-        application.runner.units = Units::new(
+        application.runner.workloads = Workloads::new(
             member.paths.root(),
             module.as_ref(),
             configuration.units.clone(),
@@ -183,7 +183,11 @@ impl Application {
         Self {
             directories: scripts.directories().to_vec(),
             runner: Runner {
-                units: Units::new(scripts.root(), scripts.module(), module::Units::default()),
+                workloads: Workloads::new(
+                    scripts.root(),
+                    scripts.module(),
+                    module::Units::default(),
+                ),
                 scripts,
                 user,
                 present: Arc::new(present),
@@ -223,15 +227,16 @@ impl Application {
         };
         let (runner, state) = (self.runner.clone(), self.state);
         if matches!(state, ScriptState::Alone | ScriptState::Prim) {
-            runner.units.permit();
+            runner.workloads.fence(Fence::Permit);
         }
-        if state == ScriptState::Stop {
-            runner.units.extend();
-        } else if runner.units.is_used() {
+        if runner.workloads.is_used() {
             let runner = runner.clone();
             tokio::spawn(async move {
-                runner.guard_units().await;
-                runner.units.stop_each().await;
+                if state == ScriptState::Stop {
+                    return runner.guard(Guarding::InAddition).await;
+                }
+                runner.guard(Guarding::Exactly).await;
+                runner.workloads.stop_each().await;
             });
         }
         if !self.is_busy() && !matches!(state, ScriptState::Stop | ScriptState::Wait) {
@@ -257,7 +262,7 @@ impl Application {
 
     /// What starts the application, for messages.
     pub(crate) fn starter(&self) -> &'static str {
-        if self.runner.units.is_used() {
+        if self.runner.workloads.is_used() {
             "the start"
         } else {
             self.state.application().0.start
@@ -323,7 +328,7 @@ impl Application {
         self.stop_for(StopAction::Stop);
         self.started_at = Instant::now();
         self.mark.set();
-        self.runner.units.permit();
+        self.runner.workloads.fence(Fence::Permit);
         self.stop_limit = None;
         let (runner, had_died) = (self.runner.clone(), self.has_died);
         let (elsewhere, mark) = (self.elsewhere(), self.mark.clone());
@@ -418,9 +423,9 @@ impl Application {
         let has_work = is_stop_due
             || self.runner.has_scripts_between(from, to)
             || self.runner.has_processes()
-            || from == ScriptState::Stop && self.runner.units.is_used();
+            || from == ScriptState::Stop && self.runner.workloads.is_used();
         if to == ScriptState::Stop {
-            self.runner.units.forget();
+            self.runner.workloads.fence(Fence::Forget);
         }
         if !self.is_busy() && !has_work {
             return false;
@@ -558,7 +563,7 @@ impl Application {
             .unwrap_or_else(|error| (ScriptEnd::StartFailed(error.to_string()), Life::Unwatched));
         self.has_left_nothing = end == ScriptEnd::Started
             && matches!(life, Life::Unwatched)
-            && !self.runner.units.is_used();
+            && !self.runner.workloads.is_used();
         if matches!(end, ScriptEnd::Started | ScriptEnd::Died) {
             self.has_died = false;
             self.watched.life = life;

@@ -30,12 +30,15 @@ impl Cgroup {
         Ok(found)
     }
 
-    /// Kills the processes of `units`, and the stop commands that systemd then starts. The cgroups stay, because systemd owns them.
-    pub(crate) fn kill_units(units: &[String], deadline: Duration) -> Result<(), CgroupError> {
+    /// Kills the processes in the cgroups that `discover` finds, and the stop commands that their manager then starts. It owns the cgroups, so they stay.
+    pub(crate) fn kill_managed(
+        discover: impl Fn() -> Result<Vec<Cgroup>, CgroupError>,
+        deadline: Duration,
+    ) -> Result<(), CgroupError> {
         let began = Instant::now();
         loop {
             let mut populated = None;
-            for cgroup in Cgroup::of_units(units)? {
+            for cgroup in discover()? {
                 // systemd may remove the cgroup at any moment. The next round finds what has survived.
                 if !cgroup.is_empty()? {
                     let _ = cgroup.kill_now();

@@ -15,6 +15,7 @@ use crate::core::app::script_order::ScriptState;
 use crate::core::mirror::goal::is_promotion_due;
 use crate::core::mirror::planner::ScriptActivity;
 use crate::member::Member;
+use crate::modules::workload::Fence;
 use crate::shell::cgroup::CgroupError;
 use crate::shell::scripts::{Run, ScriptError, ScriptOutcome};
 
@@ -62,9 +63,9 @@ impl Application {
     /// A process survives.
     pub(crate) async fn end_leftovers(&self) -> Result<(), CgroupError> {
         let killed = self.kill_rest(KILL_DEADLINE).await;
-        self.runner.units.settle().await;
+        self.runner.workloads.reset().await;
         if killed.is_ok() {
-            self.runner.units.forget();
+            self.runner.workloads.fence(Fence::Forget);
         }
         if !self.is_stop_due() {
             return killed;
@@ -98,8 +99,8 @@ impl Application {
         self.renew_helpers();
         self.runner.kill_application().await;
         // `kill_rest` waits for the processes, and reports those that survive.
-        let _ = self.runner.units.kill(Duration::ZERO).await;
-        self.runner.units.settle().await;
+        let _ = self.runner.workloads.kill(Duration::ZERO).await;
+        self.runner.workloads.reset().await;
         let Some(user) = &self.runner.user else {
             self.mark.clear();
             return false;
@@ -150,7 +151,7 @@ impl Application {
     pub(crate) async fn kill_rest(&self, deadline: Duration) -> Result<(), CgroupError> {
         let (scripts, units) = tokio::join!(
             self.runner.scripts.cgroup().kill(deadline),
-            self.runner.units.kill(deadline)
+            self.runner.workloads.kill(deadline)
         );
         scripts.and(units)
     }

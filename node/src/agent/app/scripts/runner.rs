@@ -13,7 +13,7 @@ use super::helpers::{Helpers, PRESTART};
 use super::{KILL_DEADLINE, ScriptEnd};
 use crate::agent::app::open_files::{Occupancy, holder_of};
 use crate::core::app::script_order::{Pair, ScriptState, StopAction, entered, left};
-use crate::modules::units::Units;
+use crate::modules::workload::{Guarding, Workloads};
 use crate::shell::cgroup::{Cgroup, CgroupError, Watch};
 use crate::shell::scripts::{Run, ScriptOutcome, Scripts};
 
@@ -29,7 +29,7 @@ const PREPARES: [&str; 2] = ["config", "postconfig"];
 pub(super) struct Runner {
     pub(super) scripts: Arc<Scripts>,
     pub(super) user: Option<User>,
-    pub(super) units: Units,
+    pub(super) workloads: Workloads,
     /// The files in `bin/`, none when no script shall run.
     pub(super) present: Arc<BTreeSet<String>>,
     /// The start script that was begun last, and when.
@@ -82,7 +82,7 @@ impl Runner {
     pub(super) async fn start(&self, state: ScriptState) -> (ScriptEnd, Option<Watch>) {
         let started = self.start_scripts(state).await;
         if started.0 == ScriptEnd::Started
-            && let Err(why) = self.units.start().await
+            && let Err(why) = self.workloads.start().await
         {
             return (ScriptEnd::StartFailed(why), None);
         }
@@ -90,8 +90,8 @@ impl Runner {
     }
 
     /// A failure is only logged. The readiness check reports a unit without its drop-in.
-    pub(super) async fn guard_units(&self) {
-        if let Err(why) = self.units.install().await {
+    pub(super) async fn guard(&self, guarding: Guarding) {
+        if let Err(why) = self.workloads.guard(guarding).await {
             self.note(&format!(
                 "error: the units could start without the module: {why}"
             ));
@@ -143,11 +143,11 @@ impl Runner {
         limit: Option<Duration>,
     ) -> bool {
         if from == ScriptState::Stop {
-            self.guard_units().await;
+            self.guard(Guarding::Exactly).await;
         }
         if to == ScriptState::Wait
             && from != ScriptState::Second
-            && let Err(why) = self.units.stop(limit).await
+            && let Err(why) = self.workloads.stop(limit).await
         {
             self.note(&format!("warning: {why}"));
         }
@@ -337,7 +337,7 @@ impl Runner {
             delay.as_secs()
         ));
         let runs = self.kill_runs(entered(ScriptState::Wait, ScriptState::Alone));
-        if let ((), Err(error)) = tokio::join!(runs, self.units.kill(KILL_DEADLINE)) {
+        if let ((), Err(error)) = tokio::join!(runs, self.workloads.kill(KILL_DEADLINE)) {
             tracing::warn!(%error, "could not kill the units");
         }
     }

@@ -202,6 +202,7 @@ impl Supervision<'_> {
         let units = CheckedUnits {
             root: self.kept.member.paths.root().to_owned(),
             names: self.checks.units(),
+            module: self.kept.module.to_string(),
         };
         let (started, is_known, mut task) = (
             self.kept.suspension.started,

@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use consensus::state::ModuleName;
 use fs_mirror::Gate;
-use protect::guard::Guard;
 
-use crate::modules::units;
+use crate::modules::workload::{Fence, Workloads};
 use crate::shell::blocking::blocking;
 use crate::shell::cgroup::{Cgroup, CgroupError};
 
@@ -26,7 +25,7 @@ pub(crate) struct Freezer {
     module: ModuleName,
     /// The cgroup of the module.
     cgroup: Cgroup,
-    guard: Guard,
+    workloads: Workloads,
     is_frozen: bool,
 }
 
@@ -38,7 +37,7 @@ impl Freezer {
     pub(crate) fn new(root: &Path, module: ModuleName) -> Result<Freezer, CgroupError> {
         let cgroup = Cgroup::of_root(root)?.child(module.as_ref())?;
         Ok(Freezer {
-            guard: Guard::new(root, module.as_ref()),
+            workloads: Workloads::for_fencing(root, &[module.to_string()]),
             module,
             cgroup,
             is_frozen: false,
@@ -53,8 +52,8 @@ impl Freezer {
         }
         // Some runs may be frozen although another one failed.
         self.is_frozen = true;
-        let (cgroup, guard) = (self.cgroup.clone(), self.guard.clone());
-        let (runs, failure) = blocking(move || set_frozen(&cgroup, &guard, is_frozen)).await;
+        let (cgroup, workloads) = (self.cgroup.clone(), self.workloads.clone());
+        let (runs, failure) = blocking(move || set_frozen(&cgroup, &workloads, is_frozen)).await;
         if let Some(error) = failure {
             let error = format!("{:#}", anyhow::Error::new(error));
             tracing::warn!(module = %self.module, error, "could not freeze or resume the application");
@@ -87,13 +86,16 @@ impl Freezer {
 }
 
 /// Freezes or thaws every run that may hold the application. Returns how many there are, and the first failure.
-fn set_frozen(cgroup: &Cgroup, guard: &Guard, is_frozen: bool) -> (usize, Option<CgroupError>) {
+fn set_frozen(
+    cgroup: &Cgroup,
+    workloads: &Workloads,
+    is_frozen: bool,
+) -> (usize, Option<CgroupError>) {
     let (mut runs, mut failure) = (0, None);
+    // A part that starts meanwhile is either delayed or discovered.
+    workloads.fence(Fence::Delay(is_frozen));
     let of_scripts = START_SCRIPTS.map(|script| cgroup.children_of(script));
-    for listed in of_scripts
-        .into_iter()
-        .chain([units::prepare_freeze(guard, is_frozen)])
-    {
+    for listed in of_scripts.into_iter().chain([workloads.discover()]) {
         match listed {
             Ok(found) => {
                 for run in found {

@@ -1,0 +1,160 @@
+//! The parts of an application that another manager runs, as systemd runs units. Each kind implements [`Workload`], and [`Workloads`]
+//! stops, freezes and kills all kinds in the same way.
+
+pub(crate) mod units;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use protect::guard::Guard;
+use tokio::time::timeout;
+
+use self::units::Units;
+use crate::core::app::intervention::UnitState;
+use crate::shell::blocking::blocking;
+use crate::shell::cgroup::{Cgroup, CgroupError};
+
+const KILL_DEADLINE: Duration = Duration::from_secs(10);
+/// How long fencing waits for a manager to mark killed parts as stopped.
+const RESET_DEADLINE: Duration = Duration::from_secs(2);
+
+/// The parts of one kind in one module. The methods that are not `async` serve fencing, and must wait for neither a disk nor the manager.
+#[tonic::async_trait]
+pub(crate) trait Workload: Send + Sync {
+    /// The control groups of the parts that run, including those of an earlier configuration or daemon.
+    fn discover(&self) -> Result<Vec<Cgroup>, CgroupError>;
+    /// Makes the manager refuse to start the parts without the permit, also after a reboot.
+    async fn guard(&self, guarding: Guarding) -> Result<(), String>;
+    fn fence(&self, fence: Fence) -> std::io::Result<()>;
+    /// Guards the parts, and starts them in order.
+    async fn start(&self) -> Result<(), String>;
+    /// Stops them in reverse order, unless they have the permit.
+    async fn stop(&self);
+    /// Makes the manager ready to start killed parts again.
+    async fn reset(&self);
+    /// What the manager is doing with each part.
+    async fn probe(&self) -> Vec<UnitState>;
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Guarding {
+    /// Parts that the configuration no longer has are released.
+    Exactly,
+    /// For a stopped module: adds the new parts, if any are guarded.
+    InAddition,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fence {
+    /// The agent does this itself, so that a start that it has abandoned cannot grant the permit after fencing has revoked it.
+    Permit,
+    /// Whether a permitted start waits, because the application is frozen.
+    Delay(bool),
+    Revoke,
+    /// The module is stopped here. The parts stay guarded, but the next daemon does not kill those that an operator releases.
+    Forget,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Workloads {
+    all: Vec<Arc<dyn Workload>>,
+    stop_timeout: Duration,
+}
+
+impl Workloads {
+    /// Includes a kind that only an earlier configuration had, whose guards must go.
+    pub(crate) fn new(root: &Path, module: &str, units: module::Units) -> Workloads {
+        let mut all = Vec::<Arc<dyn Workload>>::new();
+        if !units.is_empty() || protect::guard::blocked(root).contains_key(module) {
+            all.push(Arc::new(Units::new(root, module, units.names)));
+        }
+        Workloads {
+            all,
+            stop_timeout: units.stop_timeout,
+        }
+    }
+
+    /// Whatever `modules` may run here, regardless of their configuration.
+    pub(crate) fn for_fencing(root: &Path, modules: &[String]) -> Workloads {
+        let units = modules.iter().map(|it| Units::new(root, it, Vec::new()));
+        Workloads {
+            all: units.map(|it| Arc::new(it) as _).collect(),
+            ..Workloads::default()
+        }
+    }
+
+    pub(crate) fn is_used(&self) -> bool {
+        !self.all.is_empty()
+    }
+
+    pub(crate) fn discover(&self) -> Result<Vec<Cgroup>, CgroupError> {
+        let found: Result<Vec<_>, _> = self.all.iter().map(|it| it.discover()).collect();
+        Ok(found?.concat())
+    }
+
+    pub(crate) async fn guard(&self, guarding: Guarding) -> Result<(), String> {
+        let guarded = Vec::from_iter(self.all.iter().map(|it| it.guard(guarding)));
+        join_all(guarded).await.into_iter().collect()
+    }
+
+    pub(crate) fn fence(&self, fence: Fence) {
+        for error in self.all.iter().filter_map(|it| it.fence(fence).err()) {
+            tracing::error!(?fence, %error, "could not change the permit of the application");
+        }
+    }
+
+    pub(crate) async fn start(&self) -> Result<(), String> {
+        for workload in &self.all {
+            workload.start().await?;
+        }
+        Ok(())
+    }
+
+    /// Stops everything, and kills what is left after `limit` or `stoptimeout`.
+    pub(crate) async fn stop(&self, limit: Option<Duration>) -> Result<(), String> {
+        self.fence(Fence::Revoke);
+        let limit = self.stop_timeout.min(limit.unwrap_or(Duration::MAX));
+        let stopped = timeout(limit, self.stop_each()).await;
+        let killed = self.kill(KILL_DEADLINE).await;
+        self.reset().await;
+        killed.map_err(|it| it.to_string())?;
+        stopped.map_err(|_| format!("the units did not stop within {limit:?}, and were killed"))
+    }
+
+    /// Does nothing on the primary.
+    pub(crate) async fn stop_each(&self) {
+        for workload in self.all.iter().rev() {
+            workload.stop().await;
+        }
+    }
+
+    /// Revokes the permit and kills all processes.
+    pub(crate) async fn kill(&self, deadline: Duration) -> Result<(), CgroupError> {
+        if !self.is_used() {
+            return Ok(());
+        }
+        let all = self.clone();
+        blocking(move || all.kill_blocking(deadline)).await
+    }
+
+    fn kill_blocking(&self, deadline: Duration) -> Result<(), CgroupError> {
+        self.fence(Fence::Revoke);
+        Cgroup::kill_managed(|| self.discover(), deadline)
+    }
+
+    /// Call it after a kill.
+    pub(crate) async fn reset(&self) {
+        for workload in &self.all {
+            if timeout(RESET_DEADLINE, workload.reset()).await.is_err() {
+                tracing::warn!("the service manager has not finished stopping the application");
+            }
+        }
+    }
+}
+
+/// Kills the workloads of all modules, which have outlived their daemon. Blocks.
+pub(crate) fn kill_all(root: &Path, deadline: Duration) -> Result<(), CgroupError> {
+    Workloads::for_fencing(root, &Guard::modules(root)).kill_blocking(deadline)
+}
