@@ -26,7 +26,6 @@ use api::console::v1::{EvidenceView, Headline, Sentence, Trouble};
 use consensus::state::ModuleName;
 
 pub use diverged::{SAVED_TREES, recorded_trees};
-pub use health::condition_of;
 pub use input::{HealthInput, Reported};
 pub use members::sign_of_member;
 pub use modules::sign_of_server;

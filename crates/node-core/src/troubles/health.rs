@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use api::alerts::Kind;
+use api::alerts::{Kind, fill};
 use api::console::v1::EvidenceView;
 use api::health::{Condition, State};
 use api::peer::v1::{ModuleProbes, ProbeOutcome, ProbeResult};
@@ -13,32 +13,6 @@ use consensus::state::{MirrorRecord, Outline, ServerId, THIRD_VOTER, Wanted};
 use super::readiness::{acceptances, listed, offer_acceptance};
 use super::test_results::test_results_of;
 use super::{Course, Finding, Findings, HealthInput, Sign};
-
-const MINUTE_MS: u64 = 60_000;
-/// One probe interval, so that a single failed probe notifies nobody.
-const CONFIRMED_MS: u64 = 10_000;
-
-/// The condition that an alert disproves.
-pub fn condition_of(kind: Kind) -> Option<Condition> {
-    use Kind::*;
-    Some(match kind {
-        NoPrimary | ApplicationFailed | Unresponsive => Condition::Application,
-        CutOff | ClientsBlocked | PortClosed | NfsExport => Condition::Clients,
-        DataOutside | DataInMemory | MountInside | LinkOutside => Condition::Data,
-        StandbyUnwritable | PortTaken | PortWasClosed | DrillFailed | ProgramMissing
-        | OwnersDiffer | SettingsDiffer | UnitUnguarded | UnitEnabled | DependencyMissing
-        | ScriptsForbidden | LabelsDiffer | SelinuxDiffers | VersionsDiffer | DiskSmaller
-        | StopFailed | UnitRunning | Unchecked => Condition::Standby,
-        CopiesDiffer | ReplicationSlow | OneCopy | DiskFailed | FileSystemsDiffer => {
-            Condition::Copies
-        }
-        ModuleMaintenance | CheckersOff | FailoverDisabled | Unfenced | SingleVoter
-        | SingleServer | TiebreakerFailed | CredentialsExpire | ProxyOnServer => {
-            Condition::Failover
-        }
-        _ => return None,
-    })
-}
 
 struct Assessment<'a> {
     input: &'a HealthInput<'a>,
@@ -107,7 +81,7 @@ impl<'a> Assessment<'a> {
         kind: Kind,
         subject: ServerId,
     ) {
-        let Some(condition) = condition_of(kind) else {
+        let Some(condition) = kind.condition() else {
             return;
         };
         if self.probes(server).is_none() {
@@ -139,121 +113,21 @@ impl<'a> Assessment<'a> {
     fn raise(&mut self, kind: Kind, server: Option<ServerId>, fields: &[(&str, &str)]) {
         let (state, module) = (self.input.state, self.record.name.as_str());
         let member = server.map(|it| state.name_of(it)).unwrap_or_default();
-        let units = fields.iter().find(|it| it.0 == "units");
-        let units = units.map_or("", |it| it.1);
-        // An alert that is about the module alone keeps its acceptance across a failover.
-        let (is_per_server, delay_ms, next) = match kind {
-            Kind::Unresponsive => (
-                true,
-                CONFIRMED_MS,
-                format!("skcli module log {module}    # on {member}"),
-            ),
-            Kind::CutOff => (
-                false,
-                CONFIRMED_MS,
-                format!("ip neighbour    # on {member}: check its cable, VLAN and virtual switch"),
-            ),
-            Kind::CopiesDiffer => (
-                false,
-                0,
-                format!(
-                    "skcli module verify {module}    # lists them; --repair keeps the files of the current primary"
-                ),
-            ),
-            Kind::StandbyUnwritable => (
-                true,
-                CONFIRMED_MS,
-                format!("df -h; df -i; journalctl -k    # on {member}"),
-            ),
-            Kind::ClientsBlocked => (
-                false,
-                MINUTE_MS,
-                format!(
-                    "ss -ltn; nft list ruleset    # on {member}: the application must listen, and the firewall must admit the standby"
-                ),
-            ),
-            Kind::PortClosed => (
-                true,
-                MINUTE_MS,
-                format!(
-                    "skcli module swap {module}    # if the other server works; then compare the application's settings on both"
-                ),
-            ),
-            Kind::PortTaken => (
-                true,
-                MINUTE_MS,
-                format!(
-                    "ss -ltnp    # on {member}; then stop that program and keep it from starting"
-                ),
-            ),
-            Kind::DependencyMissing => (
-                true,
-                MINUTE_MS,
-                format!(
-                    "skcli cluster check    # after installing the packages of these files on {member}; for a locale, run dpkg-reconfigure locales or install its glibc-langpack"
-                ),
-            ),
-            Kind::UnitRunning => (
-                true,
-                CONFIRMED_MS,
-                format!(
-                    "systemctl disable --now {units}    # on {member}; if they must run on both servers, accept this finding instead"
-                ),
-            ),
-            Kind::StopFailed => {
-                let start = format!("skcli module start {module} --server {member}");
-                let command = match server.map(|it| self.record.wanted_on(it)) {
-                    Some(Wanted::Started) => {
-                        format!("skcli module stop {module} --server {member} --wait 60 && {start}")
-                    }
-                    Some(Wanted::Stopped) | None => start,
-                };
-                let hint = format!(
-                    "runs the script again; `skcli module log {module}` on {member} shows why it failed"
-                );
-                (true, CONFIRMED_MS, format!("{command}    # {hint}"))
-            }
-            Kind::DataOutside => (
-                false,
-                0,
-                format!(
-                    "skcli module restart {module}    # after moving the data into a replicated directory"
-                ),
-            ),
-            Kind::DataInMemory => (
-                false,
-                MINUTE_MS,
-                format!(
-                    "{}    # on {member}; then: skcli module match {module}",
-                    protect::databases::REDIS_REMEDY
-                ),
-            ),
-            Kind::ReplicationSlow => (
-                true,
-                MINUTE_MS,
-                format!(
-                    "skcli module stats {module}    # then check the disk and the link of {member}"
-                ),
-            ),
-            Kind::CheckersOff => (
-                false,
-                60 * MINUTE_MS,
-                format!("skcli module checkers on -m {module}"),
-            ),
-            Kind::DrillFailed | Kind::PortWasClosed => (
-                true,
-                0,
-                format!("skcli module drill {module}    # after fixing the cause on {member}"),
-            ),
-            _ => (false, MINUTE_MS, format!("skcli module state {module}")),
-        };
-        let subject = if is_per_server {
+        let rule = kind.rule();
+        let subject = if rule.is_per_server {
             format!("{module}:{member}")
         } else {
             module.to_owned()
         };
         let fields = [&[("module", module), ("member", &member)], fields].concat();
-        let mut finding = Finding::new(kind, &subject, &fields, &next).after(delay_ms, None);
+        let mut next = fill(rule.next, &fields);
+        if kind == Kind::StopFailed
+            && server.is_some_and(|it| self.record.wanted_on(it) == Wanted::Started)
+        {
+            next = format!("skcli module stop {module} --server {member} --wait 60 && {next}");
+        }
+        let mut finding =
+            Finding::new(kind, &subject, &fields, &next).after(rule.delay_s * 1000, None);
         match kind {
             Kind::Unresponsive if self.record.hosts().any(|it| self.responds(it)) => {
                 finding.sign = Sign::AtRisk
@@ -500,8 +374,10 @@ impl<'a> Assessment<'a> {
             let trouble = &it.trouble;
             let applies = trouble.module == self.record.name.as_str()
                 || trouble.module.is_empty() && needs_quorum;
-            let condition =
-                condition_of(it.kind).filter(|_| applies && it.course == Course::Lasting)?;
+            let condition = it
+                .kind
+                .condition()
+                .filter(|_| applies && it.course == Course::Lasting)?;
             let state = if trouble.accepted.is_some() {
                 State::Accepted
             } else {

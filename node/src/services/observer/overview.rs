@@ -18,7 +18,7 @@ use super::recorder::Recorder;
 use super::{probes, readiness, views};
 use crate::core::cluster::tiebreaker;
 use crate::core::troubles::past::Past;
-use crate::core::troubles::{HealthInput, Sign, Troubles, condition_of};
+use crate::core::troubles::{HealthInput, Sign, Troubles};
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
 use crate::on_demand::Publisher;
@@ -115,7 +115,7 @@ pub(in crate::services) async fn switchover_risks(
     troubles
         .filter(|it| it.module == record.name.as_str() && it.accepted.is_none())
         .filter_map(|it| it.what)
-        .filter(|it| Kind::named(&it.kind).and_then(condition_of) == Some(Condition::Standby))
+        .filter(|it| Kind::named(&it.kind).and_then(Kind::condition) == Some(Condition::Standby))
         .map(|it| it.text)
         .collect()
 }
