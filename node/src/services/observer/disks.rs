@@ -1,4 +1,4 @@
-//! Measures the room on the disks of this member, and lists the saved files. While a disk hangs, the last figures stay.
+//! Measures the room on the disks of this member, and lists the saved files. While a disk hangs, the last figures stay, with an alert.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,7 +12,7 @@ use fs_mirror::CopyGroup;
 use tokio::io::Interest;
 use tokio::sync::{Semaphore, watch};
 
-use super::checked::Checked as _;
+use super::checked::{AGE_MAX, Checked as _, in_time};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::rpc::refusal::chain;
@@ -39,13 +39,18 @@ pub(super) async fn keep_measured(
     measured: watch::Sender<Option<DiskReport>>,
 ) {
     let (mut counted, mut applied) = (Counted::new(), member.consensus.watch());
-    while let Ok(permit) = MEASURING.acquire().await {
-        let (copies, state_directory, measured) = (
-            copies(daemon, member),
-            member.paths.state(),
-            measured.clone(),
-        );
-        counted = blocking(move || {
+    loop {
+        let (copies, state_directory) = (copies(daemon, member), member.paths.state());
+        let modules = Vec::from_iter(copies.keys().cloned());
+        let expire = |why: String| {
+            let unknown = modules.into_iter().map(|module| UnknownCheck {
+                module,
+                why: why.clone(),
+            });
+            measured.send_modify(|it| it.get_or_insert_default().unknown.extend(unknown));
+        };
+        let measured = measured.clone();
+        let measure = move |permit| {
             let _permit = permit;
             count(&copies, &mut counted);
             let mut report = DiskReport {
@@ -64,8 +69,12 @@ pub(super) async fn keep_measured(
             }
             measured.send_replace(Some(report));
             counted
-        })
-        .await;
+        };
+        let check = async {
+            let permit = MEASURING.acquire().await;
+            blocking(move || measure(permit)).await
+        };
+        counted = in_time("its disks", AGE_MAX, check, expire).await;
         // A copy that opens, or a resync that ends, must not leave the status green until the next interval.
         tokio::time::sleep(PAUSE_MIN).await;
         let _ = tokio::time::timeout(MEASURE_EVERY - PAUSE_MIN, applied.changed()).await;

@@ -139,7 +139,7 @@ impl Own<'_> {
             // The evidence of an agent that hangs must expire.
             let is_fresh = agent
                 .as_ref()
-                .is_some_and(|it| it.borrow().at.elapsed() < probes::AGE_MAX);
+                .is_some_and(|it| it.borrow().at.elapsed() < super::checked::AGE_MAX);
             match agent.as_ref().map(watch::Receiver::has_changed) {
                 Some(Ok(false)) if is_fresh && !has_new_probes => continue,
                 Some(Ok(_)) => {}

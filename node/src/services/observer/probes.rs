@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::checked::AGE_MAX;
 use crate::agent::Report;
 use crate::core::troubles::probes::application;
 use crate::daemon::Daemon;
@@ -29,8 +30,6 @@ use crate::modules::probe_table::Run;
 use crate::services::module::control::drill;
 use crate::shell::open_files::footprint::Scope;
 
-/// Older evidence is unknown.
-pub(super) const AGE_MAX: Duration = Duration::from_secs(60);
 /// How long a check waits for new probes.
 const RENEW_MAX: Duration = Duration::from_secs(15);
 

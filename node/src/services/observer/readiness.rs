@@ -26,7 +26,7 @@ use module::hosts::Hosts;
 use module::{Package, Start};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::checked::Checked as _;
+use super::checked::{Checked as _, in_time};
 use super::dial;
 use crate::core::troubles::past::Past;
 use crate::core::troubles::probes::tablespaces::Tablespaces;
@@ -174,7 +174,9 @@ impl Surveyor {
                 } else {
                     walk_max
                 };
-                let now = self.of_module(record, newest, walk_max, is_asked).await;
+                let member = Arc::clone(&self.member);
+                let check = self.of_module(record, newest, walk_max, is_asked);
+                let now = in_time("its modules", check, |why| expire(&member, &why)).await;
                 is_whole &= now.is_some();
                 // A copy closes for a moment at some changes, which mends nothing.
                 now.or(last.filter(|_| !is_asked).cloned())
@@ -187,7 +189,7 @@ impl Surveyor {
             kept.push((name.to_string(), known.hosts.clone()));
         }
         survey.changed_names = self.names.changed(kept).await;
-        if survey != *before {
+        if survey != **self.member.survey.borrow() {
             self.member.survey.send_replace(Arc::new(survey));
         }
         is_whole
@@ -282,6 +284,15 @@ impl Surveyor {
             ..survey
         })
     }
+}
+
+/// One task surveys all modules, so none is current while it hangs.
+fn expire(member: &Member, why: &str) {
+    member.survey.send_modify(|survey| {
+        for module in Arc::make_mut(survey).modules.values_mut() {
+            module.unknown.push(why.to_owned());
+        }
+    });
 }
 
 /// True if a server of `module` is up and started, but not in sync.

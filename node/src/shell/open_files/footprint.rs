@@ -19,8 +19,8 @@ use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 use super::{about, plugins};
 use crate::shell::cgroup::Cgroup;
 
-/// After this time the remaining processes, which are the youngest, are left out.
-const SCAN_MAX: Duration = Duration::from_secs(3);
+/// A longer scan fails, because a part of the processes proves nothing.
+const SCAN_MAX: Duration = Duration::from_secs(20);
 /// The most places outside the mirror that are reported.
 pub(crate) const PLACES_MAX: usize = 8;
 
@@ -150,7 +150,10 @@ impl Scope {
             footprint.outside.extend(volumes.map(volume_text));
         }
         let began = Instant::now();
-        for process in processes.iter().take_while(|_| began.elapsed() < SCAN_MAX) {
+        for process in &processes {
+            if began.elapsed() > SCAN_MAX {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
             self.scan_process(*process, &mut sockets, &mut footprint.outside);
         }
         footprint.is_redis_in_memory =
