@@ -244,6 +244,9 @@ kinds! {
     LinkOutside "link_outside" Warning, disproves Data:
         en "links in {module} point to data that is not replicated: {names}"
         fr "des liens de {module} mènent à des données non répliquées : {names:en}"
+    LeftBehind "left_behind" Warning, disproves Failover:
+        en "a failover of {module} may be incomplete: {names}"
+        fr "une bascule de {module} risque d'être incomplète : {names:en}"
     ReplicationSlow "replication_slow" Warning, disproves Copies:
         each server, after 60 s, next "skcli module stats {module}    # then check the disk and the link of {member}"
         en "writes to {module} are delayed, because {member} is slow"

@@ -1,12 +1,12 @@
 //! Finds what belongs to a running application, from its units and their processes. Changes nothing.
 
 mod data;
+pub(crate) mod left_behind;
 mod running;
 mod settings;
 mod units;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -74,13 +74,16 @@ impl Discover {
             .keys()
             .filter_map(|it| tree::age_s(it))
             .max();
-        processes::require_unused(
-            &processes,
-            &found.guarded,
-            &Vec::from_iter(found.replicated.keys().cloned()),
-        )?;
+        let directories = Vec::from_iter(found.replicated.keys().cloned());
+        processes::require_unused(&processes, &found.guarded, &directories)?;
         subject.find_ports(&mut found)?;
-        found.risks.extend(subject.cron_jobs(&found));
+        let mut risks = left_behind::services(root, &found.guarded, true)?;
+        risks.extend(left_behind::cron_jobs(
+            &found.units,
+            &found.matching,
+            &directories,
+        ));
+        found.risks.extend(risks);
         Ok(found)
     }
 }
@@ -166,40 +169,6 @@ impl<'a> Subject<'a> {
             }
         }
         Ok(())
-    }
-
-    /// The risk of cron jobs that run as its users or name its data.
-    fn cron_jobs(&self, found: &Application) -> Option<String> {
-        let places = [
-            "/etc/cron.d",
-            "/etc/cron.hourly",
-            "/etc/cron.daily",
-            "/etc/cron.weekly",
-            "/var/spool/cron",
-            "/var/spool/cron/crontabs",
-        ];
-        let is_user = |word: &str| self.own_users().any(|it| it.name == word);
-        let concerns = |path: &PathBuf| {
-            let text = fs::read_to_string(path).unwrap_or_default();
-            let mut jobs = text.lines().filter(|it| {
-                !it.starts_with('#') && !it.contains("is-active") && it.contains([' ', '\t'])
-            });
-            jobs.any(|job| {
-                is_user(tree::name(path))
-                    || job.split_whitespace().any(is_user)
-                    || paths_in(job).any(|it| tree::is_below(&it, found.replicated.keys()))
-            })
-        };
-        let files = places
-            .iter()
-            .flat_map(|it| tree::children(Path::new(it)))
-            .chain(["/etc/crontab".into()]);
-        let files = Vec::from_iter(files.filter(concerns).map(|it| it.display().to_string()));
-        let unit = found.units.first().filter(|_| !files.is_empty())?;
-        Some(format!(
-            "the cron jobs in {} do not follow a failover; put `systemctl -q is-active {unit} &&` before each command, and add the file with --file",
-            files.join(", ")
-        ))
     }
 }
 

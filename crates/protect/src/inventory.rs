@@ -7,6 +7,7 @@ use module::Matching;
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::{Account, Accounts, Kind, Names};
+use crate::discovery::left_behind;
 use crate::files::Snapshot;
 use crate::guard::Guard;
 use crate::packages::Manager;
@@ -107,6 +108,9 @@ pub struct Survey {
     pub module: String,
     /// As in [`Inspect`].
     pub matching: Matching,
+    /// The replicated directories.
+    #[serde(default)]
+    pub directories: Vec<PathBuf>,
     /// The key of the digests.
     pub key: [u8; 32],
 }
@@ -122,6 +126,9 @@ pub struct Summary {
     pub missing_users: BTreeSet<String>,
     /// The units that have lost their drop-in.
     pub unguarded: Vec<String>,
+    /// What would not follow a failover from this server.
+    #[serde(default)]
+    pub left_behind: Vec<String>,
     /// The packages and programs.
     pub software: Software,
 }
@@ -131,7 +138,18 @@ impl Survey {
         let users = &self.matching.accounts;
         let accounts = Accounts::read(users.iter().cloned())?;
         let files = Snapshot::read_with_references(&self.matching, &accounts)?.files;
+        let guard = Guard::new(root, &self.module);
+        let units = guard.units();
+        let mut left_behind = Vec::from_iter(left_behind::cron_jobs(
+            &units,
+            &self.matching,
+            &self.directories,
+        ));
+        if guard.is_permitted() {
+            left_behind.extend(left_behind::services(root, &units, false)?);
+        }
         Ok(Summary {
+            left_behind,
             digests: files
                 .iter()
                 .map(|(path, entry)| (path.display().to_string(), entry.digest(&self.key)))
@@ -147,7 +165,7 @@ impl Survey {
                 .filter(|it| accounts.named(Kind::User, it).is_none())
                 .cloned()
                 .collect(),
-            unguarded: Guard::new(root, &self.module).missing(),
+            unguarded: guard.missing(),
             software: Software::read(&self.matching)?,
         })
     }

@@ -227,6 +227,7 @@ fn of_module(input: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<F
         }
     }
     findings.extend(compare(module, &surveys));
+    findings.extend(left_behind(module, &surveys));
     for (host, name) in &hosts {
         let disks = input.live(*host).and_then(|it| it.member.disks.as_ref());
         let unknown = disks
@@ -379,6 +380,15 @@ fn unfenced(module: &str, surveys: &[Surveyed<'_>]) -> Option<Finding> {
         "skcli module config {module} DIRECTORY    # while it is stopped, with the unit in <systemd> or a start_prim that runs the program itself in the background"
     );
     Some(Finding::new(Kind::Unfenced, module, &fields, &next))
+}
+
+fn left_behind(module: &str, surveys: &[Surveyed<'_>]) -> Option<Finding> {
+    let names = listed(surveys.iter().flat_map(|it| it.1.left_behind.clone()))?;
+    let fields = [("module", module), ("names", &names)];
+    let next = format!(
+        "skcli module config {module} --export DIRECTORY    # add units to <systemd> and files to <match>, then: skcli module config {module} DIRECTORY"
+    );
+    Some(Finding::new(Kind::LeftBehind, module, &fields, &next))
 }
 
 fn links_outside(module: &str, surveys: &[Surveyed<'_>]) -> Option<Finding> {

@@ -11,7 +11,7 @@ use crate::systemd::{Systemd, Unit};
 use crate::{Error, Result, databases, guard};
 
 const LIST: &str = "skcli protect    # lists the services that run here";
-const NEEDS: [&str; 4] = ["Requires", "Wants", "BindsTo", "PartOf"];
+pub(super) const NEEDS: [&str; 4] = ["Requires", "Wants", "BindsTo", "PartOf"];
 
 pub(super) fn resolve(
     root: &Path,
@@ -83,7 +83,6 @@ pub(super) fn resolve(
     all.iter()
         .try_for_each(|it| require_supported(it, processes))?;
     require_unguarded(root, &found.guarded)?;
-    found.risks = left_behind(&systemd, &all, processes)?;
     Ok(found)
 }
 
@@ -228,33 +227,6 @@ fn in_order(mut units: Vec<Unit>) -> Vec<String> {
         order.push(units.remove(next.unwrap_or(0)).id().to_owned());
     }
     order
-}
-
-/// A risk for each running service that depends on the application, or on which it depends.
-fn left_behind(systemd: &Systemd, own: &[Unit], processes: &[Process]) -> Result<Vec<String>> {
-    let needs = |unit: &Unit, other: &Unit| {
-        let needed = [unit.list(&NEEDS[..3]), unit.list(&["After"])].concat();
-        other
-            .list(&["Names", "PartOf"])
-            .iter()
-            .any(|it| it.ends_with(".service") && needed.contains(it))
-    };
-    let others = super::running::services(systemd, processes)?
-        .into_iter()
-        .filter(|other| own.iter().all(|it| it.id() != other.id()));
-    let risk = |other: Unit| {
-        let pair = own
-            .iter()
-            .flat_map(|it| [(it, &other), (&other, it)])
-            .find(|(a, b)| needs(a, b))?;
-        Some(format!(
-            "{} depends on {}, but {} would not follow a failover; name it too if it is part of the application",
-            pair.0.id(),
-            pair.1.id(),
-            other.id()
-        ))
-    };
-    Ok(others.filter_map(risk).collect())
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use module::hosts::Hosts;
 use module::{Package, Start};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::checked::{Checked as _, in_time};
+use super::checked::{AGE_MAX, Checked as _, in_time};
 use super::dial;
 use crate::core::troubles::past::Past;
 use crate::core::troubles::probes::tablespaces::Tablespaces;
@@ -176,7 +176,7 @@ impl Surveyor {
                 };
                 let member = Arc::clone(&self.member);
                 let check = self.of_module(record, newest, walk_max, is_asked);
-                let now = in_time("its modules", check, |why| expire(&member, &why)).await;
+                let now = in_time("its modules", AGE_MAX, check, |why| expire(&member, &why)).await;
                 is_whole &= now.is_some();
                 // A copy closes for a moment at some changes, which mends nothing.
                 now.or(last.filter(|_| !is_asked).cloned())
@@ -242,7 +242,14 @@ impl Surveyor {
         };
         let mut survey = known.machine.survey(&known.needs, roots, walk_max).await?;
         if let Some(wanted) = known.matching.clone() {
-            matching::add_to(&mut survey, &self.member, &record.name, wanted).await;
+            matching::add_to(
+                &mut survey,
+                &self.member,
+                &record.name,
+                wanted,
+                &known.needs.directories,
+            )
+            .await;
         }
         system::add_to(&mut survey, &self.member.paths, &known.needs).await;
         if !known.needs.directories.is_empty() {

@@ -38,6 +38,7 @@ pub(super) async fn add_to(
     member: &Member,
     module: &ModuleName,
     matching: Matching,
+    directories: &[String],
 ) {
     let Some(secret) = ServerSecret::of(&member.security) else {
         return;
@@ -46,6 +47,7 @@ pub(super) async fn add_to(
         module: module.to_string(),
         matching,
         key: secret.digest_key(),
+        directories: directories.iter().map(Into::into).collect(),
     };
     let summary = match tokio::time::timeout(DEADLINE, task::run(member, member.id(), "", request))
         .await
@@ -60,6 +62,7 @@ pub(super) async fn add_to(
     let software = summary.software;
     survey.settings = summary.digests.into_iter().collect();
     survey.unguarded = summary.unguarded;
+    survey.left_behind = summary.left_behind;
     survey.install_command = software.install_command;
     survey.versions.extend(software.versions);
     survey.missing_packages = software.missing_packages;

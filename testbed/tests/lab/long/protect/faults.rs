@@ -159,6 +159,14 @@ fn a_failed_or_interrupted_run_leaves_the_application_running() {
 fn settings_are_compared_and_units_are_fenced() {
     let pair = shop();
     pair.run("s1", PROTECT_SHOP);
+    pair.run("s1", "echo '30 2 * * * shop /bin/true' >/etc/cron.d/report");
+    pair.fails(
+        "s1",
+        "skcli cluster check",
+        "the cron jobs in /etc/cron.d/report",
+    );
+    pair.run("s1", "rm /etc/cron.d/report");
+    pair.wait_healthy();
     compare_settings(&pair);
     pair.run("s1", "cd; skcli export >exported.yaml; skcli module config shop --export shop; skcli apply exported.yaml | grep 'nothing was changed'");
 

@@ -1,0 +1,125 @@
+//! The services and cron jobs that work with an application, but would not follow its failover. The plan of `protect` lists them, and so
+//! does each survey.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use module::Matching;
+
+use super::units::NEEDS;
+use super::{SHARED_USERS, paths_in};
+use crate::systemd::{Systemd, Unit};
+use crate::{Result, guard, processes, tree};
+
+const CRON_DIRECTORIES: [&str; 6] = [
+    "/etc/cron.d",
+    "/etc/cron.hourly",
+    "/etc/cron.daily",
+    "/etc/cron.weekly",
+    "/var/spool/cron",
+    "/var/spool/cron/crontabs",
+];
+
+/// A sentence for each running service outside all modules that `units` depend on, or the reverse. With `counts_order`, `After=` is a
+/// dependency too. That suits a plan but no alert, because mail and monitoring services are ordered after every database.
+pub(crate) fn services(root: &Path, units: &[String], counts_order: bool) -> Result<Vec<String>> {
+    let systemd = Systemd::of(root);
+    let own = systemd.show(units)?;
+    let needs = |unit: &Unit, other: &Unit| {
+        let mut needed = unit.list(&NEEDS[..3]);
+        needed.extend(unit.list(&["After"]).into_iter().filter(|_| counts_order));
+        other
+            .list(&["Names", "PartOf"])
+            .iter()
+            .any(|it| it.ends_with(".service") && needed.contains(it))
+    };
+    let mut others = super::running::services(&systemd, &processes::all())?;
+    others.retain(|other| {
+        own.iter().all(|it| it.id() != other.id())
+            && (counts_order || !guard::drop_in(root, other.id()).exists())
+    });
+    let risk = |other: &Unit| {
+        let pair = own
+            .iter()
+            .flat_map(|it| [(it, other), (other, it)])
+            .find(|(a, b)| needs(a, b))?;
+        Some(format!(
+            "{} depends on {}, but {} would not follow a failover; name it too if it is part of the application",
+            pair.0.id(),
+            pair.1.id(),
+            other.id()
+        ))
+    };
+    Ok(others.iter().filter_map(risk).collect())
+}
+
+/// The risk of cron jobs that run as its users or name its data, unless both servers have them and they check their unit.
+pub(crate) fn cron_jobs(
+    units: &[String],
+    matching: &Matching,
+    directories: &[PathBuf],
+) -> Option<String> {
+    let unit = units.first()?;
+    let mut users = matching.accounts.clone();
+    users.retain(|it| !SHARED_USERS.contains(&it.as_str()));
+    let concerns = |path: &PathBuf| {
+        let (text, name) = (
+            fs::read_to_string(path).unwrap_or_default(),
+            tree::name(path),
+        );
+        let is_leftover = name.ends_with('~') || name.contains(".dpkg-") || name.contains(".rpm");
+        let is_of_user = path.starts_with("/var/spool") && users.contains(name);
+        let is_script = text.starts_with("#!");
+        let follows = |job: &str| {
+            tree::is_below(path, &matching.files)
+                && if is_script { &text } else { job }.contains("is-active")
+        };
+        let mut jobs = text
+            .lines()
+            .map(str::trim)
+            .filter(|it| !it.starts_with('#') && it.contains([' ', '\t']) && !follows(it));
+        !is_leftover && jobs.any(|job| is_of_user || concerns_job(job, &users, directories))
+    };
+    let files = CRON_DIRECTORIES
+        .iter()
+        .flat_map(|it| tree::children(Path::new(it)))
+        .chain(["/etc/crontab".into()]);
+    let files = Vec::from_iter(files.filter(concerns).map(|it| it.display().to_string()));
+    (!files.is_empty()).then(|| format!(
+        "the cron jobs in {} do not follow a failover; put `systemctl -q is-active {unit} &&` before each command, and add the file with --file or to <match>", files.join(", ")))
+}
+
+fn concerns_job(job: &str, users: &BTreeSet<String>, directories: &[PathBuf]) -> bool {
+    let words = Vec::from_iter(job.split_whitespace());
+    let has = |programs: &[&str]| {
+        words
+            .iter()
+            .any(|it| programs.contains(&tree::name(Path::new(it))))
+    };
+    let user_column = words.get(if job.starts_with('@') { 1 } else { 5 });
+    !has(&["skcli"])
+        && (user_column.is_some_and(|it| users.contains(*it))
+            || has(&["su", "sudo", "runuser"]) && words.iter().any(|it| users.contains(*it))
+            || paths_in(job).any(|it| tree::is_below(&it, directories)))
+}
+
+#[test]
+fn a_job_concerns_the_application_by_its_user_or_its_data() {
+    for (job, expected) in [
+        ("30 2 * * * shop /opt/nightly", true),
+        ("@daily root /sbin/runuser -u shop nightly", true),
+        ("@daily root rm /srv/shop/cache", true),
+        ("@daily root ping shop", false),
+        (
+            "@daily root skcli module backup shop -- tar -c /srv/shop",
+            false,
+        ),
+    ] {
+        assert_eq!(
+            concerns_job(job, &["shop".into()].into(), &["/srv/shop".into()]),
+            expected,
+            "{job}"
+        );
+    }
+}
