@@ -5,22 +5,17 @@
 
 use std::collections::BTreeSet;
 
-use super::super::{ClusterState, EventKind, MirrorRecord, ModuleName, Note, ServerId, Wanted};
+use super::super::{ClusterState, MirrorRecord, ModuleName, Note, ServerId, Wanted};
 use super::documents::noted;
 use super::{EntryContext, RoleChange};
-
-/// The kind of the event that follows each installation, and each end of a primary that was alone.
-const EITHER_MAY_LEAD: &str = "either_may_lead";
+use crate::state::facts::EITHER_MAY_LEAD;
 
 impl ClusterState {
     /// True when the cluster has a mirror without files, or its history tells of one. Earlier releases cannot follow such a log.
     #[must_use]
     pub fn knows_mirror_without_files(&self) -> bool {
-        let mut kinds = self.events.iter().map(|event| &event.kind);
-        self.modules.values().any(|record| !record.has_files())
-            || kinds.any(
-                |each| matches!(each, EventKind::Noted { kind, .. } if kind == EITHER_MAY_LEAD),
-            )
+        self.facts.had_mirror_without_files
+            || self.modules.values().any(|record| !record.has_files())
     }
 
     /// Brings the in-sync set of each such mirror up to date, at the end of an entry.

@@ -81,7 +81,7 @@ fn only_an_operator_chooses_a_server() {
 fn the_sample_opens() {
     let sample = r#"{"modules":{"db":{"last_served":1,"displaced":2,"last_choice":7,"primary_changes":3,
         "requests":{"2":{"kind":"BootRefusal","event":9,"epoch":4,"at_unix_ms":5,"reason":"why","is_reconfigured":false}},
-        "modified_at_most":1,"tenure":{"Served":1},"since_mirrored":{"dropped":[4,1,2],"unclear":0}}},"joined":{"2":[3,5]},"first_event":1}"#;
+        "modified_at_most":1,"tenure":{"Served":1},"since_mirrored":{"dropped":[4,1,2],"unclear":0}}},"joined":{"2":[3,5]},"had_mirror_without_files":true,"first_event":1}"#;
     let facts: Facts = serde_json::from_str(sample).unwrap();
     assert_eq!(
         serde_json::to_string(&facts).unwrap(),
