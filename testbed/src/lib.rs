@@ -21,6 +21,7 @@ pub mod oracle;
 pub mod planted;
 pub mod posix;
 pub mod power_cuts;
+mod registry;
 pub mod scenario;
 pub mod simulation;
 pub mod topology;

@@ -33,7 +33,6 @@ mod links;
 pub(crate) mod machine;
 mod membership;
 mod names;
-mod of_mirrors;
 mod pairs;
 mod relayed;
 mod remedies;
@@ -162,6 +161,8 @@ pub struct Scenario {
     pub start: Start,
     /// Limits over all rounds.
     pub bounds: &'static [Limit],
+    /// The usual duration of a round, with the start of its lab.
+    pub round_s: u64,
     /// One round.
     pub round: fn(&mut Arena) -> anyhow::Result<Figures>,
 }
@@ -253,20 +254,20 @@ const BRIEF_GAP: Limit = Limit {
     max: |_profile| 4800.0,
 };
 
+macro_rules! table {
+    ($($name:ident: $about:literal, $start:expr => $round:expr, $round_s:literal s, limits $bounds:tt, tests $tests:tt;)*) => {
+        &[$(Scenario { name: stringify!($name), about: $about, start: $start, bounds: &$bounds, round_s: $round_s, round: $round }),*]
+    };
+}
+
 /// All scenarios.
 pub fn all() -> impl Iterator<Item = &'static Scenario> {
-    of_mirrors::ALL
-        .iter()
-        .chain(farm::SCENARIOS)
-        .chain(pairs::SCENARIOS)
-        .chain(pairs::sequences::SCENARIOS)
-        .chain(status::SCENARIOS)
-        .chain(without::SCENARIOS)
-        .chain(topologies::SCENARIOS)
-        .chain(upgrade::SCENARIOS)
-        .chain(arm64::SCENARIOS)
-        .chain(upgrade::by_command::SCENARIOS)
-        .chain(topologies::upgrades::SCENARIOS)
+    use Start::*;
+    use Tiebreaker::{Bucket, Router, Share, Switch};
+    use module::Delivery::{Directed, Flooded};
+    use pairs::sequences;
+    const ALL: &[Scenario] = crate::scenarios!(labs => table);
+    ALL.iter()
 }
 
 /// A scenario by its name.

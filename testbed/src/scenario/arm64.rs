@@ -4,20 +4,11 @@ use super::arena::{Arena, CONVERGE_DEADLINE};
 use super::failover::primary_power_cut;
 use super::figures::Figures;
 use super::membership::{ask, join, must, token, wait_fresh};
-use super::{Scenario, Start};
 use anyhow::Context as _;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-pub(super) const SCENARIOS: &[Scenario] = &[Scenario {
-    name: "arm64_witness",
-    about: "the daemon that SIDEKICK_ARM64_SKNODE names joins as the witness under qemu-user, and its vote decides a failover",
-    start: Start::MirroredUnderLightLoad,
-    bounds: &[],
-    round: arm64_witness,
-}];
-
-fn arm64_witness(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(super) fn arm64_witness(arena: &mut Arena) -> anyhow::Result<Figures> {
     let sknode = fs::canonicalize(std::env::var_os("SIDEKICK_ARM64_SKNODE").unwrap_or_default())
         .context("SIDEKICK_ARM64_SKNODE names no file: export SIDEKICK_ARM64_SKNODE=$(tools/cross-build arm64)/sknode")?;
     let emulated = arena.lab().site().directory().join("sknode");

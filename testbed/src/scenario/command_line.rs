@@ -93,13 +93,20 @@ pub fn run(command: ScenarioCommand) -> anyhow::Result<ExitCode> {
                 "{} needs more than two servers: leave out --tiebreaker",
                 scenario.name
             );
+            let application =
+                (!options.app.is_installed()).then(|| format!("needs {}", options.app.name()));
             let missing = || options.tiebreaker?.missing();
-            if let Some(why) = scenario.missing().or_else(missing) {
+            if let Some(why) = scenario.missing().or_else(missing).or(application) {
                 return crate::skipped(scenario.name, &why, options.json);
             }
             eprintln!(
                 "{}",
-                duration::announcement(scenario.name, options.repeat, options.length())
+                duration::announcement(
+                    scenario.name,
+                    scenario.round_s,
+                    options.repeat,
+                    options.length()
+                )
             );
             let outcome = perform(scenario, &options);
             outcome.print(options.json)?;

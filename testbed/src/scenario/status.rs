@@ -4,7 +4,6 @@ mod readiness;
 
 use super::arena::{Arena, hold};
 use super::figures::Figures;
-use super::{Scenario, Start};
 use crate::cluster::MODULE;
 use crate::cluster::observe::{Observer, channel};
 use crate::wait;
@@ -23,15 +22,7 @@ const SOON: Duration = Duration::from_secs(30);
 /// Longer than a takeover with a majority.
 const WITHOUT_MAJORITY: Duration = Duration::from_secs(4);
 
-pub(super) const SCENARIOS: &[Scenario] = &[Scenario {
-    name: "status_and_troubles",
-    about: "skcli status tells a switchover, a takeover and a lost majority; of two switchovers one is done; the history has each event once; cluster check finds what would spoil a takeover; an outage counts with its time without a majority",
-    start: Start::Formed,
-    bounds: &[],
-    round: status_and_troubles,
-}];
-
-fn status_and_troubles(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(super) fn status_and_troubles(arena: &mut Arena) -> anyhow::Result<Figures> {
     arena.lab_mut().own_wall_clocks()?;
     let watcher = Watcher::on(arena, "s2")?;
     arena.cluster().install_bare("s1")?;

@@ -6,7 +6,7 @@ use super::arena::{Arena, CONVERGE_DEADLINE};
 use super::failover::{SERVED_DEADLINE, primary_power_cut};
 use super::figures::Figures;
 use super::membership::{ask, found, join, must, token, wait_fresh};
-use super::{Scenario, Start, pairs};
+use super::pairs;
 use crate::cluster::MODULE;
 use crate::cluster::package::{self, Acknowledgement, Cache};
 use crate::lab::Tiebreaker;
@@ -18,16 +18,8 @@ use std::path::{Path, PathBuf};
 /// Names the `sknode` of the earlier release.
 const EARLIER_ENV: &str = "SIDEKICK_EARLIER_SKNODE";
 
-pub(super) const SCENARIOS: &[Scenario] = &[Scenario {
-    name: "earlier_release",
-    about: "one server runs the daemon that SIDEKICK_EARLIER_SKNODE names: switchovers and failovers both ways, then its upgrade",
-    start: Start::MirroredUnderLightLoad,
-    bounds: &[],
-    round: earlier_release,
-}];
-
 /// Goal: each release leads and follows the other, and opens what the other has stored. Method: s2 goes back to the earlier release.
-fn earlier_release(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(super) fn earlier_release(arena: &mut Arena) -> anyhow::Result<Figures> {
     let earlier = earlier_sknode()?;
     let this = crate::lab::program("sknode")?;
     let program_of = |server: &str| if server == "s2" { &earlier } else { &this };

@@ -17,24 +17,7 @@ const UNFENCED: &str = "unfenced:bare";
 const MIRROR: (&str, u16) = ("site", 8080);
 const FARM: (&str, u16) = ("web", 8081);
 
-pub(super) const SCENARIOS: &[Scenario] = &[
-    Scenario {
-        name: "mirror_without_files",
-        about: "a mirror without <rfs> starts, switches over, and is taken over by a server that was away; its lone primary needs a majority",
-        start: Start::Formed,
-        bounds: &[],
-        round: without_files,
-    },
-    Scenario {
-        name: "behind_haproxy",
-        about: "a mirror and a farm with ADDRESS=none: HAProxy follows the health URL through a switchover, a drain and a power cut",
-        start: Start::Formed,
-        bounds: &[],
-        round: behind_haproxy,
-    },
-];
-
-fn without_files(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(super) fn without_files(arena: &mut Arena) -> anyhow::Result<Figures> {
     let (address, data) = (virtual_v4(), arena.lab().data_path());
     let words = format!("mirror --set ADDRESS={address} DIR=none");
     let package = new_module(arena, "bare", &words)?;
@@ -110,7 +93,7 @@ fn findings(arena: &Arena) -> anyhow::Result<String> {
     Ok(skcli.try_run(&["cluster", "check"])?.stdout)
 }
 
-fn behind_haproxy(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(super) fn behind_haproxy(arena: &mut Arena) -> anyhow::Result<Figures> {
     shell(arena, "client", "type haproxy").context("apt-get install haproxy")?;
     for ((name, port), template) in [(MIRROR, "nginx"), (FARM, "nginx-farm")] {
         for server in ["s1", "s2"] {

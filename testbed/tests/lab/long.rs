@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Runs a command of `testbed`. Its exit status 77 is a skip.
-fn run(command: &mut Command) {
+pub(crate) fn run(command: &mut Command) {
     let ended = command.output().unwrap();
     let said = String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).into_owned();
     if ended.status.code() == Some(77) {
@@ -37,123 +37,13 @@ fn built(path: &str) -> PathBuf {
 
 mod scenarios {
     use super::*;
+    use crate::scenarios::scenario;
 
-    fn scenario(name: &str, options: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_testbed"));
-        command
-            .args(["scenario", "run", name])
-            .args(options.split_whitespace());
-        command
-    }
-
-    /// A test for each of these scenarios, with its options.
-    macro_rules! scenarios {
-        ($($name:ident $($options:literal)?)*) => {
-            $(
-                #[test]
-                #[ignore = "needs a lab"]
-                fn $name() {
-                    run(&mut scenario(stringify!($name), concat!("" $(, $options)?)));
-                }
-            )*
-        };
-    }
-
-    scenarios! {
-        active_active_power_cut
-        behind_haproxy
-        blackout_every_order
-        failed_disk_of_secondary
-        farm_daemon_frozen_directed
-        farm_mirror_power_cut
-        farm_of_apache
-        farm_server_cut_off_directed
-        farm_server_drained_directed
-        farm_server_joins
-        farm_server_power_cut
-        faulty_copy_of_primary
-        faulty_copy_of_secondary
-        faulty_state_of_primary
-        faulty_state_of_secondary
-        last_primary
-        n_1_power_cut
-        n_1_second_loss
-        old_disk_of_secondary
-        operator_commands "--minutes 5"
-        operator_sequences "--minutes 5"
-        operator_sequences_witness
-        pair_under_load
-        router_power_cut "--repeat 8"
-        rules_in_time
-        stop_outlasts_daemon
-        store_link_cut "--repeat 4"
-        store_misbehaves "--repeat 6"
-        store_power_cut "--repeat 8"
-        store_server_replaced
-        storm
-        templates_further
-        templates_large
-        templates_rhel
-        tiebreaker_changes
-        trees_pgbench "--app postgresql --seconds 5"
-        trees_sqlite
-        trees_tar
-        unfit_disk_of_primary
-        unfit_disk_of_secondary
-        upgrade_active_active
-        upgrade_bad_program
-        upgrade_farm_mirror
-        upgrade_pair
-        upgrade_power_cuts
-        verified_and_scheduled
-        virtual_machine_by_virsh
-        virtual_machine_from_vhdx
-        virtual_machine_hangs
-        virtual_machine_with_uefi
-        watch_words
-    }
-
-    /// The client rests between its writes, so more labs run side by side.
     mod light {
-        use super::*;
-
-        scenarios! {
-            addition_open_over_restart "--light"
-            bad_input "--light"
-            boot_clocks_differ "--light"
-            boot_decides "--light"
-            change_below_mount "--light"
-            clock_steps "--light"
-            command_relayed "--light"
-            default_primary "--light"
-            dry_runs "--light"
-            failover_off "--light"
-            farm_bad_input "--light"
-            farm_beside_others "--light"
-            farm_daemon_frozen "--light"
-            farm_firewalls "--light"
-            fence_all_rungs_broken "--light"
-            fence_processes_survive "--light"
-            fence_stop_script_hangs "--light"
-            force_on_the_wrong_side "--light"
-            host_names "--light"
-            members_come_and_go "--light"
-            mirror_without_files "--light"
-            old_disk_of_primary "--light"
-            one_lan_lost "--light"
-            secondary_does_not_confirm "--light"
-            seven_members "--light"
-            status_and_troubles "--light"
-            store_blackout "--light"
-            store_farm "--light"
-            store_holder_lost "--light"
-            store_is_unfit "--light"
-            store_records_takeover_cut "--light"
-            switch_unused "--light"
-            templates "--light"
-            watchdog_silent "--light"
-        }
+        tests_of!(long_light "--light");
     }
+
+    tests_of!(long "");
 
     #[test]
     #[ignore = "needs a lab"]

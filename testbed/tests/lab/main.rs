@@ -4,6 +4,9 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[macro_use]
+mod scenarios;
+
 mod applications;
 mod apply;
 mod campaigns;
@@ -18,6 +21,5 @@ mod long;
 mod maintenance;
 mod no_loss;
 mod resync;
-mod scenarios;
 mod unknown;
 mod updates;

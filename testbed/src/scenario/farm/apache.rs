@@ -9,7 +9,7 @@ use crate::wait;
 use std::collections::BTreeSet;
 
 /// Goal: all servers answer, one that hangs is restarted, the others go on without one that loses power, and it answers again after its return.
-pub(super) fn apache(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn apache(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
     let template = format!(
         "apache-farm --set ADDRESS={} FILTER=on_port DIR={}",

@@ -9,7 +9,7 @@ use module::Delivery;
 
 /// Goal: a server whose firewall lacks the port gives its clients away and says why, firewalls that admit only clients stop nothing, and a
 /// server on which the module is stopped reaches the farm.
-pub(super) fn firewalls(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn firewalls(arena: &mut Arena) -> anyhow::Result<Figures> {
     let package = web::package(arena, Delivery::Directed)?;
     let capture = web::start(arena, &package, &SERVERS)?;
     skcli(arena, "module stop web --server s3 --wait 30")?;

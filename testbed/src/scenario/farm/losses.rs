@@ -59,7 +59,10 @@ impl Loss {
     }
 }
 
-pub(super) fn power_cut(arena: &mut Arena, delivery: Delivery) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn power_cut(
+    arena: &mut Arena,
+    delivery: Delivery,
+) -> anyhow::Result<Figures> {
     let mut loss = Loss::prepare(arena, delivery)?;
     loss.strike(arena, |arena, victim| {
         Ok(arena.lab_mut().power_cut(victim)?.done_ns)
@@ -94,7 +97,10 @@ pub(in crate::scenario) fn either_of_two(arena: &mut Arena) -> anyhow::Result<Fi
     loss.end(arena)
 }
 
-pub(super) fn cut_off(arena: &mut Arena, delivery: Delivery) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn cut_off(
+    arena: &mut Arena,
+    delivery: Delivery,
+) -> anyhow::Result<Figures> {
     let mut loss = Loss::prepare(arena, delivery)?;
     loss.strike(arena, |arena, victim| arena.lab().isolate(victim))?;
     wait_says(arena, loss.victim, "farm state", "has no quorum")?;
@@ -102,7 +108,10 @@ pub(super) fn cut_off(arena: &mut Arena, delivery: Delivery) -> anyhow::Result<F
     loss.end(arena)
 }
 
-pub(super) fn frozen(arena: &mut Arena, delivery: Delivery) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn frozen(
+    arena: &mut Arena,
+    delivery: Delivery,
+) -> anyhow::Result<Figures> {
     let mut loss = Loss::prepare(arena, delivery)?;
     loss.strike(arena, |arena, victim| arena.lab().freeze_daemon(victim))?;
     // The daemon wakes up with its old table while clients come.

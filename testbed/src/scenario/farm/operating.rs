@@ -20,7 +20,7 @@ fn refused(arena: &Arena, command: &str, words: &str) -> anyhow::Result<()> {
     }
 }
 
-pub(super) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figures> {
     let before = shell(arena, "s3", FOOTPRINT)?;
     let package = web::package(arena, Delivery::Flooded)?;
     let [install, config] =
@@ -108,7 +108,7 @@ fn survives_network_changes(arena: &Arena) -> anyhow::Result<()> {
     residents(arena, &SERVERS).map(drop)
 }
 
-pub(super) fn beside_others(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn beside_others(arena: &mut Arena) -> anyhow::Result<Figures> {
     arena.cluster().install_bare("s1")?;
     wait_healthy(arena, "app", [true, false, false])?;
     start_light_module(arena)?;

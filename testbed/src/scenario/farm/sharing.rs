@@ -14,7 +14,7 @@ use std::net::IpAddr;
 const CROWD: &str = "10.77.128.0/17";
 const WEIGHTS: &str = r#"<cluster><host name="s1"/><host name="s2" power="2"/><host name="s3" power="5"/></cluster><rule "#;
 
-pub(super) fn shares(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn shares(arena: &mut Arena) -> anyhow::Result<Figures> {
     let package = web::package(arena, Delivery::Flooded)?;
     edit(&package, "\"on_port\"", "\"on_addr\"")?;
     let capture = web::start(arena, &package, &SERVERS)?;
@@ -77,7 +77,7 @@ fn servers_of_crowd(arena: &Arena, clients: u16) -> anyhow::Result<Vec<String>> 
         .within(|| (0..clients).map(visit).collect())
 }
 
-pub(super) fn joins(arena: &mut Arena, delivery: Delivery) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn joins(arena: &mut Arena, delivery: Delivery) -> anyhow::Result<Figures> {
     let capture = web::start(arena, &web::package(arena, delivery)?, &SERVERS[..2])?;
     let (open, visits) = (residents(arena, &SERVERS[..2])?, Visits::start(arena)?);
     skcli(arena, "module place web --server s3")?;
@@ -90,7 +90,10 @@ pub(super) fn joins(arena: &mut Arena, delivery: Delivery) -> anyhow::Result<Fig
     Ok(figures)
 }
 
-pub(super) fn drained(arena: &mut Arena, delivery: Delivery) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn drained(
+    arena: &mut Arena,
+    delivery: Delivery,
+) -> anyhow::Result<Figures> {
     let capture = web::start(arena, &web::package(arena, delivery)?, &SERVERS)?;
     let (open, visits) = (residents(arena, &SERVERS)?, Visits::start(arena)?);
     let early = skcli(arena, "node drain s3 --wait 1")

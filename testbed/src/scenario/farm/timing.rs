@@ -56,7 +56,7 @@ const CABLE: Watcher = Watcher {
 
 /// Goal: a rule acts no earlier than its stability time and at most 0.2 s later than its checker allows, and a module that waits wakes up
 /// when the cause is gone.
-pub(super) fn rules_in_time(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn rules_in_time(arena: &mut Arena) -> anyhow::Result<Figures> {
     let arena = &*arena;
     let client = arena.lab().client_network()?;
     let listen = || client.within(|| Ok(TcpListener::bind((address_v4(1, CLIENT_HOST), 7007))?));

@@ -29,7 +29,7 @@ const GAP_MS_MAX: f64 = 1000.0;
 
 /// Goal: a bad store may cost the service while the link is cut, but never a row. The service returns as soon as the store or the
 /// link does.
-pub(super) fn misbehaves(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn misbehaves(arena: &mut Arena) -> anyhow::Result<Figures> {
     let fault = arena.case_of_round(&FAULTS);
     arena.ready()?;
     arena.lab_mut().set_store_fault(Some(fault))?;

@@ -20,7 +20,7 @@ const STAYS_WAITING: Duration = Duration::from_secs(5);
 const CONTESTED: &str = "contested";
 
 /// Goal: one command brings the service back without a lost row, and the lost server needs none.
-pub(super) fn first_server_lost(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn first_server_lost(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
     let primary = arena.ready()?;
     let members = arena.cluster().cluster_state(&primary)?.members;
@@ -41,7 +41,7 @@ pub(super) fn first_server_lost(arena: &mut Arena) -> anyhow::Result<Figures> {
 }
 
 /// Goal: an operator who is wrong about the other server loses none of its files.
-pub(super) fn first_server_cut_off(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn first_server_cut_off(arena: &mut Arena) -> anyhow::Result<Figures> {
     arena.cluster().install_bare("s1")?;
     cut_link(arena)?;
     write_alone(arena, "s1")?;
@@ -52,7 +52,7 @@ pub(super) fn first_server_cut_off(arena: &mut Arena) -> anyhow::Result<Figures>
 }
 
 /// Goal: a server that may lack writes waits for the holder of the vote, until an operator gives those writes up.
-pub(super) fn holder_lost(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn holder_lost(arena: &mut Arena) -> anyhow::Result<Figures> {
     arena.cluster().install_bare("s1")?;
     arena.cluster().wait_tiebreaker()?;
     refused(arena, "s2", SEIZE, "s1")?;
@@ -73,7 +73,7 @@ pub(super) fn holder_lost(arena: &mut Arena) -> anyhow::Result<Figures> {
 }
 
 /// Goal: after a split the former primary stays by itself, and no write of the other one is deleted.
-pub(super) fn router_split(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn router_split(arena: &mut Arena) -> anyhow::Result<Figures> {
     let primary = arena.case_of_round(&SERVERS);
     arena.cluster().install_bare(primary)?;
     arena.cluster().wait_tiebreaker()?;

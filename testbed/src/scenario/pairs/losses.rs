@@ -27,7 +27,7 @@ const POWER_CUTS: [[&str; 3]; 8] = [
 ];
 
 /// Goal: either server goes on without the other, whatever roles they had.
-pub(super) fn power_cut(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn power_cut(arena: &mut Arena) -> anyhow::Result<Figures> {
     let [lost, leader, primary] = arena.case_of_round(&POWER_CUTS);
     arena.arrange_pair(leader, primary)?;
     let case = || format!("{lost} lost power while {leader} led the log and {primary} was primary");
@@ -43,7 +43,7 @@ pub(super) fn power_cut(arena: &mut Arena) -> anyhow::Result<Figures> {
 }
 
 /// Goal: the primary wins the race for the vote, wherever it and the leader are.
-pub(super) fn link_cut(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn link_cut(arena: &mut Arena) -> anyhow::Result<Figures> {
     let places = [["s1", "s1"], ["s1", "s2"], ["s2", "s1"], ["s2", "s2"]];
     let [leader, primary] = arena.case_of_round(&places);
     arena.arrange_pair(leader, primary)?;
@@ -66,7 +66,7 @@ pub(super) fn link_cut(arena: &mut Arena) -> anyhow::Result<Figures> {
 }
 
 /// Goal: after a blackout the server that returns first serves alone, unless the other one held the vote.
-pub(super) fn blackouts(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn blackouts(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut slowest_ms = 0.0_f64;
     let mut serves_alone = |arena: &mut Arena, first: &str| {
         let returned = wait::boot_ns();

@@ -18,7 +18,7 @@ const PSQL: &str = "psql -XAtq -h 127.0.0.1 -U postgres";
 const ROWS: &str = "SELECT string_agg(side, ' ' ORDER BY side) FROM paid";
 
 /// Goal: PostgreSQL starts from the tree that the alert names and has the rows of that side; the alert stays until it is accepted.
-pub(super) fn postgresql(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn postgresql(arena: &mut Arena) -> anyhow::Result<Figures> {
     let (winner, loser) = split_database(arena)?;
     let status = sh(arena, &winner, "skcli status || true")?;
     ensure!(!status.contains("all is well"), "{status}");
@@ -93,7 +93,7 @@ fn split_database(arena: &Arena) -> anyhow::Result<(String, String)> {
 
 /// Goal: a copy without writes of its own raises no alert. One that does not fit stays untouched, and the printed command leads back to a
 /// healthy pair. Method: the saved trees of both servers go to a file system of 1 MiB.
-pub(super) fn no_space(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn no_space(arena: &mut Arena) -> anyhow::Result<Figures> {
     arena.cluster().install_bare("s1")?;
     for server in SERVERS {
         let small = "cd $DIR/..; mkdir -p .app.sidekick-diverged; mount -t tmpfs -o size=1m none .app.sidekick-diverged";

@@ -14,7 +14,7 @@ mod worker;
 use crate::lab::Tiebreaker::{Router, Share, Switch};
 use crate::scenario::arena::Arena;
 use crate::scenario::figures::Figures;
-use crate::scenario::{Scenario, Start, upgrade};
+use crate::scenario::upgrade;
 use anyhow::Context as _;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -27,71 +27,18 @@ use step::Step::{
 };
 
 /// Random steps in a sequence, before those that reconnect the pair.
-const STEP_COUNT: usize = 10;
+pub(in crate::scenario) const STEP_COUNT: usize = 10;
 
-pub(in crate::scenario) const SCENARIOS: &[Scenario] = &[
-    Scenario {
-        name: "operator_sequences",
-        about: "random faults and operator actions, with each tie-breaker and with none: one sequence, or as many as fit into --minutes",
-        start: Start::FormedPair(None),
-        bounds: &[],
-        round: |arena| random(arena, STEP_COUNT),
-    },
-    Scenario {
-        name: "operator_sequences_witness",
-        about: "as operator_sequences, with a witness",
-        start: Start::Formed,
-        bounds: &[],
-        round: |arena| random(arena, STEP_COUNT),
-    },
-    Scenario {
-        name: "operator_commands",
-        about: "only the planned work of operator_sequences, with a witness: every command that changes a mirror, restores and power cuts",
-        start: Start::Formed,
-        bounds: &[],
-        round: |arena| random(arena, 0),
-    },
-    Scenario {
-        name: "router_stale_server_boots",
-        about: "the former primary is shut down during a split and boots much later: the serving side keeps its data",
-        start: Start::FormedPair(Some(Router)),
-        bounds: &[],
-        round: |arena| Runner::new(arena, None)?.run_fixed(STALE_SERVER_BOOTS),
-    },
-    Scenario {
-        name: "store_records_takeover",
-        about: "a server that finds a newer takeover in the store does not serve, although its peer is down",
-        start: Start::FormedPair(Some(Share)),
-        bounds: &[],
-        round: |arena| Runner::new(arena, None)?.run_fixed(BOOT_WITH_PEER_DOWN),
-    },
-    Scenario {
-        name: "store_records_takeover_cut",
-        about: "as store_records_takeover, but the peer serves behind a cut",
-        start: Start::FormedPair(Some(Share)),
-        bounds: &[],
-        round: |arena| Runner::new(arena, None)?.run_fixed(BOOT_BEHIND_CUT),
-    },
-    Scenario {
-        name: "ups_shutdown",
-        about: "a UPS shuts both servers down, and either starts alone: automatically with a store, after a takeover without one",
-        start: Start::FormedPair(Some(Share)),
-        bounds: &[],
-        round: |arena| Runner::new(arena, None)?.run_fixed(UPS_SHUTDOWNS),
-    },
-    Scenario {
-        name: "earlier_split",
-        about: "a split and a takeover end with one winner when a server runs SIDEKICK_EARLIER_SKNODE; two rounds cover both servers",
-        start: Start::FormedPair(None),
-        bounds: &[],
-        round: |arena| {
-            let server = arena.case_of_round(&Server::BOTH);
-            Runner::new(arena, Some((server, upgrade::earlier_sknode()?)))?.run_fixed(BOTH_SERVE)
-        },
-    },
-];
+pub(in crate::scenario) fn fixed(arena: &mut Arena, steps: &[&[Step]]) -> anyhow::Result<Figures> {
+    Runner::new(arena, None)?.run_fixed(steps)
+}
 
-const STALE_SERVER_BOOTS: &[&[Step]] = &[
+pub(in crate::scenario) fn earlier_split(arena: &mut Arena) -> anyhow::Result<Figures> {
+    let server = arena.case_of_round(&Server::BOTH);
+    Runner::new(arena, Some((server, upgrade::earlier_sknode()?)))?.run_fixed(BOTH_SERVE)
+}
+
+pub(in crate::scenario) const STALE_SERVER_BOOTS: &[&[Step]] = &[
     &[Split, AwaitService(S1), AwaitService(S2)],
     &[Shutdown(S1), Heal, LongAbsence(S1), Boot(S1)],
 ];
@@ -106,10 +53,12 @@ const RECORDED_TAKEOVER: &[Step] = &[
     AwaitService(S2),
     LongAbsence(S1),
 ];
-const BOOT_WITH_PEER_DOWN: &[&[Step]] = &[RECORDED_TAKEOVER, &[Shutdown(S2), Boot(S1), Boot(S2)]];
-const BOOT_BEHIND_CUT: &[&[Step]] = &[RECORDED_TAKEOVER, &[Split, Boot(S1), Heal]];
+pub(in crate::scenario) const BOOT_WITH_PEER_DOWN: &[&[Step]] =
+    &[RECORDED_TAKEOVER, &[Shutdown(S2), Boot(S1), Boot(S2)]];
+pub(in crate::scenario) const BOOT_BEHIND_CUT: &[&[Step]] =
+    &[RECORDED_TAKEOVER, &[Split, Boot(S1), Heal]];
 
-const UPS_SHUTDOWNS: &[&[Step]] = &[
+pub(in crate::scenario) const UPS_SHUTDOWNS: &[&[Step]] = &[
     &[UpsShutdown, Boot(S2), Boot(S1)],
     &[Promote(S2), UpsShutdown, Boot(S2), Boot(S1)],
     &[SetTiebreaker(None), Promote(S1)],
@@ -128,7 +77,7 @@ const BOTH_SERVE: &[&[Step]] = &[
 ];
 
 /// Each sequence starts from a healthy pair and has its own seed, so it can be repeated without those before it.
-fn random(arena: &mut Arena, step_count: usize) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn random(arena: &mut Arena, step_count: usize) -> anyhow::Result<Figures> {
     let end = Instant::now() + arena.length.unwrap_or_default();
     let mut seed = arena.seed.wrapping_add((arena.rounds_played as u64) << 32);
     let mut runner = Runner::new(arena, None)?;

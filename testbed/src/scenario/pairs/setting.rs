@@ -16,7 +16,7 @@ use anyhow::ensure;
 const SET: &str = "cluster tiebreaker set";
 
 /// Goal: a running cluster changes its way to break ties, and the writer does not notice. No dry run changes anything.
-pub(super) fn changes(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn changes(arena: &mut Arena) -> anyhow::Result<Figures> {
     arena.ready()?;
     let (began, epoch) = (wait::boot_ns(), arena.cluster().module_state("s1")?.epoch);
     wait_kind(arena, "witness")?;
@@ -62,7 +62,7 @@ pub(super) fn changes(arena: &mut Arena) -> anyhow::Result<Figures> {
 }
 
 /// Goal: each mistake is refused with its cause, and leaves the cluster and the store as they were.
-pub(super) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figures> {
     let set_share = arena.cluster_mut().prepare_tiebreaker(Share)?;
     let set_bucket = arena.cluster_mut().prepare_tiebreaker(Bucket)?;
     refused(arena, "s1", &set_share, "two servers")?;
@@ -112,7 +112,7 @@ pub(super) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figures> {
 }
 
 /// Goal: the tie-breaker stays when a server is replaced, and serves the new one.
-pub(super) fn server_replaced(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn server_replaced(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut figures = membership::server_replaced(arena)?;
     for (name, value) in primary_power_cut(arena)?.iter() {
         figures.set(name, value);

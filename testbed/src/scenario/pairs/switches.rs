@@ -13,7 +13,7 @@ use std::time::Duration;
 const AGENT_GAVE_UP: Duration = Duration::from_secs(32);
 
 /// Goal: the other server takes over only from one that is surely off.
-pub(super) fn takeover(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn takeover(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
     let first = arena.ready()?;
     let second = arena.cluster().other(&first)?;
@@ -31,7 +31,7 @@ pub(super) fn takeover(arena: &mut Arena) -> anyhow::Result<Figures> {
 
 /// Goal: a server that has said that it stops is replaced without the switch. One that is silent is not replaced while the switch is
 /// unreachable.
-pub(super) fn unused(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn unused(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
     let second = arena.ready()?;
     let first = arena.cluster().other(&second)?;

@@ -10,7 +10,7 @@ use anyhow::ensure;
 
 /// Goal: a store on one of the servers is refused. One that has lost a record or a race is a fault on both servers, also after a
 /// restart, until it is set again.
-pub(super) fn is_unfit(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn is_unfit(arena: &mut Arena) -> anyhow::Result<Figures> {
     let on_s2 =
         "cluster tiebreaker set s3://bucket --endpoint http://10.77.1.2:9000 --secret-file /absent";
     refused(arena, "s1", on_s2, "third machine")?;

@@ -11,7 +11,7 @@ const GROUP: [&str; 2] = ["shop", "mail"];
 const REFUSED: &str = "refused, because";
 
 /// Goal: the spare does what its state and the plan said. A refused module serves as soon as its own server is back.
-pub(super) fn second_loss(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn second_loss(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut fleet = Fleet::start(arena, topology_of(arena)?, &GROUP)?;
     fleet.lose(arena, "s1", &[])?;
     wait_says(
@@ -47,7 +47,7 @@ pub(super) fn second_loss(arena: &mut Arena) -> anyhow::Result<Figures> {
 }
 
 /// Goal: of two modules that arrive together exactly one runs, and an operator can choose the other one.
-pub(super) fn double_loss(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn double_loss(arena: &mut Arena) -> anyhow::Result<Figures> {
     let mut topology = topology_of(arena)?;
     topology.modules.truncate(GROUP.len());
     let fleet = Fleet::start(arena, topology, &GROUP)?;

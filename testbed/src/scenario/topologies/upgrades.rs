@@ -3,9 +3,9 @@
 use super::fleet::{DEADLINE, Fleet};
 use super::topology_of;
 use crate::lab::topology::virtual_v4;
+use crate::scenario::Arena;
 use crate::scenario::figures::Figures;
 use crate::scenario::upgrade::by_command::{count, upgrade_all};
-use crate::scenario::{Arena, Scenario, Start};
 use crate::topology::Kind;
 use crate::wait;
 use anyhow::{Context as _, anyhow, ensure};
@@ -15,30 +15,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
-
-pub(in crate::scenario) const SCENARIOS: &[Scenario] = &[
-    Scenario {
-        name: "upgrade_active_active",
-        about: "cluster upgrade with a primary on each server: no row is lost, and no role moves by defaultprim",
-        start: Start::MembersOf("active-active"),
-        bounds: &[],
-        round: active_active,
-    },
-    Scenario {
-        name: "upgrade_farm_mirror",
-        about: "cluster upgrade with a farm beside a mirror: one switchover, and no connection to the farm breaks",
-        start: Start::MembersOf("farm-mirror"),
-        bounds: &[],
-        round: farm_mirror,
-    },
-    Scenario {
-        name: "upgrade_power_cuts",
-        about: "a server loses power at each step of its turn in an upgrade: the plan ends, and the other server serves",
-        start: Start::MembersOf("farm-mirror"),
-        bounds: &[],
-        round: power_cuts,
-    },
-];
 
 /// Words of the event that begins each step. The first one follows a switchover, after which `defaultprim` moves no role.
 const STEPS: [&str; 6] = [
@@ -68,14 +44,14 @@ fn upgrade(arena: &Arena, expected: &[(&str, usize)]) -> anyhow::Result<()> {
 }
 
 /// Each server must be empty once, so the mirror of the first one moves twice.
-fn active_active(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn active_active(arena: &mut Arena) -> anyhow::Result<Figures> {
     let fleet = Fleet::start(arena, topology_of(arena)?, &[])?;
     upgrade(arena, &[("shop", 2), ("mail", 1)])?;
     fleet.audit(arena, &[])?;
     fleet.finish(arena)
 }
 
-fn farm_mirror(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn farm_mirror(arena: &mut Arena) -> anyhow::Result<Figures> {
     let topology = topology_of(arena)?;
     let farm = topology.modules.iter().find(|it| it.kind == Kind::Farm);
     let address = SocketAddr::new(virtual_v4(), farm.context("no farm")?.port);
@@ -122,7 +98,7 @@ fn visit(address: SocketAddr) -> io::Result<String> {
 }
 
 /// Goal: wherever the power fails, the plan ends and every module serves. Method: the primary loses it when the witness tells the step.
-fn power_cuts(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn power_cuts(arena: &mut Arena) -> anyhow::Result<Figures> {
     let fleet = Fleet::start(arena, topology_of(arena)?, &[])?;
     for step in STEPS {
         cut_at(arena, &fleet, step).with_context(|| format!("a power cut at \"{step}\""))?;

@@ -1,40 +1,15 @@
 //! `skcli cluster upgrade` on one mirror. `topologies/upgrades.rs` has it on several modules.
 
 use crate::cluster::MODULE;
-use crate::lab::Tiebreaker;
 use crate::scenario::arena::{Arena, CONVERGE_DEADLINE};
 use crate::scenario::failover::SERVED_DEADLINE;
 use crate::scenario::figures::Figures;
-use crate::scenario::{Scenario, Start, pairs};
+use crate::scenario::pairs;
 use crate::wait;
 use anyhow::ensure;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
-
-pub(in crate::scenario) const SCENARIOS: &[Scenario] = &[
-    Scenario {
-        name: "upgrade_mirror",
-        about: "cluster upgrade restarts every member under load, with one switchover",
-        start: Start::Mirrored,
-        bounds: &[],
-        round: mirror,
-    },
-    Scenario {
-        name: "upgrade_pair",
-        about: "as upgrade_mirror, in a pair with a store",
-        start: Start::Pair(Some(Tiebreaker::Share)),
-        bounds: &[],
-        round: mirror,
-    },
-    Scenario {
-        name: "upgrade_bad_program",
-        about: "a new program that does not run is refused; one that ends at once ends the plan, and the other server serves",
-        start: Start::MirroredUnderLightLoad,
-        bounds: &[],
-        round: bad_program,
-    },
-];
 
 /// The number of events so far whose text has these words. An empty `module` means the cluster itself.
 pub(in crate::scenario) fn count(
@@ -71,7 +46,7 @@ pub(in crate::scenario) fn upgrade_all(arena: &Arena, server: &str) -> anyhow::R
 }
 
 /// Goal: one command restarts all members, and the application moves once. The oracles look for lost rows.
-fn mirror(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn mirror(arena: &mut Arena) -> anyhow::Result<Figures> {
     let primary = arena.ready()?;
     let skcli = arena.cluster().skcli(&primary)?;
     let said = skcli.run(&["cluster", "upgrade"])?;
@@ -100,7 +75,7 @@ fn install(program: &Path, script: &str) -> anyhow::Result<()> {
 }
 
 /// Goal: a bad package costs one switchover and no more. Method: the primary is started by a link, which scripts then replace.
-fn bad_program(arena: &mut Arena) -> anyhow::Result<Figures> {
+pub(in crate::scenario) fn bad_program(arena: &mut Arena) -> anyhow::Result<Figures> {
     let other = arena.ready()?;
     let victim = arena.cluster().other(&other)?;
     let program = arena.lab().root(&victim).join("sknode");

@@ -6,7 +6,7 @@ use rand::seq::IndexedRandom as _;
 use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Server {
+pub(in crate::scenario) enum Server {
     S1,
     S2,
 }
@@ -36,7 +36,7 @@ impl Server {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step {
+pub(in crate::scenario) enum Step {
     /// One synced row.
     Write(Server),
     /// This server stays off while its peer writes several rows.

@@ -68,7 +68,7 @@ const ROUTINE: &[Command] = &[
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Action {
+pub(in crate::scenario) enum Action {
     /// It may be refused.
     Run(Server, Command),
     /// This server loses power so many milliseconds into the next command, and boots afterwards.
@@ -84,7 +84,7 @@ pub(super) const FURTHER: [&str; 2] = ["reports", "app/log"];
 
 /// What an operator does to a stopped copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Manual {
+pub(in crate::scenario) enum Manual {
     Restore,
     Empty,
     NewDisk,
