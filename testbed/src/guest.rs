@@ -84,6 +84,19 @@ impl Guests {
         Guests::boot(topology, Platform::Nspawn(Nspawn::new(image)?), None)
     }
 
+    /// As [`Guests::boot_containers`], after each member has run its script of `preparation` and rebooted. Their disks are cached.
+    ///
+    /// # Errors
+    /// As that, or a script fails.
+    pub fn boot_prepared(
+        topology: Topology,
+        image: Image,
+        preparation: &[&str],
+    ) -> anyhow::Result<(Lab, Guests)> {
+        let platform = Nspawn::new(image)?.prepared(&topology, preparation)?;
+        Guests::boot(topology, Platform::Nspawn(platform), None)
+    }
+
     fn boot_machines(
         topology: Topology,
         kernel: Kernel,

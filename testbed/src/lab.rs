@@ -20,6 +20,7 @@ pub mod holder;
 pub mod namespaces;
 mod network;
 mod server;
+mod shell;
 mod shim;
 mod slow_link;
 mod threads;

@@ -2,7 +2,6 @@
 
 use crate::lab::Lab;
 use crate::wait;
-use anyhow::ensure;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,11 +14,7 @@ pub(super) fn is_installed() -> bool {
 /// Mounts the volume on s1, as `gluster` in its data directory.
 pub(super) fn mount(lab: &Lab) -> anyhow::Result<()> {
     let data = lab.data_path().display().to_string();
-    let on = |server, script: &str| {
-        let done = lab.exec(server, &["sh", "-ec", script], DEADLINE)?;
-        ensure!(done.is_success(), "{script}: {}", done.summary());
-        Ok(())
-    };
+    let on = |server, script: &str| lab.shell_within(server, script, DEADLINE).map(drop);
     for server in ["s1", "s2"] {
         on(
             server,

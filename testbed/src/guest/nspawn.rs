@@ -3,12 +3,15 @@
 //! `testbed/guest/container` runs one. All its processes are in one control group, which is its power switch.
 
 use super::machine::{Guest, Hardware};
-use super::{DEADLINE, Guests, image, succeed};
+use super::{DEADLINE, Fault, Guests, Platform, image, succeed};
 use crate::lab::{self, LANS, cgroup};
+use crate::topology::Topology;
 use crate::wait;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -19,15 +22,57 @@ const INIT_PROCESSES: &str = "boot/payload/init.scope/cgroup.procs";
 const AS_UNIT: &str = "/usr/bin/systemd-run --quiet --collect --description=testbed --working-directory=/root \
     --property=After=multi-user.target --setenv=HOME=/root --setenv=LANG=C.UTF-8 --setenv=DEBIAN_FRONTEND=noninteractive";
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Nspawn {
     image: PathBuf,
+    /// Has a disk for each guest.
+    prepared: Option<PathBuf>,
 }
 
 impl Nspawn {
     pub(super) fn new(image: image::Image) -> anyhow::Result<Nspawn> {
         let image = image::cached(image.part())?;
-        Ok(Nspawn { image })
+        Ok(Nspawn {
+            image,
+            prepared: None,
+        })
+    }
+
+    /// Adds disks on which each member has run its script. They are created at their first use, and stay in the directory of the image.
+    pub(super) fn prepared(
+        mut self,
+        topology: &Topology,
+        scripts: &[&str],
+    ) -> anyhow::Result<Nspawn> {
+        let names = topology.members.iter().map(|it| it.name.as_str());
+        let scripts = BTreeMap::from_iter(names.zip(scripts));
+        let creation = fs::read(image::source("testbed/guest/container")?)?;
+        let key = BuildHasherDefault::<DefaultHasher>::new().hash_one((&scripts, creation));
+        let disks = self.image.join(format!("prepared-{key:x}"));
+        let lock = fs::File::create(disks.with_extension("lock"))?;
+        lock.lock()?;
+        if !disks.exists() {
+            let new = disks.with_extension("new");
+            // An interrupted run may have left it.
+            let _ = fs::remove_dir_all(&new);
+            fs::create_dir(&new)?;
+            let (_lab, guests) =
+                Guests::boot(topology.clone(), Platform::Nspawn(self.clone()), None)?;
+            guests.on_all(|guest| {
+                guest.run(scripts[guest.name()])?;
+                guest.suffer(Fault::Shutdown)?;
+                guest.wait_off()?;
+                succeed(
+                    Command::new("mv")
+                        .arg(guests.directory.join(guest.name()))
+                        .arg(&new),
+                )
+                .map(drop)
+            })?;
+            fs::rename(new, &disks)?;
+        }
+        self.prepared = Some(disks);
+        Ok(self)
     }
 
     fn script(&self, guest: Guest<'_>, verb: &str) -> anyhow::Result<Command> {
@@ -37,6 +82,7 @@ impl Nspawn {
         command.arg(image::source("testbed/guest/container")?);
         command.arg(verb).arg(&self.image).arg(&guest.lab.directory);
         command.args([guest.name(), &guest.member.host.to_string()]);
+        command.args(self.prepared.as_ref().map(|it| it.join(guest.name())));
         Ok(command)
     }
 }

@@ -66,10 +66,7 @@ fn write_bulk(arena: &Arena, primary: &str) -> anyhow::Result<()> {
         "dd if=/dev/urandom of={} bs=1M count={BULK_MIB} iflag=fullblock conv=fsync",
         file.display()
     );
-    let done = arena
-        .lab()
-        .exec(primary, &["sh", "-c", &script], BULK_DEADLINE)?;
-    ensure!(done.is_success(), "{script}: {}", done.summary());
+    arena.lab().shell_within(primary, &script, BULK_DEADLINE)?;
     Ok(())
 }
 

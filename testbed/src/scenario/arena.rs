@@ -536,6 +536,14 @@ impl Arena {
         tree::wait_equal(&below(a), &below(b), EQUAL_DEADLINE)
     }
 
+    /// [`Lab::shell`] without its output.
+    ///
+    /// # Errors
+    /// As that.
+    pub fn run(&self, place: &str, script: &str) -> anyhow::Result<()> {
+        self.lab().shell(place, script).map(drop)
+    }
+
     /// A command inside the primary, in the replicated directory.
     ///
     /// # Errors
@@ -544,11 +552,7 @@ impl Arena {
         let primary = self.primary()?;
         let directory = crate::cluster::package::replicated_directory(self.lab());
         let script = format!("set -eu; cd {}; {script}", directory.display());
-        let done = self
-            .lab()
-            .exec(&primary, &["sh", "-c", &script], deadline)?;
-        ensure!(done.is_success(), "{script}: {}", done.summary());
-        Ok(done.stdout)
+        self.lab().shell_within(&primary, &script, deadline)
     }
 
     /// One server's own state of the module.

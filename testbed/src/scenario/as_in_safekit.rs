@@ -81,9 +81,9 @@ pub(super) fn as_in_safekit(arena: &mut Arena) -> anyhow::Result<Figures> {
             [WAITS, PRIM],
         ),
     ] {
-        on(arena, server, &broken)?;
+        arena.run(server, &broken)?;
         expect(arena, states)?;
-        on(arena, server, &mended)?;
+        arena.run(server, &mended)?;
         expect(
             arena,
             states.map(|state| if state == WAITS { SECOND } else { PRIM }),
@@ -129,15 +129,5 @@ fn starts(arena: &Arena, server: &str) -> anyhow::Result<usize> {
 
 fn in_directory(arena: &Arena, server: &str, script: &str) -> anyhow::Result<()> {
     let directory = crate::cluster::package::replicated_directory(arena.lab());
-    on(
-        arena,
-        server,
-        &format!("cd {} && {script}", directory.display()),
-    )
-}
-
-fn on(arena: &Arena, server: &str, script: &str) -> anyhow::Result<()> {
-    let done = arena.lab().exec(server, &["sh", "-c", script], SOON)?;
-    ensure!(done.is_success(), "{script}: {}", done.summary());
-    Ok(())
+    arena.run(server, &format!("cd {} && {script}", directory.display()))
 }

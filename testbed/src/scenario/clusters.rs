@@ -169,8 +169,8 @@ pub(super) fn witness_of_two_clusters(arena: &mut Arena) -> anyhow::Result<Figur
 /// A small file system for the state of one cluster on the witness's machine.
 fn small_disk(arena: &Arena, root: &Path) -> anyhow::Result<()> {
     let dir = root.join("var/lib/sidekick").display().to_string();
-    on_witness(
-        arena,
+    arena.run(
+        "s2",
         &format!("mkdir -p {dir} && mount -t tmpfs -o size=16m,mode=0711 none {dir}"),
     )
 }
@@ -184,9 +184,9 @@ fn one_disk_is_full(
     other: &Skcli,
 ) -> anyhow::Result<()> {
     let filler = full.join("var/lib/sidekick/filler").display().to_string();
-    on_witness(
-        arena,
-        &format!("dd if=/dev/zero of={filler} bs=4k 2>/dev/null; test -s {filler}"),
+    arena.run(
+        "s2",
+        &format!("dd if=/dev/zero of={filler} bs=4k 2>/dev/null || test -s {filler}"),
     )?;
     wait::until("the full disk to be noticed", ANSWER_DEADLINE, || {
         // Every entry of the log needs room, so this one fills the disk.
@@ -207,14 +207,6 @@ fn one_disk_is_full(
             .any(|m| m["name"] == "ww" && m["is_down"] == false),
         "the other cluster lost its witness: {state}"
     );
-    Ok(())
-}
-
-fn on_witness(arena: &Arena, script: &str) -> anyhow::Result<()> {
-    let done = arena
-        .lab()
-        .exec("s2", &["sh", "-c", script], ANSWER_DEADLINE)?;
-    ensure!(done.is_success(), "{script}: {}", done.summary());
     Ok(())
 }
 

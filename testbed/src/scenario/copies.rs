@@ -22,8 +22,6 @@ const PAUSE: &str = "pause";
 const PAUSED: &str = "paused";
 /// The record of the directory that has the copy, below the root of a server.
 const IDENTITY: &str = "var/lib/sidekick/modules/app/copy";
-/// `mount` ends within this time.
-const TOOL_DEADLINE: Duration = Duration::from_secs(20);
 
 /// Goal: a server whose disk is not mounted waits, leaves the other copy alone, and goes on by itself later. A mirror that somebody
 /// unmounts comes back. One command fills a new disk. Method: the directory is renamed while the server has no power, as if its disk had
@@ -47,7 +45,7 @@ pub(super) fn disk_not_mounted(arena: &mut Arena) -> anyhow::Result<Figures> {
     ensure!(read(arena, "s2", "row")? == "only s1 has it");
 
     let epoch = arena.cluster().module_state("s1")?.epoch;
-    on(arena, "s1", &format!("umount -l {path}"))?;
+    arena.run("s1", &format!("umount -l {path}"))?;
     wait::until("the mirror to come back", SOON, || {
         match arena.cluster().module_state("s1") {
             Ok(state) if state.epoch > epoch => Ok(()),
@@ -348,21 +346,13 @@ fn mount_disk(arena: &Arena, server: &str) -> anyhow::Result<String> {
     let path = package::replicated_directory(arena.lab())
         .display()
         .to_string();
-    on(arena, server, &format!("mount --bind {path}.disk {path}"))?;
+    arena.run(server, &format!("mount --bind {path}.disk {path}"))?;
     Ok(path)
 }
 
 pub(super) fn power_on(arena: &mut Arena, server: &str) -> anyhow::Result<()> {
     arena.lab_mut().power_on(server)?;
     arena.lab_mut().start_daemon(server)
-}
-
-pub(super) fn on(arena: &Arena, server: &str, script: &str) -> anyhow::Result<()> {
-    let done = arena
-        .lab()
-        .exec(server, &["sh", "-c", script], TOOL_DEADLINE)?;
-    ensure!(done.is_success(), "{script}: {}", done.summary());
-    Ok(())
 }
 
 pub(super) fn wait_says(

@@ -1,7 +1,7 @@
 //! Programs that try to write past the mirror.
 
 use super::arena::Arena;
-use super::copies::{on, wait_says};
+use super::copies::wait_says;
 use super::figures::Figures;
 use super::force::{below, read, wait_state, write};
 use crate::cluster::{MODULE, package};
@@ -87,16 +87,14 @@ pub(super) fn cover_holds(arena: &mut Arena) -> anyhow::Result<Figures> {
     arena.lab_mut().terminate_daemon("s2", SOON)?;
     restart(arena)?;
     writer.stop()?;
-    on(
-        arena,
+    arena.run(
         "s2",
         &format!("! {sknode} --uncover && {sknode} --cover && {reads}"),
     )?;
 
     arena.lab_mut().power_cut("s2")?;
     arena.lab_mut().power_on("s2")?;
-    on(
-        arena,
+    arena.run(
         "s2",
         &format!("{sknode} --cover && {sknode} --uncover && {reads} && {sknode} --cover"),
     )?;
@@ -116,7 +114,7 @@ pub(super) fn cover_holds(arena: &mut Arena) -> anyhow::Result<Figures> {
     skcli.run(&["module", "stop", "-m", MODULE, "--wait", "60"])?;
     arena.lab_mut().power_cut("s2")?;
     arena.lab_mut().power_on("s2")?;
-    on(arena, "s2", &format!("{sknode} --cover && {reads}"))?;
+    arena.run("s2", &format!("{sknode} --cover && {reads}"))?;
     arena.lab_mut().start_daemon("s2")?;
     Ok(Figures::default())
 }

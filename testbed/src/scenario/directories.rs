@@ -1,7 +1,7 @@
 //! A module with several replicated directories.
 
 use super::arena::Arena;
-use super::copies::{on, power_on, wait_says};
+use super::copies::{power_on, wait_says};
 use super::figures::Figures;
 use super::force::wait_state;
 use crate::cluster::{MODULE, package};
@@ -102,8 +102,7 @@ fn append(arena: &Arena, server: &str, row: u32) -> anyhow::Result<()> {
 /// Runs a script in the parent of both directories.
 fn beside(arena: &Arena, server: &str, script: &str) -> anyhow::Result<()> {
     let parent = package::replicated_directory(arena.lab()).with_file_name("");
-    on(
-        arena,
+    arena.run(
         server,
         &format!("set -e; cd {}; {script}", parent.display()),
     )

@@ -457,10 +457,9 @@ pub(super) fn write(arena: &Arena, server: &str, name: &str, text: &str) -> anyh
             format!("printf '%s' '{text}' > {path} && sync {path}")
         }
     };
-    let done = arena
+    arena
         .lab()
-        .exec(server, &["sh", "-c", &script], Duration::from_secs(20))?;
-    ensure!(done.is_success(), "{script}: {}", done.summary());
+        .shell_within(server, &script, Duration::from_secs(20))?;
     Ok(())
 }
 

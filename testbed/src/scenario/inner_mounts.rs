@@ -1,7 +1,6 @@
 //! A file system that is mounted inside the replicated directory, and a part of that directory that is mounted elsewhere.
 
 use super::arena::Arena;
-use super::copies::on;
 use super::fencing::write_module;
 use super::figures::Figures;
 use crate::cluster::{MODULE, package};
@@ -79,8 +78,7 @@ echo started >>pod/rows
 
 fn inside(arena: &Arena, server: &str, script: &str) -> anyhow::Result<()> {
     let directory = package::replicated_directory(arena.lab());
-    on(
-        arena,
+    arena.run(
         server,
         &format!("set -e; cd {}; {script}", directory.display()),
     )

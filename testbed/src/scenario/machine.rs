@@ -66,8 +66,7 @@ pub(super) fn hangs(arena: &mut Arena) -> anyhow::Result<Figures> {
     wait_counting(&reports)?;
     let (skcli, path) = (arena.cluster().skcli("s1")?, package.display().to_string());
     skcli.run(&["module", "config", "vm", "--export", &path])?;
-    shell(
-        arena,
+    arena.run(
         "s1",
         &format!(r#"sed -i '/macro name="GRACE"/s/"0"/"120"/' {path}/conf/userconfig.xml"#),
     )?;
@@ -104,11 +103,11 @@ pub(super) fn virtual_machine(arena: &mut Arena, starter: Starter) -> anyhow::Re
             root.display()
         ),
     };
-    shell(arena, "s2", &pause)?;
+    arena.run("s2", &pause)?;
     wait_counting(&reports)?;
     figures.set("restart_ms", ms_since(begun));
 
-    shell(arena, "s2", "ip link show master br0 | grep -E 'tap|vnet'")?;
+    arena.run("s2", "ip link show master br0 | grep -E 'tap|vnet'")?;
     let cut = arena.lab_mut().power_cut("s2")?.done_ns;
     let numbers = wait_counting(&reports)?;
     figures.set("counts_again_ms", ms_since(cut));
@@ -137,9 +136,9 @@ fn install(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Result<()
         let prepare = format!(
             "rm -rf {package} {directory}; mkdir {directory}; ip link show br0 || ip link add br0 type bridge"
         );
-        shell(arena, server, &prepare)?;
+        arena.run(server, &prepare)?;
         if starter == Starter::Libvirt {
-            shell(arena, server, libvirt::START)?;
+            arena.run(server, libvirt::START)?;
         }
     }
     write_machine(arena, starter, reports)?;
@@ -147,8 +146,7 @@ fn install(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Result<()
     if starter == Starter::QemuFromVhdx {
         settings = " FORMAT=qcow2 DEVICES=emulated";
         // The boot sector never flushes, so its disk must have no write cache.
-        shell(
-            arena,
+        arena.run(
             "s1",
             &format!(
                 r"cd {directory}; qemu-img convert -f raw -O vhdx disk.img disk.vhdx
@@ -163,8 +161,7 @@ fn install(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Result<()
         "module new vm --template vm -o {package} --set DIR={directory} BRIDGE=br0 MEMORY=16 GRACE=0{settings}"
     ))?;
     let hurry = r#"s|</service>|<failover handle_time="500" period="500"/>&|"#;
-    shell(
-        arena,
+    arena.run(
         "s1",
         &format!("sed -i '{hurry}' {package}/conf/userconfig.xml"),
     )?;
@@ -209,12 +206,4 @@ fn wait_counting(reports: &Path) -> anyhow::Result<Vec<u8>> {
             .then_some(numbers)
             .ok_or(seen)
     })?)
-}
-
-fn shell(arena: &Arena, server: &str, script: &str) -> anyhow::Result<()> {
-    let finished = arena
-        .lab()
-        .exec(server, &["bash", "-ec", script], DEADLINE)?;
-    ensure!(finished.is_success(), "{script}: {}", finished.summary());
-    Ok(())
 }

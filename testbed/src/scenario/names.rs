@@ -82,8 +82,7 @@ pub(super) fn host_names(arena: &mut Arena) -> anyhow::Result<Figures> {
 
 fn everywhere(arena: &Arena, line: &str) -> anyhow::Result<()> {
     for member in MEMBERS {
-        let done = arena.lab().exec(member, &["sh", "-ec", line], SOON)?;
-        ensure!(done.is_success(), "{member}: {line}: {}", done.summary());
+        arena.lab().shell_within(member, line, SOON)?;
     }
     Ok(())
 }

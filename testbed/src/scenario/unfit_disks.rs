@@ -13,7 +13,7 @@ use super::arena::Arena;
 use super::figures::Figures;
 use crate::cluster::observe::{Observer, channel};
 use crate::lab::NodeKind;
-use crate::wait::{self, Finished};
+use crate::wait::{self};
 use anyhow::ensure;
 use api::v1::cluster_client::ClusterClient;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub(super) fn unfit_disks(arena: &mut Arena) -> anyhow::Result<Figures> {
     let state = arena.lab().root("w").join("var/lib/sidekick");
     let dir = state.display().to_string();
     arena.lab_mut().kill_daemon("w")?;
-    shell(arena, "w", &onto_small_disk(&dir))?;
+    arena.lab().shell("w", &onto_small_disk(&dir))?;
     start(arena)?;
     fill(arena, "w", &dir)?;
     wait::until(
@@ -58,21 +58,20 @@ pub(super) fn unfit_disks(arena: &mut Arena) -> anyhow::Result<Figures> {
     );
     refused_start(arena, "w", "a full state directory")?;
 
-    shell(arena, "w", &format!("rm {dir}/filler"))?;
+    arena.lab().shell("w", &format!("rm {dir}/filler"))?;
     start(arena)?;
     arena.lab_mut().kill_daemon("w")?;
     // Keep the files of the small disk, because the daemon would refuse the older ones below it.
     let back = format!(
         "cp -a {dir} {dir}.after && umount {dir} && rm -rf {dir} {dir}.before && mv {dir}.after {dir}"
     );
-    shell(arena, "w", &back)?;
-    shell(
-        arena,
+    arena.lab().shell("w", &back)?;
+    arena.lab().shell(
         "w",
         &format!("mount --bind {dir} {dir} && mount -o remount,bind,ro {dir}"),
     )?;
     refused_start(arena, "w", "a read-only state directory")?;
-    shell(arena, "w", &format!("umount {dir}"))?;
+    arena.lab().shell("w", &format!("umount {dir}"))?;
     start(arena)?;
     figures.set("cases", 3.0);
     Ok(figures)
@@ -100,17 +99,10 @@ fn lengthen_log(arena: &Arena, server: &str) -> anyhow::Result<()> {
     })
 }
 
-fn shell(arena: &Arena, server: &str, script: &str) -> anyhow::Result<Finished> {
-    let done = arena
-        .lab()
-        .exec(server, &["sh", "-c", script], COMMAND_DEADLINE)?;
-    ensure!(done.is_success(), "{script}: {}", done.summary());
-    Ok(done)
-}
-
 fn fill(arena: &Arena, server: &str, dir: &str) -> anyhow::Result<()> {
-    let script = format!("dd if=/dev/zero of={dir}/filler bs=4k 2>/dev/null; test -s {dir}/filler");
-    shell(arena, server, &script).map(drop)
+    let script =
+        format!("dd if=/dev/zero of={dir}/filler bs=4k 2>/dev/null || test -s {dir}/filler");
+    arena.lab().shell(server, &script).map(drop)
 }
 
 /// Starts the daemon and waits until its start is committed: from then on its log is in use.

@@ -1,7 +1,7 @@
 //! Verification, repair, the progress of a reintegration, and replication by schedule, as an operator uses them.
 
 use super::arena::Arena;
-use super::copies::{on, wait_says};
+use super::copies::wait_says;
 use super::figures::Figures;
 use crate::cluster::{MODULE, package};
 use crate::wait;
@@ -142,11 +142,7 @@ fn configure(arena: &Arena, package: &Path, attribute: &str) -> anyhow::Result<(
 
 fn write(arena: &Arena, script: &str) -> anyhow::Result<()> {
     let directory = package::replicated_directory(arena.lab());
-    on(
-        arena,
-        "s1",
-        &format!("cd {} && {script}", directory.display()),
-    )
+    arena.run("s1", &format!("cd {} && {script}", directory.display()))
 }
 
 fn below_s2(arena: &Arena, name: &str) -> PathBuf {

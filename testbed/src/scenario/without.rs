@@ -2,7 +2,6 @@
 
 use super::arena::{Arena, ms_since};
 use super::figures::Figures;
-use super::{Scenario, Start};
 use crate::lab::topology::{address_v4, virtual_v4};
 use crate::wait;
 use anyhow::{Context as _, ensure};
@@ -240,12 +239,9 @@ fn refused(arena: &Arena, command: &str, words: &str) -> anyhow::Result<()> {
 
 /// Runs a command that must succeed in a place of the lab, and returns what it prints.
 fn shell(arena: &Arena, place: &str, command: &str) -> anyhow::Result<String> {
-    let script = format!("PATH=$PATH:/usr/sbin; {command}");
-    let finished = arena.lab().exec(place, &["bash", "-ec", &script], SOON)?;
-    ensure!(
-        finished.is_success(),
-        "{command} on {place}: {}",
-        finished.summary()
-    );
-    Ok(finished.stdout.trim().to_owned())
+    Ok(arena
+        .lab()
+        .shell_within(place, command, SOON)?
+        .trim()
+        .to_owned())
 }

@@ -96,11 +96,7 @@ impl Site {
     }
 
     fn shell(&self, server: &str, line: &str) {
-        let finished = self
-            .lab
-            .exec(server, &["sh", "-ec", line], DEADLINE)
-            .unwrap();
-        assert!(finished.is_success(), "{line}: {}", finished.summary());
+        self.lab.shell_within(server, line, DEADLINE).unwrap();
     }
 
     /// Makes the file name its servers by host name.

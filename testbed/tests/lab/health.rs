@@ -102,21 +102,9 @@ impl Site {
 
     /// Runs in the parent of the replicated directories.
     pub(crate) fn shell(&self, place: &str, script: &str) -> String {
-        let (data, root) = (self.arena.lab().data_path(), self.arena.lab().root(place));
-        let skcli = lab::program("skcli").unwrap();
-        let script = format!(
-            "skcli() {{ {} --root {} \"$@\"; }}; cd {}; {script}",
-            skcli.display(),
-            root.display(),
-            data.display()
-        );
-        let finished = self
-            .arena
-            .lab()
-            .exec(place, &["bash", "-ec", &script], DEADLINE)
-            .unwrap();
-        assert!(finished.is_success(), "{script}: {}", finished.summary());
-        finished.stdout
+        let lab = self.arena.lab();
+        let script = format!("cd {}; {script}", lab.data_path().display());
+        lab.shell(place, &script).unwrap()
     }
 
     fn wait_until(&self, what: &str, holds: impl Fn(&Value, bool) -> bool) -> Value {

@@ -201,8 +201,7 @@ fn regression_a_wrong_clock_and_new_addresses_leave_nothing_behind() {
             let script = format!(
                 "ip -4 address flush dev lan{lan} && ip address add 10.77.{lan}.{host}/24 dev lan{lan}"
             );
-            let moved = lab.exec(name, &["sh", "-c", &script], DEADLINE).unwrap();
-            assert!(moved.is_success(), "{}", moved.summary());
+            lab.shell_within(name, &script, DEADLINE).unwrap();
         }
         lab.start_daemon(name).unwrap();
     }

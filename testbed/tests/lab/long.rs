@@ -6,6 +6,7 @@ mod event_ring;
 mod health;
 mod journals;
 mod mapped;
+mod pair;
 mod protect;
 mod sabotage;
 

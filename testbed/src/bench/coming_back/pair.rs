@@ -76,12 +76,7 @@ impl ReturningPair {
             "set -e; cd {}; {script}",
             replicated_directory(self.0.lab()).display()
         );
-        let done = self
-            .0
-            .lab()
-            .exec(server, &["sh", "-c", &script], DEADLINE)?;
-        ensure!(done.is_success(), "{script}: {}", done.summary());
-        Ok(done.stdout)
+        self.0.lab().shell_within(server, &script, DEADLINE)
     }
 
     pub(super) fn writes_per_s(&self, seconds: f64) -> anyhow::Result<f64> {

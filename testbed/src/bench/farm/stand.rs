@@ -45,9 +45,7 @@ impl FarmStand {
     }
 
     pub(super) fn sh(&self, place: &str, script: &str) -> anyhow::Result<String> {
-        let done = self.lab.exec(place, &["sh", "-ec", script], DEADLINE)?;
-        ensure!(done.is_success(), "{script}: {}", done.summary());
-        Ok(done.stdout)
+        self.lab.shell_within(place, script, DEADLINE)
     }
 
     pub(super) fn network(&self, server: &str) -> anyhow::Result<NetworkHandle> {

@@ -50,7 +50,10 @@ fn wait_answered_by(arena: &Arena, servers: &[&str]) -> anyhow::Result<()> {
         .map(|server| format!("<h1>It works on {server}</h1>"))
         .collect();
     let look = || -> Result<(), String> {
-        let said = web::shell(arena, "client", &ask).map_err(|error| format!("{error:#}"))?;
+        let said = arena
+            .lab()
+            .shell("client", &ask)
+            .map_err(|error| format!("{error:#}"))?;
         let seen: BTreeSet<String> = said.lines().map(str::to_owned).collect();
         (seen == pages).then_some(()).ok_or(format!("{seen:?}"))
     };

@@ -1,7 +1,7 @@
 //! What the servers of a farm reach of each other.
 
 use super::clients::residents;
-use super::web::{self, SERVERS, shell, skcli, wait_says, wait_shared_by};
+use super::web::{self, SERVERS, skcli, wait_says, wait_shared_by};
 use crate::lab::topology::{CLIENT_HOST, address_v4, virtual_v4, virtual_v6};
 use crate::scenario::Arena;
 use crate::scenario::figures::Figures;
@@ -16,7 +16,9 @@ pub(in crate::scenario) fn firewalls(arena: &mut Arena) -> anyhow::Result<Figure
     wait_shared_by(arena, &SERVERS[..2])?;
     for address in [virtual_v4(), virtual_v6()] {
         let call = format!("timeout 5 bash -c ': </dev/tcp/{address}/80'");
-        shell(arena, "s3", &format!("for _ in $(seq 20); do {call}; done"))?;
+        arena
+            .lab()
+            .shell("s3", &format!("for _ in $(seq 20); do {call}; done"))?;
     }
 
     set_firewall(arena, "s3", "iif lan1 tcp dport 80 drop")?;
@@ -40,5 +42,8 @@ fn set_firewall(arena: &Arena, server: &str, rule: &str) -> anyhow::Result<()> {
     let table = "table inet firewall";
     let chain = format!("chain input {{ type filter hook input priority 0; {rule}; }}");
     let rules = format!("{table}\ndelete {table}\n{table} {{\n{chain}\n}}");
-    shell(arena, server, &format!("nft -f - <<<'{rules}'")).map(drop)
+    arena
+        .lab()
+        .shell(server, &format!("nft -f - <<<'{rules}'"))
+        .map(drop)
 }

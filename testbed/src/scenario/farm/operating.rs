@@ -1,7 +1,7 @@
 //! An operator's day with farm and light modules: mistakes, rules, scripts and health probes.
 
 use super::clients::residents;
-use super::web::{self, SERVERS, SOON, edit, new_module, shell, skcli, wait_says, wait_shared_by};
+use super::web::{self, SERVERS, SOON, edit, new_module, skcli, wait_says, wait_shared_by};
 use crate::lab::topology::{address_v4, virtual_v4};
 use crate::scenario::Arena;
 use crate::scenario::figures::Figures;
@@ -21,7 +21,7 @@ fn refused(arena: &Arena, command: &str, words: &str) -> anyhow::Result<()> {
 }
 
 pub(in crate::scenario) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figures> {
-    let before = shell(arena, "s3", FOOTPRINT)?;
+    let before = arena.lab().shell("s3", FOOTPRINT)?;
     let package = web::package(arena, Delivery::Flooded)?;
     let [install, config] =
         ["install", "config web"].map(|verb| format!("module {verb} {}", package.display()));
@@ -60,7 +60,9 @@ pub(in crate::scenario) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figure
         "node drain --dry-run",
         "would be: web: s1 is drained",
     )?;
-    shell(arena, "switch", "bridge link set dev s3-1 flood off")?;
+    arena
+        .lab()
+        .shell("switch", "bridge link set dev s3-1 flood off")?;
     skcli(arena, "module place web --server s3")?;
     skcli(arena, "module start web --server s3")?;
     wait_says(arena, "s1", "module state web", "the switch does not flood")?;
@@ -74,22 +76,21 @@ pub(in crate::scenario) fn bad_input(arena: &mut Arena) -> anyhow::Result<Figure
     residents(arena, &SERVERS)?;
     capture.verify()?;
     survives_network_changes(arena)?;
-    shell(
-        arena,
+    arena.lab().shell(
         "client",
         &format!("ip address add {}/32 dev lan1", virtual_v4()),
     )?;
     wait_says(arena, "s1", "module state web", "is in use on the LAN")?;
     skcli(arena, "module stop web --all --wait 30")?;
     skcli(arena, "module uninstall web")?;
-    let after = shell(arena, "s3", FOOTPRINT)?;
+    let after = arena.lab().shell("s3", FOOTPRINT)?;
     ensure!(before == after, "before:\n{before}\nafter:\n{after}");
     Ok(Figures::default())
 }
 
 /// A server without its cable gives its clients away, and one without its filter attaches it again.
 fn survives_network_changes(arena: &Arena) -> anyhow::Result<()> {
-    shell(arena, "switch", "ip link set s3-1 down")?;
+    arena.lab().shell("switch", "ip link set s3-1 down")?;
     wait_says(
         arena,
         "s3",
@@ -97,10 +98,8 @@ fn survives_network_changes(arena: &Arena) -> anyhow::Result<()> {
         "lan1 has no link, so this server",
     )?;
     wait_shared_by(arena, &SERVERS[..2])?;
-    shell(arena, "switch", "ip link set s3-1 up")?;
-    shell(
-        arena,
-        "s2",
+    arena.lab().shell("switch", "ip link set s3-1 up")?;
+    arena.lab().shell("s2",
         "tc qdisc delete dev lan1 clsact; until tc filter show dev lan1 ingress | grep -q web; do sleep 0.1; done",
     )?;
     skcli(arena, "module start web --all --wait 30")?;
@@ -167,12 +166,13 @@ fn start_light_module(arena: &Arena) -> anyhow::Result<()> {
 
 fn kill_light_module(arena: &Arena) -> anyhow::Result<()> {
     wait_healthy(arena, "cache", [true; 3])?;
-    shell(
-        arena,
-        "s3",
-        &format!("kill $(cat {}/pid)", arena.lab().data_path().display()),
-    )
-    .map(drop)
+    arena
+        .lab()
+        .shell(
+            "s3",
+            &format!("kill $(cat {}/pid)", arena.lab().data_path().display()),
+        )
+        .map(drop)
 }
 
 /// Waits until the health URL of each server says what is expected.
@@ -184,7 +184,10 @@ fn wait_healthy(arena: &Arena, module: &str, expected: [bool; 3]) -> anyhow::Res
         );
         let status = if is_ready { "200" } else { "404" };
         wait::until(&format!("{status} for {module} from s{host}"), SOON, || {
-            let said = shell(arena, "client", &probe).map_err(|error| format!("{error:#}"))?;
+            let said = arena
+                .lab()
+                .shell("client", &probe)
+                .map_err(|error| format!("{error:#}"))?;
             said.contains(status).then_some(()).ok_or(said)
         })?;
     }

@@ -1,7 +1,7 @@
 //! How a farm shares its clients, and how planned changes move them.
 
 use super::clients::{Visitor, Visits, residents, verify_residents};
-use super::web::{self, SERVERS, SOON, edit, shell, skcli, wait_shared_by};
+use super::web::{self, SERVERS, SOON, edit, skcli, wait_shared_by};
 use crate::lab::topology::{CLIENT_HOST, address_v4, virtual_v4, virtual_v6};
 use crate::oracle::answers::AnswerCapture;
 use crate::scenario::Arena;
@@ -22,16 +22,14 @@ pub(in crate::scenario) fn shares(arena: &mut Arena) -> anyhow::Result<Figures> 
     edit(&package, "<rule ", WEIGHTS)?;
     skcli(arena, &format!("module config web {}", package.display()))?;
     wait_shared_by(arena, &SERVERS)?;
-    shell(
-        arena,
+    arena.lab().shell(
         "client",
         &format!(
             "ip route add local {CROWD} dev lo; echo 2 >/proc/sys/net/ipv4/conf/all/arp_announce"
         ),
     )?;
     for server in SERVERS {
-        shell(
-            arena,
+        arena.lab().shell(
             server,
             &format!("ip route add {CROWD} via {}", address_v4(1, CLIENT_HOST)),
         )?;
@@ -134,8 +132,7 @@ fn hardly_felt(visits: Visits) -> anyhow::Result<Figures> {
 fn verify_single_answers(arena: &Arena, capture: &AnswerCapture) -> anyhow::Result<()> {
     for address in [virtual_v4(), virtual_v6()] {
         capture.take_resolvers();
-        let said = shell(
-            arena,
+        let said = arena.lab().shell(
             "client",
             &format!("ip neighbour flush to {address}; ping -c 5 -i 0.05 {address}"),
         )?;

@@ -1,6 +1,6 @@
 //! How soon each kind of checker makes its rule act, shown with one light module for each.
 
-use super::web::{edit, new_module, shell, skcli, wait_says};
+use super::web::{edit, new_module, skcli, wait_says};
 use crate::lab::topology::{CLIENT_HOST, address_v4};
 use crate::scenario::Arena;
 use crate::scenario::figures::Figures;
@@ -61,8 +61,7 @@ pub(in crate::scenario) fn rules_in_time(arena: &mut Arena) -> anyhow::Result<Fi
     let client = arena.lab().client_network()?;
     let listen = || client.within(|| Ok(TcpListener::bind((address_v4(1, CLIENT_HOST), 7007))?));
     let ignore_ping = |on: u8| {
-        shell(
-            arena,
+        arena.lab().shell(
             "client",
             &format!("echo {on} >/proc/sys/net/ipv4/icmp_echo_ignore_all"),
         )
@@ -73,10 +72,13 @@ pub(in crate::scenario) fn rules_in_time(arena: &mut Arena) -> anyhow::Result<Fi
             &format!("module set -m custom -r custom.a -v {value}"),
         )
     };
-    let cable = |state| shell(arena, "switch", &format!("ip link set s1-2 {state}"));
+    let cable = |state| {
+        arena
+            .lab()
+            .shell("switch", &format!("ip link set s1-2 {state}"))
+    };
     let kill = || {
-        shell(
-            arena,
+        arena.lab().shell(
             "s1",
             &format!(
                 "kill $(cat {}/process.pid)",

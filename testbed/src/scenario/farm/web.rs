@@ -86,17 +86,6 @@ pub(super) fn skcli(arena: &Arena, command: &str) -> anyhow::Result<String> {
         .run(&command.split(' ').collect::<Vec<_>>())
 }
 
-/// Runs a shell command in a place of the lab; returns its output.
-pub(super) fn shell(arena: &Arena, place: &str, command: &str) -> anyhow::Result<String> {
-    let finished = arena.lab().exec(place, &["bash", "-ec", command], SOON)?;
-    ensure!(
-        finished.is_success(),
-        "{command} on {place}: {}",
-        finished.summary()
-    );
-    Ok(finished.stdout)
-}
-
 /// Waits until a command on `server` prints these words.
 pub(super) fn wait_says(
     arena: &Arena,

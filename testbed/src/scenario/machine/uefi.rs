@@ -1,6 +1,6 @@
 //! The template `vm` with OVMF and swtpm. The machine is the shell of the firmware, which runs a script.
 
-use super::{DEADLINE, shell};
+use super::DEADLINE;
 use crate::scenario::arena::{Arena, ms_since};
 use crate::scenario::figures::Figures;
 use crate::wait;
@@ -53,7 +53,7 @@ fn install(arena: &Arena, screen: &Path) -> anyhow::Result<()> {
     let (package, directory) = (package.display(), directory.display());
     for server in ["s1", "s2"] {
         let prepare = format!("rm -rf {package} {directory}; mkdir {directory}");
-        shell(arena, server, &prepare)?;
+        arena.run(server, &prepare)?;
     }
     fs::create_dir_all(&stick)?;
     fs::write(stick.join("startup.nsh"), SCRIPT)?;

@@ -90,7 +90,9 @@ pub(in crate::scenario) fn pair_starts_anew(arena: &mut Arena) -> anyhow::Result
     })?;
     arena.cluster().install_bare(VOTER)?;
     let kept = package::replicated_directory(arena.lab()).join("kept");
-    in_server(arena, VOTER, &format!("seq 1 100000 > {}", kept.display()))?;
+    arena
+        .lab()
+        .shell(VOTER, &format!("seq 1 100000 > {}", kept.display()))?;
     arena.lab_mut().power_cut(VOTER)?;
     wait_members(arena, OTHER, "the way out to be named", |state| {
         let names_it = |notice: &String| notice.contains("skcli cluster takeover");
@@ -110,20 +112,14 @@ pub(in crate::scenario) fn pair_starts_anew(arena: &mut Arena) -> anyhow::Result
     arena.cluster().install_bare(OTHER)?;
     let sum = format!("cksum < {}", kept.display());
     let (left, copied) = (
-        in_server(arena, OTHER, &sum)?,
-        in_server(arena, VOTER, &sum)?,
+        arena.lab().shell(OTHER, &sum)?,
+        arena.lab().shell(VOTER, &sum)?,
     );
     ensure!(left == copied, "{OTHER} has {left}, {VOTER} got {copied}");
-    let lines = in_server(arena, OTHER, &format!("tail -n 1 {}", kept.display()))?;
+    let lines = arena
+        .lab()
+        .shell(OTHER, &format!("tail -n 1 {}", kept.display()))?;
     ensure!(lines.trim() == "100000", "the copy ends with {lines}");
     figures.set("cases", 1.0);
     Ok(figures)
-}
-
-fn in_server(arena: &Arena, server: &str, script: &str) -> anyhow::Result<String> {
-    let done = arena
-        .lab()
-        .exec(server, &["sh", "-c", script], CHANGE_DEADLINE)?;
-    ensure!(done.is_success(), "{script}: {}", done.summary());
-    Ok(done.stdout)
 }

@@ -173,13 +173,10 @@ fn sql(arena: &Arena, server: &str, statement: &str) -> anyhow::Result<String> {
 /// Runs `script` on `server`, with `skcli` and the replicated directory `$DIR`.
 fn sh(arena: &Arena, server: &str, script: &str) -> anyhow::Result<String> {
     let lab = arena.lab();
-    let script = format!(
-        "cd /; DIR={}; skcli() {{ {} --root {} \"$@\"; }}\n{script}",
-        package::replicated_directory(lab).display(),
-        crate::lab::program("skcli")?.display(),
-        lab.root(server).display(),
-    );
-    let done = lab.exec(server, &["sh", "-ec", &script], CONVERGE_DEADLINE)?;
-    ensure!(done.is_success(), "{script}: {}", done.summary());
-    Ok(done.stdout.trim().to_owned())
+    let directory = package::replicated_directory(lab);
+    let script = format!("cd /; DIR={}; {script}", directory.display());
+    Ok(lab
+        .shell_within(server, &script, CONVERGE_DEADLINE)?
+        .trim()
+        .to_owned())
 }

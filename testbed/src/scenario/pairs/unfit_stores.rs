@@ -4,7 +4,6 @@ use super::{SERVERS, boot, refused, typed, wait_holds};
 use crate::lab::Tiebreaker::Share;
 use crate::scenario::arena::{Arena, CONVERGE_DEADLINE};
 use crate::scenario::figures::Figures;
-use crate::scenario::membership::must;
 use crate::wait;
 use anyhow::ensure;
 
@@ -20,7 +19,7 @@ pub(in crate::scenario) fn is_unfit(arena: &mut Arena) -> anyhow::Result<Figures
     boot(arena, "s2")?;
     arena.cluster().wait_tiebreaker()?;
     let share = arena.lab_mut().share()?.display().to_string();
-    shell(arena, "s1", &format!("rm {share}/*/take-*"))?;
+    arena.run("s1", &format!("rm {share}/*/take-*"))?;
     verify_test_fails(arena, "has lost")?;
     wait_unhealthy(arena, "has lost")?;
     arena.cluster_mut().set_tiebreaker(Some(Share))?;
@@ -30,9 +29,9 @@ pub(in crate::scenario) fn is_unfit(arena: &mut Arena) -> anyhow::Result<Figures
     let mount = format!(
         "cp -a {share} {files} && mkdir {seen} && bindfs {files} {seen} && mount --bind {seen} {share}"
     );
-    shell(arena, "s2", &mount)?;
+    arena.run("s2", &mount)?;
     verify_test_fails(arena, "two attempts")?;
-    shell(arena, "s2", &format!("umount --lazy {share}"))?;
+    arena.run("s2", &format!("umount --lazy {share}"))?;
     for server in SERVERS {
         arena
             .lab_mut()
@@ -49,13 +48,6 @@ pub(in crate::scenario) fn is_unfit(arena: &mut Arena) -> anyhow::Result<Figures
     wait_unhealthy(arena, "two attempts")?;
     arena.cluster_mut().set_tiebreaker(Some(Share))?;
     Ok(Figures::default())
-}
-
-fn shell(arena: &Arena, server: &str, command: &str) -> anyhow::Result<()> {
-    let done = arena
-        .lab()
-        .exec(server, &["sh", "-c", command], CONVERGE_DEADLINE)?;
-    must(command, &done)
 }
 
 fn verify_test_fails(arena: &Arena, says: &str) -> anyhow::Result<()> {

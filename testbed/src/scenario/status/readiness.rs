@@ -1,6 +1,6 @@
 //! The readiness check on real servers: accounts, exports and clocks of their own.
 
-use super::{SOON, Watcher};
+use super::Watcher;
 use crate::cluster::package::replicated_directory;
 use crate::lab::WallClock;
 use crate::scenario::arena::Arena;
@@ -23,12 +23,8 @@ pub(super) fn findings_come_and_go(arena: &Arena, watcher: &Watcher) -> anyhow::
     fs::write(etc.join("passwd"), "shop:x:4101:0::/:/bin/sh\n")?;
     fs::write(etc.join("exports"), format!("{} *(rw)\n", app.display()))?;
     let (etc, app) = (etc.display(), app.display());
-    shell(
-        arena,
-        "s2",
-        &format!("mkdir -p {app}/a/b; chown 4101 {app}/a/b"),
-    )?;
-    shell(arena, "s1", &format!("mount --bind {etc} /etc"))?;
+    arena.run("s2", &format!("mkdir -p {app}/a/b; chown 4101 {app}/a/b"))?;
+    arena.run("s1", &format!("mount --bind {etc} /etc"))?;
     set_clock_of_witness(arena, 60)?;
     let all = [OWNERS, "nfs_export:app:s1", "clock_differs:w"];
     check(arena, "s2", &all)?;
@@ -46,7 +42,7 @@ pub(super) fn findings_come_and_go(arena: &Arena, watcher: &Watcher) -> anyhow::
     s1.run(&["cluster", "accept", OWNERS, "--revoke"])?;
     check(arena, "s2", &[OWNERS])?;
 
-    shell(arena, "s1", "umount --lazy /etc")?;
+    arena.run("s1", "umount --lazy /etc")?;
     set_clock_of_witness(arena, 0)?;
     check(arena, "s1", &[])
 }
@@ -57,12 +53,6 @@ fn set_clock_of_witness(arena: &Arena, offset_s: i64) -> anyhow::Result<()> {
         drift_ppm: 0,
     };
     arena.lab().set_wall_clock("w", clock)
-}
-
-fn shell(arena: &Arena, server: &str, line: &str) -> anyhow::Result<()> {
-    let done = arena.lab().exec(server, &["sh", "-ec", line], SOON)?;
-    ensure!(done.is_success(), "{line}: {}", done.summary());
-    Ok(())
 }
 
 /// The ids of the troubles that nobody has accepted.

@@ -1,7 +1,7 @@
 //! State directories of data servers that are full or read-only while the module serves. The replicated data are elsewhere.
 
 use super::{
-    CANNOT_LOG, NOTICED_DEADLINE, fill, log_of, onto_small_disk, refused_start, shell, wait_down,
+    CANNOT_LOG, NOTICED_DEADLINE, fill, log_of, onto_small_disk, refused_start, wait_down,
 };
 use crate::cluster::MODULE;
 use crate::scenario::arena::Arena;
@@ -47,7 +47,7 @@ fn full_then_read_only(arena: &mut Arena, role: Role) -> anyhow::Result<Figures>
     serves_without(arena, &survivor, &victim, full)?;
     refused_start(arena, &victim, "a full state directory")?;
     let began = wait::boot_ns();
-    shell(arena, &victim, &format!("rm {dir}/filler"))?;
+    arena.lab().shell(&victim, &format!("rm {dir}/filler"))?;
     arena.lab_mut().start_daemon(&victim)?;
     arena.converge(&victim, began, &mut figures)?;
     // Keep the files of the small disk, because the daemon would refuse the older ones below it.
@@ -59,11 +59,11 @@ fn full_then_read_only(arena: &mut Arena, role: Role) -> anyhow::Result<Figures>
     give_role(arena, &survivor, &victim, role)?;
     let killed = arena.lab_mut().kill_daemon(&victim)?;
     let read_only = format!("mount --bind {dir} {dir} && mount -o remount,bind,ro {dir}");
-    shell(arena, &victim, &read_only)?;
+    arena.lab().shell(&victim, &read_only)?;
     refused_start(arena, &victim, "a read-only state directory")?;
     serves_without(arena, &survivor, &victim, killed)?;
     let began = wait::boot_ns();
-    shell(arena, &victim, &format!("umount {dir}"))?;
+    arena.lab().shell(&victim, &format!("umount {dir}"))?;
     arena.lab_mut().start_daemon(&victim)?;
     arena.converge(&victim, began, &mut figures)?;
     figures.set("cases", 2.0);
@@ -78,7 +78,7 @@ pub(super) fn restarted(
     figures: &mut Figures,
 ) -> anyhow::Result<()> {
     arena.lab_mut().kill_daemon(server)?;
-    shell(arena, server, script)?;
+    arena.lab().shell(server, script)?;
     let began = wait::boot_ns();
     arena.lab_mut().start_daemon(server)?;
     arena.converge(server, began, figures)

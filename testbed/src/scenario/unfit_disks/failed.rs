@@ -1,7 +1,7 @@
 //! The disk below a replicated directory fails while the module serves.
 
+use super::COMMAND_DEADLINE;
 use super::data::{Role, give_role};
-use super::{COMMAND_DEADLINE, shell};
 use crate::cluster::MODULE;
 use crate::cluster::package::replicated_directory;
 use crate::scenario::arena::Arena;
@@ -44,7 +44,7 @@ fn thin_disk(arena: &mut Arena, role: Role) -> anyhow::Result<Figures> {
          cp -a {directory}/. below/; mount --bind below {directory}"
     );
     arena.lab_mut().kill_daemon(&victim)?;
-    shell(arena, &victim, &put_on)?;
+    arena.lab().shell(&victim, &put_on)?;
     start_on_another_disk(arena, &victim, &mut figures)?;
     give_role(arena, &survivor, &victim, role)?;
     let write = |how: &str| format!("dd if=/dev/urandom of={WRITTEN} bs=64k count=128 conv={how}");
@@ -55,7 +55,7 @@ fn thin_disk(arena: &mut Arena, role: Role) -> anyhow::Result<Figures> {
          while read start count; do fallocate -p -o $((start * {BLOCK_BYTES})) -l $((count * {BLOCK_BYTES})) image; done <extents; \
          dd if=/dev/zero of=filler bs=64k 2>/dev/null || true"
     );
-    shell(arena, &victim, &take_room)?;
+    arena.lab().shell(&victim, &take_room)?;
 
     let failed = wait::boot_ns();
     let before = arena.cluster().module_state(&survivor)?.epoch;
@@ -72,14 +72,14 @@ fn thin_disk(arena: &mut Arena, role: Role) -> anyhow::Result<Figures> {
             arena.wait_served(wait::boot_ns(), SERVED_DEADLINE)?;
         }
     }
-    shell(arena, &victim, &format!("rm {thin}/filler"))?;
+    arena.lab().shell(&victim, &format!("rm {thin}/filler"))?;
     arena.converge(&victim, failed, &mut figures)?;
 
     arena.lab_mut().kill_daemon(&victim)?;
     let again = format!(
         "set -e; cd {thin}; umount -l {directory}; umount -l {directory}; umount {directory}; umount below; mount -o loop image below; sha256sum <below/{WRITTEN}"
     );
-    let on_disk = shell(arena, &victim, &again)?.stdout;
+    let on_disk = arena.lab().shell(&victim, &again)?;
     let whole = arena.lab().data_below(&survivor).join("app").join(WRITTEN);
     let whole = Command::new("sha256sum")
         .stdin(std::fs::File::open(whole)?)
@@ -91,7 +91,7 @@ fn thin_disk(arena: &mut Arena, role: Role) -> anyhow::Result<Figures> {
     let back = format!(
         "set -e; rm -rf {directory}/* {directory}/.[!.]*; cp -a {thin}/below/. {directory}/; umount {thin}/below; umount {thin}; rmdir {thin}"
     );
-    shell(arena, &victim, &back)?;
+    arena.lab().shell(&victim, &back)?;
     start_on_another_disk(arena, &victim, &mut figures)?;
     Ok(figures)
 }

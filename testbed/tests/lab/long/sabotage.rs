@@ -6,10 +6,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use testbed::guest::{self, Fault, Guest, Guests};
-use testbed::lab::{CLIENT, Lab};
-use testbed::topology::Topology;
+use testbed::guest::{self, Fault};
+use testbed::lab::CLIENT;
 use testbed::wait;
+
+use super::pair::Pair;
 
 use Expected::{Alert, Drill, Harmless};
 
@@ -62,19 +63,11 @@ const CASES: &[(&str, &str, &str, &str, Expected)] = &[
     ("network restarted on the standby", "s2", "ifdown lan1; ifup lan1", "true", Harmless),
 ];
 
-struct Pair<'a> {
-    lab: &'a Lab,
-    s1: Guest<'a>,
-    password: String,
-}
-
 #[test]
 #[ignore = "needs a lab"]
 fn no_sabotage_goes_unnoticed() -> anyhow::Result<()> {
-    needs::skip_if(guest::missing_for_containers());
     needs::programs(&["psql"]);
-    let (lab, guests) = Guests::boot_containers(Topology::load("pair")?, guest::Image::Debian13)?;
-    let pair = Pair::install(&lab, &guests)?;
+    let pair = Pair::with_template();
     let (filter, mut failures) = (
         std::env::var("SIDEKICK_SABOTAGE").unwrap_or_default(),
         Vec::new(),
@@ -82,7 +75,7 @@ fn no_sabotage_goes_unnoticed() -> anyhow::Result<()> {
     for &(name, server, sabotage, repair, expected) in
         CASES.iter().skip_while(|it| !it.0.contains(&filter))
     {
-        let (guest, began) = (guests.named(server)?, Instant::now());
+        let (guest, began) = (pair.guest(server), Instant::now());
         let outcome = guest
             .run(&format!("{PRELUDE}{sabotage}"))
             .and_then(|_| pair.expect(expected));
@@ -94,24 +87,25 @@ fn no_sabotage_goes_unnoticed() -> anyhow::Result<()> {
         failures.extend(outcome.err().map(|_| name));
         guest.run(&format!("{PRELUDE}{repair}")).context(name)?;
         if matches!(expected, Drill) {
-            pair.s1.run("skcli module drill db").context(name)?;
+            pair.guest("s1")
+                .run("skcli module drill db")
+                .context(name)?;
         }
-        pair.wait_healthy().context(name)?;
+        pair.wait_restored().context(name)?;
     }
     ensure!(failures.is_empty(), "{failures:?}");
     Ok(())
 }
 
-impl<'a> Pair<'a> {
-    fn install(lab: &'a Lab, guests: &'a Guests) -> anyhow::Result<Pair<'a>> {
-        let (s1, s2) = (guests.named("s1")?, guests.named("s2")?);
-        guests.on_all(|guest| {
-            guest
-                .run("apt install /vagrant/sidekick.deb postgresql")
-                .map(drop)
-        })?;
+impl Pair {
+    fn with_template() -> Pair {
+        let pair = Pair::prepared(guest::Image::Debian13, ["apt-get install postgresql"; 2]);
+        pair.on_both("dpkg -i /vagrant/sidekick.deb");
         // A small disk that can be filled. s2 never reboots.
-        s2.run("mount -t tmpfs -o size=1G,nr_inodes=8000,mode=755 none /srv")?;
+        pair.run(
+            "s2",
+            "mount -t tmpfs -o size=1G,nr_inodes=8000,mode=755 none /srv",
+        );
         let apply = "cat >cluster.yaml <<END
 cluster: shop
 servers: [{name: s1, address: [10.77.1.1, 10.77.2.1]}, {name: s2, address: [10.77.1.2, 10.77.2.2]}]
@@ -119,52 +113,26 @@ tiebreaker: {store: /mnt/nas}
 modules: [{name: db, template: postgresql, set: {ADDRESS: 10.77.1.100}}]
 END
 SIDEKICK_SECRET=6d1f0c9be2a44785a3c0f17d5e8b92c4 skcli apply cluster.yaml";
-        s1.run(apply)?;
-        s2.run(apply)?;
-        s1.run("skcli cluster accept file_systems_differ:db --reason lab")?;
-        let pair = Pair {
-            lab,
-            s1,
-            password: s1.run("cat /srv/db/password")?,
-        };
-        pair.wait_healthy()?;
-        Ok(pair)
+        pair.run("s1", apply);
+        pair.run("s2", apply);
+        pair.run("s1", "skcli cluster accept file_systems_differ:db --reason lab; cat /srv/db/password >/mnt/nas/password");
+        pair.wait_restored().unwrap();
+        pair
     }
 
-    fn wait_healthy(&self) -> anyhow::Result<()> {
-        let check = || {
-            self.s1
-                .run("skcli cluster check")
-                .map_err(|error| format!("{error:#}"))
-        };
+    fn wait_restored(&self) -> anyhow::Result<()> {
+        let check = || self.attempt("s1", "skcli cluster check");
         if !wait::until("a healthy cluster", MINUTE, check)?.contains("s1 PRIM") {
-            self.s1.run("skcli module swap db --wait 60")?;
+            self.guest("s1").run("skcli module swap db --wait 60")?;
             wait::until("a healthy cluster", MINUTE, check)?;
         }
         self.wait_served()
     }
 
     fn wait_served(&self) -> anyhow::Result<()> {
-        let target = format!(
-            "host=10.77.1.100 user=postgres password={} connect_timeout=2",
-            self.password
-        );
-        let query = || {
-            let finished = self
-                .lab
-                .exec(
-                    CLIENT,
-                    &["psql", &target, "-c", "create table t (); drop table t"],
-                    MINUTE,
-                )
-                .unwrap();
-            if finished.is_success() {
-                Ok(())
-            } else {
-                Err(finished.summary())
-            }
-        };
-        Ok(wait::until("a commit", MINUTE, query)?)
+        let script = format!("export PGPASSWORD=$(cat {}/share/password) PGCONNECT_TIMEOUT=2
+            until psql -h 10.77.1.100 -U postgres -c 'create table t (); drop table t'; do sleep 0.1; done", self.lab.site().directory().display());
+        self.lab.shell_within(CLIENT, &script, MINUTE).map(drop)
     }
 
     fn expect(&self, expected: Expected) -> anyhow::Result<()> {
@@ -175,21 +143,23 @@ SIDEKICK_SECRET=6d1f0c9be2a44785a3c0f17d5e8b92c4 skcli apply cluster.yaml";
                     "skcli cluster check --json >found && exit 1; [ $? = 7 ]; grep -q '\"{kind}\"' found"
                 );
                 wait::until(kind, MINUTE, || {
-                    self.s1.run(&script).map_err(|error| format!("{error:#}"))
+                    self.guest("s1")
+                        .run(&script)
+                        .map_err(|error| format!("{error:#}"))
                 })?;
             }
             Drill => {
-                self.s1
+                self.guest("s1")
                     .run("skcli cluster check && ! skcli module drill db")?;
                 self.expect(Alert("drill_failed"))?;
                 self.wait_served()?;
             }
             Harmless => {
-                self.wait_healthy()?;
-                self.s1.suffer(Fault::PowerCut)?;
+                self.wait_restored()?;
+                self.guest("s1").suffer(Fault::PowerCut)?;
                 let served = self.wait_served();
-                self.s1.suffer(Fault::PowerOn)?;
-                self.s1.wait_booted()?;
+                self.guest("s1").suffer(Fault::PowerOn)?;
+                self.guest("s1").wait_booted()?;
                 served?;
             }
         }

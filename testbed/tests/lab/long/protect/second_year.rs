@@ -34,12 +34,7 @@ impl Pair {
             "export PGHOST=10.77.1.100 PGUSER=postgres; cd {}; {script}",
             self.lab.site().directory().display()
         );
-        let finished = self
-            .lab
-            .exec(CLIENT, &["bash", "-ec", &script], DEADLINE)
-            .unwrap();
-        assert!(finished.is_success(), "{script}: {}", finished.summary());
-        finished.stdout
+        self.lab.shell_within(CLIENT, &script, DEADLINE).unwrap()
     }
 
     #[track_caller]

@@ -1,10 +1,7 @@
 //! From the package of the last release to this one, under load.
 
-use std::time::Instant;
-
-use testbed::guest::{self, Guests, Image};
+use testbed::guest::Image;
 use testbed::lab::CLIENT;
-use testbed::topology::Topology;
 
 use super::{DEADLINE, Pair};
 use crate::long::built;
@@ -27,19 +24,11 @@ done; touch stopped"#;
 #[ignore = "needs a lab"]
 fn release_earlier_a_loaded_pair_of_the_last_release_is_upgraded() {
     needs::programs(&["psql"]);
-    needs::skip_if(guest::missing_for_containers());
     let earlier = built("earlier/d4d353eb/sidekick.deb");
-    let (lab, guests) =
-        Guests::boot_containers(Topology::load("pair").unwrap(), Image::Debian13).unwrap();
-    let pair = Pair {
-        guests,
-        lab,
-        began: Instant::now(),
-    };
+    let pair = Pair::prepared(Image::Debian13, ["apt-get install postgresql"; 2]);
     let share = pair.lab.site().directory().join("share");
     std::fs::copy(earlier, share.join("earlier.deb")).unwrap();
-    let on_both = |script: &str| pair.guests.on_all(|it| it.run(script).map(drop)).unwrap();
-    on_both(&format!(
+    pair.on_both(&format!(
         "apt-get install --no-install-recommends /mnt/nas/earlier.deb postgresql; echo '{CLUSTER}' >/root/cluster.yaml; {APPLY}"
     ));
     pair.until("s1", "skcli module state db | grep 'SECOND (Ready)'");
@@ -50,12 +39,7 @@ fn release_earlier_a_loaded_pair_of_the_last_release_is_upgraded() {
             "cd {}; export PGHOST=10.77.1.100 PGUSER=postgres PGPASSWORD={password}; {script}",
             share.display()
         );
-        let finished = pair
-            .lab
-            .exec(CLIENT, &["bash", "-ec", &script], DEADLINE)
-            .unwrap();
-        assert!(finished.is_success(), "{script}: {}", finished.stderr);
-        finished.stdout
+        pair.lab.shell_within(CLIENT, &script, DEADLINE).unwrap()
     };
     let wait_for_rows = || {
         client(
@@ -67,11 +51,11 @@ fn release_earlier_a_loaded_pair_of_the_last_release_is_upgraded() {
     ));
     wait_for_rows();
 
-    on_both(&format!(
+    pair.on_both(&format!(
         "apt-get install /vagrant/sidekick.deb; ! {RUNS_INSTALLED}"
     ));
     pair.run("s1", "skcli cluster upgrade --settle 5 --back");
-    on_both(RUNS_INSTALLED);
+    pair.on_both(RUNS_INSTALLED);
     wait_for_rows();
     pair.wait_healthy();
     pair.cut("s1");

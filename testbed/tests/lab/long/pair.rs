@@ -1,0 +1,112 @@
+//! The fixture of all long tests on booted systems.
+
+use std::time::{Duration, Instant};
+
+use testbed::guest::{self, Fault, Guest, Guests, Image};
+use testbed::lab::Lab;
+use testbed::topology::Topology;
+use testbed::wait;
+
+pub(super) const DEADLINE: Duration = Duration::from_secs(90);
+/// As if Sidekick and another package had been installed first.
+const FURTHER_ACCOUNTS: &str = "useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin sidekick-console; adduser --system --group other";
+const FORM_CLUSTER: &str = "cat >/root/cluster.yaml <<END
+cluster: shop
+servers: [{name: s1, address: 10.77.1.1}, {name: s2, address: 10.77.1.2}]
+tiebreaker: {store: /mnt/nas}
+END
+SIDEKICK_SECRET=6d1f0c9be2a44785a3c0f17d5e8b92c4 skcli apply /root/cluster.yaml";
+
+/// A cluster of two booted servers.
+pub(super) struct Pair {
+    pub(super) guests: Guests,
+    pub(super) lab: Lab,
+    began: Instant,
+}
+
+impl Pair {
+    /// Two servers without Sidekick, on which `preparation` has run.
+    pub(super) fn prepared(image: Image, preparation: [&str; 2]) -> Pair {
+        needs::skip_if(guest::missing_for_containers());
+        let topology = Topology::load("pair").unwrap();
+        let (lab, guests) = Guests::boot_prepared(topology, image, &preparation).unwrap();
+        Pair {
+            guests,
+            lab,
+            began: Instant::now(),
+        }
+    }
+
+    /// A cluster with `packages`, whose accounts have other numbers on s2. s1 has run `setup` before it got Sidekick.
+    pub(super) fn boot(image: Image, packages: &str, setup: &str) -> Pair {
+        let packages = format!("apt-get install --no-install-recommends {packages}");
+        let pair = Pair::prepared(
+            image,
+            [&packages, &format!("{FURTHER_ACCOUNTS}; {packages}")],
+        );
+        pair.guest("s1").run(setup).unwrap();
+        pair.on_both("dpkg -i /vagrant/sidekick.deb");
+        pair.run("s1", FORM_CLUSTER);
+        pair.run("s2", FORM_CLUSTER);
+        pair
+    }
+
+    pub(super) fn on_both(&self, script: &str) {
+        self.guests.on_all(|it| it.run(script).map(drop)).unwrap();
+    }
+
+    pub(super) fn guest(&self, server: &str) -> Guest<'_> {
+        self.guests.named(server).unwrap()
+    }
+
+    pub(super) fn attempt(&self, server: &str, script: &str) -> Result<String, String> {
+        self.guest(server)
+            .run(&format!("cd /; {script}"))
+            .map_err(|error| format!("{error:#}"))
+    }
+
+    #[track_caller]
+    pub(super) fn run(&self, server: &str, script: &str) -> String {
+        let output = self.attempt(server, script).unwrap();
+        eprintln!("{:.0?} {server}# {script}\n{output}", self.began.elapsed());
+        output
+    }
+
+    #[track_caller]
+    pub(super) fn until(&self, server: &str, script: &str) -> String {
+        wait::until(script, DEADLINE, || self.attempt(server, script)).unwrap()
+    }
+
+    /// The command fails, and its output has `text`.
+    #[track_caller]
+    pub(super) fn fails(&self, server: &str, command: &str, text: &str) {
+        let output = self.run(server, &format!("if {command} 2>&1; then exit 1; fi"));
+        assert!(output.contains(text), "{command}: {output}");
+    }
+
+    #[track_caller]
+    pub(super) fn wait_healthy(&self) {
+        self.until("s1", "skcli cluster check");
+    }
+
+    pub(super) fn cut(&self, server: &str) {
+        self.guest(server).suffer(Fault::PowerCut).unwrap();
+    }
+
+    pub(super) fn power_on(&self, server: &str) {
+        self.guest(server).suffer(Fault::PowerOn).unwrap();
+        self.guest(server).wait_booted().unwrap();
+    }
+}
+
+impl Drop for Pair {
+    fn drop(&mut self) {
+        for guest in ["s1", "s2"]
+            .into_iter()
+            .filter(|_| std::thread::panicking())
+        {
+            let log = self.attempt(guest, "journalctl -b --no-hostname | grep -v -e nightly -e ' run-' | tail -n 60 | cut -c-300; skcli status");
+            eprintln!("{guest}:\n{}", log.unwrap_or_else(|it| it));
+        }
+    }
+}
