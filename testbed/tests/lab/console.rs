@@ -32,6 +32,7 @@ fn every_file_has_a_tier() {
                 let test = format!("{module}::{name}");
                 assert!(
                     tests.contains(&test)
+                        || tests.contains(&format!("long::{test}"))
                         || tests.contains(&format!("long::{module}::basic::{name}")),
                     "no command runs {file}: add the test {test}"
                 );

@@ -147,9 +147,9 @@ mod console {
         };
     }
 
-    /// These take too long for `make test`.
+    /// These take too long for `make test`. A file with a namesake in `long` runs as a part of that.
     mod basic {
-        files! { "": fresh_pair notifications page_faults page_screens page_tasks page_together }
+        files! { "": fresh_pair notifications }
     }
 
     files! { "long/":
