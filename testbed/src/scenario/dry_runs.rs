@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// Groups of verbs.
 const GROUPS: [&str; 4] = ["cluster", "cluster tiebreaker", "module", "node"];
+/// A primary saves the time in this file every ten minutes.
+const SAVED_BY_TIMER: &str = "served";
 /// The module that was never started.
 const IDLE: &str = "idle";
 /// The cluster is at rest within this time after a change.
@@ -526,7 +528,7 @@ fn files_below(directory: &Path, seen: &mut BTreeMap<String, String>) -> anyhow:
         .any(|name| path.ends_with(name));
         if kind.is_dir() && !is_store {
             files_below(&path, seen)?;
-        } else if kind.is_file() {
+        } else if kind.is_file() && !path.ends_with(SAVED_BY_TIMER) {
             let content = fs::read(&path)?;
             let told = format!("{} bytes, {:016x}", content.len(), hash(&content));
             seen.insert(path.display().to_string(), told);
