@@ -37,7 +37,7 @@ macro_rules! scenarios {
             primary_daemon_frozen_briefly: "the primary's daemon is stopped for about as long as the leases: its role stays or moves, and has one owner",
                 Mirrored => failover::primary_daemon_frozen_briefly,
                 15 s, limits [BRIEF_GAP], tests [full_load];
-            pair_link_cut: "the link between the servers is cut while in sync, reintegrating or switching over: the service goes on",
+            pair_link_cut: "the link between the servers is cut while in sync, resyncing or switching over: the service continues",
                 Mirrored => links::pair_link_cut,
                 15 s, limits [], tests [full_load];
             flapping_link: "the link between the servers comes and goes for ten minutes (--minutes): no role moves, no memory leaks",
@@ -58,7 +58,7 @@ macro_rules! scenarios {
             swap: "a planned switchover: no reintegration, the gap is the application's own stop and start",
                 MirroredWithoutFault => failover::swap,
                 15 s, limits [], tests [full_load];
-            secondary_power_cut: "the secondary loses power; the writer stalls shortly and goes on alone",
+            secondary_power_cut: "the secondary loses power; the writer stalls briefly and continues alone",
                 Mirrored => survival::secondary_power_cut,
                 15 s, limits [STALL], tests [full_load];
             witness_lost: "the witness loses power: nothing happens to the service",
@@ -79,7 +79,7 @@ macro_rules! scenarios {
             addition_open_over_restart: "the primary dies while it adds its peer, and restarts cut off: it serves nothing before a majority answers",
                 Mirrored => alone::addition_open_over_restart,
                 15 s, limits [], tests [long_light];
-            addition_cannot_be_noted: "the primary cannot write the note before it adds its peer: it does not add it, and writers go on when the peer dies again",
+            addition_cannot_be_noted: "the primary cannot write the note before it adds its peer: it does not add it, and writers continue when the peer dies again",
                 Mirrored => alone::addition_cannot_be_noted,
                 15 s, limits [STALL], tests [short];
             force_on_the_wrong_side: "an operator forces a copy that lacks writes, with every misuse: the writes of the other copy are set aside",
@@ -139,7 +139,7 @@ macro_rules! scenarios {
             watch_words: "a module without a directory is filled in; it pins its neighbour, asks a health URL, and moves when a request to its directory hangs",
                 Formed => watch_words::watch_words,
                 15 s, limits [], tests [long];
-            remedies: "a handler mends a process of its own class, single services restart, a module follows the restart of another, a server reboots",
+            remedies: "a handler repairs a process of its own class, single services restart, a module follows the restart of another, a server reboots",
                 Formed => remedies::remedies,
                 15 s, limits [], tests [short];
             prestart_helpers: "what prestart leaves running outlives restarts and swaps, and comes back after fencing",
@@ -247,7 +247,7 @@ macro_rules! scenarios {
             failed_disk_of_primary: "the disk below the primary's copy fails: the other server takes over, and the copy is rewritten on the disk",
                 Mirrored => unfit_disks::failed_disk_of_primary,
                 15 s, limits [], tests [full_load];
-            failed_disk_of_secondary: "as failed_disk_of_primary, for the secondary: the primary goes on alone",
+            failed_disk_of_secondary: "as failed_disk_of_primary, for the secondary: the primary continues alone",
                 Mirrored => unfit_disks::failed_disk_of_secondary,
                 15 s, limits [], tests [long];
             faulty_copy_of_primary: "the disk below the copy of the primary is frozen, full, slow and failing in turn",
@@ -271,13 +271,13 @@ macro_rules! scenarios {
             pair_under_load: "two servers without a witness: each is lost in each role; the service returns by itself, nothing is lost",
                 Mirrored => membership::pair_under_load,
                 15 s, limits [STALL], tests [long];
-            pair_starts_anew: "two servers without a witness: the only voter is lost for good; the other server makes a new cluster from its copy",
+            pair_starts_anew: "two servers without a witness: the only voter is lost permanently; the other server creates a new cluster from its copy",
                 Formed => membership::pair_starts_anew,
                 15 s, limits [], tests [short];
             seven_members: "five voters and two learners: a learner, the primary and two voters are lost; a voter leaves, and a learner takes its vote",
                 MirroredAmongSeven => membership::seven_members,
                 15 s, limits [TAKEOVER], tests [long_light];
-            unfit_disks: "a voter's state directory is full, then read-only: it says so and loses no entry, and the cluster goes on",
+            unfit_disks: "a voter's state directory is full, then read-only: it says so and loses no entry, and the cluster continues",
                 Formed => unfit_disks::unfit_disks,
                 15 s, limits [], tests [short];
             unfit_disk_of_secondary: "the secondary's state directory is full, then read-only, under load: it says so, and is in sync after the repair",
@@ -364,7 +364,7 @@ macro_rules! scenarios {
             store_is_unfit: "a store on one of the servers is refused; one that lost a record or a race is a fault until it is set again",
                 FormedPair(Some(Share)) => pairs::unfit_stores::is_unfit,
                 15 s, limits [], tests [long_light];
-            store_holder_lost: "the holder of the vote is lost, the other server boots and waits; after seize the holder returns, and its files are set aside",
+            store_holder_lost: "the holder of the vote is lost, the other server boots and waits; after seize the holder returns, and its files are saved",
                 FormedPair(Some(Share)) => pairs::by_hand::holder_lost,
                 15 s, limits [], tests [long_light];
             store_farm: "a farm of two servers loses each of them in turn",
@@ -391,7 +391,7 @@ macro_rules! scenarios {
             takeover_by_hand: "a pair without a tie-breaker loses its first server: one command takes over, and that server returns by itself",
                 Pair(None) => pairs::by_hand::first_server_lost,
                 15 s, limits [], tests [short];
-            takeover_by_mistake: "as takeover_by_hand, but the first server goes on serving behind a cut: its files are set aside",
+            takeover_by_mistake: "as takeover_by_hand, but the first server keeps serving behind a cut: its files are saved",
                 FormedPair(None) => pairs::by_hand::first_server_cut_off,
                 15 s, limits [], tests [short];
             tiebreaker_changes: "witness, none, share, router, bucket and witness again, under load and without a pause",
