@@ -54,6 +54,22 @@ pub(crate) struct Adopt {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct FinishUpdate {
+    #[command(flatten)]
+    pub(crate) change: Change,
+    /// The version that the data has, if the former primary was lost during its own update; can be repeated
+    #[arg(long, value_name = "PACKAGE=VERSION", value_parser = package_version)]
+    pub(crate) data_version: Vec<(String, String)>,
+}
+
+fn package_version(text: &str) -> Result<(String, String), &'static str> {
+    let (package, version) = text
+        .split_once('=')
+        .ok_or("expected PACKAGE=VERSION, such as shop=2.1")?;
+    Ok((package.to_owned(), version.to_owned()))
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct Backup {
     #[command(flatten)]
     pub(crate) change: Change,

@@ -67,7 +67,7 @@ pub(crate) enum ModuleVerb {
     /// Use a moved or restored directory as the copy of its server, after a comparison
     Adopt(super::maintenance::Adopt),
     /// On the primary, apply to the data the package updates that this server got as the standby
-    FinishUpdate(Change),
+    FinishUpdate(super::maintenance::FinishUpdate),
     /// Create the second copy on a server, after the loss of a server or a disk; add a server to a farm
     Place(Placed),
     /// Show the monitored resources of each server, and whether they are up

@@ -1,6 +1,8 @@
 //! Maintenance modes, moved directories and backups.
 
-use crate::args::maintenance::{Adopt, Backup, ModuleMaintenance, ServerMaintenance, Switch};
+use crate::args::maintenance::{
+    Adopt, Backup, FinishUpdate, ModuleMaintenance, ServerMaintenance, Switch,
+};
 use crate::args::module::Change;
 use crate::author::author;
 use crate::connection::{DaemonClient, answer};
@@ -138,10 +140,11 @@ pub(super) async fn backup(
 
 /// Runs in this process, because package scripts may ask questions, and write through the daemon's mount.
 pub(super) async fn finish_update(
-    args: &Change,
+    finish: &FinishUpdate,
     daemon: &DaemonClient,
     output: &Output,
 ) -> Result<u8, Failure> {
+    let args = &finish.change;
     let name = args.name.get();
     let refused = |why: String, next_command: String| Failure::Refused {
         code: tonic::Code::FailedPrecondition,
@@ -165,8 +168,16 @@ pub(super) async fn finish_update(
         .nth(3)
         .filter(|_| daemon.console().is_none())
     {
-        let lines = protect::updates::finish(root, &name, args.dry_run)
-            .map_err(|it| refused(it.why, it.next))?;
+        let explained = |it: protect::Error| refused(it.why, it.next);
+        let plan =
+            protect::updates::Finish::plan(root, &name, &finish.data_version).map_err(explained)?;
+        let lines = plan.as_ref().map(|it| it.lines()).unwrap_or_default();
+        if let Some(plan) = plan.filter(|_| !args.dry_run) {
+            // The daemon then tells the other server that the data may change, until the lock of dpkg is released.
+            package_hook(false, daemon).await?;
+            package_hook(true, daemon).await?;
+            plan.run().map_err(explained)?;
+        }
         let reply = match (lines.is_empty(), args.dry_run) {
             (true, _) => ChangeReply::new(
                 [format!(

@@ -1,7 +1,7 @@
 //! Package updates whose files and scripts have not reached the data of a module, because they ran on a standby.
 //!
 //! The daemon records them in one file for each server. An update of the primary supersedes them. If a server becomes primary first,
-//! [`finish`] repeats its update on the real data.
+//! [`Finish`] repeats its update on the real data.
 
 mod dpkg;
 mod finish;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{Context as _, Result};
 use crate::tree;
 pub use dpkg::{Dpkg, Package, Packages, has_reached};
-pub use finish::finish;
+pub use finish::Finish;
 
 const FILE: &str = "var/lib/sidekick/package-updates.json";
 
@@ -50,6 +50,10 @@ pub struct Run {
     off_data: BTreeMap<String, BTreeSet<String>>,
     /// The same for the step that configures a package.
     configured_off_data: BTreeMap<String, BTreeSet<String>>,
+    /// Those of them that were configured between the last observation on the data and the next one.
+    configured_in_doubt: BTreeMap<String, BTreeSet<String>>,
+    /// The daemon has not run all the time since the last observation.
+    has_gap: bool,
 }
 
 /// What a write to a replicated directory changes.
@@ -89,6 +93,10 @@ pub struct Pending {
     pub was_primary: bool,
     /// dpkg has converted the real data, so only the files are missing.
     pub is_converted: bool,
+    /// The other server has run a package manager on the data, and has not reported the result.
+    pub awaits_peer: bool,
+    /// dpkg configured it at about the time at which this server lost the data.
+    pub may_be_converted: bool,
     /// `prerm` and `preinst` have run on the real data. A second run could overwrite their backup with half-converted files.
     is_prepared: bool,
     /// The paths of earlier versions.
@@ -146,7 +154,8 @@ impl Run {
             if target == Target::Data {
                 self.on_data.insert(module.clone());
             }
-            if target != Target::Data || !were_on_data.contains(&module) {
+            let was_on_data = were_on_data.contains(&module);
+            if target != Target::Data || !was_on_data || self.has_gap {
                 let off_data = self.off_data.entry(module.clone()).or_default();
                 off_data.extend(worked_on.clone().map(|it| it.0.clone()));
                 let was_configured = |(name, now): &(&String, &Package)| {
@@ -156,6 +165,12 @@ impl Run {
                     .clone()
                     .filter(was_configured)
                     .map(|it| it.0.clone());
+                if was_on_data {
+                    self.configured_in_doubt
+                        .entry(module.clone())
+                        .or_default()
+                        .extend(configured.clone());
+                }
                 self.configured_off_data
                     .entry(module.clone())
                     .or_default()
@@ -166,7 +181,7 @@ impl Run {
                 *known = Target::Unknown;
             }
         }
-        self.seen = packages;
+        (self.seen, self.has_gap) = (packages, false);
     }
 
     /// The daemon was not running for a time.
@@ -174,7 +189,12 @@ impl Run {
         self.targets
             .values_mut()
             .for_each(|it| *it = Target::Unknown);
-        self.on_data.clear();
+        self.has_gap = true;
+    }
+
+    /// True if the paths of `module` led to its data at the last observation.
+    pub fn is_on_data(&self, module: &str) -> bool {
+        self.on_data.contains(module)
     }
 
     /// True if the whole update of `package` to its state in `after` ran on the data of `module`.
@@ -196,6 +216,13 @@ impl Run {
                 .get(module)
                 .is_some_and(|it| !it.contains(package));
         now.is_some() && (is_observed || self.was_on_data(module, package, after))
+    }
+
+    /// True if it is unknown whether the `postinst` of `package` ran on the data of `module`.
+    pub fn may_have_configured_on_data(&self, module: &str, package: &str) -> bool {
+        self.configured_in_doubt
+            .get(module)
+            .is_some_and(|it| it.contains(package))
     }
 
     /// True if dpkg has unpacked the installed version of a package of the module again. The data lacks nothing that its scripts write.
@@ -294,7 +321,8 @@ impl ModuleUpdates {
                 }
                 (pending.to, pending.saved, pending.is_prepared) = (update.to, Vec::new(), false);
             }
-            pending.is_converted |= update.is_converted && update.from == pending.from;
+            pending.is_converted |= update.is_converted && has_reached(&pending.from, &update.from);
+            pending.may_be_converted |= update.may_be_converted;
             pending.former_files.extend(update.former_files);
             pending.saved.extend_from_slice(missed.unwrap_or_default());
             pending.saved.dedup();
@@ -361,6 +389,24 @@ mod tests {
             .keys()
             .filter(|it| run.was_on_data("db", it, &packages));
         assert_eq!(Vec::from_iter(on_data), ["after"]);
+    }
+
+    #[test]
+    fn a_package_that_was_configured_just_before_a_crash_may_have_converted_the_data() {
+        for (before, is_in_doubt) in [(Target::Data, true), (Target::Overlay, false)] {
+            let mut run = Run::default();
+            run.observe([("db".to_owned(), before)].into(), Packages::new());
+            run.interrupt();
+            let shop = Package {
+                version: "2".to_owned(),
+                configured: "2".to_owned(),
+                ..Package::default()
+            };
+            let after = Packages::from([("shop".to_owned(), shop)]);
+            run.observe([("db".to_owned(), Target::Data)].into(), after.clone());
+            assert!(!run.was_configured_on_data("db", "shop", &after));
+            assert_eq!(run.may_have_configured_on_data("db", "shop"), is_in_doubt);
+        }
     }
 
     #[test]

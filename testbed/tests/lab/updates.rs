@@ -56,6 +56,23 @@ impl Site {
         );
     }
 
+    /// Like apt, keeps its lock after `dpkg` has exited. Creates the file `killed` when it is killed.
+    fn start_apt(&self, server: &str, dpkg: &str) {
+        let lock = self
+            .arena
+            .lab()
+            .root(server)
+            .join("var/lib/dpkg/lock-frontend");
+        let apt = "import fcntl, os, sys, time; f = open(sys.argv[1], 'w'); fcntl.lockf(f, fcntl.LOCK_EX); os.system(sys.argv[2]); time.sleep(100)";
+        self.shell(server, &format!(r#"(DPKG_FRONTEND_LOCKED=1 /usr/bin/python3 -c "{apt}" {} "{dpkg} && touch exited" || touch killed) >/dev/null 2>&1 &"#, lock.display()));
+        self.until(server, "test -e exited");
+    }
+
+    fn fail_over(&mut self) {
+        self.arena.lab_mut().power_cut("s1").unwrap();
+        self.wait_served_by("s2");
+    }
+
     /// Builds `shop-NAME.deb`, the package NAME with one script.
     fn build(&self, server: &str, name: &str, script: &str, line: &str) {
         self.shell(server, &format!(r#"mkdir -p {name}/DEBIAN; sed 's/^Package: shop/Package: {name}/' build/1/DEBIAN/control >{name}/DEBIAN/control
@@ -83,7 +100,10 @@ fn an_update_reaches_the_data_in_either_order() {
     let site = Site::with_shop();
     site.update("s2", "2");
     site.wait_for(&[INCOMPLETE]);
-    site.refuses("module finish-update web", "not the primary");
+    site.shell(
+        "s2",
+        "skcli module finish-update web 2>&1 | grep 'not the primary'",
+    );
     site.update("s1", "2");
     site.has_version("s1", 2, "first");
 
@@ -112,17 +132,8 @@ fn an_update_reaches_the_data_in_either_order() {
 #[ignore = "needs a lab"]
 fn a_failover_between_two_calls_of_dpkg_kills_their_caller() {
     let mut site = Site::with_shop();
-    let lock = site
-        .arena
-        .lab()
-        .root("s2")
-        .join("var/lib/dpkg/lock-frontend");
-    let unpack = site.dpkg("s2", "2").replace(" -i ", " --unpack ");
-    let apt = "import fcntl, os, sys, time; f = open(sys.argv[1], 'w'); fcntl.lockf(f, fcntl.LOCK_EX); os.system(sys.argv[2]); time.sleep(100)";
-    site.shell("s2", &format!(r#"(DPKG_FRONTEND_LOCKED=1 /usr/bin/python3 -c "{apt}" {} "{unpack} && touch unpacked" || touch killed) >/dev/null 2>&1 &"#, lock.display()));
-    site.until("s2", "test -e unpacked");
-    site.arena.lab_mut().power_cut("s1").unwrap();
-    site.wait_served_by("s2");
+    site.start_apt("s2", &site.dpkg("s2", "2").replace(" -i ", " --unpack "));
+    site.fail_over();
     site.shell("s2", "rm killed");
     site.wait_for(&[INCOMPLETE]);
     // apt advises this, and it converts the data.
@@ -154,8 +165,7 @@ fn a_script_that_began_on_the_overlay_never_reaches_the_data() {
     site.until("s2", "test -e copied");
     site.refuses("module swap web", "package manager is still running on s2");
     site.shell("s1", "echo second >>web/orders.v1");
-    site.arena.lab_mut().power_cut("s1").unwrap();
-    site.wait_served_by("s2");
+    site.fail_over();
     site.shell("s2", "rm hold killed");
     site.shell(
         "s2",
@@ -300,4 +310,60 @@ fn scripts_run_in_the_order_of_dependencies_and_only_the_failed_one_is_repeated(
         site.shell("s2", "cat configured"),
         "preinst\n1>2\npostinst\n"
     );
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn an_interrupted_update_converts_once_and_from_the_version_of_the_data() {
+    for (updated, follows_apt, conversions) in [
+        ("s2", false, "1>3\n"),
+        ("s1", false, "2>3\n"),
+        ("s1", true, "1>3\n"),
+    ] {
+        let mut site = Site::with_shop();
+        site.update(updated, "2");
+        site.start_apt("s2", &site.dpkg("s2", "3").replace(" -i ", " --unpack "));
+        site.fail_over();
+        site.shell("s2", "rm configured");
+        if follows_apt {
+            site.wait_for(&[INCOMPLETE]);
+            site.shell(
+                "s2",
+                &site
+                    .dpkg("s2", "3")
+                    .replace("-i shop-3.deb", "--configure -a"),
+            );
+        }
+        site.shell("s2", "skcli module finish-update web");
+        assert_eq!(site.shell("s2", "cat configured"), conversions);
+    }
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_conversion_by_a_lost_primary_is_not_repeated() {
+    const FINISH: &str = "skcli module finish-update web";
+    for returns in [true, false] {
+        let mut site = Site::with_shop();
+        site.update("s2", "2");
+        site.start_apt("s1", &site.dpkg("s1", "2"));
+        site.fail_over();
+        for (option, why) in [
+            ("", "may have converted the data to shop 2"),
+            ("--data-version shop=new", "not a package version"),
+            ("--data-version shp=2", "no unfinished update of shp"),
+        ] {
+            site.shell(
+                "s2",
+                &format!("! {FINISH} {option} 2>refusal && grep '{why}' refusal"),
+            );
+        }
+        if !returns {
+            site.shell("s2", &format!("{FINISH} --data-version shop=2"));
+        }
+        site.power_on("s1");
+        site.until("s2", FINISH);
+        site.has_version("s2", 2, "first");
+        assert_eq!(site.shell("s2", "cat configured"), ">1\n1>2\n");
+    }
 }

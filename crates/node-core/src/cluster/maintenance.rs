@@ -39,6 +39,8 @@ pub struct Maintenance {
     pub needs_directories_feature: bool,
     /// Package updates that have not reached the data. Each server restores its own entries, which a release before 0.4 drops.
     pub updates: Vec<PendingUpdate>,
+    /// By server and module. They let a standby finish its update after the loss of the primary.
+    pub conversions: BTreeMap<u64, BTreeMap<String, Conversions>>,
     /// A release before 0.4 drops these, and an interrupted command must then be repeated.
     pub operations: BTreeMap<ModuleName, super::operation::Operation>,
 }
@@ -97,6 +99,16 @@ pub struct PendingUpdate {
     pub was_primary: bool,
 }
 
+/// What the package manager of one server has done to the data of a module.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Conversions {
+    /// Set before dpkg starts, and cleared when `versions` has its result.
+    pub is_incomplete: bool,
+    /// By package.
+    pub versions: BTreeMap<String, String>,
+}
+
 impl JsonDocument for Maintenance {
     const NAME: &str = "maintenance";
 
@@ -105,6 +117,8 @@ impl JsonDocument for Maintenance {
         self.modules.retain(|it, _| installed.contains(it));
         self.updates
             .retain(|it| state.members.contains_key(&ServerId(it.server)));
+        self.conversions
+            .retain(|it, _| state.members.contains_key(&ServerId(*it)));
         self.operations
             .retain(|_, it| state.members.contains_key(&it.server));
         self.restarts.retain(|it, _| installed.contains(it));
@@ -189,7 +203,8 @@ mod tests {
     fn the_stored_format_is_read() {
         let stored = r#"{"modules":{"7":{"author":"root","reason":"vacuum","since_unix_ms":1000,"until_unix_ms":61000}},
             "servers":{"2":{"window":{"author":"root"},"stopped":[9],"was_drained":true,"is_ending":false}},
-            "restarts":{"9":{"server":1,"incarnation":3}},"later":1}"#;
+            "restarts":{"9":{"server":1,"incarnation":3}},
+            "conversions":{"1":{"db":{"is_incomplete":true,"versions":{"shop":"2"}}}},"later":1}"#;
         let read: Maintenance = serde_json::from_str(stored).unwrap();
         let window = &read.modules[&7];
         assert_eq!(
@@ -199,5 +214,6 @@ mod tests {
         assert!(!window.has_expired(60_999) && window.has_expired(61_000));
         assert!(read.servers[&2].was_drained && read.servers[&2].stopped.contains(&9));
         assert_eq!(read.restarts[&9].incarnation, 3);
+        assert_eq!(read.conversions[&1]["db"].versions["shop"], "2");
     }
 }

@@ -21,6 +21,9 @@ pub struct Package {
     /// One of its scripts is running, or has failed.
     #[serde(default)]
     pub(super) is_busy: bool,
+    /// dpkg has yet to configure it, even if `configured` is its version.
+    #[serde(default)]
+    pub(super) needs_postinst: bool,
 }
 
 /// By name.
@@ -34,6 +37,10 @@ pub fn has_reached(version: &str, wanted: &str) -> bool {
             &["--compare-versions", "--", version, "gt", wanted],
         ))
         .is_ok()
+}
+
+pub(super) fn is_version(text: &str) -> bool {
+    run(&mut command("dpkg", &["--validate-version", "--", text])).is_ok()
 }
 
 /// The database of one system.
@@ -70,6 +77,7 @@ impl Dpkg {
                     version: version.to_owned(),
                     configured: configured.to_owned(),
                     is_busy: status.starts_with("half-"),
+                    needs_postinst: status.starts_with("half-") || status == "unpacked",
                 },
             ))
         };
@@ -172,6 +180,28 @@ impl Dpkg {
         run_visibly(&mut command)
     }
 
+    /// Sets the version that dpkg passes to the `postinst` of a `package` that is not configured. Call it with the lock.
+    pub(super) fn set_configured(&self, package: &str, version: &str) -> Result<()> {
+        const FIELD: &str = "Config-Version:";
+        let status = run(&mut self.command("dpkg-query", &["--status", package]))?;
+        let field = (!version.is_empty()).then(|| format!("{FIELD} {version}"));
+        let others = status
+            .lines()
+            .filter(|it| !it.is_empty() && !it.starts_with(FIELD));
+        let entry = Vec::from_iter(others.chain(field.as_deref())).join("\n") + "\n";
+        // dpkg has no option for this, but it replays the numbered entries of its journal.
+        let journal = self.0.join("updates");
+        let entries = tree::children(&journal);
+        let last = entries
+            .iter()
+            .filter_map(|it| tree::name(it).parse::<u32>().ok())
+            .max();
+        tree::replace(
+            &journal.join(format!("{:04}", last.map_or(0, |it| it + 1))),
+            entry.as_bytes(),
+        )
+    }
+
     /// Finishes an interrupted run of dpkg, and processes the triggers of scripts. Call it with the lock.
     pub(super) fn configure_pending(&self) -> Result<()> {
         run_visibly(
@@ -202,17 +232,18 @@ impl Dpkg {
         })
     }
 
-    /// Sorts `packages` so that each follows those that it depends on, directly or through others.
+    /// Sorts `packages` so that each follows those that it depends on, directly or through others. With each comes whether it is
+    /// one of `unconfigured` or depends on one.
     pub(super) fn in_dependency_order<'a>(
         &self,
         packages: impl Iterator<Item = &'a String>,
-    ) -> Result<Vec<&'a String>> {
+        unconfigured: &[&String],
+    ) -> Result<Vec<(&'a String, bool)>> {
         const FORMAT: &str = "${Package},${Pre-Depends},${Depends}\n";
         let listed = run(&mut self.command("dpkg-query", &["--show", "--showformat", FORMAT]))?;
         let needs = BTreeMap::from_iter(listed.lines().filter_map(|it| it.split_once(',')));
-        let mut sorted = Vec::from_iter(packages);
         // A package needs all that its dependencies need, and itself.
-        sorted.sort_by_cached_key(|package| {
+        let mut sorted = Vec::from_iter(packages.map(|package| {
             let (mut needed, mut open) = (BTreeSet::new(), vec![package.as_str()]);
             while let Some(entry) = open.pop() {
                 let name = entry.trim().split([' ', ':']).next().unwrap_or_default();
@@ -225,9 +256,11 @@ impl Dpkg {
                     );
                 }
             }
-            needed.len()
-        });
-        Ok(sorted)
+            let mut names = unconfigured.iter().filter_map(|it| it.split(':').next());
+            (needed.len(), (package, names.any(|it| needed.contains(it))))
+        }));
+        sorted.sort();
+        Ok(sorted.into_iter().map(|it| it.1).collect())
     }
 
     /// Kills a running dpkg with all its descendants, and returns true if there was one. A surviving dpkg would run its rollback scripts.

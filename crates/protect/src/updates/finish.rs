@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::{Dpkg, Pending, Updates, has_reached};
+use super::{Dpkg, ModuleUpdates, Packages, Pending, Updates};
 use crate::error::{Context as _, Error, Result};
 use crate::program::{command, run};
 use crate::tree;
@@ -16,42 +16,99 @@ use crate::tree;
 /// Longer than the daemon waits for a copy before it evaluates a run of dpkg.
 const EVALUATION_MAX: Duration = Duration::from_secs(70);
 
-/// Applies the pending updates of `module`, and returns a line for each. It can be repeated after a failure.
-pub fn finish(root: &Path, module: &str, is_dry_run: bool) -> Result<Vec<String>> {
-    let (dpkg, mut updates) = (Dpkg::of(root), read_evaluated(root)?);
-    let own = updates.modules.remove(module).unwrap_or_default();
-    let lines = Vec::from_iter(own.pending.iter().map(|(name, it)| {
-        format!(
-            "the files and scripts of {name} {} are applied to the data of {module}",
-            it.to
-        )
-    }));
-    if lines.is_empty() {
-        return Ok(lines);
-    }
-    let mounts = writable_mirrors(module, &own.directories)?;
-    if is_dry_run {
-        return Ok(lines);
-    }
-    let (_lock, installed) = (dpkg.lock()?, dpkg.packages()?);
-    for (name, pending) in &own.pending {
-        if installed
-            .get(name)
-            .is_none_or(|it| it.version != pending.to)
-        {
-            return Err(Error::new(
-                format!(
-                    "the pending update is for {name} {}, which is no longer installed",
-                    pending.to
-                ),
-                "repeat the command in a few seconds",
-            ));
+/// The pending updates of one module, checked, and with the lock of dpkg. After a failure, another one continues.
+pub struct Finish<'a> {
+    root: &'a Path,
+    module: &'a str,
+    own: ModuleUpdates,
+    mounts: Vec<u64>,
+    dpkg: Dpkg,
+    installed: Packages,
+    _lock: fs::File,
+}
+
+impl<'a> Finish<'a> {
+    /// `None` if nothing is pending. `data_versions` are the packages whose version in the data the operator has stated.
+    pub fn plan(
+        root: &'a Path,
+        module: &'a str,
+        data_versions: &[(String, String)],
+    ) -> Result<Option<Finish<'a>>> {
+        let (dpkg, mut updates) = (Dpkg::of(root), read_evaluated(root)?);
+        let mut own = updates.modules.remove(module).unwrap_or_default();
+        if own.pending.is_empty() {
+            return Ok(None);
         }
-        require_files(&dpkg, name, pending, &own.directories)?;
+        let mounts = writable_mirrors(module, &own.directories)?;
+        require_data_versions(module, &mut own, data_versions)?;
+        let (_lock, installed) = (dpkg.lock()?, dpkg.packages()?);
+        for (name, pending) in &own.pending {
+            if installed
+                .get(name)
+                .is_none_or(|it| it.version != pending.to)
+            {
+                return Err(Error::new(
+                    format!(
+                        "the pending update is for {name} {}, which is no longer installed",
+                        pending.to
+                    ),
+                    "repeat the command in a few seconds",
+                ));
+            }
+            require_files(&dpkg, name, pending, &own.directories)?;
+        }
+        Ok(Some(Finish {
+            root,
+            module,
+            own,
+            mounts,
+            dpkg,
+            installed,
+            _lock,
+        }))
     }
-    let order = dpkg.in_dependency_order(own.pending.keys())?;
-    for &name in &order {
-        let pending @ Pending { from, to, .. } = &own.pending[name];
+
+    /// A sentence for each update.
+    pub fn lines(&self) -> Vec<String> {
+        Vec::from_iter(self.own.pending.iter().map(|(name, it)| {
+            let parts = if it.is_converted {
+                "files"
+            } else {
+                "files and scripts"
+            };
+            format!(
+                "the {parts} of {name} {} are applied to the data of {}",
+                it.to, self.module
+            )
+        }))
+    }
+
+    /// Applies the updates to the data.
+    pub fn run(self) -> Result<()> {
+        let names = self.own.pending.keys();
+        let unconfigured = Vec::from_iter(
+            names
+                .clone()
+                .filter(|it| self.installed[*it].needs_postinst),
+        );
+        let mut order = self.dpkg.in_dependency_order(names, &unconfigured)?;
+        order.iter().try_for_each(|(name, _)| self.unpack(name))?;
+        order.retain(|(name, _)| !unconfigured.contains(name));
+        let (dependents, others): (Vec<_>, Vec<_>) =
+            order.into_iter().partition(|(_, waits)| *waits);
+        others
+            .iter()
+            .try_for_each(|(name, _)| self.configure(name))?;
+        self.configure_with_dpkg(&unconfigured)?;
+        dependents
+            .iter()
+            .try_for_each(|(name, _)| self.configure(name))?;
+        // For the triggers.
+        self.dpkg.configure_pending()
+    }
+
+    fn unpack(&self, name: &str) -> Result<()> {
+        let (dpkg, pending @ Pending { from, to, .. }) = (&self.dpkg, &self.own.pending[name]);
         if pending.is_converted || pending.is_prepared {
             // No script may run again.
         } else if from.is_empty() {
@@ -60,50 +117,135 @@ pub fn finish(root: &Path, module: &str, is_dry_run: bool) -> Result<Vec<String>
             dpkg.run_script(name, "prerm", &["upgrade", to])?;
             dpkg.run_script(name, "preinst", &["upgrade", from, to])?;
         }
-        Updates::edit(root, |all| {
-            let now = all.modules.entry(module.to_owned()).or_default();
-            now.pending
-                .entry(name.clone())
-                .and_modify(|it| it.is_prepared = true);
-            Ok(())
+        self.edit(|now| {
+            _ = now.pending.insert(
+                name.to_owned(),
+                Pending {
+                    is_prepared: true,
+                    ..pending.clone()
+                },
+            )
         })?;
-        install_files(&dpkg, name, pending, &own.directories)?;
+        install_files(dpkg, name, pending, &self.own.directories)
     }
-    // Each success is recorded at once, because a second conversion could damage the data.
-    let record = |name: &String, pending: &Pending| {
-        if writable_mirrors(module, &own.directories)? != mounts {
+
+    fn configure(&self, name: &str) -> Result<()> {
+        let pending = &self.own.pending[name];
+        if !pending.is_converted {
+            self.dpkg
+                .run_script(name, "postinst", &["configure", &pending.from])?;
+        }
+        self.record(name)
+    }
+
+    /// dpkg itself must configure the packages at which it was interrupted, but from the version of the data.
+    fn configure_with_dpkg(&self, names: &[&String]) -> Result<()> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        for &name in names {
+            let pending = &self.own.pending[name];
+            let version = if pending.is_converted {
+                &pending.to
+            } else {
+                &pending.from
+            };
+            if self.installed[name].configured != *version {
+                self.dpkg.set_configured(name, version)?;
+            }
+        }
+        // It may fail at an unrelated package.
+        let (result, after) = (self.dpkg.configure_pending(), self.dpkg.packages()?);
+        let mut failed = None;
+        for &name in names {
+            match after.get(name).is_some_and(|it| !it.needs_postinst) {
+                true => self.record(name)?,
+                false => failed = Some(name),
+            }
+        }
+        failed.map_or(Ok(()), |name| {
+            result.and(Err(Error::new(
+                format!("dpkg cannot configure {name}"),
+                reinstall(name),
+            )))
+        })
+    }
+
+    /// Each success is recorded at once, because a second conversion could damage the data.
+    fn record(&self, name: &str) -> Result<()> {
+        let module = self.module;
+        if writable_mirrors(module, &self.own.directories)? != self.mounts {
             return Err(Error::new(
                 format!("{module} was restarted meanwhile"),
                 format!("skcli module finish-update {module}"),
             ));
         }
-        Updates::edit(root, |all| {
-            let now = all.modules.entry(module.to_owned()).or_default();
+        self.edit(|now| {
             now.pending.remove(name);
-            now.applied.insert(name.clone(), pending.to.clone());
+            now.applied
+                .insert(name.to_owned(), self.own.pending[name].to.clone());
+        })
+    }
+
+    fn edit(&self, change: impl FnOnce(&mut ModuleUpdates)) -> Result<()> {
+        Updates::edit(self.root, |all| {
+            change(all.modules.entry(self.module.to_owned()).or_default());
             Ok(())
         })
-    };
-    for name in order {
-        let (pending, configured) = (&own.pending[name], &installed[name].configured);
-        if !pending.is_converted
-            && (*configured == pending.to || !has_reached(&pending.from, configured))
-        {
-            dpkg.run_script(name, "postinst", &["configure", &pending.from])?;
-            record(name, pending)?;
+        .map(drop)
+    }
+}
+
+fn reinstall(package: &str) -> String {
+    format!("apt-get install --reinstall {package}    # or dpkg -i FILE; then repeat the command")
+}
+
+/// Applies the versions that the operator has `stated`, and fails if the version of the data is still unknown for a package.
+fn require_data_versions(
+    module: &str,
+    own: &mut ModuleUpdates,
+    stated: &[(String, String)],
+) -> Result<()> {
+    let command = format!("skcli module finish-update {module}");
+    for (name, version) in stated {
+        let refuse = |why| Err(Error::new(why, format!("{command} --dry-run")));
+        if !version.is_empty() && !super::dpkg::is_version(version) {
+            return refuse(format!("{version:?} is not a package version"));
+        }
+        if let Some(pending) = own.pending.get_mut(name) {
+            (pending.awaits_peer, pending.may_be_converted) = (false, false);
+            match *version == pending.to {
+                true => pending.is_converted = true,
+                false => pending.from.clone_from(version),
+            }
+        } else if !own.applied.contains_key(name) {
+            return refuse(format!("{module} has no unfinished update of {name}"));
         }
     }
-    // dpkg itself configures a package at which it was interrupted. It may fail at an unrelated one.
-    let (configured, installed) = (dpkg.configure_pending(), dpkg.packages()?);
-    for (name, pending) in &own.pending {
-        if installed
-            .get(name)
-            .is_some_and(|it| it.configured == pending.to)
-        {
-            record(name, pending)?;
-        }
+    let unknown = own
+        .pending
+        .iter()
+        .filter(|(_, it)| (it.awaits_peer || it.may_be_converted) && !it.is_converted);
+    let (names, options): (Vec<_>, String) = unknown
+        .map(|(name, it)| {
+            (
+                format!("{name} {}", it.to),
+                format!(" --data-version {name}={}", it.from),
+            )
+        })
+        .unzip();
+    if names.is_empty() {
+        return Ok(());
     }
-    configured.map(|()| lines)
+    Err(Error::new(
+        format!(
+            "a package manager ran on the former primary with an unknown result, and may have converted the data to {}",
+            names.join(", ")
+        ),
+        format!(
+            "{command}{options}    # if you have checked that the data is unconverted; otherwise give the new version"
+        ),
+    ))
 }
 
 /// Waits for the daemon to evaluate the last run of dpkg, because its updates are not pending before that.
@@ -178,9 +320,7 @@ fn require_files(
                 path.display(),
                 pending.to
             ),
-            format!(
-                "apt-get install --reinstall {name}    # or dpkg -i FILE; then repeat the command"
-            ),
+            reinstall(name),
         )),
         None => Ok(()),
     }

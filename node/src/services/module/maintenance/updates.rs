@@ -16,7 +16,7 @@ use fs_mirror::CopyGroup;
 use protect::updates::{Dpkg, Packages, Run, Target, Updates};
 use tokio::sync::Mutex;
 
-use self::publication::{follow_cluster, publish};
+use self::publication::{announce, follow_cluster, publish};
 use crate::agent::Request;
 use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance};
 use crate::core::mirror::plan::Running;
@@ -51,6 +51,8 @@ struct State {
     packages: Option<Arc<Packages>>,
     /// The run while the file cannot be written, because the former versions cannot be determined later.
     unwritten: Option<Run>,
+    /// The document had the conversions of this server at the last step. A release before 0.4 drops them.
+    was_announced: bool,
 }
 
 impl Tracker {
@@ -62,6 +64,7 @@ impl Tracker {
             awaits_run: false,
             packages: None,
             unwritten: None,
+            was_announced: false,
         };
         let tracker = Arc::new(Tracker {
             daemon: Arc::clone(daemon),
@@ -72,7 +75,7 @@ impl Tracker {
     }
 
     /// dpkg is about to start, or with `is_done` to exit.
-    pub(super) async fn on_hook(&self, member: &Member, is_done: bool) {
+    pub(super) async fn on_hook(&self, member: &Arc<Member>, is_done: bool) {
         let (mut state, cluster) = (self.state.lock().await, member.state());
         (state.busy_at, state.has_work, state.packages) = (Instant::now(), true, None);
         let asked = mirrors(member, &cluster)
@@ -83,8 +86,10 @@ impl Tracker {
                 ready
             });
         let asked = Vec::from_iter(asked);
-        if let Err(error) = self.observe(member, &mut state, Some(!is_done)).await {
-            tracing::warn!(%error, "{WHAT}");
+        match self.observe(member, &mut state, Some(!is_done)).await {
+            Ok(updates) if !is_done => _ = announce(member, &updates).await,
+            Ok(_) => {}
+            Err(error) => tracing::warn!(%error, "{WHAT}"),
         }
         // An agent whose disk hangs must not block the other modules' steps.
         let _ = tokio::time::timeout(EVALUATION_MAX, futures_util::future::join_all(asked)).await;
@@ -111,14 +116,23 @@ impl Tracker {
 
     async fn step(&self, member: &Arc<Member>) -> anyhow::Result<()> {
         let mut state = self.state.lock().await;
-        let published = Maintenance::of(&member.state()).updates;
+        let Maintenance {
+            updates: published,
+            conversions,
+            ..
+        } = Maintenance::of(&member.state());
+        let is_announced = conversions.contains_key(&member.id().0);
+        state.has_work |= std::mem::replace(&mut state.was_announced, is_announced) != is_announced;
         if !state.has_work && published.is_empty() || !*member.start_is_applied().borrow() {
             return Ok(());
         }
-        follow_cluster(member, published.clone()).await?;
+        if published.iter().any(|it| it.server == member.id().0) {
+            follow_cluster(member).await?;
+        }
         let mut updates = self.observe(member, &mut state, None).await?;
         state.has_work =
             updates.run.is_some() || updates.modules.values().any(|it| !it.pending.is_empty());
+        state.has_work |= !announce(member, &updates).await;
         if is_updating_packages(member.paths.root()) {
             state.busy_at = Instant::now();
             return Ok(());
@@ -149,6 +163,12 @@ impl Tracker {
                     return Ok(());
                 }
             }
+            // `finish-update` proceeds as soon as the run is gone.
+            let result = Updates {
+                run: None,
+                ..follow_cluster(member).await?
+            };
+            announce(member, &result).await;
             updates = edit(member, |all| all.run = None).await?;
         }
         drop(state);
@@ -245,6 +265,7 @@ impl Tracker {
             let mut updated = run.updated(&Dpkg::of(&root), &packages, &named, &directories);
             for (name, update) in &mut updated {
                 update.is_converted = run.was_configured_on_data(&module, name, &packages);
+                update.may_be_converted = run.may_have_configured_on_data(&module, name);
             }
             let open = copies.as_deref().map_or(&[][..], CopyGroup::copies);
             let changes = open

@@ -1,15 +1,21 @@
 //! Exchanges the pending updates, and the versions of the data, with the other server.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use protect::updates::{Packages, Updates, has_reached};
 
 use super::super::documents::{Editor, require_documents};
 use super::{WHAT, edit, mirrors};
-use crate::core::cluster::maintenance::{Maintenance, PendingUpdate};
+use crate::core::cluster::maintenance::{
+    Conversions, JsonDocument as _, Maintenance, PendingUpdate,
+};
 use crate::member::Member;
-use crate::services::rpc::refusal::Refusal;
 use crate::shell::blocking::blocking;
+
+/// Short, because dpkg waits for an announcement, and so does a promotion while dpkg runs.
+const ANNOUNCE_MAX: Duration = Duration::from_secs(1);
 
 fn primary_modules(member: &Member) -> Vec<String> {
     let state = member.state();
@@ -18,45 +24,82 @@ fn primary_modules(member: &Member) -> Vec<String> {
 }
 
 /// Adapts the own updates to the roles, and to what the other server has applied.
-pub(super) async fn follow_cluster(
-    member: &Member,
-    mut published: Vec<PendingUpdate>,
-) -> protect::Result<()> {
-    published.retain(|it| it.server == member.id().0);
-    if published.is_empty() {
-        return Ok(());
-    }
-    let (primary_modules, state) = (primary_modules(member), member.state());
+pub(super) async fn follow_cluster(member: &Member) -> protect::Result<Updates> {
+    let (me, state) = (member.id(), member.state());
+    let published = Maintenance::of(&state);
     edit(member, move |all| {
-        for entry in published {
-            let known = all.modules.entry(entry.module.clone()).or_default();
-            if let Some(mirror) = state
-                .modules
-                .values()
-                .find(|it| it.name.as_str() == entry.module)
-            {
-                known.directories = mirror.directories.iter().map(Into::into).collect();
-            }
-            let pending = &mut known.pending;
-            let Some(own) = pending
-                .get_mut(&entry.package)
-                .filter(|it| it.to == entry.version)
-            else {
+        for mirror in state.modules.values() {
+            let module = mirror.name.as_str();
+            let Some(known) = all.modules.get_mut(module) else {
                 continue;
             };
-            own.was_primary |= primary_modules.contains(&entry.module);
-            if entry.is_superseded {
-                pending.remove(&entry.package);
-            } else if entry.data_version.as_ref() == Some(&own.to) {
-                own.is_converted = true;
-            } else if let Some(version) = entry.data_version.filter(|it| has_reached(it, &own.from))
-            {
-                own.from = version;
-            }
+            known.directories = mirror.directories.iter().map(Into::into).collect();
+            let peer = mirror
+                .peer_of(me)
+                .and_then(|it| published.conversions.get(&it.0)?.get(module));
+            known.pending.retain(|package, own| {
+                let entry = published.updates.iter().find(|it| {
+                    it.server == me.0
+                        && it.module == module
+                        && it.package == *package
+                        && it.version == own.to
+                });
+                own.was_primary |= mirror.primary == Some(me);
+                // A replacement server does not know what its predecessor did.
+                own.awaits_peer = peer.map_or(own.awaits_peer, |it| it.is_incomplete);
+                let version = peer.and_then(|it| it.versions.get(package));
+                match version.or_else(|| entry?.data_version.as_ref()) {
+                    Some(version) if *version == own.to => own.is_converted = true,
+                    Some(version) if has_reached(version, &own.from) => {
+                        own.from.clone_from(version)
+                    }
+                    _ => {}
+                }
+                entry.is_none_or(|it| !it.is_superseded)
+            });
         }
     })
     .await
-    .map(drop)
+}
+
+/// Publishes what this server has done to the data, or is about to do. Returns false if it must be repeated.
+///
+/// Without a quorum dpkg proceeds all the same, because an update may be what restores it.
+pub(super) async fn announce(member: &Arc<Member>, updates: &Updates) -> bool {
+    let (me, state) = (member.id().0, member.state());
+    let published = Maintenance::of(&state)
+        .conversions
+        .remove(&me)
+        .unwrap_or_default();
+    let own = BTreeMap::from_iter(mirrors(member, &state).filter_map(|mirror| {
+        let module = mirror.name.as_str();
+        let (before, known) = (
+            published.get(module),
+            updates.modules.get(module).cloned().unwrap_or_default(),
+        );
+        let is_incomplete = known
+            .pending
+            .values()
+            .any(|it| it.may_be_converted && !it.is_converted)
+            || updates.run.as_ref().is_some_and(|run| {
+                run.is_on_data(module) || before.is_some_and(|it| it.is_incomplete)
+            });
+        let packages = known.applied.keys().chain(known.pending.keys());
+        let versions = packages
+            .filter_map(|it| Some((it.clone(), known.data_version(it, None)?.0.clone())))
+            .collect();
+        let now = Conversions {
+            is_incomplete,
+            versions,
+        };
+        (before.is_some() || now != Conversions::default()).then(|| (module.to_owned(), now))
+    }));
+    let written = write(member, |all| _ = all.conversions.insert(me, own.clone()));
+    own == published
+        || matches!(
+            tokio::time::timeout(ANNOUNCE_MAX, Box::pin(written)).await,
+            Ok(Ok(()))
+        )
 }
 
 /// Publishes the own pending updates, and adds the version of the data to those of the other server.
@@ -114,6 +157,14 @@ pub(super) async fn publish(
     if merged(&published, me, &own, &others) == published {
         return Ok(());
     }
+    // Without a quorum, the next step repeats it.
+    write(member, |all| {
+        all.updates = merged(&all.updates, me, &own, &others)
+    })
+    .await
+}
+
+async fn write(member: &Arc<Member>, change: impl Fn(&mut Maintenance)) -> anyhow::Result<()> {
     let author = format!("server {}", member.name());
     let editor = Editor {
         member,
@@ -121,17 +172,14 @@ pub(super) async fn publish(
         author: &author,
         module: None,
     };
-    let written: Result<_, Refusal> = async {
+    let written = async {
         require_documents(member, WHAT).await?;
-        editor
-            .edit(None, |all: &mut Maintenance| {
-                all.updates = merged(&all.updates, me, &own, &others);
-            })
-            .await
-    }
-    .await;
-    // Without a quorum, the next step repeats it.
-    written.map(drop).map_err(|it| anyhow::anyhow!("{it}"))
+        editor.edit(None, change).await
+    };
+    written
+        .await
+        .map(drop)
+        .map_err(|it| anyhow::anyhow!("{it}"))
 }
 
 /// Both servers write at the same time, so each changes only its part: its `own` entries, and the version of the data in those of `others`.
