@@ -2,6 +2,16 @@
 
 use crate::health::{PROBE, START, Site};
 
+/// Starts the daemon under a seccomp filter that fails `socket(_, _, NETLINK_SOCK_DIAG)`, as a kernel without that module does.
+const WITHOUT_SOCKET_TABLE: &str = r#"#!/usr/bin/python3
+import ctypes, errno, os, struct, sys
+LOAD, IF_EQUAL, RETURN, FAIL, ALLOW, SET_SECCOMP, FILTER = 0x20, 0x15, 6, 0x50000, 0x7FFF0000, 22, 2
+rules = [(LOAD, 0, 0, 0), (IF_EQUAL, 0, 3, SYS_SOCKET), (LOAD, 0, 0, 32), (IF_EQUAL, 0, 1, 4),
+         (RETURN, 0, 0, FAIL | errno.EPROTONOSUPPORT), (RETURN, 0, 0, ALLOW)]
+code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *it) for it in rules))
+assert ctypes.CDLL(None).prctl(SET_SECCOMP, FILTER, struct.pack("HP", len(rules), ctypes.addressof(code))) == 0
+os.execv("SKNODE", sys.argv)"#;
+
 /// A module that needs a database, a unit, a locale and an account. A lab has no systemd, so a script responds for it.
 fn site() -> Site {
     needs::programs(&["redis-server"]);
@@ -22,7 +32,7 @@ fn site() -> Site {
 #[test]
 #[ignore = "needs a lab"]
 fn no_broken_source_leaves_the_module_healthy() {
-    let site = site();
+    let mut site = site();
     site.shell("s2", "printf '#!/bin/sh\\nexit 1\\n' | install /dev/stdin fails; cp -a /etc etc; mkdir -p etc/exports.d/unreadable.exports");
     let systemctl = format!("{}/bin/systemctl", site.arena.lab().root("s2").display());
     for (source, replacement, check) in [
@@ -44,6 +54,41 @@ fn no_broken_source_leaves_the_module_healthy() {
         site.shell("s2", &format!("umount --lazy {source}"));
         site.wait_for(&[]);
     }
+
+    // The source of these is the kernel, so the daemon needs a restart.
+    let wrapper = site.arena.lab().site().directory().join("sknode");
+    let script = WITHOUT_SOCKET_TABLE
+        .replace("SYS_SOCKET", &libc::SYS_socket.to_string())
+        .replace(
+            "SKNODE",
+            &testbed::lab::program("sknode")
+                .unwrap()
+                .display()
+                .to_string(),
+        );
+    site.shell(
+        "s2",
+        &format!(
+            "install /dev/stdin {} <<'END'\n{script}\nEND",
+            wrapper.display()
+        ),
+    );
+    let lab = site.arena.lab_mut();
+    lab.power_cut("s2").unwrap();
+    lab.power_on("s2").unwrap();
+    lab.start_program("s2", &wrapper).unwrap();
+    let reports = |check: &str| {
+        site.until(
+            "s1",
+            &format!(
+                "! skcli cluster check --json >status && grep 'could not check {check}' status"
+            ),
+        );
+    };
+    reports("ports with the kernel module tcp_diag");
+    // That finding hides the result of the standby's probe.
+    site.run("cluster accept unchecked:web:s2 --reason test");
+    reports("its ports");
 }
 
 #[test]
