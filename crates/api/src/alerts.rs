@@ -110,6 +110,9 @@ kinds! {
         each module, after 10 s, next "ip neighbour    # on {member}: check its cable, VLAN and virtual switch"
         en "clients cannot reach {module}, because {member} is cut off from their network"
         fr "les clients ne peuvent pas joindre {module}, car {member} est coupé de leur réseau"
+    OperationStalled "operation_stalled" Critical:
+        en "{module} is stopped, and an unfinished command cannot start its application: {detail}"
+        fr "{module} est arrêté, et une commande inachevée ne peut pas démarrer son application : {detail:en}"
     BootRefused "boot_refused" Critical:
         en "{module} is stopped on {member}: {detail}"
         fr "{module} est arrêté sur {member} : {detail:en}"

@@ -50,6 +50,15 @@ pub struct Operation {
     had_peer: bool,
     /// Why the application did not start as a module, if the steps undo a `protect`.
     pub undoes: Option<String>,
+    /// Of the last attempt at the present step.
+    pub failure: Option<Failure>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Failure {
+    pub why: String,
+    /// A command that may help, or nothing.
+    pub next: String,
 }
 
 /// What the cluster state says about the module, from the side of [`Operation::server`].
@@ -128,6 +137,7 @@ impl Operation {
             steps: steps.to_vec(),
             had_peer: false,
             undoes: None,
+            failure: None,
         }
     }
 
@@ -196,6 +206,7 @@ impl Operation {
     /// The present step has succeeded, and has led to `view`.
     pub fn advance(&mut self, view: &View) {
         self.installation = self.installation.or(view.installation);
+        self.failure = None;
         self.had_peer |= view.is_peer_started;
         self.steps = self.steps.iter().skip(1).copied().collect();
     }

@@ -7,9 +7,12 @@ use super::readiness::{acceptances, listed, offer_acceptance};
 use super::{Finding, Findings, HealthInput, Sign};
 use crate::cluster::backups::{Backup, Backups};
 use crate::cluster::maintenance::{JsonDocument, Maintenance, Window};
+use crate::cluster::operation::{Failure, View};
 
 /// After this time a maintenance without an end is probably forgotten, and notifies.
 const FORGOTTEN_AFTER_MS: u64 = 4 * 3_600_000;
+/// A step may fail once after a boot, so it notifies only after this time.
+const STALLED_AFTER_MS: u64 = 30_000;
 
 pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
     let (state, maintenance) = (input.state, Maintenance::of(input.state));
@@ -37,6 +40,22 @@ pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
                 member.name.as_str(),
                 &server.window,
             ));
+        }
+    }
+    for (module, plan) in &maintenance.operations {
+        if let Some(Failure { why, next }) = &plan.failure
+            && plan.holds_application(&View::of(state, module, plan.server))
+        {
+            let fields = [("module", module.as_str()), ("detail", why)];
+            let next = if next.is_empty() {
+                "journalctl -u sidekick"
+            } else {
+                next
+            };
+            found.troubles.push(
+                Finding::new(Kind::OperationStalled, module.as_str(), &fields, next)
+                    .after(STALLED_AFTER_MS, None),
+            );
         }
     }
     let backups = Backups::of(state);

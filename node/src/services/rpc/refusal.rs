@@ -150,6 +150,11 @@ impl Refusal {
         &self.why
     }
 
+    /// Empty if it has none.
+    pub fn next_command(&self) -> &str {
+        &self.next
+    }
+
     /// Adds a fact of that kind.
     pub fn field(mut self, name: &str, value: impl ToString) -> Self {
         self.facts.fields.insert(name.to_owned(), value.to_string());

@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 
 use super::proposal::Proposal;
 use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance};
-use crate::core::cluster::operation::{Action, Operation, View};
+use crate::core::cluster::operation::{Action, Failure, Operation, View};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::maintenance::documents::{Editor, require_documents};
@@ -65,7 +65,21 @@ impl Runner {
                 refusal.is_unavailable() || self.plan.holds_application(&self.view().await?)
             }
         };
-        if !stays {
+        if let (true, Err(refusal)) = (stays, &result) {
+            let failure = Failure {
+                why: refusal.why().to_owned(),
+                next: refusal.next_command().to_owned(),
+            };
+            // Without a quorum, the next attempt stores it.
+            let _ = self
+                .editor()
+                .edit(None, |all: &mut Maintenance| {
+                    all.operations
+                        .entry(self.module.clone())
+                        .and_modify(|it| it.failure = Some(failure.clone()));
+                })
+                .await;
+        } else {
             let note = is_resumed.then(|| self.note(&result));
             // A plan that stays has nothing left to do, or ends in the same way again.
             let _ = self

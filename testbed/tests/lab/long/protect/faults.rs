@@ -156,6 +156,37 @@ fn a_failed_or_interrupted_run_leaves_the_application_running() {
 
 #[test]
 #[ignore = "needs a lab"]
+fn an_interrupted_run_waits_for_the_data_disk() {
+    let pair = shop();
+    pair.run("s1", PROTECT_SHOP);
+    pair.wait_healthy();
+    pair.run("s1", r"printf '[Service]\nExecStop=sleep 1d\n' | install -Dm644 /dev/stdin /run/systemd/system/shop.service.d/slow.conf; systemctl daemon-reload");
+    // After the boot, the directory is as empty as a bare mount point.
+    pair.run(
+        "s1",
+        "echo 'none /var/lib/shop tmpfs defaults' >>/etc/fstab; sync",
+    );
+    pair.run("s1", "systemd-run --collect skcli unprotect shop --yes; while systemctl -q is-active shop; do sleep 0.01; done");
+    pair.cut("s1");
+    pair.power_on("s1");
+    pair.until(
+        "s1",
+        "skcli status --json >/tmp/status || true; grep operation_stalled:shop /tmp/status",
+    );
+    pair.fails("s1", "skcli cluster check", "/var/lib/shop");
+    pair.fails("s1", "skcli unprotect shop --yes", "/var/lib/shop");
+    pair.run(
+        "s1",
+        "sed -i '$d' /etc/fstab; sync; ! systemctl is-active shop",
+    );
+    pair.cut("s1");
+    pair.power_on("s1");
+    pair.until("s1", SERVES_PLAIN);
+    pair.wait_healthy();
+}
+
+#[test]
+#[ignore = "needs a lab"]
 fn settings_are_compared_and_units_are_fenced() {
     let pair = shop();
     pair.run("s1", PROTECT_SHOP);
@@ -166,6 +197,15 @@ fn settings_are_compared_and_units_are_fenced() {
         "the cron jobs in /etc/cron.d/report",
     );
     pair.run("s1", "rm /etc/cron.d/report");
+    pair.run("s1", r"printf '[Unit]\nRequires=shop.service\n[Service]\nExecStart=python3 -m http.server 8111\n' >/etc/systemd/system/till.service; systemctl start till");
+    pair.until(
+        "s1",
+        "! skcli cluster check >/tmp/status && grep 'till.service would not follow' /tmp/status",
+    );
+    pair.run(
+        "s1",
+        "systemctl stop till; rm /etc/systemd/system/till.service",
+    );
     pair.wait_healthy();
     compare_settings(&pair);
     pair.run("s1", "cd; skcli export >exported.yaml; skcli module config shop --export shop; skcli apply exported.yaml | grep 'nothing was changed'");
