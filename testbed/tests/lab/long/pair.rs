@@ -10,7 +10,7 @@ use testbed::wait;
 pub(super) const DEADLINE: Duration = Duration::from_secs(90);
 /// As if Sidekick and another package had been installed first.
 const FURTHER_ACCOUNTS: &str = "useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin sidekick-console; adduser --system --group other";
-const FORM_CLUSTER: &str = "cat >/root/cluster.yaml <<END
+pub(super) const FORM_CLUSTER: &str = "cat >/root/cluster.yaml <<END
 cluster: shop
 servers: [{name: s1, address: 10.77.1.1}, {name: s2, address: 10.77.1.2}]
 tiebreaker: {store: /mnt/nas}

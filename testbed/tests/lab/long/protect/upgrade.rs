@@ -5,6 +5,7 @@ use testbed::lab::CLIENT;
 
 use super::{DEADLINE, Pair};
 use crate::long::built;
+use crate::long::pair::FORM_CLUSTER;
 
 /// As in the README of that release.
 const CLUSTER: &str = "cluster: shop
@@ -20,14 +21,43 @@ const WRITER: &str = r#"for row in $(seq 20000); do
     if timeout 10 psql -qc "insert into rows values ($row)"; then echo $row >>acknowledged; fi
 done; touch stopped"#;
 
+/// Two servers with PostgreSQL, and with the last release in `/mnt/nas/earlier.deb`.
+fn with_earlier_package() -> Pair {
+    let earlier = built("earlier/d4d353eb/sidekick.deb");
+    let pair = Pair::prepared(Image::Debian13, ["apt-get install postgresql"; 2]);
+    std::fs::copy(
+        earlier,
+        pair.lab.site().directory().join("share/earlier.deb"),
+    )
+    .unwrap();
+    pair
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn release_earlier_an_application_is_protected_beside_the_last_release() {
+    let pair = with_earlier_package();
+    for (server, package) in [
+        ("s1", "/vagrant/sidekick.deb"),
+        ("s2", "/mnt/nas/earlier.deb"),
+    ] {
+        pair.run(server, &format!("dpkg -i {package}; {FORM_CLUSTER}"));
+    }
+    pair.run("s1", "pg_conftool set listen_addresses '*'; systemctl restart postgresql; runuser -u postgres createdb shop");
+    pair.run("s1", "skcli protect postgresql --address 10.77.1.100 --yes");
+    pair.wait_healthy();
+    pair.run("s1", "skcli module swap postgresql --wait 60");
+    pair.run("s1", "skcli unprotect postgresql --yes");
+    pair.until("s2", "runuser -u postgres -- psql shop -c 'select 1'");
+    pair.run("s1", "! pg_isready");
+}
+
 #[test]
 #[ignore = "needs a lab"]
 fn release_earlier_a_loaded_pair_of_the_last_release_is_upgraded() {
     needs::programs(&["psql"]);
-    let earlier = built("earlier/d4d353eb/sidekick.deb");
-    let pair = Pair::prepared(Image::Debian13, ["apt-get install postgresql"; 2]);
+    let pair = with_earlier_package();
     let share = pair.lab.site().directory().join("share");
-    std::fs::copy(earlier, share.join("earlier.deb")).unwrap();
     pair.on_both(&format!(
         "apt-get install --no-install-recommends /mnt/nas/earlier.deb postgresql; echo '{CLUSTER}' >/root/cluster.yaml; {APPLY}"
     ));
