@@ -1,13 +1,13 @@
 //! Alerts about maintenance and backups, and the alerts that planned work explains.
 
 use api::alerts::Kind;
-use consensus::state::{MirrorRecord, Wanted};
+use consensus::state::{ClusterState, MirrorRecord, ModuleName, Wanted};
 
 use super::readiness::{acceptances, listed, offer_acceptance};
 use super::{Finding, Findings, HealthInput, Sign};
 use crate::cluster::backups::{Backup, Backups};
 use crate::cluster::maintenance::{JsonDocument, Maintenance, Window};
-use crate::cluster::operation::{Failure, View};
+use crate::cluster::operation::{Operation, View};
 
 /// After this time a maintenance without an end is probably forgotten, and notifies.
 const FORGOTTEN_AFTER_MS: u64 = 4 * 3_600_000;
@@ -43,20 +43,9 @@ pub(super) fn judge(input: &HealthInput<'_>, found: &mut Findings) {
         }
     }
     for (module, plan) in &maintenance.operations {
-        if let Some(Failure { why, next }) = &plan.failure
-            && plan.holds_application(&View::of(state, module, plan.server))
-        {
-            let fields = [("module", module.as_str()), ("detail", why)];
-            let next = if next.is_empty() {
-                "journalctl -u sidekick"
-            } else {
-                next
-            };
-            found.troubles.push(
-                Finding::new(Kind::OperationStalled, module.as_str(), &fields, next)
-                    .after(STALLED_AFTER_MS, None),
-            );
-        }
+        found
+            .troubles
+            .extend(operation_stalled(state, module, plan));
     }
     let backups = Backups::of(state);
     for module in backups.modules.values().filter_map(Backup::module) {
@@ -94,6 +83,30 @@ fn finding(kind: Kind, field: &str, noun: &str, name: &str, window: &Window) -> 
         &next,
     )
     .after(delay_ms, Some(window.since_unix_ms))
+}
+
+fn operation_stalled(
+    state: &ClusterState,
+    module: &ModuleName,
+    plan: &Operation,
+) -> Option<Finding> {
+    let server = state.members.get(&plan.server)?;
+    let (why, next) = match &plan.failure {
+        _ if server.is_down => (
+            format!("{} has the newest data, and is down", server.name),
+            format!(
+                "systemctl start sidekick    # on {}, or switch it on",
+                server.name
+            ),
+        ),
+        Some(it) if it.next.is_empty() => (it.why.clone(), "journalctl -u sidekick".to_owned()),
+        Some(it) => (it.why.clone(), it.next.clone()),
+        None => return None,
+    };
+    let fields = [("module", module.as_str()), ("detail", &why)];
+    let finding = Finding::new(Kind::OperationStalled, module.as_str(), &fields, &next);
+    plan.holds_application(&View::of(state, module, plan.server))
+        .then(|| finding.after(STALLED_AFTER_MS, None))
 }
 
 fn update_incomplete(

@@ -168,12 +168,14 @@ fn an_interrupted_run_waits_for_the_data_disk() {
     );
     pair.run("s1", "systemd-run --collect skcli unprotect shop --yes; while systemctl -q is-active shop; do sleep 0.01; done");
     pair.cut("s1");
+    let is_stalled = |why| {
+        format!(
+            "! skcli cluster check >/tmp/status && grep 'cannot start its application: {why}' /tmp/status"
+        )
+    };
+    pair.until("s2", &is_stalled("s1 has the newest data, and is down"));
     pair.power_on("s1");
-    pair.until(
-        "s1",
-        "skcli status --json >/tmp/status || true; grep operation_stalled:shop /tmp/status",
-    );
-    pair.fails("s1", "skcli cluster check", "/var/lib/shop");
+    pair.until("s1", &is_stalled("the copy of s1 is missing"));
     pair.fails("s1", "skcli unprotect shop --yes", "/var/lib/shop");
     pair.run(
         "s1",
