@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::console::v1::caller::Who;
 use api::peer::v1::peer_client::PeerClient;
@@ -25,6 +25,8 @@ use crate::services::rpc::refusal::{Refusal, chain};
 
 /// How long a new member looks for a majority before it answers its operator.
 const FIRST_MAJORITY_MAX: Duration = Duration::from_secs(5);
+/// `skcli cluster join` does not wait much longer, and renumbering an account reads all disks.
+const REPLACEMENT_MAX: Duration = Duration::from_secs(30);
 /// The port of a member that joins without an address.
 const PORT_DEFAULT: u16 = 9453;
 
@@ -209,15 +211,25 @@ async fn enter(daemon: &Arc<Daemon>, request: Request<JoinRequest>) -> Result<Jo
             chain(error),
         )
     })?;
-    let hears = member.hear_majority(FIRST_MAJORITY_MAX).await;
+    let began = Instant::now();
+    // A change of the voters settles only when the leases of the former ones have expired.
+    let hears = member
+        .hear_majority(FIRST_MAJORITY_MAX + member.lease_length_max())
+        .await;
     let notice = if hears {
         resolved.record(&member, &author).await
     } else {
         Some(not_found(member.name().as_ref(), &request.addresses))
     };
     let mut notices = Vec::from_iter(notice);
-    if hears && !is_addition {
-        notices.extend(after_replacement(Arc::clone(daemon), Arc::clone(&member), author).await);
+    if !is_addition {
+        let wait = if hears {
+            REPLACEMENT_MAX.saturating_sub(began.elapsed())
+        } else {
+            Duration::ZERO
+        };
+        notices
+            .extend(after_replacement(Arc::clone(daemon), Arc::clone(&member), author, wait).await);
     }
     Ok(JoinReply {
         server_id: member.id().0,

@@ -114,13 +114,22 @@ fn notices(member: &Member, status: &consensus::Status, has_quorum: bool) -> Vec
         notices.push(why.to_owned());
     }
     notices.extend(lost_addresses(member));
-    notices.extend(open_change(member, status));
+    let heard = status
+        .heard
+        .iter()
+        .filter(|(_, age)| age.is_some_and(|age| age <= member.lease_length_max()));
+    let heard = BTreeSet::from_iter(heard.map(|((server, _), _)| *server));
+    let change = open_change(member, status, &heard);
+    // A new voter has no lease until the change has settled.
+    let is_settling =
+        change.is_some() && partner(state, member.id()).is_some_and(|it| heard.contains(&it.id));
+    notices.extend(change);
     let voters = state.voters();
     let voting = &status.voters;
     notices.extend(not_voting_yet(&voters, voting, &|id| state.name_of(id)));
     // With a switch a server keeps its lease although it misses the other one.
     let vote = member.consensus.third_vote();
-    if !has_quorum || vote.is_shielded && member.consensus.check_seize().is_ok() {
+    if !has_quorum && !is_settling || vote.is_shielded && member.consensus.check_seize().is_ok() {
         notices.extend(lost_partner(state, member.id(), vote.obstacle));
     }
     notices
@@ -147,25 +156,29 @@ fn lost_partner(state: &ClusterState, me: ServerId, obstacle: Option<String>) ->
 }
 
 /// Advice on a change of the voters that is not finished, based on the members that this one hears.
-fn open_change(member: &Member, status: &consensus::Status) -> Option<String> {
+fn open_change(
+    member: &Member,
+    status: &consensus::Status,
+    heard: &BTreeSet<ServerId>,
+) -> Option<String> {
     let state = &status.state;
     let mut electorates: BTreeSet<_> = state.electorates().collect();
     if let [_, _, ..] = status.configurations.as_slice() {
         electorates.extend(status.configurations.iter().cloned());
     }
-    let heard = status
-        .heard
-        .iter()
-        .filter(|(_, age)| age.is_some_and(|age| age <= member.lease_length_max()))
-        .map(|((server, _), _)| *server);
-    let third = member
-        .consensus
-        .third_vote()
-        .is_held_here
-        .then_some(THIRD_VOTER);
+    let is_holder_heard = state
+        .vote_holder()
+        .is_some_and(|it| it != member.id() && heard.contains(&it));
+    let third =
+        (is_holder_heard || member.consensus.third_vote().is_held_here).then_some(THIRD_VOTER);
     advice(&OpenChange {
         electorates: electorates.into_iter().collect(),
-        heard: heard.chain([member.id()]).chain(third).collect(),
+        heard: heard
+            .iter()
+            .copied()
+            .chain([member.id()])
+            .chain(third)
+            .collect(),
         name: &|server| {
             (server == THIRD_VOTER || state.members.contains_key(&server))
                 .then(|| state.name_of(server))

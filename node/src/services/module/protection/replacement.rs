@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::runner::{Runner, TURN, UNFINISHED};
+use super::runner::{RETRY_AFTER, Runner, TURN, UNFINISHED};
 use crate::core::cluster::operation::{Operation, Step};
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -11,25 +11,29 @@ use crate::services::module::setup::config;
 use crate::services::observer::readiness::matching;
 use crate::services::rpc::lookup::newest_state;
 
-/// `skcli cluster join` does not wait much longer, and renumbering an account reads all disks.
-const WAIT_MAX: Duration = Duration::from_secs(25);
-
-/// Returns notices. The join has succeeded, and the status reports any remaining difference, so a failure is only a notice too.
+/// Returns notices within `wait`, and continues afterwards. The join has succeeded, and the status reports any remaining difference, so a
+/// failure is only a notice too.
 pub(in crate::services) async fn after_replacement(
     daemon: Arc<Daemon>,
     member: Arc<Member>,
     author: String,
+    wait: Duration,
 ) -> Vec<String> {
     let matching = tokio::spawn(Box::pin(match_all(daemon, member, author)));
-    match tokio::time::timeout(WAIT_MAX, matching).await {
+    match tokio::time::timeout(wait, matching).await {
         Ok(notices) => notices.unwrap_or_default(),
-        Err(_) => vec!["the accounts and configuration files are still being copied; next: skcli cluster check".to_owned()],
+        Err(_) => vec!["the accounts and configuration files of protected applications are copied in the background; next: skcli cluster check".to_owned()],
     }
 }
 
 async fn match_all(daemon: Arc<Daemon>, member: Arc<Member>, author: String) -> Vec<String> {
+    let state = loop {
+        match newest_state(&member, UNFINISHED).await {
+            Ok(state) => break state,
+            Err(_) => tokio::time::sleep(RETRY_AFTER).await,
+        }
+    };
     let _turn = TURN.lock().await;
-    let state = newest_state(&member, UNFINISHED).await.unwrap_or_default();
     let (mut runners, mut notices) = (Vec::new(), Vec::new());
     for (module, record) in &state.modules {
         if let Some(peer) = record.peer_of(member.id())

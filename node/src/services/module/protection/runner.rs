@@ -17,7 +17,7 @@ use crate::services::rpc::lookup::newest_state;
 use crate::services::rpc::refusal::Refusal;
 
 pub(super) const UNFINISHED: &str = "the operation is not finished; repeat the command to continue";
-const RETRY_AFTER: Duration = Duration::from_secs(3);
+pub(super) const RETRY_AFTER: Duration = Duration::from_secs(3);
 
 /// One change at a time. A command that is repeated after Ctrl-C waits for the first one.
 pub(super) static TURN: Mutex<()> = Mutex::const_new(());

@@ -175,15 +175,25 @@ fn regression_the_defaults_of_a_replacement_do_not_overwrite_the_settings() {
         "pg_conftool set work_mem 12MB; skcli protect postgresql --address 10.77.1.100 --yes",
     );
     pair.wait_healthy();
+    // With this lease, the new server has no quorum for the first 10 s.
+    pair.run("s1", "skcli cluster lease wide --settle 1");
+    pair.until(
+        "s1",
+        "skcli module state postgresql | grep 's1.*PRIM' || skcli module swap postgresql --wait 60",
+    );
     pair.run("s2", "systemctl stop sidekick; sknode --uncover; rm -r /var/lib/sidekick/*; pg_conftool remove work_mem; systemctl start sidekick");
     pair.until("s1", "(skcli cluster state || true) | grep 's2.*DOWN'");
     let token = pair.run("s1", "skcli cluster token");
     let token = token.lines().next().unwrap();
     let joined = pair.run(
         "s2",
-        &format!("skcli cluster join 10.77.1.1 {token} --replaces s2 --server s2"),
+        &format!(
+            "skcli cluster join 10.77.1.1 {token} --replaces s2 --server s2 &
+            sleep 4; skcli cluster state 2>&1 || true; wait $!"
+        ),
     );
     assert!(joined.contains("postgresql.conf is replaced"), "{joined}");
+    assert!(!joined.contains("cluster takeover"), "{joined}");
     // As after a join that could not match, and after another module has pushed that join out of the events.
     pair.run(
         "s2",
