@@ -119,13 +119,21 @@ impl Manager {
 
 /// The part of a version on which the format of the data may depend.
 fn series(package: &str, version: &str) -> String {
-    let parts = if package.starts_with("postgresql") {
-        1
-    } else {
-        2
-    };
+    let parts = if is_postgresql_itself(package) { 1 } else { 2 };
     let upstream = version.split(['+', '~']).next().unwrap_or(version);
     Vec::from_iter(upstream.split('.').take(parts)).join(".")
+}
+
+/// `postgresql-17` and `postgresql16-server`, but not an extension such as `postgresql-17-pgvector`.
+fn is_postgresql_itself(package: &str) -> bool {
+    const PARTS: [&str; 11] = [
+        "", "client", "common", "contrib", "jit", "libs", "llvmjit", "plperl", "plpython", "pltcl",
+        "server",
+    ];
+    package.strip_prefix("postgresql").is_some_and(|rest| {
+        rest.split(|it: char| !it.is_alphabetic())
+            .all(|it| PARTS.contains(&it))
+    })
 }
 
 #[cfg(test)]
@@ -135,6 +143,8 @@ mod tests {
     #[test]
     fn a_minor_update_stays_in_its_series() {
         assert_eq!(series("postgresql-17", "17.6"), "17");
+        assert_eq!(series("postgresql16-server", "16.4"), "16");
+        assert_eq!(series("postgresql-17-pgvector", "0.8.0"), "0.8");
         assert_eq!(series("postgresql-common", "248+deb12u1"), "248");
         assert_eq!(series("mariadb-server", "10.11.14"), "10.11");
     }
