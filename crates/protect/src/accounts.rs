@@ -182,6 +182,16 @@ impl Accounts {
         self.0.iter().find(|it| it.kind == kind && it.id == id)
     }
 
+    /// The names and numbers of these accounts.
+    pub fn keys(&self, names: &Names) -> BTreeSet<String> {
+        let accounts = names
+            .iter()
+            .filter_map(|(kind, name)| self.named(*kind, name));
+        accounts
+            .flat_map(|it| [it.name.clone(), it.id.to_string()])
+            .collect()
+    }
+
     /// These users and their primary groups.
     pub fn with_groups(&self, users: &BTreeSet<String>) -> Names {
         let groups = users

@@ -26,6 +26,9 @@ pub struct Inspect {
     pub directories: Vec<PathBuf>,
     /// Links of the primary. A directory in the place of one is renamed, so its files do not count.
     pub links: BTreeSet<PathBuf>,
+    /// Further names and numbers to look up in a directory service, which lists no accounts.
+    #[serde(default)]
+    pub lookups: BTreeSet<String>,
 }
 
 /// The result of [`Inspect`].
@@ -86,7 +89,8 @@ impl Inspect {
             .owners
             .iter()
             .map(|it| &it.1)
-            .chain(&self.matching.accounts);
+            .chain(&self.matching.accounts)
+            .chain(&self.lookups);
         let mut accounts = Accounts::read(names.cloned())?;
         accounts.mark_used(root, &processes::all(), &self.units);
         let mut snapshot = Snapshot::read_with_references(&self.matching, &accounts)?;

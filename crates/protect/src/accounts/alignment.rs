@@ -12,6 +12,7 @@ use crate::{Error, Result};
 
 /// Lower numbers are fixed by the distribution. Higher ones belong to people, who may own files on other machines.
 const SYSTEM_IDS: std::ops::Range<u32> = 100..1000;
+const CONNECT: &str = "connect both servers to the same directory service";
 
 /// A new number for an account and its files.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -144,6 +145,16 @@ impl Planner {
 
     fn reach(&mut self, target: Account) -> Result<()> {
         let existing = self.standby.named(target.kind, &target.name);
+        if existing.is_none() && !target.is_local {
+            // A local twin would hide the real account once the standby is connected.
+            return Err(Error::new(
+                format!(
+                    "{} {} comes from a directory service, and the standby does not know it",
+                    target.kind, target.name
+                ),
+                CONNECT,
+            ));
+        }
         if let Some(account) = existing.filter(|it| it.id != target.id) {
             require_movable(account, "standby")?;
             self.plan.on_standby[1].push(Move {
@@ -190,7 +201,7 @@ fn require_movable(account: &Account, server: &str) -> Result<()> {
     let next = if account.is_local {
         "stop that process, then repeat the command"
     } else {
-        "connect both servers to the same directory service"
+        CONNECT
     };
     Err(Error::new(
         format!(
@@ -253,6 +264,15 @@ mod tests {
                 assert_eq!(primary.named(kind, &name).unwrap().id, standby.named(kind, &name).unwrap().id);
             }
         }
+    }
+
+    #[test]
+    fn a_directory_account_gets_no_local_twin() {
+        let mut primary = users(&[70_001]);
+        primary.0[0].is_local = false;
+        let plan = |standby: &Accounts| Alignment::plan(&primary, standby, &first(1), &first(0));
+        assert_eq!(plan(&users(&[])).unwrap_err().next, CONNECT);
+        assert!(plan(&primary).unwrap().ensured.is_empty());
     }
 
     #[test]

@@ -54,14 +54,23 @@ impl Adjustment {
         wanted: Inspect,
         numbers: Numbers<'_>,
     ) -> Result<Adjustment, Refusal> {
-        let read = async |id| {
+        let read = async |id, lookups| {
             Ok::<_, Refusal>(Side {
                 id,
                 name: member.name_of(id),
-                has: task::run(member, id, what, wanted.clone()).await?,
+                has: task::run(
+                    member,
+                    id,
+                    what,
+                    Inspect {
+                        lookups,
+                        ..wanted.clone()
+                    },
+                )
+                .await?,
             })
         };
-        let (source, target) = (read(servers[0]).await?, read(servers[1]).await?);
+        let source = read(servers[0], Default::default()).await?;
         let mut others = source.has.snapshot.owners();
         let all = &wanted.owners | &source.has.accounts.with_groups(&wanted.matching.accounts);
         let owners = match numbers {
@@ -72,6 +81,7 @@ impl Adjustment {
             Numbers::Except(kept) => &all - kept,
             Numbers::OfOwners => wanted.owners.clone(),
         };
+        let target = read(servers[1], source.has.accounts.keys(&(&owners | &others))).await?;
         let accounts =
             Alignment::plan(&source.has.accounts, &target.has.accounts, &owners, &others);
         Ok(Adjustment {

@@ -66,6 +66,7 @@ impl Proposal {
                 .chain(&application.local_directories)
                 .cloned()
                 .collect(),
+            ..Inspect::default()
         };
         let adjustment = Adjustment::plan(
             member,
