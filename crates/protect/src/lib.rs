@@ -20,6 +20,7 @@ pub mod standby;
 mod systemd;
 pub mod task;
 mod tree;
+mod unit_file;
 pub mod updates;
 
 pub use error::{Error, Result};

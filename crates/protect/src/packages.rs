@@ -1,5 +1,7 @@
 //! Queries for dpkg and rpm.
 
+pub(crate) mod manifest;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 

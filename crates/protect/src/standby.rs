@@ -214,6 +214,13 @@ impl Adjust {
         self.accounts.iter().try_for_each(accounts::ensure)?;
         let accounts = Accounts::read(self.update.written.owners().into_iter().map(|it| it.1))?;
         self.update.apply(&root.join(&self.backup), &accounts)?;
+        if self
+            .update
+            .paths()
+            .any(|it| it.starts_with("/etc/apparmor.d"))
+        {
+            Systemd::of(root).reload_if_active("apparmor.service")?;
+        }
         let (guard, systemd) = (Guard::new(root, &self.module), Systemd::of(root));
         if !guard.missing().is_empty() {
             guard.write_drop_ins(&guard.units())?;

@@ -49,6 +49,13 @@ impl Systemd {
         Ok(wait(self.0.command("daemon-reload"))?)
     }
 
+    pub(crate) fn reload_if_active(&self, unit: &str) -> Result<()> {
+        if self.show(&[unit])?.iter().any(Unit::is_active) {
+            wait(self.0.control(&["reload"], &[unit]))?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn enable(&self, units: &[String]) -> Result<()> {
         Ok(wait(self.0.control(&["enable", "--no-reload"], units))?)
     }

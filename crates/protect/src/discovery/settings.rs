@@ -21,7 +21,13 @@ const COMMANDS: [&str; 5] = [
     "ExecReload",
     "ExecStop",
 ];
-const HOUSEKEEPING: [&str; 2] = ["/etc/logrotate.d", "/etc/tmpfiles.d"];
+const HOUSEKEEPING: [&str; 5] = [
+    "/etc/logrotate.d",
+    "/etc/tmpfiles.d",
+    "/etc/apparmor.d",
+    "/etc/apparmor.d/local",
+    "/etc/apparmor.d/tunables",
+];
 
 /// Paths that may lead to data.
 #[derive(Default)]
@@ -233,7 +239,7 @@ fn follow_references(subject: &Subject<'_>, hints: &mut Hints, places: &mut Plac
     Ok(())
 }
 
-/// Adds the rules that rotate, create or clean the application's files. A package installs its own rules on the standby.
+/// Adds the rules that rotate, create, clean or give access to the application's files. A package installs its own rules on the standby.
 pub(super) fn add_housekeeping(found: &mut Application) -> Result<()> {
     let own = Vec::from_iter(found.replicated.keys().chain(found.local.keys()).cloned());
     let concerns = |path: &PathBuf| {
@@ -245,8 +251,8 @@ pub(super) fn add_housekeeping(found: &mut Application) -> Result<()> {
         .iter()
         .flat_map(|it| tree::children(Path::new(it)));
     let files = BTreeSet::from_iter(files.filter(concerns));
-    let packaged = Manager::detect().owners(&files)?;
-    for path in files.iter().filter(|it| !packaged.contains_key(*it)) {
+    let manifest = Manager::detect().settings()?;
+    for path in files.iter().filter(|it| !manifest.is_pristine(it)) {
         add(&mut found.compared, path, "names its files");
     }
     Ok(())

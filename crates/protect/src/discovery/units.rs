@@ -164,6 +164,15 @@ fn require_supported(unit: &Unit, processes: &[Process]) -> Result<()> {
             "is transient, so it could not be started again",
             "write a unit file for it".to_owned(),
         )
+    } else if crate::unit_file::read(unit)?
+        .keys()
+        .any(|it| it.ends_with("CredentialEncrypted"))
+    {
+        (
+            "has an encrypted credential, which only this server can decrypt",
+            shell_words(&["systemctl", "edit", "--full", name])
+                + "    # use LoadCredential= with the output of `systemd-creds decrypt`, in a file of mode 0600",
+        )
     } else if runs_containers {
         (
             "runs containers, whose volumes and processes are outside the unit",

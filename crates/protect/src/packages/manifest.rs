@@ -1,0 +1,61 @@
+//! Which files come from packages. The standby gets those by installing the same packages.
+
+use std::collections::HashMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use md5::{Digest as _, Md5};
+
+use super::Manager;
+use crate::Result;
+use crate::program::{command, run};
+
+/// A larger file is not the configuration file that its package has installed.
+const SETTING_BYTES_MAX: u64 = 4 << 20;
+
+/// The packaged files in `/etc`, each with its MD5 sum for dpkg, or its modification time for rpm.
+pub(crate) struct Settings(Manager, HashMap<PathBuf, String>);
+
+impl Settings {
+    /// Whether `path` is as its package has installed it.
+    pub(crate) fn is_pristine(&self, path: &Path) -> bool {
+        let Some(original) = self.1.get(path) else {
+            return false;
+        };
+        fs::symlink_metadata(path).is_ok_and(|metadata| match self.0 {
+            Manager::Dpkg => {
+                metadata.is_file()
+                    && metadata.len() <= SETTING_BYTES_MAX
+                    && fs::read(path).is_ok_and(|it| hex::encode(Md5::digest(it)) == *original)
+            }
+            Manager::Rpm | Manager::Unknown => metadata.mtime().to_string() == *original,
+        })
+    }
+}
+
+impl Manager {
+    pub(crate) fn settings(self) -> Result<Settings> {
+        let text = match self {
+            Manager::Dpkg => run(&mut command(
+                "dpkg-query",
+                &["--show", "--showformat=${Conffiles}\n"],
+            ))?,
+            Manager::Rpm => run(&mut command(
+                "rpm",
+                &["-qa", "--qf", "[%{FILENAMES} %{FILEMTIMES}\n]"],
+            ))?,
+            Manager::Unknown => String::new(),
+        };
+        let entries = text
+            .lines()
+            .filter_map(|it| it.trim().trim_end_matches(" obsolete").rsplit_once(' '));
+        let entries = entries.filter(|it| it.0.starts_with("/etc/"));
+        Ok(Settings(
+            self,
+            entries
+                .map(|(path, mark)| (path.into(), mark.to_owned()))
+                .collect(),
+        ))
+    }
+}
