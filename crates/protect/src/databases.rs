@@ -73,6 +73,29 @@ pub(crate) fn of(process: &Process) -> Option<&'static Database> {
         .find(|it| it.programs.contains(&process.name.as_str()))
 }
 
+/// Whether a configuration file or command line lets a database acknowledge a commit that it has written but not synced.
+pub(crate) fn skips_syncs(text: &str) -> bool {
+    text.lines().any(|line| {
+        let line = line
+            .split('#')
+            .next()
+            .unwrap_or_default()
+            .to_lowercase()
+            .replace('-', "_");
+        let words = Vec::from_iter(
+            line.split(|it: char| it.is_whitespace() || "='\"".contains(it))
+                .filter(|it| !it.is_empty()),
+        );
+        words.windows(2).any(|it| {
+            match it[0].trim_start_matches('_').trim_start_matches("loose_") {
+                "innodb_flush_log_at_trx_commit" => ["0", "2"].contains(&it[1]),
+                "fsync" | "synchronous_commit" => ["off", "false", "no", "0"].contains(&it[1]),
+                _ => false,
+            }
+        })
+    })
+}
+
 /// Whether `directory` belongs to a known database, and has more than its installation creates.
 pub(crate) fn has_user_data(directory: &Path) -> bool {
     let below = |pattern| expand(directory, pattern).into_iter();
@@ -288,6 +311,24 @@ impl FindExisting {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_that_skip_the_sync_of_a_commit_are_recognized() {
+        for text in [
+            "innodb_flush_log_at_trx_commit = 2",
+            "mysqld --innodb-flush-log-at-trx-commit=0",
+            "fsync = 'off' # fast",
+        ] {
+            assert!(skips_syncs(text), "{text}");
+        }
+        for text in [
+            "innodb_flush_log_at_trx_commit=1",
+            "#fsync = off",
+            "synchronous_commit = local",
+        ] {
+            assert!(!skips_syncs(text), "{text}");
+        }
+    }
 
     #[test]
     fn a_fresh_installation_is_not_in_use() {

@@ -64,8 +64,16 @@ pub(super) fn find(subject: &Subject<'_>, hints: &Hints, found: &mut Application
             "repeat the command with --dir DIRECTORY, or with --no-data if the application keeps none",
         ));
     }
-    found.is_write_behind =
-        !synced.is_empty() && found.replicated.keys().all(|it| synced.contains(it));
+    // `ALTER SYSTEM` stores its settings with the data.
+    let is_altered = |it: &PathBuf| {
+        databases::skips_syncs(
+            &fs::read_to_string(it.join("postgresql.auto.conf")).unwrap_or_default(),
+        )
+    };
+    found.is_write_behind = !synced.is_empty()
+        && !hints.skips_syncs
+        && !synced.iter().any(is_altered)
+        && found.replicated.keys().all(|it| synced.contains(it));
     let local = Vec::from_iter(found.local.keys().cloned());
     found.local.retain(|path, _| {
         !tree::is_below(path, found.replicated.keys())

@@ -12,7 +12,7 @@ use crate::error::{Context as _, Error, Result};
 use crate::files::Snapshot;
 use crate::packages::Manager;
 use crate::tree::real;
-use crate::{paths, tree};
+use crate::{databases, paths, tree};
 
 const COMMANDS: [&str; 5] = [
     "ExecStartPre",
@@ -36,6 +36,8 @@ pub(super) struct Hints {
     pub(super) mentioned: BTreeSet<PathBuf>,
     /// In the packages of the units.
     pub(super) packaged: Vec<PathBuf>,
+    /// See [`databases::skips_syncs`].
+    pub(super) skips_syncs: bool,
 }
 
 fn add(places: &mut Places, path: impl AsRef<Path>, why: &str) {
@@ -62,6 +64,7 @@ pub(super) fn find(subject: &Subject<'_>, found: &mut Application) -> Result<Hin
     let mut hints = Hints::default();
     for process in &subject.processes {
         let current = process.link("cwd").unwrap_or_default();
+        hints.skips_syncs |= databases::skips_syncs(&process.arguments().join(" "));
         for argument in process.arguments() {
             hints.mentioned.extend(paths_in(&argument));
             hints.mentioned.extend(
@@ -232,6 +235,10 @@ fn follow_references(subject: &Subject<'_>, hints: &mut Hints, places: &mut Plac
         hints
             .mentioned
             .extend(files.mentions().into_iter().map(|it| it.0));
+        hints.skips_syncs |= files
+            .files
+            .values()
+            .any(|it| databases::skips_syncs(&String::from_utf8_lossy(&it.bytes())));
         for (path, by) in files.references(&subject.accounts)? {
             add(places, path, &format!("named in {}", by.display()));
         }
