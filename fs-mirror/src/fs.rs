@@ -23,7 +23,6 @@ mod dir_stream;
 mod dir_write;
 mod entries;
 mod expecting;
-pub(crate) mod file_handle;
 mod fresh_names;
 mod gathered;
 mod group_flush;

@@ -1,21 +1,18 @@
 //! Stands in for the cover while the daemon itself has removed it: fanotify shows whether anything in the copy has changed meanwhile.
-#![expect(
-    unsafe_code,
-    reason = "rustix lacks fanotify(7), and unshare(2) has no safe form"
-)]
+#![expect(unsafe_code, reason = "unshare(2) has no safe form")]
 
 use std::collections::HashSet;
 use std::io;
-use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd};
+use std::os::fd::{AsRawFd as _, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
+use fanotify::{FileHandle, Group};
 use rustix::fs::{Mode, OFlags, openat};
 use rustix::io::Errno;
 use rustix::mount::{MountPropagationFlags, mount_change};
 use rustix::thread::UnshareFlags;
 
 use super::mount_table;
-use crate::fs::file_handle::FileHandle;
 
 /// A write through a mapping shows only as `FAN_CLOSE_WRITE`.
 const CHANGES: u64 = libc::FAN_MODIFY
@@ -25,16 +22,13 @@ const CHANGES: u64 = libc::FAN_MODIFY
     | libc::FAN_DELETE
     | libc::FAN_MOVE
     | libc::FAN_ONDIR;
-/// Where the `struct file_handle` begins in an event.
-const HANDLE_OFFSET: usize =
-    size_of::<libc::fanotify_event_metadata>() + size_of::<libc::fanotify_event_info_fid>();
 /// Enough to empty the kernel's queue. Others may keep filling it.
 const READS_MAX: usize = 64;
 
 /// Watches the whole file system, because fanotify cannot watch a subtree. An overflow of its queue counts as a change.
 #[derive(Debug)]
 pub(crate) struct ChangeWatch {
-    events: OwnedFd,
+    events: Group,
     /// The id of the cover that was on when the watch began; `None` after a change.
     cover: Option<u32>,
 }
@@ -42,27 +36,8 @@ pub(crate) struct ChangeWatch {
 impl ChangeWatch {
     /// Call it while `directory` is still covered. `root` is the real directory.
     pub(crate) fn start(directory: &Path, root: BorrowedFd<'_>) -> io::Result<ChangeWatch> {
-        let flags = libc::FAN_CLOEXEC | libc::FAN_NONBLOCK | libc::FAN_REPORT_DIR_FID;
-        // SAFETY: takes two integers.
-        let events = match unsafe { libc::fanotify_init(flags, libc::O_RDONLY as _) } {
-            ..0 => return Err(io::Error::last_os_error()),
-            // SAFETY: nothing else owns the new descriptor.
-            events => unsafe { OwnedFd::from_raw_fd(events) },
-        };
-        let flags = libc::FAN_MARK_ADD | libc::FAN_MARK_FILESYSTEM;
-        // SAFETY: both descriptors are open, and the path is a C string.
-        if unsafe {
-            libc::fanotify_mark(
-                events.as_raw_fd(),
-                flags,
-                CHANGES,
-                root.as_raw_fd(),
-                c".".as_ptr(),
-            )
-        } < 0
-        {
-            return Err(io::Error::last_os_error());
-        }
+        let events = Group::new(false)?;
+        events.watch_file_system(root, CHANGES)?;
         Ok(ChangeWatch {
             events,
             cover: mount_table::cover_id(directory),
@@ -106,7 +81,6 @@ impl ChangeWatch {
         let root = openat(root, c".", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?;
         let top = path_of(&root)?;
         for handle in self.changed_directories()? {
-            let handle = FileHandle::parse(&handle).ok_or(io::ErrorKind::InvalidData)?;
             match handle.open(&root, OFlags::PATH) {
                 Ok(directory) if path_of(&directory)?.starts_with(&top) => return Ok(true),
                 // The parent of a removed directory has its own event.
@@ -117,25 +91,15 @@ impl ChangeWatch {
         Ok(false)
     }
 
-    fn changed_directories(&self) -> io::Result<HashSet<Vec<u8>>> {
+    fn changed_directories(&self) -> io::Result<HashSet<FileHandle>> {
         let (mut handles, mut buffer) = (HashSet::new(), vec![0; 64 << 10]);
         for _ in 0..READS_MAX {
-            let mut events = match rustix::io::read(&self.events, &mut buffer[..]) {
-                Err(Errno::AGAIN) => return Ok(handles),
-                length => &buffer[..length?],
-            };
-            while let Some(length) = events
-                .first_chunk()
-                .map(|it| u32::from_ne_bytes(*it) as usize)
-            {
-                // The event that reports an overflow has no handle.
-                handles.insert(
-                    events
-                        .get(HANDLE_OFFSET..length)
-                        .ok_or(Errno::OVERFLOW)?
-                        .to_vec(),
-                );
-                events = &events[length..];
+            let events = self.events.read(&mut buffer)?;
+            if events.is_empty() {
+                return Ok(handles);
+            }
+            for event in events {
+                handles.insert(event.directory().ok_or(Errno::OVERFLOW)?);
             }
         }
         Err(Errno::OVERFLOW.into())

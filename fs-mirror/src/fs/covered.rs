@@ -6,11 +6,11 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
+use fanotify::FileHandle;
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat, openat2};
 use rustix::mount::{OpenTreeFlags, open_tree};
 
 use crate::copy::{Border, inner_mounts};
-use crate::fs::file_handle::FileHandle;
 use crate::fs::inodes::Inode;
 use crate::fs::shipping::Completion;
 use crate::fs::{Errno, Fs};

@@ -18,13 +18,13 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Weak};
 
+use fanotify::FileHandle;
 use parking_lot::Mutex;
 use rustix::fs::{CWD, FileType, Mode, OFlags, fstat, openat, readlinkat};
 use rustix::process::{Resource, getrlimit};
 
 use crate::copy::errno::Errno;
 use crate::copy::proc_path::ProcPath;
-use crate::fs::file_handle::FileHandle;
 
 /// Objects looked at, at most, to make room for one. The next caller goes on from there.
 const LOOKED_AT_MAX: usize = 256;

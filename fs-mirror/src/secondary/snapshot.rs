@@ -12,6 +12,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use fanotify::FileHandle;
 use rustix::fs::{
     self, AtFlags, CWD, Dir, FallocateFlags, FileType, Mode, OFlags, ResolveFlags, SeekFrom, Stat,
 };
@@ -24,7 +25,6 @@ use crate::copy::aside::tree::{copy_attributes, create_directory, remove_default
 use crate::copy::journaling::IsOver;
 use crate::copy::mount_table;
 use crate::copy::proc_path::ProcPath;
-use crate::fs::file_handle::FileHandle;
 
 /// Each object takes about 150 bytes of memory.
 const OBJECTS_MAX: usize = 5_000_000;

@@ -7,9 +7,10 @@ use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
 
+use fanotify::FileHandle;
+
 use super::object::Object;
 use super::tree::ObjectTree;
-use crate::fs::file_handle::FileHandle;
 use crate::stream::change::Change;
 
 /// Tracking is lost when a pass falls behind by more changes than this.

@@ -8,8 +8,7 @@ use std::os::fd::{AsFd, AsRawFd as _, FromRawFd as _, OwnedFd};
 use std::time::Duration;
 
 use rustix::fs::OFlags;
-
-use crate::copy::errno::Errno;
+use rustix::io::Errno;
 
 /// Longest handle the kernel makes (`MAX_HANDLE_SZ`).
 const HANDLE_BYTES_MAX: usize = 128;
@@ -19,7 +18,7 @@ const CREATION_WAITS_MAX: u32 = 1000;
 
 /// The name of one object in its file system; no other object ever gets the same.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct FileHandle {
+pub struct FileHandle {
     kind: libc::c_int,
     bytes: Box<[u8]>,
 }
@@ -37,7 +36,7 @@ impl FileHandle {
     ///
     /// # Errors
     /// EOPNOTSUPP: the file system has no handles.
-    pub(crate) fn of(file: impl AsFd) -> Result<FileHandle, Errno> {
+    pub fn of(file: impl AsFd) -> Result<FileHandle, Errno> {
         let mut raw = Raw {
             length: HANDLE_BYTES_MAX as libc::c_uint,
             kind: 0,
@@ -83,7 +82,7 @@ impl FileHandle {
     ///
     /// # Errors
     /// ESTALE: the object is gone. EPERM: the process lacks CAP_DAC_READ_SEARCH.
-    pub(crate) fn open(&self, mount: impl AsFd, flags: OFlags) -> Result<OwnedFd, Errno> {
+    pub fn open(&self, mount: impl AsFd, flags: OFlags) -> Result<OwnedFd, Errno> {
         // ext4 also returns ENOMEM while a new file that reuses the inode number of a removed object is being created.
         for _ in 0..CREATION_WAITS_MAX {
             match self.open_once(&mount, flags) {
