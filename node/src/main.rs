@@ -59,6 +59,9 @@ struct Arguments {
     /// Run one task for the daemon, from standard input to standard output.
     #[arg(long, hide = true)]
     task: bool,
+    /// Watch the files of applications for the daemon, until standard input is closed.
+    #[arg(long, hide = true)]
+    watch: bool,
     /// Write the man page into this directory and exit, for a package.
     #[arg(long, value_name = "DIR", hide = true)]
     manual: Option<PathBuf>,
@@ -81,6 +84,10 @@ fn main() -> anyhow::Result<()> {
     if let Some(directory) = &arguments.manual {
         return clap_mangen::generate_to(Arguments::command(), directory)
             .context("write the man page");
+    }
+    if arguments.watch {
+        die_on_panic();
+        return Ok(watcher::serve()?);
     }
     if arguments.task {
         let request = std::io::read_to_string(std::io::stdin())?;

@@ -151,6 +151,8 @@ impl Application {
             required,
             accounts,
             packages,
+            follows,
+            has_logins,
         } = &self.matching;
         let matching = [
             paths("file path", files),
@@ -158,6 +160,7 @@ impl Application {
             paths("require path", required),
             elements("account name", accounts),
             elements("package name", packages),
+            Vec::from_iter(has_logins.then(|| "<logins/>".to_owned())),
         ];
         let cache = if self.is_write_behind {
             r#" cache="writebehind""#
@@ -172,7 +175,11 @@ impl Application {
                 self.replicated.keys().map(directory_line),
             ),
             section("systemd", "", elements("unit name", &self.units)),
-            section("match", "", matching.concat()),
+            section(
+                "match",
+                if *follows { r#" follow="on""# } else { "" },
+                matching.concat(),
+            ),
             section(
                 "check",
                 "",

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::accounts::{Accounts, Kind, Names};
 use crate::error::{Context as _, Error, Result};
 use crate::{guard, paths, tree};
+pub(crate) use references::GENERATED;
 pub use update::Update;
 
 const BYTES_MAX: u64 = 8 << 20;
@@ -110,7 +111,7 @@ impl Entry {
 }
 
 /// Leftovers of editors, package managers and interpreters.
-fn is_clutter(path: &Path) -> bool {
+pub(crate) fn is_clutter(path: &Path) -> bool {
     let name = tree::name(path);
     [guard::FILE_NAME, "__pycache__", ".git"].contains(&name)
         || ["~", ".swp", ".rpmnew", ".rpmsave", ".pid", ".log"]

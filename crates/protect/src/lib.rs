@@ -5,6 +5,7 @@
 
 pub mod accounts;
 pub mod application;
+pub mod coverage;
 pub mod databases;
 pub mod discovery;
 mod error;

@@ -19,13 +19,15 @@ pub fn is_data(path: &Path, mirrored: &[PathBuf]) -> bool {
     if !path.is_absolute() || is_system || mirrored.iter().any(|top| path.starts_with(top)) {
         return false;
     }
-    // The parents of a replicated directory hold data, whatever their names.
+    !is_expendable(&beyond(path, mirrored))
+}
+
+/// `path` without the parents of a replicated directory, which hold data whatever their names.
+pub(crate) fn beyond(path: &Path, mirrored: &[PathBuf]) -> PathBuf {
     let shared = mirrored
         .iter()
         .map(|top| top.iter().zip(path).take_while(|(a, b)| a == b).count());
-    !is_expendable(&PathBuf::from_iter(
-        path.iter().skip(shared.max().unwrap_or(0)),
-    ))
+    path.iter().skip(shared.max().unwrap_or(0)).collect()
 }
 
 /// Whether the name of `path` marks it as a log, a cache or a temporary file.
@@ -43,6 +45,14 @@ pub fn is_local_disk(kind: &str) -> bool {
         "ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "overlay",
     ]
     .contains(&kind)
+}
+
+/// Whether `path` crosses only local disks.
+pub fn is_on_local_disk(path: &Path, mounts: &[mountinfo::Mount]) -> bool {
+    let mut crossed = mounts
+        .iter()
+        .filter(|it| path.starts_with(&it.point) && it.point != Path::new("/"));
+    crossed.all(|it| is_local_disk(&it.kind))
 }
 
 /// Where a link in `directory` leads, without following further links.

@@ -15,6 +15,7 @@ pub mod scripts;
 mod spawn;
 pub mod usage;
 pub mod watchdog;
+pub(crate) mod watcher;
 
 #[cfg(test)]
 mod test_network;

@@ -23,7 +23,7 @@ const SERVER_PATHS: &str = "/boot /dev /proc /run /sys /var/lib/sidekick /etc/si
 pub struct Matching {
     /// Files and directories that are compared, and copied on request.
     pub files: BTreeSet<PathBuf>,
-    /// Paths below those that are left out.
+    /// Paths that stay on each server, also below those.
     pub ignored: BTreeSet<PathBuf>,
     /// Paths that only have to exist.
     pub required: BTreeSet<PathBuf>,
@@ -31,6 +31,12 @@ pub struct Matching {
     pub accounts: BTreeSet<String>,
     /// Packages that must be installed.
     pub packages: BTreeSet<String>,
+    /// Changes of the files are copied to the standby automatically.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub follows: bool,
+    /// The logins of people are copied too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_logins: bool,
 }
 
 impl Matching {
@@ -49,15 +55,26 @@ impl Matching {
     }
 
     pub(super) fn read(element: &Element, reading: &Reading) -> Result<Matching, ConfigError> {
-        reading.attributes(element, &[])?;
+        reading.attributes(element, &["follow"])?;
         reading.children(
             element,
-            &["file", "ignore", "require", "account", "package"],
+            &["file", "ignore", "require", "account", "package", "logins"],
             &[],
         )?;
-        let mut found = Matching::default();
+        let mut found = Matching {
+            follows: reading
+                .value(element, "follow")?
+                .map_or(Ok(false), |it| it.on_off())?,
+            ..Matching::default()
+        };
         for (count, child) in element.children.iter().enumerate() {
             let kind = child.name.as_str();
+            if kind == "logins" {
+                reading.attributes(child, &[])?;
+                reading.childless(child)?;
+                found.has_logins = true;
+                continue;
+            }
             let attribute = if matches!(kind, "account" | "package") {
                 "name"
             } else {
@@ -67,7 +84,7 @@ impl Matching {
             reading.childless(child)?;
             let value = reading.needed(child, attribute)?;
             match kind {
-                _ if count == ENTRIES_MAX => {
+                _ if count >= ENTRIES_MAX => {
                     return Err(value.wrong(format!("at most {ENTRIES_MAX} entries in <match>")));
                 }
                 "file" if !Matching::may_copy(&path(&value)?) => {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use api::alerts::{Kind, fill};
 use api::console::v1::EvidenceView;
 use api::health::{Condition, State};
-use api::peer::v1::{ModuleProbes, ProbeOutcome, ProbeResult};
+use api::peer::v1::{ModuleProbes, ProbeOutcome, ProbeResult, ServiceProbes};
 use consensus::state::{MirrorRecord, Outline, ServerId, THIRD_VOTER, Wanted};
 
 use super::readiness::{acceptances, listed, offer_acceptance};
@@ -199,7 +199,7 @@ impl<'a> Assessment<'a> {
                 "the application does not respond",
             );
         }
-        self.add(primary, service.files.as_ref(), Kind::DataOutside, primary);
+        self.coverage(primary, &service);
         if service.is_redis_in_memory {
             self.raise(Kind::DataInMemory, Some(primary), &[]);
         }
@@ -225,6 +225,22 @@ impl<'a> Assessment<'a> {
             if self.probes(primary).is_some_and(|it| it.is_secondary_slow) {
                 self.raise(Kind::ReplicationSlow, Some(standby), &[]);
             }
+        }
+    }
+
+    fn coverage(&mut self, primary: ServerId, service: &ServiceProbes) {
+        let (module, before) = (&self.record.name, self.found.troubles.len());
+        self.add(primary, service.files.as_ref(), Kind::DataOutside, primary);
+        if let Some(raised) = self
+            .found
+            .troubles
+            .get_mut(before)
+            .filter(|_| !service.additions.is_empty())
+        {
+            raised.trouble.next_command = format!(
+                "skcli module add {module} {}    # or with --local, if a failover may lose it",
+                service.additions.join(" ")
+            );
         }
     }
 

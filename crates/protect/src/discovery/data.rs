@@ -14,11 +14,10 @@ use super::settings::Hints;
 use super::{Subject, is_shared};
 use crate::accounts::{Accounts, Kind};
 use crate::application::Application;
+use crate::coverage::is_volatile;
 use crate::error::{Context as _, Error, Result};
 use crate::{databases, paths, tree};
 
-/// Nothing in these outlasts a boot.
-const VOLATILE: [&str; 6] = ["/dev", "/proc", "/sys", "/run", "/tmp", "/var/tmp"];
 const EXPENDABLE: &str = "log, cache or temporary file, by its name";
 
 struct Search<'a> {
@@ -100,7 +99,7 @@ pub(super) fn find(subject: &Subject<'_>, hints: &Hints, found: &mut Application
 impl Search<'_> {
     fn is_decided(&self, path: &Path) -> bool {
         tree::is_below(path, self.found.replicated.keys().chain(&self.excluded))
-            || VOLATILE.iter().any(|it| path.starts_with(it))
+            || is_volatile(path)
     }
 
     fn insert(&mut self, directory: PathBuf, why: &str) {
@@ -130,10 +129,7 @@ impl Search<'_> {
 
     fn add_named(&mut self, path: &Path) -> Result<()> {
         let directory = path.canonicalize().at("read", path)?;
-        if is_of_server(&directory)
-            || !directory.is_dir()
-            || VOLATILE.iter().any(|it| directory.starts_with(it))
-        {
+        if is_of_server(&directory) || !directory.is_dir() || is_volatile(&directory) {
             let why = format!(
                 "{} is not a directory, or the server itself needs it; a replicated directory is read-only on the standby",
                 path.display()

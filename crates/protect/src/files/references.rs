@@ -14,7 +14,7 @@ use crate::packages::Manager;
 use crate::{Result, tree};
 
 /// Each server generates these for itself.
-const GENERATED: [&str; 4] = [
+pub(crate) const GENERATED: [&str; 4] = [
     "ca-certificates.crt",
     "ca-bundle.crt",
     "ssl-cert-snakeoil.pem",

@@ -4,6 +4,7 @@
 //! keeps the results that must outlast this server. No agent waits for any of this.
 
 mod changes;
+mod outside;
 mod primary;
 pub(in crate::services) mod records;
 mod served;
@@ -19,7 +20,7 @@ use consensus::state::{ModuleName, Outline};
 use module::{Probe, When};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::checked::AGE_MAX;
 use crate::agent::Report;
@@ -29,6 +30,7 @@ use crate::member::Member;
 use crate::modules::probe_table::Run;
 use crate::services::module::control::drill;
 use crate::shell::open_files::footprint::Scope;
+use crate::shell::watcher;
 
 /// How long a check waits for new probes.
 const RENEW_MAX: Duration = Duration::from_secs(15);
@@ -40,6 +42,8 @@ pub(in crate::services) struct Subject {
     pub(in crate::services) member: Arc<Member>,
     pub(in crate::services) module: ModuleName,
     reports: watch::Receiver<Option<Report>>,
+    /// Before its installation, the same units may have run another instance here.
+    known_since: Instant,
 }
 
 impl Subject {
@@ -56,6 +60,10 @@ impl Subject {
 }
 
 pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
+    // The plan of `protect` uses what the services have done since now.
+    if systemd::Systemd::of(daemon.paths.root()).is_booted() {
+        tokio::spawn(watcher::start());
+    }
     let member = daemon.until_member().await;
     let mut applied = member.consensus.watch();
     // Dropping a set aborts its tasks.
@@ -76,8 +84,10 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
                     member: Arc::clone(&member),
                     module: record.name.clone(),
                     reports,
+                    known_since: Instant::now(),
                 };
                 let mut running = JoinSet::new();
+                running.spawn(watcher::start());
                 running.spawn(changes::forward(subject.clone(), changes));
                 running.spawn(primary::keep_probed(subject.clone()));
                 running.spawn(drill::keep_scheduled(subject.clone()));
@@ -220,6 +230,11 @@ fn scope_of(member: &Member, module: &ModuleName, report: &Report) -> Scope {
             .iter()
             .flat_map(|it| it.rfs.directories.clone())
             .collect(),
-        local: member.paths.state(),
+        local: report
+            .configuration
+            .iter()
+            .flat_map(|it| it.matching.ignored.clone())
+            .chain([member.paths.state()])
+            .collect(),
     }
 }

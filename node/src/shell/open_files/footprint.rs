@@ -13,7 +13,7 @@ use std::{fs, io};
 use host_net::SocketTable;
 use mountinfo::Mount;
 use parking_lot::Mutex;
-use protect::paths::{is_data, is_local_disk};
+use protect::paths::{is_data, is_local_disk, is_on_local_disk};
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
 use super::{about, plugins};
@@ -34,8 +34,8 @@ pub(crate) struct Scope {
     pub(crate) root: PathBuf,
     pub(crate) units: Vec<String>,
     pub(crate) mirrored: Vec<PathBuf>,
-    /// Files below this directory are local by design.
-    pub(crate) local: PathBuf,
+    /// Files below these paths are local by design.
+    pub(crate) local: Vec<PathBuf>,
 }
 
 #[derive(Clone, Default)]
@@ -170,6 +170,34 @@ impl Scope {
         Ok(footprint)
     }
 
+    /// The names by which the watcher knows its processes. Blocks.
+    pub(crate) fn owners(&self) -> io::Result<Vec<String>> {
+        let daemon = Cgroup::of_root(&self.root).map_err(io::Error::other)?;
+        let scripts = format!(
+            "{}/{}",
+            daemon.path().file_name().unwrap_or_default().display(),
+            self.module
+        );
+        let mut owners = protect::guard::Guard::new(&self.root, &self.module).units();
+        owners.extend(
+            self.units
+                .iter()
+                .filter_map(|it| module::unit_name(it))
+                .chain([scripts]),
+        );
+        Ok(owners)
+    }
+
+    /// The paths whose files are local by design, or in a replicated image. Blocks.
+    pub(crate) fn exempt(&self) -> Vec<PathBuf> {
+        let mounts = mountinfo::read("self").unwrap_or_default().into_iter();
+        mounts
+            .filter(|it| is_local_disk(&it.kind) && self.has_image(it))
+            .map(|it| it.point)
+            .chain(self.local.clone())
+            .collect()
+    }
+
     /// A container belongs to the module if it can write to the mirror, or has a volume of the Compose project of that name.
     fn owns(&self, machine: &Machine, mounts: &[Mount]) -> bool {
         let mirrors = machine
@@ -206,7 +234,7 @@ impl Scope {
             let is_candidate = outside.len() < PLACES_MAX
                 && !self.mirrored.is_empty()
                 && is_data(&path, &self.mirrored)
-                && !path.starts_with(&self.local)
+                && !self.local.iter().any(|it| path.starts_with(it))
                 && !output.contains(&path);
             if is_candidate && let Some(id) = mount_if_writable(process, descriptor) {
                 let mounts = mounts.get_or_insert_with(|| {
@@ -268,13 +296,6 @@ pub(crate) fn exists_locally(path: &Path, mounts: &[Mount]) -> bool {
         )
         .err()
             != Some(rustix::io::Errno::NOENT)
-}
-
-pub(super) fn is_on_local_disk(path: &Path, mounts: &[Mount]) -> bool {
-    let mut crossed = mounts
-        .iter()
-        .filter(|it| path.starts_with(&it.point) && it.point != Path::new("/"));
-    crossed.all(|it| is_local_disk(&it.kind))
 }
 
 /// Docker and Podman keep a volume in `volumes/NAME/_data`.

@@ -4,8 +4,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use protect::paths::is_on_local_disk;
+
 use super::about;
-use super::footprint::{exists_locally, is_on_local_disk};
+use super::footprint::exists_locally;
 
 /// The first processes are usually those that load plugins at their start.
 const PROCESSES_MAX: usize = 8;

@@ -276,7 +276,8 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
         Works,
         &[("name", "shop.service", Works), ("check", "off", Works)],
     ),
-    ("service/match", Works, &[]),
+    ("service/match", Works, &[("follow", "on", Works)]),
+    ("service/match/logins", Works, &[]),
     ("service/match/file", Works, &[("path", "/etc/shop", Works)]),
     (
         "service/match/ignore",

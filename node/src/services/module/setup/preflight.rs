@@ -108,8 +108,17 @@ pub(super) fn needed_features(package: &Package) -> Vec<(Feature, String, &'stat
             "it can replicate a volume that is mounted elsewhere",
         )
     });
+    let matching = &configuration.matching;
+    let following = (matching.follows || matching.has_logins).then(|| {
+        (
+            Feature::Following,
+            "follow and <logins> of <match>".to_owned(),
+            "without them, `skcli module match` copies the settings",
+        )
+    });
     units
         .into_iter()
+        .chain(following)
         .chain(nested)
         .chain(host)
         .chain(word)

@@ -11,10 +11,11 @@ use api::peer::v1::{
 };
 use fs_mirror::tick::until_tick;
 use module::Configuration;
+use protect::coverage::Coverage;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::served::{self, Served};
-use super::{Subject, application_result, run_of, scope_of, standby, unknown};
+use super::{Subject, application_result, outside, run_of, scope_of, standby, unknown};
 use crate::agent::Report;
 use crate::core::troubles::probes::application::endpoints;
 use crate::core::troubles::probes::network::{self, PORTS_MAX};
@@ -50,6 +51,8 @@ struct Prober {
     lans: HashMap<String, LanContact>,
     /// The ports on which clients can connect.
     ports: Vec<u32>,
+    /// `last` without the results of `observe`.
+    probed: ServiceProbes,
     last: ServiceProbes,
     /// What the checkers last said. A change makes the other probes due.
     application: Option<ProbeOutcome>,
@@ -67,6 +70,9 @@ pub(super) async fn keep_probed(mut subject: Subject) {
             prober.take_if(|it| Some(it.run.started_unix_ms) != run.map(|run| run.started_unix_ms));
         if let Some(run) = run {
             let prober = prober.get_or_insert_with(|| Prober::new(run));
+            if prober.run.package != run.package {
+                prober.outside.clear();
+            }
             let is_urgent = std::mem::replace(&mut prober.run, run) != run || round != entry.round;
             let outcome = application_result(&report).map(|it| it.outcome());
             let has_changed = std::mem::replace(&mut prober.application, outcome) != outcome;
@@ -116,6 +122,7 @@ impl Prober {
             outside: BTreeSet::new(),
             lans: HashMap::new(),
             ports: Vec::new(),
+            probed: ServiceProbes::default(),
             last: ServiceProbes::default(),
             application: None,
         }
@@ -140,7 +147,7 @@ impl Prober {
             results
                 .filter(|it| it.outcome() == Failed)
                 .for_each(|it| it.set_outcome(Pending));
-        } else if found != self.last && (has(&found, Failed) || has(&found, Unknown)) {
+        } else if found != self.probed && (has(&found, Failed) || has(&found, Unknown)) {
             sleep(CONFIRM_AFTER).await;
             found = self.probe(subject, report, known, true).await;
         }
@@ -184,6 +191,8 @@ impl Prober {
         {
             served.record.lost_ports = Some(lost.detail.clone());
         }
+        self.probed = found.clone();
+        self.observe(subject, report, served, &mut found).await;
         self.last = found;
     }
 
@@ -245,12 +254,12 @@ impl Prober {
         ServiceProbes {
             clients: Some(clients),
             listening: Some(listening),
-            files: Some(self.files(configuration)),
             standby_ports: Some(standby_ports),
             is_cut_off,
             missing_plugins: reply.missing_plugins,
             running_units: reply.running_units,
             is_redis_in_memory: self.footprint.is_redis_in_memory,
+            ..ServiceProbes::default()
         }
     }
 
@@ -278,16 +287,44 @@ impl Prober {
         Ok(())
     }
 
-    fn files(&self, configuration: &Configuration) -> ProbeResult {
-        if configuration.rfs.directories.is_empty() {
-            NotChecked.with("nothing is replicated")
-        } else if !self.outside.is_empty() {
-            Failed.with(Vec::from_iter(self.outside.iter().cloned()).join(", "))
-        } else if self.footprint.has_processes {
-            Confirmed.with("no open file and no link points to data outside the mirror")
-        } else {
-            NotChecked.with("no process of the application is known")
+    /// Adds the results that rest on the watcher.
+    async fn observe(
+        &mut self,
+        subject: &Subject,
+        report: &Report,
+        served: &mut Served,
+        found: &mut ServiceProbes,
+    ) {
+        let Some(configuration) = report
+            .configuration
+            .as_ref()
+            .filter(|_| found.files.is_none())
+        else {
+            return;
+        };
+        let (scope, coverage) = (
+            scope_of(&subject.member, &subject.module, report),
+            Coverage::of(configuration),
+        );
+        let (running_for, written) = (self.began.elapsed(), &mut served.record.written_outside);
+        let activity =
+            outside::watch(scope, &coverage, written, subject.known_since.elapsed()).await;
+        if let Ok(activity) = &activity {
+            *written = activity
+                .written
+                .iter()
+                .map(|it| it.display().to_string())
+                .collect();
         }
+        let evidence = outside::Evidence {
+            coverage: &coverage,
+            activity: &activity,
+            open: &self.outside,
+            has_processes: self.footprint.has_processes,
+            running_for,
+        };
+        let (files, additions) = evidence.judge();
+        (found.files, found.additions) = (Some(files), additions);
     }
 
     fn request(

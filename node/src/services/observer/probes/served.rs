@@ -41,6 +41,7 @@ impl Served {
             package_hash: package.to_string(),
             ports,
             lost_ports: None,
+            written_outside: std::mem::take(&mut self.record.written_outside),
         };
     }
 
@@ -91,7 +92,7 @@ mod tests {
                 at_unix_ms: 7,
                 package_hash: "ab".into(),
                 ports: vec![80],
-                lost_ports: None
+                ..ServedRecord::default()
             }
         );
         let package = PackageHash([1; 32]);

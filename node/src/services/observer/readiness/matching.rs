@@ -6,6 +6,7 @@ use api::peer::v1::{ModuleSurvey, Owner};
 use consensus::state::ModuleName;
 use module::{Configuration, Matching};
 use protect::accounts::Kind;
+use protect::coverage::Coverage;
 use protect::inventory::Survey;
 
 use crate::member::Member;
@@ -16,21 +17,8 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 /// `<match>` with the local unit files, and without the replicated directories; `None` if the module has neither that nor units.
 pub(in crate::services) fn of(configuration: &Configuration) -> Option<Matching> {
-    let mut matching = Some(configuration.matching.clone())
-        .filter(|it| !it.is_empty() || !configuration.units.is_empty())?;
-    matching
-        .ignored
-        .extend(configuration.rfs.directories.iter().cloned());
-    for unit in &configuration.units.names {
-        // With the service of the same name, which a timer or socket starts.
-        let file = std::path::Path::new("/etc/systemd/system").join(unit);
-        matching.files.extend([
-            file.with_extension("service"),
-            file.with_extension("service.d"),
-            file,
-        ]);
-    }
-    Some(matching)
+    (!configuration.matching.is_empty() || !configuration.units.is_empty())
+        .then(|| Coverage::of(configuration).matching)
 }
 
 pub(super) async fn add_to(

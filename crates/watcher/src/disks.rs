@@ -1,0 +1,213 @@
+//! Marks the local file systems and `/etc`, and turns the handles of events into paths. It keeps no descriptor, which would block an unmount.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use fanotify::FileHandle;
+use mountinfo::Mount;
+use protect::coverage::{is_of_server, is_transient};
+use protect::paths::{is_local_disk, is_on_local_disk};
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+
+use crate::State;
+use crate::table::{Access, Pending};
+
+/// `FAN_MODIFY` would cost an event for each write. The daemon finds the files that stay open in `/proc`.
+const WRITES: u64 = libc::FAN_CLOSE_WRITE | libc::FAN_CREATE | libc::FAN_MOVED_TO;
+pub(crate) const SETTING_CHANGES: u64 =
+    WRITES | libc::FAN_DELETE | libc::FAN_MOVED_FROM | libc::FAN_ATTRIB;
+/// Repeated accesses within this time cost one lookup.
+const BATCH: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(crate) struct Disks {
+    mounts: Vec<Mount>,
+    /// By mount: the id of its file system, or why that cannot be watched.
+    marked: BTreeMap<u64, io::Result<u64>>,
+    settings_failure: Option<io::Error>,
+}
+
+pub(crate) fn run(state: &State) -> io::Result<Infallible> {
+    loop {
+        state.disks.lock().update(state)?;
+        let mut table = state.table.lock();
+        state.has_work.wait_while(&mut table, |it| !it.has_work());
+        state
+            .has_work
+            .wait_while_for(&mut table, |it| !it.is_filling(), BATCH);
+    }
+}
+
+impl Disks {
+    /// Does the work that the reader has queued.
+    pub(crate) fn update(&mut self, state: &State) -> io::Result<()> {
+        if std::mem::take(&mut state.table.lock().has_new_mounts) {
+            self.mark_mounts(state)?;
+        }
+        if std::mem::take(&mut state.table.lock().has_new_directories) {
+            self.settings_failure = self.mark_settings(state).err();
+        }
+        let pending = state.table.lock().take_pending();
+        self.resolve(state, pending);
+        Ok(())
+    }
+
+    pub(crate) fn unwatched(&self) -> Option<String> {
+        let mut failures = self
+            .mounts
+            .iter()
+            .filter_map(|it| Some((it.point.as_path(), self.marked.get(&it.id)?.as_ref().err()?)));
+        let (path, error) = failures.next().or(self
+            .settings_failure
+            .as_ref()
+            .map(|it| (Path::new("/etc"), it)))?;
+        Some(format!("{} cannot be watched: {error}", path.display()))
+    }
+
+    fn mark_mounts(&mut self, state: &State) -> io::Result<()> {
+        let before = std::mem::replace(&mut self.mounts, mountinfo::read("self")?);
+        // A file has the path of the innermost bind mount that shows it.
+        self.mounts
+            .sort_by_key(|it| Reverse(it.root.as_os_str().len()));
+        // Overlays belong to containers and to package updates.
+        let watched = self.mounts.iter().filter(|it| {
+            is_local_disk(&it.kind)
+                && it.is_writable
+                && is_on_local_disk(&it.point, &self.mounts)
+                && (it.kind != "overlay" && !is_of_server(&it.point) || it.point == Path::new("/"))
+        });
+        let mut known = std::mem::take(&mut self.marked);
+        for mount in watched {
+            let result = known
+                .remove(&mount.id)
+                .filter(|_| before.contains(mount))
+                .unwrap_or_else(|| mark(state, &mount.point));
+            if !result.as_ref().is_err_and(is_no_directory) {
+                self.marked.insert(mount.id, result);
+            }
+        }
+        Ok(())
+    }
+
+    fn mark_settings(&self, state: &State) -> io::Result<()> {
+        let mut directories = vec![PathBuf::from("/etc")];
+        while let Some(path) = directories.pop() {
+            let directory = match open(&path, OFlags::PATH | OFlags::DIRECTORY) {
+                Err(error) if is_no_directory(&error) => continue,
+                opened => opened?,
+            };
+            state.settings.watch_directory(
+                directory,
+                libc::FAN_OPEN | libc::FAN_ONDIR | SETTING_CHANGES,
+            )?;
+            let entries = fs::read_dir(&path)
+                .into_iter()
+                .flatten()
+                .map_while(Result::ok);
+            let inner = entries
+                .filter(|it| it.file_type().is_ok_and(|it| it.is_dir()))
+                .map(|it| it.path());
+            directories.extend(
+                inner.filter(|it| !it.ends_with(".git") && is_on_local_disk(it, &self.mounts)),
+            );
+        }
+        Ok(())
+    }
+
+    fn resolve(&self, state: &State, pending: Pending) {
+        if pending.keys().any(|it| it.is_write) {
+            let crowded = state.table.lock().crowded();
+            for path in crowded.iter().filter(|it| !has_content(it, &self.mounts)) {
+                state.table.lock().forget(path);
+            }
+        }
+        let now = Instant::now();
+        for (access, names) in pending {
+            let Some(directory) = self.path_of(&access) else {
+                continue;
+            };
+            // JSON and module files need UTF-8.
+            for path in names
+                .iter()
+                .map(|it| directory.join(it))
+                .filter(|it| it.to_str().is_some())
+            {
+                if !access.is_write {
+                    state.table.lock().add_opened(&access.owner, path, now);
+                } else if !is_transient(&path)
+                    && let Some(file) = regular_file(&path, &self.mounts)
+                {
+                    state
+                        .table
+                        .lock()
+                        .add_written(&access.owner, path, file.uid(), now);
+                }
+            }
+        }
+    }
+
+    /// `None` for a directory that was removed, or that no mount of this namespace shows.
+    fn path_of(&self, access: &Access) -> Option<PathBuf> {
+        let mut mounts = self.mounts.iter().filter(
+            |it| matches!(self.marked.get(&it.id), Some(Ok(id)) if *id == access.file_system),
+        );
+        mounts.find_map(|mount| {
+            let directory = access
+                .directory
+                .open(open(&mount.point, OFlags::DIRECTORY).ok()?, OFlags::PATH)
+                .ok()?;
+            let path = fs::read_link(format!("/proc/self/fd/{}", directory.as_raw_fd()))
+                .ok()
+                .filter(|it| is_on_local_disk(it, &self.mounts))?;
+            (FileHandle::of(open(&path, OFlags::PATH).ok()?).ok()? == access.directory)
+                .then_some(path)
+        })
+    }
+}
+
+/// Returns the id of the file system.
+fn mark(state: &State, point: &Path) -> io::Result<u64> {
+    let directory = open(point, OFlags::DIRECTORY)?;
+    // A container may forbid this, and then no event would have a path.
+    FileHandle::of(&directory)?.open(&directory, OFlags::PATH)?;
+    state.writes.watch_file_system(&directory, WRITES)?;
+    Ok(rustix::fs::fstatvfs(&directory)?.f_fsid)
+}
+
+fn is_no_directory(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+    )
+}
+
+/// Follows no link, which could lead into a mirror or a share that hangs.
+fn open(path: &Path, flags: OFlags) -> io::Result<File> {
+    Ok(openat2(
+        CWD,
+        path,
+        flags | OFlags::CLOEXEC,
+        Mode::empty(),
+        ResolveFlags::NO_SYMLINKS,
+    )?
+    .into())
+}
+
+fn regular_file(path: &Path, mounts: &[Mount]) -> Option<Metadata> {
+    let file = is_on_local_disk(path, mounts)
+        .then(|| open(path, OFlags::PATH))?
+        .ok()?;
+    file.metadata().ok().filter(Metadata::is_file)
+}
+
+/// An empty file is a lock or a flag.
+pub(crate) fn has_content(path: &Path, mounts: &[Mount]) -> bool {
+    regular_file(path, mounts).is_some_and(|it| it.len() > 0)
+}

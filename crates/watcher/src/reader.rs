@@ -1,0 +1,91 @@
+//! Reads the events while their processes still exist.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::fs::File;
+use std::io;
+use std::time::{Duration, Instant};
+
+use fanotify::Event;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+use crate::State;
+use crate::owner::Owners;
+use crate::table::Access;
+
+const BUFFER_BYTES: usize = 128 << 10;
+/// A busy queue is read at this interval, so that its cost does not grow with the number of events.
+const INTERVAL: Duration = Duration::from_millis(10);
+/// The reads that a quiet queue saves up, as time.
+const BURST: Duration = Duration::from_secs(1);
+/// The highest priority without real-time scheduling.
+const NICENESS: i32 = -20;
+
+pub(crate) fn run(state: &State) -> io::Result<Infallible> {
+    // Without it, more short-lived processes are gone before their events are read.
+    let _ = rustix::process::setpriority_process(None, NICENESS);
+    let (mounts, mut buffer) = (File::open("/proc/self/mountinfo")?, vec![0; BUFFER_BYTES]);
+    let (mut owners, mut spent_until) = (Owners::new(Instant::now()), [Instant::now(); 2]);
+    let groups = [(&state.settings, false), (&state.writes, true)];
+    loop {
+        let pauses = spent_until.map(|it| it.saturating_duration_since(Instant::now() + BURST));
+        // The kernel would wake this thread for each event of a polled descriptor, whatever the flags.
+        let open = groups.iter().zip(pauses).filter(|it| it.1.is_zero());
+        let mut polled = vec![PollFd::new(&mounts, PollFlags::PRI)];
+        polled.extend(open.map(|it| PollFd::new(it.0.0, PollFlags::IN)));
+        let timeout = pauses
+            .into_iter()
+            .filter(|it| !it.is_zero())
+            .min()
+            .and_then(|it| Timespec::try_from(it).ok());
+        rustix::io::retry_on_intr(|| poll(&mut polled, timeout.as_ref()))?;
+        for ((group, is_write), spent_until) in groups.into_iter().zip(&mut spent_until) {
+            let (events, now) = (group.read(&mut buffer)?, Instant::now());
+            // A queue with a backlog is read again immediately.
+            if (1..BUFFER_BYTES / 512).contains(&events.len()) {
+                *spent_until = (*spent_until).clamp(now, now + BURST) + INTERVAL;
+            }
+            record(state, &mut owners, events, is_write, now);
+        }
+        let mut table = state.table.lock();
+        table.has_new_mounts |= !polled[0].revents().is_empty();
+        if table.has_work() {
+            state.has_work.notify_one();
+        }
+    }
+}
+
+fn record(
+    state: &State,
+    owners: &mut Owners,
+    events: Vec<Event<'_>>,
+    is_write: bool,
+    now: Instant,
+) {
+    let mut of_batch = HashMap::from([(0, None)]);
+    for event in events {
+        if event.has(libc::FAN_Q_OVERFLOW) {
+            let mut table = state.table.lock();
+            (table.complete_since, table.has_new_directories) = (now, true);
+        } else if !is_write && event.has(crate::disks::SETTING_CHANGES) {
+            let mut table = state.table.lock();
+            table.setting_changes += 1;
+            table.has_new_directories |= event.has(libc::FAN_ONDIR);
+        }
+        let process = event.process();
+        if let Some(owner) = of_batch
+            .entry(process)
+            .or_insert_with(|| owners.of(process, now))
+            && !event.has(libc::FAN_ONDIR)
+            && let Some((directory, name)) = event.directory().zip(event.name())
+        {
+            let access = Access {
+                owner: owner.clone(),
+                is_write,
+                file_system: event.file_system(),
+                directory,
+            };
+            state.table.lock().enqueue(access, name, now);
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! What each application has done, in bounded memory. Pure.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use fanotify::FileHandle;
+
+use crate::owner::Owner;
+use crate::{Activity, LASTING, Query};
+
+pub(crate) const WRITTEN_MAX: usize = 64;
+const OPENED_MAX: usize = 256;
+const APPLICATIONS_MAX: usize = 128;
+const USERS_MAX: usize = 8;
+/// Directories whose paths have not been looked up yet.
+const PENDING_MAX: usize = 4096;
+/// The names in all of them. Beyond this, each directory keeps only its latest one.
+const PENDING_NAMES_MAX: usize = 16_384;
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Access {
+    pub(crate) owner: Owner,
+    pub(crate) is_write: bool,
+    pub(crate) file_system: u64,
+    pub(crate) directory: FileHandle,
+}
+
+pub(crate) type Pending = HashMap<Access, VecDeque<OsString>>;
+
+pub(crate) struct Table {
+    pending: Pending,
+    pending_names: usize,
+    applications: HashMap<Arc<str>, Record>,
+    pub(crate) complete_since: Instant,
+    pub(crate) setting_changes: u64,
+    pub(crate) has_new_mounts: bool,
+    pub(crate) has_new_directories: bool,
+}
+
+struct Record {
+    /// Each with the times of its first and last write.
+    written: BTreeMap<PathBuf, (Instant, Instant)>,
+    opened: BTreeMap<PathBuf, Instant>,
+    users: BTreeSet<u32>,
+    /// Whether the daemon has asked about it, and when it was last active. The least one is evicted.
+    rank: (bool, Instant),
+}
+
+impl Table {
+    pub(crate) fn new(now: Instant) -> Table {
+        Table {
+            pending: Pending::new(),
+            pending_names: 0,
+            applications: HashMap::new(),
+            complete_since: now,
+            setting_changes: 0,
+            has_new_mounts: true,
+            has_new_directories: true,
+        }
+    }
+
+    pub(crate) fn has_work(&self) -> bool {
+        !self.pending.is_empty() || self.has_new_mounts || self.has_new_directories
+    }
+
+    pub(crate) fn is_filling(&self) -> bool {
+        self.pending.len() > PENDING_MAX / 4
+    }
+
+    pub(crate) fn enqueue(&mut self, access: Access, name: &OsStr, now: Instant) {
+        if self.pending.len() >= PENDING_MAX && !self.pending.contains_key(&access) {
+            self.complete_since = now;
+            return;
+        }
+        let limit = if access.is_write { 8 } else { OPENED_MAX };
+        let names = self.pending.entry(access).or_default();
+        if names.iter().all(|it| it != name) {
+            if names.len() >= limit || self.pending_names >= PENDING_NAMES_MAX {
+                names.pop_front();
+            } else {
+                self.pending_names += 1;
+            }
+            names.push_back(name.to_owned());
+        }
+    }
+
+    pub(crate) fn take_pending(&mut self) -> Pending {
+        self.pending_names = 0;
+        std::mem::take(&mut self.pending)
+    }
+
+    /// A file of an unknown writer counts for the applications that run as its `user`, unless that is root.
+    pub(crate) fn add_written(&mut self, owner: &Owner, path: PathBuf, user: u32, now: Instant) {
+        let records = match owner {
+            Owner::Application(..) => Vec::from_iter(self.record(owner, now)),
+            Owner::Unknown => self
+                .applications
+                .values_mut()
+                .filter(|it| it.users.contains(&user))
+                .collect(),
+        };
+        for record in records {
+            record.written.entry(path.clone()).or_insert((now, now)).1 = now;
+            thin(&mut record.written, WRITTEN_MAX);
+        }
+    }
+
+    pub(crate) fn add_opened(&mut self, owner: &Owner, path: PathBuf, now: Instant) {
+        if let Some(record) = self.record(owner, now) {
+            record.opened.insert(path, now);
+            thin(&mut record.opened, OPENED_MAX);
+        }
+    }
+
+    /// The files of the samples that are nearly full. Removed ones must not displace those that last.
+    pub(crate) fn crowded(&self) -> Vec<PathBuf> {
+        let records = self
+            .applications
+            .values()
+            .filter(|it| it.written.len() > WRITTEN_MAX / 2);
+        records.flat_map(|it| it.written.keys().cloned()).collect()
+    }
+
+    pub(crate) fn forget(&mut self, path: &PathBuf) {
+        for record in self.applications.values_mut() {
+            record.written.remove(path);
+        }
+    }
+
+    fn record(&mut self, owner: &Owner, now: Instant) -> Option<&mut Record> {
+        let Owner::Application(name, user) = owner else {
+            return None;
+        };
+        if self.applications.len() >= APPLICATIONS_MAX && !self.applications.contains_key(name) {
+            let (evicted, record) = self.applications.iter().min_by_key(|it| it.1.rank)?;
+            if record.rank.0 && !record.written.is_empty() {
+                self.complete_since = now;
+            }
+            self.applications.remove(&Arc::clone(evicted));
+        }
+        let record = self
+            .applications
+            .entry(Arc::clone(name))
+            .or_insert_with(|| Record {
+                written: BTreeMap::new(),
+                opened: BTreeMap::new(),
+                users: BTreeSet::new(),
+                rank: (false, now),
+            });
+        record.rank.1 = now;
+        if *user != 0 && record.users.len() < USERS_MAX {
+            record.users.insert(*user);
+        }
+        Some(record)
+    }
+
+    pub(crate) fn activity(&mut self, query: &Query, now: Instant) -> Activity {
+        let is_recent = |at: Instant| query.within.is_none_or(|it| now - at <= it);
+        let mut activity = Activity {
+            setting_changes: self.setting_changes,
+            complete_for: now - self.complete_since,
+            ..Activity::default()
+        };
+        for (_, record) in self
+            .applications
+            .iter_mut()
+            .filter(|it| systemd::is_among(it.0, &query.owners))
+        {
+            record.rank.0 = true;
+            let lasting = record
+                .written
+                .iter()
+                .filter(|(_, (first, last))| now - *first >= LASTING && is_recent(*last));
+            activity.written.extend(lasting.map(|it| it.0.clone()));
+            activity.opened.extend(
+                record
+                    .opened
+                    .iter()
+                    .filter(|it| is_recent(*it.1))
+                    .map(|it| it.0.clone()),
+            );
+        }
+        activity
+    }
+}
+
+/// Removes the paths that are most like another, so that a busy directory hides no quiet one. Of two, the one with the lower value stays.
+pub(crate) fn thin<T: Ord>(sample: &mut BTreeMap<PathBuf, T>, limit: usize) {
+    while sample.len() > limit {
+        let neighbours = sample.iter().zip(sample.iter().skip(1));
+        let closest =
+            neighbours.max_by_key(|(a, b)| a.0.iter().zip(b.0).take_while(|(a, b)| a == b).count());
+        let Some(path) = closest.map(|(a, b)| if a.1 > b.1 { a.0.clone() } else { b.0.clone() })
+        else {
+            return;
+        };
+        sample.remove(&path);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    fn shop(user: u32) -> Owner {
+        Owner::Application("shop.service".into(), user)
+    }
+
+    fn written(table: &mut Table, at: Instant) -> BTreeSet<PathBuf> {
+        table
+            .activity(
+                &Query {
+                    owners: vec!["shop.service".to_owned()],
+                    ..Query::default()
+                },
+                at,
+            )
+            .written
+    }
+
+    #[test]
+    fn a_busy_directory_hides_no_quiet_one() {
+        let now = Instant::now();
+        let mut table = Table::new(now);
+        table.add_written(&shop(0), "/srv/shop/orders/1".into(), 0, now);
+        for number in 0..1000 {
+            table.add_written(
+                &shop(0),
+                format!("/srv/shop/images/{number}/a").into(),
+                0,
+                now,
+            );
+        }
+        assert!(written(&mut table, now).is_empty());
+        let sample = written(&mut table, now + LASTING);
+        assert!(sample.len() == WRITTEN_MAX && sample.contains(Path::new("/srv/shop/orders/1")));
+    }
+
+    #[test]
+    fn a_file_of_an_unknown_writer_counts_by_its_owner() {
+        let now = Instant::now();
+        let mut table = Table::new(now);
+        for user in [0, 900] {
+            table.add_opened(&shop(user), "/etc/shop.conf".into(), now);
+        }
+        for user in [0, 900, 901] {
+            table.add_written(&Owner::Unknown, format!("/srv/{user}").into(), user, now);
+        }
+        assert_eq!(
+            written(&mut table, now + LASTING),
+            ["/srv/900".into()].into()
+        );
+    }
+
+    #[test]
+    fn many_other_services_do_not_evict_a_module() {
+        let now = Instant::now();
+        let mut table = Table::new(now);
+        table.add_written(&shop(0), "/srv/a".into(), 0, now);
+        let before = written(&mut table, now + LASTING);
+        for number in 0..2 * APPLICATIONS_MAX {
+            table.add_opened(
+                &Owner::Application(number.to_string().into(), 0),
+                "/etc/a".into(),
+                now + LASTING,
+            );
+        }
+        assert_eq!(
+            (written(&mut table, now + LASTING), table.applications.len()),
+            (before, APPLICATIONS_MAX)
+        );
+    }
+}

@@ -1,0 +1,106 @@
+//! The evidence for the condition `data`: what the application has open outside the mirror, and what the watcher has seen it write there.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use api::peer::v1::ProbeOutcome::{Confirmed, Failed, NotChecked, Unknown};
+use api::peer::v1::ProbeResult;
+use protect::coverage::{Addition, Coverage};
+use watcher::{Activity, Query};
+
+use crate::shell::blocking::blocking;
+use crate::shell::open_files::footprint::{PLACES_MAX, Scope};
+
+/// The watcher starts together with the first module.
+const START_SLACK: Duration = Duration::from_secs(1);
+
+/// What the application has done, with only those writes that a failover would lose. `written` are such files from earlier.
+pub(super) async fn watch(
+    scope: Scope,
+    coverage: &Coverage,
+    written: &[String],
+    within: Duration,
+) -> io::Result<Activity> {
+    let (owners, scope) = blocking(move || (scope.owners(), scope)).await;
+    let query = Query {
+        owners: owners?,
+        within: Some(within),
+        written: written.iter().map(PathBuf::from).collect(),
+    };
+    let mut activity = crate::shell::watcher::activity(query).await?;
+    activity.opened.retain(|it| coverage.is_open(it));
+    activity
+        .written
+        .retain(|it| coverage.of_write(it).is_some());
+    if !activity.written.is_empty() {
+        let exempt = blocking(move || scope.exempt()).await;
+        activity
+            .written
+            .retain(|file| !exempt.iter().any(|it| file.starts_with(it)));
+    }
+    Ok(activity)
+}
+
+pub(super) struct Evidence<'a> {
+    pub(super) coverage: &'a Coverage,
+    pub(super) activity: &'a io::Result<Activity>,
+    /// The directories and volumes of its open files.
+    pub(super) open: &'a BTreeSet<String>,
+    pub(super) has_processes: bool,
+    pub(super) running_for: Duration,
+}
+
+impl Evidence<'_> {
+    /// The result, and the options of `skcli module add` that fix a failure.
+    pub(super) fn judge(&self) -> (ProbeResult, Vec<String>) {
+        let coverage = self.coverage;
+        let written = self
+            .activity
+            .iter()
+            .flat_map(|it| &it.written)
+            .filter_map(|it| coverage.of_write(it));
+        let open = self
+            .open
+            .iter()
+            .map(Path::new)
+            .filter(|it| it.is_absolute());
+        let mut additions =
+            Addition::outermost(written.chain(open.clone().filter_map(|it| coverage.addition(it))));
+        additions.truncate(PLACES_MAX);
+        // An acceptance from 0.3 names the directories of the open files.
+        let further = additions
+            .iter()
+            .filter(|it| !open.clone().any(|open| open.starts_with(&it.path)));
+        let places = Vec::from_iter(
+            self.open
+                .iter()
+                .cloned()
+                .chain(further.map(|it| it.path.display().to_string())),
+        );
+        let partly = |why: &str| {
+            NotChecked.with(format!(
+                "only open files and links are checked, because {why}"
+            ))
+        };
+        let result = match self.activity {
+            _ if coverage.replicated.is_empty() => NotChecked.with("nothing is replicated"),
+            _ if !places.is_empty() => Failed.with(places.join(", ")),
+            _ if !self.has_processes => NotChecked.with("no process of the application is known"),
+            Err(error) => Unknown.with(format!(
+                "the watcher of its files does not respond: {error}"
+            )),
+            Ok(Activity {
+                unwatched: Some(why),
+                ..
+            }) => partly(why),
+            Ok(it) if it.complete_for + START_SLACK < self.running_for => {
+                NotChecked.with("the watcher has missed events since the application started")
+            }
+            Ok(_) => Confirmed
+                .with("it has written no data outside the mirror, and no link points to any"),
+        };
+        (result, additions.iter().map(Addition::option).collect())
+    }
+}
