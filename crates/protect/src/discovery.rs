@@ -1,5 +1,6 @@
 //! Finds what belongs to a running application, from its units and their processes. Changes nothing.
 
+mod attribution;
 mod data;
 pub(crate) mod left_behind;
 mod running;
@@ -23,7 +24,7 @@ const STATE_PARENTS: [&str; 4] = ["/var/lib", "/var/spool", "/var/opt", "/srv"];
 /// Many services run as these users, so their files say nothing about one of them.
 const SHARED_USERS: [&str; 5] = ["root", "nobody", "daemon", "www-data", "apache"];
 
-/// What the operator has typed.
+/// What the operator has typed, and what the watcher has seen.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Discover {
@@ -39,6 +40,20 @@ pub struct Discover {
     pub local: Vec<PathBuf>,
     /// The application has no data.
     pub has_no_data: bool,
+    /// The lasting files that it has written.
+    pub written: BTreeSet<PathBuf>,
+    /// The files in `/etc` that it has opened.
+    pub opened: BTreeSet<PathBuf>,
+}
+
+/// Lists all units of an application, so that the daemon can ask its watcher about them.
+#[derive(Serialize, Deserialize)]
+pub struct ListUnits(pub Discover);
+
+impl ListUnits {
+    pub(crate) fn run(self, root: &Path) -> Result<Vec<String>> {
+        Ok(units::resolve(root, &self.0, &processes::all())?.guarded)
+    }
 }
 
 /// The facts from which paths are derived.

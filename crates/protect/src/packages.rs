@@ -31,8 +31,11 @@ impl Manager {
         }
     }
 
-    /// The package of each path that has one.
-    pub(crate) fn owners(self, paths: &BTreeSet<PathBuf>) -> Result<BTreeMap<PathBuf, String>> {
+    /// The packages of each path that has any. Only a directory has several.
+    pub(crate) fn owners(
+        self,
+        paths: &BTreeSet<PathBuf>,
+    ) -> Result<BTreeMap<PathBuf, Vec<String>>> {
         match self {
             _ if paths.is_empty() => Ok(BTreeMap::new()),
             Manager::Dpkg => {
@@ -53,13 +56,19 @@ impl Manager {
                 let listed =
                     BTreeMap::from_iter(lines.map(|(packages, path)| (Path::new(path), packages)));
                 let owner = |path| {
-                    names(path)
+                    let packages = names(path)
                         .iter()
-                        .find_map(|it| listed.get(it.as_path())?.split([':', ',']).next())
+                        .find_map(|it| listed.get(it.as_path()).copied())?;
+                    Some(Vec::from_iter(
+                        packages
+                            .split(", ")
+                            .filter_map(|it| it.split(':').next())
+                            .map(str::to_owned),
+                    ))
                 };
                 Ok(paths
                     .iter()
-                    .filter_map(|path| Some((path.clone(), owner(path)?.to_owned())))
+                    .filter_map(|path| Some((path.clone(), owner(path)?)))
                     .collect())
             }
             Manager::Rpm => {
@@ -67,15 +76,39 @@ impl Manager {
                 for path in paths {
                     let text =
                         query(command("rpm", &["-qf", "--qf", "%{NAME}\t", "--"]).arg(path))?;
-                    owners.extend(
-                        text.split_once('\t')
-                            .map(|(name, _)| (path.clone(), name.to_owned())),
-                    );
+                    owners.extend(text.rsplit_once('\t').map(|(names, _)| {
+                        (path.clone(), names.split('\t').map(str::to_owned).collect())
+                    }));
                 }
                 Ok(owners)
             }
             Manager::Unknown => Ok(BTreeMap::new()),
         }
+    }
+
+    /// The installed packages that are built from the same sources as `packages`.
+    pub(crate) fn siblings(self, packages: &BTreeSet<String>) -> Result<BTreeSet<String>> {
+        let text = match self {
+            Manager::Dpkg => query(&mut command(
+                "dpkg-query",
+                &["--show", "--showformat=${Package} ${source:Package}\n"],
+            ))?,
+            Manager::Rpm => query(&mut command(
+                "rpm",
+                &["-qa", "--qf", "%{NAME} %{SOURCERPM}\n"],
+            ))?,
+            Manager::Unknown => String::new(),
+        };
+        let all = text.lines().filter_map(|it| it.split_once(' '));
+        let sources = BTreeSet::from_iter(
+            all.clone()
+                .filter(|it| packages.contains(it.0))
+                .map(|it| it.1),
+        );
+        Ok(all
+            .filter(|it| sources.contains(it.1))
+            .map(|it| it.0.to_owned())
+            .collect())
     }
 
     pub(crate) fn files(self, package: &str) -> Result<Vec<PathBuf>> {

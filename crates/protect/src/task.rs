@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::accounts::Renumber;
 use crate::application::Application;
 use crate::databases::{Existing, FindExisting};
-use crate::discovery::{AwaitStart, Discover, ListServices, Service};
+use crate::discovery::{AwaitStart, Discover, ListServices, ListUnits, Service};
 use crate::guard::Release;
 use crate::inventory::{Inspect, Inventory, Summary, Survey};
 use crate::standby::{Adjust, CheckStandby, OwnData, Vacate};
@@ -58,6 +58,7 @@ macro_rules! tasks {
 
 tasks! {
     ListServices -> Vec<Service>,
+    ListUnits -> Vec<String>,
     Discover -> Application,
     AwaitStart -> Vec<u16>,
     FindExisting -> Existing,

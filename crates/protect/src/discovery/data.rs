@@ -7,14 +7,14 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use module::shell_words;
+use module::{Matching, shell_words};
 use mountinfo::Mount;
 
 use super::settings::Hints;
 use super::{Subject, is_shared};
 use crate::accounts::{Accounts, Kind};
 use crate::application::Application;
-use crate::coverage::is_volatile;
+use crate::coverage::{self, Coverage, is_volatile};
 use crate::error::{Context as _, Error, Result};
 use crate::{databases, paths, tree};
 
@@ -51,8 +51,8 @@ pub(super) fn find(subject: &Subject<'_>, hints: &Hints, found: &mut Application
         search.add_declared();
         search.add_written()?;
         search.add_likely(hints);
+        search.add_observed();
         search.measure_all()?;
-        search.report_undecided(hints);
     }
     let Search {
         excluded, synced, ..
@@ -120,7 +120,13 @@ impl Search<'_> {
         else {
             return;
         };
-        if paths::is_expendable(&directory) {
+        // Programs keep indexes and keys in /var/cache. The known databases do not.
+        if tree::parent(&directory) == Path::new("/var/cache")
+            && self.synced.is_empty()
+            && !coverage::is_of_server(&directory)
+        {
+            self.insert(directory, why);
+        } else if paths::is_expendable(&directory) {
             self.found.local.insert(directory, EXPENDABLE.to_owned());
         } else if paths::is_data(&directory, &[]) || directory.starts_with("/usr/local") {
             self.insert(directory, why);
@@ -216,6 +222,54 @@ impl Search<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Adds what the status would report as `data_outside`.
+    fn add_observed(&mut self) {
+        let replicated = Vec::from_iter(self.found.replicated.keys().cloned());
+        let local = self
+            .found
+            .local
+            .keys()
+            .filter(|it| !it.starts_with("/var/cache"));
+        let matching = Matching {
+            files: self.found.compared.keys().cloned().collect(),
+            ignored: replicated
+                .iter()
+                .chain(&self.excluded)
+                .chain(local)
+                .cloned()
+                .collect(),
+            follows: true,
+            ..Matching::default()
+        };
+        let (coverage, subject) = (
+            Coverage {
+                replicated,
+                matching,
+            },
+            self.subject,
+        );
+        let open = subject
+            .processes
+            .iter()
+            .flat_map(|it| it.written())
+            .filter(|it| !it.1)
+            .map(|it| it.0);
+        for addition in open
+            .chain(subject.request.written.clone())
+            .filter_map(|it| coverage.of_write(&it))
+        {
+            if addition.is_data {
+                self.insert(addition.path, "it has written files there");
+            } else {
+                super::settings::add(
+                    &mut self.found.compared,
+                    addition.path,
+                    "it has written this file",
+                );
+            }
+        }
     }
 
     /// Reads each directory, and adds those to which its links lead, such as tablespaces.
@@ -330,7 +384,7 @@ impl Search<'_> {
 fn is_of_server(directory: &Path) -> bool {
     const STATE: &str = "apt containerd containers dbus dhcp dnf docker dpkg NetworkManager nfs private rpm sss sudo systemd ucf";
     is_shared(directory) && !directory.starts_with("/srv") && !directory.starts_with("/home")
-        || !module::Matching::may_copy(directory)
+        || !Matching::may_copy(directory)
         || tree::parent(directory) == Path::new("/usr")
         || STATE
             .split(' ')

@@ -34,13 +34,15 @@ const HOUSEKEEPING: [&str; 5] = [
 pub(super) struct Hints {
     /// In command lines, the environment and configuration files.
     pub(super) mentioned: BTreeSet<PathBuf>,
-    /// In the packages of the units.
+    /// Those of the units.
+    pub(super) packages: BTreeSet<String>,
+    /// The paths in those packages, and the directories that only related packages have.
     pub(super) packaged: Vec<PathBuf>,
     /// See [`databases::skips_syncs`].
     pub(super) skips_syncs: bool,
 }
 
-fn add(places: &mut Places, path: impl AsRef<Path>, why: &str) {
+pub(super) fn add(places: &mut Places, path: impl AsRef<Path>, why: &str) {
     if let Some(path) = real(path.as_ref()).filter(|it| Matching::may_copy(it) && !is_shared(it)) {
         places.entry(path).or_insert_with(|| why.to_owned());
     }
@@ -82,6 +84,11 @@ pub(super) fn find(subject: &Subject<'_>, found: &mut Application) -> Result<Hin
     find_programs(subject, &mut hints, found)?;
     find_configuration(subject, &hints, &mut found.compared);
     follow_references(subject, &mut hints, &mut found.compared)?;
+    let count = found.compared.len();
+    super::attribution::add(subject, &mut hints, found)?;
+    if found.compared.len() > count {
+        follow_references(subject, &mut hints, &mut found.compared)?;
+    }
     Ok(hints)
 }
 
@@ -125,7 +132,7 @@ fn find_programs(subject: &Subject<'_>, hints: &mut Hints, found: &mut Applicati
     let owners = manager.owners(&all)?;
     for path in &all {
         match owners.get(path) {
-            Some(package) => _ = found.matching.packages.insert(package.clone()),
+            Some(packages) => found.matching.packages.extend(packages.first().cloned()),
             None if unit_files.contains(path) => {
                 add(&mut found.compared, path, "unit file");
                 add(
@@ -153,11 +160,12 @@ fn find_programs(subject: &Subject<'_>, hints: &mut Hints, found: &mut Applicati
         ]
         .contains(&it.as_str())
     });
-    for package in BTreeSet::from_iter(unit_files.iter().filter_map(|it| owners.get(it)))
+    for package in BTreeSet::from_iter(unit_files.iter().filter_map(|it| owners.get(it)?.first()))
         .into_iter()
         .filter(|it| *it != "systemd")
     {
         hints.packaged.extend(manager.files(package)?);
+        hints.packages.insert(package.clone());
     }
     Ok(())
 }
@@ -360,7 +368,12 @@ pub(super) fn finish(subject: &Subject<'_>, found: &mut Application) {
     matching.ignored = found
         .local
         .keys()
-        .filter(|it| it.starts_with("/etc") || tree::is_below(it, &matching.files))
+        .filter(|it| {
+            it.starts_with("/etc")
+                || tree::is_below(it, &matching.files)
+                || !paths::is_expendable(it)
+                || subject.request.local.contains(it)
+        })
         .cloned()
         .collect();
 }

@@ -1,4 +1,4 @@
-//! The directories that probably hold data. Many programs open their files only for a moment.
+//! The directories that probably hold data. The watcher knows only what has happened since Sidekick was started.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::{Hints, Search};
 use crate::accounts::{Account, Kind};
 use crate::discovery::{STATE_PARENTS, is_shared};
-use crate::{paths, standby, tree};
+use crate::{coverage, paths, standby, tree};
 
 impl Search<'_> {
     pub(super) fn add_likely(&mut self, hints: &Hints) {
@@ -26,7 +26,12 @@ impl Search<'_> {
                     hints
                         .mentioned
                         .iter()
-                        .filter(|it| it.starts_with("/var/www") || it.starts_with("/srv"))
+                        .filter(|it| {
+                            coverage::is_content(it)
+                                && (it.starts_with("/var/www")
+                                    || it.starts_with("/srv")
+                                    || paths::is_on_local_disk(it, &self.mounts))
+                        })
                         .cloned(),
                 ),
                 "content that its configuration names",
@@ -41,29 +46,15 @@ impl Search<'_> {
                 }
             }
         }
-        for directory in BTreeSet::from_iter(
-            self.subject
-                .processes
-                .iter()
-                .filter_map(|it| it.link("cwd")),
-        ) {
-            // BIND keeps zones and keys in /var/cache/bind.
-            if tree::parent(&directory) == Path::new("/var/cache") {
-                self.insert(directory, "its working directory");
-            } else if directory != Path::new("/")
-                && is_shared(&directory)
-                && !self.is_decided(&directory)
-            {
-                self.found.risks.push(format!("its working directory {} stays on this server; add the data that it keeps there with --dir", directory.display()));
-            }
-        }
         if hints
             .packaged
             .iter()
             .any(|it| it.ends_with("sbin/sendmail"))
         {
             self.consider(Path::new("/var/mail"), "local mailboxes");
-            self.found.risks.push("the standby cannot send mail through localhost any more; mail in home directories is replicated only with --dir".to_owned());
+            self.found
+                .risks
+                .push("the standby cannot send mail through localhost any more".to_owned());
         }
     }
 
@@ -171,31 +162,5 @@ impl Search<'_> {
             it.uid() == user.id
                 || it.mode() & 0o020 != 0 && group.is_some_and(|group| group.id == it.gid())
         })
-    }
-
-    /// A risk for each path in the configuration that is neither replicated nor compared.
-    pub(super) fn report_undecided(&mut self, hints: &Hints) {
-        let unsure = hints
-            .mentioned
-            .iter()
-            .filter_map(|it| it.canonicalize().ok());
-        let unsure = unsure.filter(|it| {
-            paths::is_data(it, &[])
-                && tree::mount_of(it, &self.mounts).is_some_and(tree::is_local)
-                && !is_shared(it)
-                && !self.is_decided(it)
-                && !tree::is_below(it, self.found.compared.keys())
-        });
-        let unsure = Vec::from_iter(unsure.filter(|it| {
-            !self
-                .found
-                .replicated
-                .keys()
-                .any(|directory| directory.starts_with(it))
-        }));
-        for path in BTreeSet::from_iter(unsure) {
-            let option = if path.is_dir() { "--dir" } else { "--file" };
-            self.found.risks.push(format!("the configuration names {}, which stays on this server; add it with {option} if the application needs it", path.display()));
-        }
     }
 }

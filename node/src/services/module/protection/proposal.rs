@@ -9,9 +9,10 @@ use api::v1::{InstallRequest, ProtectRequest};
 use consensus::state::{MemberKind, ServerId};
 use module::Package;
 use protect::application::{Application, Reach};
-use protect::discovery::Discover;
+use protect::discovery::{Discover, ListUnits};
 use protect::inventory::Inspect;
 use protect::standby::{CheckStandby, OwnData};
+use watcher::{Activity, Query};
 
 use super::adjustment::{Adjustment, Numbers, renumbering, restarts};
 use super::joined;
@@ -39,7 +40,7 @@ impl Proposal {
         address: Option<IpAddr>,
     ) -> Result<Proposal, Refusal> {
         let servers @ [me, standby] = [member.id(), choose_standby(member, &request.standby)?];
-        let mut application = task::run(member, me, WHAT, discovery_of(request)?).await?;
+        let mut application = discover(member, discovery_of(request)?).await?;
         if let [voter] = Vec::from_iter(member.state().voters())[..] {
             application.risks.push(format!("the cluster has no tie-breaker, so it cannot fail over if {} is lost; see: skcli cluster tiebreaker state", member.name_of(voter)));
         }
@@ -271,6 +272,25 @@ impl Proposal {
     }
 }
 
+async fn discover(member: &Member, mut request: Discover) -> Result<Application, Refusal> {
+    let owners = task::run(member, member.id(), WHAT, ListUnits(request.clone())).await?;
+    let activity = crate::shell::watcher::activity(Query {
+        owners,
+        ..Query::default()
+    })
+    .await;
+    let activity = activity.unwrap_or_else(|error| Activity {
+        unwatched: Some(format!("the watcher does not respond: {error}")),
+        ..Activity::default()
+    });
+    (request.written, request.opened) = (activity.written, activity.opened);
+    let mut application = task::run(member, member.id(), WHAT, request).await?;
+    application.risks.extend(activity.unwatched.map(|why| {
+        format!("files that the application writes elsewhere may go unnoticed, because {why}")
+    }));
+    Ok(application)
+}
+
 fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal> {
     let lists = [&request.directories, &request.files, &request.local];
     if let Some(path) = lists.into_iter().flatten().find(|it| !it.starts_with('/')) {
@@ -291,6 +311,7 @@ fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal> {
         files,
         local,
         has_no_data: request.no_data,
+        ..Discover::default()
     })
 }
 

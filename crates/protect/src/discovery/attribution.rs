@@ -1,0 +1,100 @@
+//! Attributes further paths to an application: by the manifests of its packages, and by the files that it was seen to open.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use super::settings::{self, Hints};
+use super::{STATE_PARENTS, Subject};
+use crate::application::Application;
+use crate::coverage::{is_container, is_of_server, is_transient};
+use crate::packages::Manager;
+use crate::{Result, tree};
+
+/// An application that opens more unrelated settings scans `/etc`, as a backup program does.
+const OPENED_MAX: usize = 20;
+
+pub(super) fn add(subject: &Subject<'_>, hints: &mut Hints, found: &mut Application) -> Result<()> {
+    let manager = Manager::detect();
+    let served = served_packages(manager, hints)?;
+    let own = &hints.packages | &served;
+    found.matching.packages.extend(served);
+    let (related, mut paths) = (manager.siblings(&own)?, BTreeSet::new());
+    for package in &related {
+        let files = manager.files(package)?;
+        // One with a service of its own is another application.
+        if own.contains(package) || !files.iter().any(|it| tree::name(it).ends_with(".service")) {
+            paths.extend(
+                files
+                    .into_iter()
+                    .filter(|it| !it.starts_with("/usr") && !is_of_server(it)),
+            );
+        }
+    }
+    let is_top = |path: &&PathBuf| {
+        STATE_PARENTS
+            .iter()
+            .chain(&["/etc", "/var/cache"])
+            .any(|it| tree::parent(path) == Path::new(it))
+            && !is_container(path)
+            && path.is_dir()
+    };
+    let mut directories = manager.owners(&paths.iter().filter(is_top).cloned().collect())?;
+    directories.retain(|_, owners| owners.iter().all(|it| related.contains(it)));
+    let places = &mut found.compared;
+    for (directory, owners) in directories {
+        // A directory that has only subdirectories holds hooks for a program that is not installed, or several instances.
+        if directory.starts_with("/etc")
+            && tree::children(&directory).iter().any(|it| it.is_file())
+            && !places
+                .keys()
+                .any(|it| it.starts_with(&directory) && it.is_dir())
+        {
+            settings::add(
+                places,
+                &directory,
+                &format!("in the package {}", owners.join(", ")),
+            );
+        }
+        hints.packaged.push(directory);
+    }
+
+    let manifest = manager.settings()?;
+    let is_local = |path: &&PathBuf| {
+        path.starts_with("/etc")
+            && !tree::is_below(path, places.keys())
+            && !is_of_server(path)
+            && !is_transient(path)
+            && path.is_file()
+            && !path.is_symlink()
+            && !manifest.is_pristine(path)
+    };
+    let [edited, opened] =
+        [&paths, &subject.request.opened].map(|it| Vec::from_iter(it.iter().filter(is_local)));
+    for path in edited {
+        settings::add(places, path, "an edited file of its package");
+    }
+    for path in opened.iter().filter(|_| opened.len() <= OPENED_MAX) {
+        settings::add(places, path, "it has read this file");
+    }
+    Ok(())
+}
+
+/// The packages in `/usr/share` that the configuration names, as a web server names a web application.
+fn served_packages(manager: Manager, hints: &Hints) -> Result<BTreeSet<String>> {
+    let mentioned = hints
+        .mentioned
+        .iter()
+        .filter(|it| it.starts_with("/usr/share") && it.is_dir());
+    let tops = mentioned.map(|it| PathBuf::from_iter(it.iter().take(4)));
+    let mut packages = BTreeSet::new();
+    for (directory, mut owners) in manager.owners(&tops.collect())? {
+        // Plugins share the directory of their application.
+        if owners.len() > 1 {
+            owners.retain(|it| {
+                it.trim_end_matches("-core").trim_end_matches("-common") == tree::name(&directory)
+            });
+        }
+        packages.extend(owners);
+    }
+    Ok(packages)
+}
