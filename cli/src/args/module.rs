@@ -48,6 +48,8 @@ pub(crate) enum ModuleVerb {
     Config(Config),
     /// Copy the primary's configuration files and account numbers to the standby. Shows the differences and asks
     Match(super::protect::Match),
+    /// List what a mirror protects, and the files of its primary that a failover would lose
+    Coverage(Named),
     /// Remove a stopped module from all its servers; its files are kept
     Uninstall(Change),
     /// Compare both copies while the application runs; exits with 6 if they differ

@@ -1,8 +1,9 @@
 //! The output of `skcli protect`.
 
-use api::v1::{ServerModuleReply, ServicesView};
+use api::v1::{CoverageView, ServerModuleReply, ServicesView};
 
-use super::time::duration;
+use super::table::table;
+use super::time::{bytes, duration};
 
 pub(crate) fn services(view: &ServicesView) -> String {
     let Some(width) = view.services.iter().map(|it| it.unit.len()).max() else {
@@ -17,6 +18,34 @@ pub(crate) fn services(view: &ServicesView) -> String {
         );
     }
     text + "next: skcli protect UNIT --address IP\n"
+}
+
+pub(crate) fn coverage(module: &str, view: &CoverageView) -> String {
+    let (mut text, primary, standby) = (String::new(), &view.primary, &view.standby);
+    for (label, paths) in [
+        ("replicated", &view.replicated),
+        ("compared", &view.copied),
+        ("local", &view.local),
+    ] {
+        text.extend(paths.iter().map(|it| format!("{label}: {it}\n")));
+    }
+    if view.unprotected.is_empty() {
+        return format!(
+            "{text}\n{standby} has all other files of {primary}, apart from packages, logs and those of the server itself\n"
+        );
+    }
+    let rows = view.unprotected.iter().map(|it| {
+        let over = if it.is_partial { "over " } else { "" };
+        vec![
+            format!("{over}{}", bytes(it.bytes)),
+            format!("{over}{}", it.files),
+            it.option.clone(),
+        ]
+    });
+    let table = table(&["SIZE", "FILES", "OPTION"], rows.collect());
+    format!(
+        "{text}\nnot protected: {primary} has these, and {standby} lacks them or has other versions\n{table}\nif the application needs one: skcli module add {module} OPTION\n"
+    )
 }
 
 /// `None` unless this server is receiving its copy.

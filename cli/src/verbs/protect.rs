@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use api::plan::Kind;
 use api::v1::{
-    ChangeReply, Explained, ListServicesRequest, MatchRequest, ModuleState, ModuleStateRequest,
-    ProtectRequest, Quality, UnprotectRequest,
+    ChangeReply, CoverageRequest, Explained, ListServicesRequest, MatchRequest, ModuleState,
+    ModuleStateRequest, ProtectRequest, Quality, UnprotectRequest,
 };
 
 use crate::args::cluster::Sure;
@@ -117,6 +117,21 @@ pub(super) async fn match_servers(
         .await
     })
     .await
+}
+
+pub(super) async fn coverage(
+    module: String,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let request = CoverageRequest {
+        module: module.clone(),
+    };
+    let view = answer(WAIT_S, daemon.protection().await?.coverage(request)).await?;
+    output.answer(
+        || serde_json::json!(view),
+        || render::protect::coverage(&module, &view),
+    )
 }
 
 /// With `--yes` the plan is not printed: it may quote a password, and the output of a script ends up in logs.

@@ -6,7 +6,10 @@ use crate::daemon::{CHANGE_DEADLINE, answer, answer_within};
 use crate::extract::JsonBody;
 use crate::outcome::{Outcome, option};
 use crate::problem::Problem;
-use api::v1::{ListServicesRequest, MatchRequest, ProtectRequest, ServicesView, UnprotectRequest};
+use api::v1::{
+    CoverageRequest, CoverageView, ListServicesRequest, MatchRequest, ProtectRequest, ServicesView,
+    UnprotectRequest,
+};
 use axum::Json;
 use axum::extract::Path;
 use serde::Deserialize;
@@ -19,6 +22,7 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(protect))
         .routes(routes!(unprotect))
         .routes(routes!(match_servers))
+        .routes(routes!(coverage))
 }
 
 /// The unprotected services on this server
@@ -155,4 +159,21 @@ async fn match_servers(
         ]
         .concat(),
     ))
+}
+
+/// What a mirror protects, and the files of its primary that the standby lacks
+#[utoipa::path(get, path = "/api/v1/modules/{module}/coverage", security(("bearer" = ["Protection/Coverage"])),
+    responses((status = 200, body = CoverageView)))]
+async fn coverage(
+    Change { app, person, .. }: Change,
+    Path(module): Path<String>,
+) -> Result<Json<CoverageView>, Problem> {
+    answer_within(
+        CHANGE_DEADLINE,
+        app.daemon
+            .protection()
+            .coverage(person.request(CoverageRequest { module })),
+    )
+    .await
+    .map(Json)
 }

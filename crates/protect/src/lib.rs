@@ -5,6 +5,7 @@
 
 pub mod accounts;
 pub mod application;
+pub mod comparison;
 pub mod coverage;
 pub mod databases;
 pub mod discovery;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounts::Renumber;
 use crate::application::Application;
+use crate::comparison::{Groups, ListGroups};
 use crate::databases::{Existing, FindExisting};
 use crate::discovery::{AwaitStart, Discover, ListServices, ListUnits, Service};
 use crate::guard::Release;
@@ -63,6 +64,7 @@ tasks! {
     AwaitStart -> Vec<u16>,
     FindExisting -> Existing,
     Inspect -> Inventory,
+    ListGroups -> Groups,
     Survey -> Summary,
     CheckStandby -> Vec<OwnData>,
     Vacate -> (),

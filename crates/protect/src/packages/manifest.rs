@@ -1,15 +1,16 @@
 //! Which files come from packages. The standby gets those by installing the same packages.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs;
+use std::hash::{BuildHasher as _, RandomState};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use md5::{Digest as _, Md5};
 
 use super::Manager;
-use crate::Result;
 use crate::program::{command, run};
+use crate::{Result, tree};
 
 /// A larger file is not the configuration file that its package has installed.
 const SETTING_BYTES_MAX: u64 = 4 << 20;
@@ -34,7 +35,48 @@ impl Settings {
     }
 }
 
+/// All packaged paths, as hashes.
+#[derive(Default)]
+pub(crate) struct Programs(RandomState, HashSet<u64>);
+
+impl Programs {
+    pub(crate) fn contains(&self, path: &Path) -> bool {
+        path.to_str()
+            .is_some_and(|it| self.1.contains(&self.hash(it)))
+    }
+
+    /// Older packages list /lib and /bin, which are links into /usr.
+    fn hash(&self, path: &str) -> u64 {
+        self.0.hash_one(path.strip_prefix("/usr").unwrap_or(path))
+    }
+
+    fn add(&mut self, list: &str) {
+        for path in list.lines() {
+            self.1.insert(self.hash(path));
+        }
+    }
+}
+
 impl Manager {
+    pub(crate) fn programs(self) -> Result<Programs> {
+        let mut all = Programs::default();
+        match self {
+            Manager::Dpkg => {
+                for list in tree::children(Path::new("/var/lib/dpkg/info"))
+                    .iter()
+                    .filter(|it| tree::name(it).ends_with(".list"))
+                {
+                    all.add(&String::from_utf8_lossy(
+                        &fs::read(list).unwrap_or_default(),
+                    ));
+                }
+            }
+            Manager::Rpm => all.add(&run(&mut command("rpm", &["-qal"]))?),
+            Manager::Unknown => {}
+        }
+        Ok(all)
+    }
+
     pub(crate) fn settings(self) -> Result<Settings> {
         let text = match self {
             Manager::Dpkg => run(&mut command(

@@ -3,6 +3,7 @@
 //! The crate `protect` reads and changes the servers. The verbs here put its tasks in order with the ordinary verbs of a module.
 
 mod adjustment;
+mod coverage;
 mod matching;
 mod proposal;
 mod protecting;
@@ -15,8 +16,8 @@ use std::sync::Arc;
 
 use api::v1::protection_server::{Protection, ProtectionServer};
 use api::v1::{
-    ChangeReply, ListServicesRequest, MatchRequest, ModuleRequest, ProtectReply, ProtectRequest,
-    ServiceView, ServicesView, UnprotectRequest,
+    ChangeReply, CoverageRequest, CoverageView, ListServicesRequest, MatchRequest, ModuleRequest,
+    ProtectReply, ProtectRequest, ServiceView, ServicesView, UnprotectRequest,
 };
 use protect::discovery::ListServices;
 use tonic::{Request, Response, Status};
@@ -69,6 +70,15 @@ impl Protection for ProtectionService {
             server: member.name().to_string(),
             services: services.collect(),
         }))
+    }
+
+    async fn coverage(
+        &self,
+        request: Request<CoverageRequest>,
+    ) -> Result<Response<CoverageView>, Status> {
+        Ok(Response::new(
+            coverage::show(&self.daemon, &request.get_ref().module).await?,
+        ))
     }
 
     async fn protect(

@@ -213,6 +213,27 @@ fn require_numbers(adjustment: &Adjustment) -> Result<(), Refusal> {
     )))
 }
 
+/// Those of a stopped module are the last ones.
+pub(super) fn primary_and_standby(
+    state: &ClusterState,
+    record: &MirrorRecord,
+    what: &str,
+) -> Result<[ServerId; 2], Refusal> {
+    let primary = record.primary.or_else(|| last_primary(state, record));
+    primary
+        .and_then(|it| Some([it, record.peer_of(it)?]))
+        .ok_or_else(|| {
+            Refusal::not_now(
+                what,
+                format!(
+                    "{} has never had a primary, or has no second server",
+                    record.name
+                ),
+            )
+            .next(format!("skcli module state {}", record.name))
+        })
+}
+
 /// The source and the target.
 fn direction(
     state: &ClusterState,

@@ -15,7 +15,7 @@ use protect::standby::{CheckStandby, OwnData};
 use watcher::{Activity, Query};
 
 use super::adjustment::{Adjustment, Numbers, renumbering, restarts};
-use super::joined;
+use super::{coverage, joined};
 use crate::core::replication::amounts::size;
 use crate::member::Member;
 use crate::services::module::setup::preflight;
@@ -30,6 +30,8 @@ pub(super) struct Proposal {
     pub(super) adjustment: Adjustment,
     pub(super) standby_data: Vec<OwnData>,
     pub(super) installation: InstallRequest,
+    /// Only for a dry run: what a failover would lose.
+    gaps: Vec<Line>,
     address: Option<IpAddr>,
 }
 
@@ -91,6 +93,12 @@ impl Proposal {
             );
             return Err(Refusal::not_now(WHAT, why).next(format!("run the command on {name} to protect that data, or repeat it with --replace-standby")));
         }
+        let mut gaps = Vec::new();
+        if request.dry_run {
+            gaps = coverage::plan_lines(
+                coverage::unprotected(member, servers, package.configuration()).await,
+            );
+        }
         let installation = InstallRequest {
             module: request.module.clone(),
             package: bytes.into(),
@@ -100,6 +108,7 @@ impl Proposal {
             author: request.author.clone(),
         };
         Ok(Proposal {
+            gaps,
             application,
             adjustment,
             standby_data,
@@ -115,6 +124,7 @@ impl Proposal {
             &self.adjustment.target.name,
         );
         let mut lines = Plan::from_iter(self.findings());
+        lines.extend(self.gaps.clone());
         lines.extend(self.standby_steps().into_iter().map(Line::step));
         lines.extend(
             self.adjustment

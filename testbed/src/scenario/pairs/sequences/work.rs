@@ -182,7 +182,7 @@ mod tests {
         (
             "they only read",
             "Cluster/State Cluster/StateWithVersions Cluster/Plan Cluster/UpgradeProgress Cluster/Events Cluster/TiebreakerState \
-            Module/Configuration Module/List Module/State Module/Diverged Module/Log Module/Explain Module/Ask Maintenance/ShowBackup Protection/ListServices",
+            Module/Configuration Module/List Module/State Module/Diverged Module/Log Module/Explain Module/Ask Maintenance/ShowBackup Protection/ListServices Protection/Coverage",
         ),
         (
             "they concern farms",

@@ -1,0 +1,209 @@
+//! What a failover can lose is what the primary has and the standby lacks. Each server summarizes the files that neither a package nor the
+//! module accounts for, in groups that one option can add. Changes nothing.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
+use std::ffi::OsString;
+use std::fs;
+use std::io::Read as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use rustix::fs::OFlags;
+use serde::{Deserialize, Serialize};
+
+use crate::coverage::{Addition, Coverage, is_container};
+use crate::packages::Manager;
+use crate::packages::manifest::{Programs, Settings};
+use crate::{Result, files, paths, tree};
+
+/// A group with more entries counts as different without being read further.
+const ENTRIES_MAX: u64 = 10_000;
+/// The same after [`TIME_MAX`].
+const LATE_ENTRIES_MAX: u64 = 20;
+const TIME_MAX: Duration = Duration::from_secs(15);
+/// A directory with more unpackaged entries is one group.
+const GROUPS_MAX: usize = 1000;
+/// The first files of a group are compared by their size and the start of their content, the others by their size and time.
+const READ_FILES_MAX: u64 = 200;
+const READ_BYTES_MAX: u64 = 64 << 10;
+
+/// Summarizes the local disks of this server.
+#[derive(Serialize, Deserialize)]
+pub struct ListGroups(pub Coverage);
+
+/// A file, or a directory with everything in it.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Group {
+    /// The size of its files.
+    pub bytes: u64,
+    /// Their number.
+    pub files: u64,
+    /// It has more than those.
+    pub is_partial: bool,
+    is_data: bool,
+    digest: [u8; 32],
+}
+
+/// By path.
+pub type Groups = BTreeMap<String, Group>;
+
+/// The groups of `primary` that `standby` lacks or has otherwise, largest first.
+pub fn unprotected(mut primary: Groups, standby: &Groups) -> Vec<(Addition, Group)> {
+    primary.retain(|path, group| {
+        group.is_partial || standby.get(path).is_none_or(|it| it.digest != group.digest)
+    });
+    let mut all = Vec::from_iter(primary.into_iter().map(|(path, group)| {
+        (
+            Addition {
+                path: path.into(),
+                is_data: group.is_data,
+            },
+            group,
+        )
+    }));
+    all.sort_by_key(|it| Reverse((it.1.is_partial, it.1.bytes)));
+    all
+}
+
+struct Search {
+    programs: Programs,
+    settings: Settings,
+    /// The mount points of mirrors, shares and memory. They are never accessed.
+    foreign: HashSet<OsString>,
+    began: Instant,
+}
+
+impl ListGroups {
+    pub(crate) fn run(self, _root: &Path) -> Result<Groups> {
+        let (coverage, search) = (self.0, Search::new()?);
+        let (mut groups, mut pending) = (Groups::new(), vec![(PathBuf::from("/"), true)]);
+        while let Some((path, is_directory)) = pending.pop() {
+            if is_directory && (is_container(&path) || coverage.has_part_of(&path)) {
+                let entries = Vec::from_iter(search.entries(&path).take(GROUPS_MAX + 1));
+                if entries.len() <= GROUPS_MAX {
+                    pending.extend(entries.into_iter().filter(|it| {
+                        coverage.is_open(&it.0) && !tree::name(&it.0).ends_with(".wants")
+                    }));
+                    continue;
+                }
+            }
+            let group = search.summarize(&path, is_directory);
+            if group.bytes > 0 || group.is_partial {
+                groups.insert(path.display().to_string(), group);
+            }
+        }
+        Ok(groups)
+    }
+}
+
+impl Search {
+    fn new() -> Result<Search> {
+        let (manager, began) = (Manager::detect(), Instant::now());
+        let foreign = tree::mounts()?
+            .into_iter()
+            .filter(|it| !paths::is_local_disk(&it.kind) || it.kind == "overlay");
+        Ok(Search {
+            programs: manager.programs()?,
+            settings: manager.settings()?,
+            foreign: foreign.map(|it| it.point.into()).collect(),
+            began,
+        })
+    }
+
+    /// The subdirectories (`true`), and the regular files that no package accounts for.
+    fn entries(&self, directory: &Path) -> impl Iterator<Item = (PathBuf, bool)> {
+        let (has_programs, has_settings) = (
+            directory.starts_with("/usr") || directory.starts_with("/opt"),
+            directory.starts_with("/etc"),
+        );
+        fs::read_dir(directory)
+            .into_iter()
+            .flatten()
+            .map_while(|it| it.ok())
+            .filter_map(move |entry| {
+                let path =
+                    Some(entry.path()).filter(|it| !self.foreign.contains(it.as_os_str()))?;
+                let kind = entry.file_type().ok()?;
+                let is_packaged = || {
+                    has_programs && self.programs.contains(&path)
+                        || has_settings && self.settings.is_pristine(&path)
+                };
+                ((kind.is_dir() || kind.is_file() && !is_packaged()) && !files::is_clutter(&path))
+                    .then_some((path, kind.is_dir()))
+            })
+    }
+
+    fn summarize(&self, top: &Path, is_directory: bool) -> Group {
+        let mut group = Group {
+            is_data: is_directory && !top.starts_with("/etc") && !top.starts_with("/usr"),
+            ..Group::default()
+        };
+        let limit = if self.began.elapsed() < TIME_MAX {
+            ENTRIES_MAX
+        } else {
+            LATE_ENTRIES_MAX
+        };
+        let (mut digest, mut pending, mut count) = (
+            blake3::Hasher::new(),
+            vec![(top.to_owned(), is_directory)],
+            0,
+        );
+        while let Some((path, is_directory)) = pending.pop() {
+            count += u64::from(!is_directory || !self.programs.contains(&path));
+            if count > limit {
+                group.is_partial = true;
+                break;
+            }
+            if is_directory {
+                let mut entries =
+                    Vec::from_iter(self.entries(&path).take(ENTRIES_MAX as usize + 1));
+                entries.sort_unstable_by(|a, b| a.0.as_os_str().cmp(b.0.as_os_str()));
+                pending.extend(entries);
+            } else if let Ok(metadata) = fs::symlink_metadata(&path) {
+                (group.files, group.bytes) =
+                    (group.files + 1, group.bytes.saturating_add(metadata.len()));
+                digest
+                    .update(path.as_os_str().as_encoded_bytes())
+                    .update(&metadata.len().to_le_bytes());
+                let mut read = || {
+                    digest
+                        .update_reader(
+                            tree::open(&path, OFlags::NONBLOCK | OFlags::NOATIME)?
+                                .take(READ_BYTES_MAX),
+                        )
+                        .map(drop)
+                };
+                if group.files > READ_FILES_MAX || read().is_err() {
+                    digest.update(&metadata.mtime().to_le_bytes());
+                }
+            }
+        }
+        Group {
+            digest: digest.finalize().into(),
+            ..group
+        }
+    }
+}
+
+#[test]
+fn groups_that_differ_are_listed_largest_first() {
+    let (directory, search) = (tempfile::tempdir().unwrap(), Search::new().unwrap());
+    let server = |files: &[(&str, &str)]| {
+        Groups::from_iter(files.iter().map(|(name, content)| {
+            let top = directory.path().join(name);
+            fs::create_dir_all(top.join("inner")).unwrap();
+            fs::write(top.join("inner/file"), content).unwrap();
+            (name.to_string(), search.summarize(&top, true))
+        }))
+    };
+    let standby = server(&[("same", "1"), ("edited", "old"), ("extra", "1")]);
+    let primary = server(&[("same", "1"), ("edited", "new"), ("missing", "larger")]);
+    let listed = Vec::from_iter(
+        unprotected(primary, &standby)
+            .iter()
+            .map(|it| it.0.option()),
+    );
+    assert_eq!(listed, ["--dir missing", "--dir edited"]);
+}
