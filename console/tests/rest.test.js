@@ -100,6 +100,7 @@ const REFUSED_SAMPLES = {
   // The sample lacks a field, or a token has no such thing.
   400: [
     "POST /services/protect",
+    "POST /modules/{module}/paths",
     "POST /cluster",
     "POST /cluster/join",
     "POST /enter",

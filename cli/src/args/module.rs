@@ -50,6 +50,8 @@ pub(crate) enum ModuleVerb {
     Match(super::protect::Match),
     /// List what a mirror protects, and the files of its primary that a failover would lose
     Coverage(Named),
+    /// Add directories, configuration files or logins to a mirror. Shows the plan and asks
+    Add(super::protect::Add),
     /// Remove a stopped module from all its servers; its files are kept
     Uninstall(Change),
     /// Compare both copies while the application runs; exits with 6 if they differ

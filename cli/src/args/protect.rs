@@ -69,3 +69,23 @@ pub(crate) struct Match {
     #[command(flatten)]
     pub(crate) sure: Sure,
 }
+
+#[derive(Debug, Args)]
+pub(crate) struct Add {
+    #[command(flatten)]
+    pub(crate) name: Named,
+    /// Replicate this directory, which restarts the application; may be repeated
+    #[arg(long, value_name = "DIR")]
+    pub(crate) dir: Vec<String>,
+    /// Copy and compare this configuration file or directory; may be repeated
+    #[arg(long, value_name = "PATH")]
+    pub(crate) file: Vec<String>,
+    /// Leave this path on each server, and do not report it; may be repeated
+    #[arg(long, value_name = "PATH")]
+    pub(crate) local: Vec<String>,
+    /// Copy the logins of Unix users to the standby
+    #[arg(long)]
+    pub(crate) logins: bool,
+    #[command(flatten)]
+    pub(crate) sure: Sure,
+}

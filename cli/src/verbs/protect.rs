@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use api::plan::Kind;
 use api::v1::{
-    ChangeReply, CoverageRequest, Explained, ListServicesRequest, MatchRequest, ModuleState,
-    ModuleStateRequest, ProtectRequest, Quality, UnprotectRequest,
+    AddPathsRequest, ChangeReply, CoverageRequest, Explained, ListServicesRequest, MatchRequest,
+    ModuleState, ModuleStateRequest, ProtectRequest, Quality, UnprotectRequest,
 };
 
 use crate::args::cluster::Sure;
-use crate::args::protect::{Match, Protect, Unprotect};
+use crate::args::protect::{Add, Match, Protect, Unprotect};
 use crate::author::author;
 use crate::connection::{DaemonClient, answer};
 use crate::failure::Failure;
@@ -132,6 +132,27 @@ pub(super) async fn coverage(
         || serde_json::json!(view),
         || render::protect::coverage(&module, &view),
     )
+}
+
+pub(super) async fn add(args: &Add, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
+    let module = args.name.get();
+    let request = |dry_run| AddPathsRequest {
+        module: module.clone(),
+        directories: args.dir.clone(),
+        files: args.file.clone(),
+        local: args.local.clone(),
+        logins: args.logins,
+        dry_run,
+        author: author(),
+    };
+    change(&module, &args.sure, output, async |dry_run| {
+        answer(
+            WAIT_S,
+            daemon.protection().await?.add_paths(request(dry_run)),
+        )
+        .await
+    })
+    .await
 }
 
 /// With `--yes` the plan is not printed: it may quote a password, and the output of a script ends up in logs.

@@ -14,11 +14,11 @@ use crate::problem::{Problem, REFUSED};
 use crate::stream::{end_of_right, too_many};
 use api::rights::{Need, Remote, Right, right_of};
 use api::v1::{
-    AdoptRequest, BackupRequest, ConfigureRequest, CreateTokenRequest, DiscardDivergedRequest,
-    DrainRequest, ForceRequest, InstallRequest, LeaseRequest, LogRequest, MaintenanceRequest,
-    MatchRequest, ModuleRequest, ProtectRequest, RemoveRequest, SeizeRequest, SetMemberRequest,
-    SetTiebreakerRequest, SwitchCheckersRequest, UnprotectRequest, UnsetTiebreakerRequest,
-    UpgradeRequest, VerifyRequest,
+    AddPathsRequest, AdoptRequest, BackupRequest, ConfigureRequest, CreateTokenRequest,
+    DiscardDivergedRequest, DrainRequest, ForceRequest, InstallRequest, LeaseRequest, LogRequest,
+    MaintenanceRequest, MatchRequest, ModuleRequest, ProtectRequest, RemoveRequest, SeizeRequest,
+    SetMemberRequest, SetTiebreakerRequest, SwitchCheckersRequest, UnprotectRequest,
+    UnsetTiebreakerRequest, UpgradeRequest, VerifyRequest,
 };
 use axum::Router;
 use axum::body::{Body, HttpBody};
@@ -192,6 +192,7 @@ fn signed(right: &Right, message: Bytes, author: String) -> Result<Bytes, Proble
         "Module/Verify" => sign!(VerifyRequest).encode_to_vec(),
         "Module/DiscardDiverged" => sign!(DiscardDivergedRequest).encode_to_vec(),
         "Module/SwitchCheckers" => sign!(SwitchCheckersRequest).encode_to_vec(),
+        "Protection/AddPaths" => sign!(AddPathsRequest).encode_to_vec(),
         "Protection/Protect" => sign!(ProtectRequest).encode_to_vec(),
         "Protection/Unprotect" => sign!(UnprotectRequest).encode_to_vec(),
         "Protection/MatchServers" => sign!(MatchRequest).encode_to_vec(),

@@ -7,8 +7,8 @@ use crate::extract::JsonBody;
 use crate::outcome::{Outcome, option};
 use crate::problem::Problem;
 use api::v1::{
-    CoverageRequest, CoverageView, ListServicesRequest, MatchRequest, ProtectRequest, ServicesView,
-    UnprotectRequest,
+    AddPathsRequest, CoverageRequest, CoverageView, ListServicesRequest, MatchRequest,
+    ProtectRequest, ServicesView, UnprotectRequest,
 };
 use axum::Json;
 use axum::extract::Path;
@@ -23,6 +23,7 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(unprotect))
         .routes(routes!(match_servers))
         .routes(routes!(coverage))
+        .routes(routes!(add_paths))
 }
 
 /// The unprotected services on this server
@@ -176,4 +177,59 @@ async fn coverage(
     )
     .await
     .map(Json)
+}
+
+/// The options of `skcli module add`.
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+struct PathOptions {
+    directories: Vec<String>,
+    files: Vec<String>,
+    local: Vec<String>,
+    logins: bool,
+}
+
+/// Adds paths to a mirror; a directory restarts the application
+#[utoipa::path(post, path = "/api/v1/modules/{module}/paths", security(("bearer" = ["Protection/AddPaths"])), request_body = PathOptions)]
+async fn add_paths(
+    change: Change,
+    Path(module): Path<String>,
+    JsonBody(options): JsonBody<PathOptions>,
+) -> Result<Outcome, Problem> {
+    change.require_fresh()?;
+    change.check_epoch(&module)?;
+    let PathOptions {
+        directories,
+        files,
+        local,
+        logins,
+    } = options;
+    let request = AddPathsRequest {
+        module,
+        directories,
+        files,
+        local,
+        logins,
+        dry_run: change.is_dry_run,
+        author: change.person.author(),
+    };
+    let reply = answer_within(
+        CHANGE_DEADLINE,
+        change
+            .app
+            .daemon
+            .protection()
+            .add_paths(change.person.request(request.clone())),
+    )
+    .await?;
+    let mut command = vec!["module", "add", &request.module];
+    for (name, paths) in [
+        ("--dir", &request.directories),
+        ("--file", &request.files),
+        ("--local", &request.local),
+    ] {
+        command.extend(paths.iter().flat_map(|it| option(name, it)));
+    }
+    command.extend(logins.then_some("--logins"));
+    Ok(Outcome::new(reply, change.is_dry_run, &command))
 }

@@ -1,15 +1,17 @@
 // Applications that were installed without Sidekick.
 
+import { size } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { members } from "../lib/picture.js";
 import { navigate } from "../lib/place.js";
+import { call } from "../lib/rest.js";
 import { t } from "../lib/text.js";
 import { ask } from "../parts/change.js";
 import { Field, NameField, named, OneOf, SomeOf } from "../parts/fields.js";
 import { loaded, useAnswer } from "../parts/loading.js";
 import { own } from "../screens/module/texts.js";
 
-/** @import { ModuleView, ServicesView, ServiceView } from "../api.js" */
+/** @import { CoverageView, ModuleView, ServicesView, ServiceView } from "../api.js" */
 /** @import { Loaded } from "../parts/loading.js" */
 
 /** @param {string} text */
@@ -95,3 +97,33 @@ export const match = ({ name, servers }) =>
     fields: ({ bind }) => html`<${OneOf} label=${own("matchFrom")} options=${named(servers)} ...${bind("from")} />`,
     order: (json) => ({ method: "POST", path: `/modules/${name}/match`, json }),
   });
+
+/** Compares the servers, and offers to add what only the primary has. @param {ModuleView} module */
+export async function coverage({ name }) {
+  /** @type {CoverageView} */
+  const { primary, standby, unprotected } = await call({ path: `/modules/${name}/coverage` });
+  const options = unprotected.map((each) => [each.path, `${each.path} (${each.is_partial ? "> " : ""}${size(each.bytes)})`]);
+  /** @param {string[]} chosen @param {boolean} isData */
+  const among = (chosen, isData) =>
+    unprotected.filter((each) => chosen.includes(each.path) && each.is_data === isData).map((each) => each.path);
+  ask({
+    title: own("coverageTitle", { name }),
+    confirm: own("addPaths"),
+    isTriedByHand: true,
+    initial: { chosen: /** @type {string[]} */ ([]), directories: "", files: "", local: "" },
+    fields: ({ bind }) => html`
+      ${options.length > 0 ? html`<${SomeOf} label=${own("onlyOn", { primary, standby })} options=${options} ...${bind("chosen")} />` : html`<p>${own("nothingMissing", { primary, standby })}</p>`}
+      <${Field} tag="textarea" rows="2" label=${own("alsoReplicate")} ...${bind("directories")} />
+      <${Field} tag="textarea" rows="2" label=${own("alsoCompare")} ...${bind("files")} />
+      <${Field} tag="textarea" rows="2" label=${own("leaveLocal")} ...${bind("local")} />`,
+    order: ({ chosen, directories, files, local }) => ({
+      method: "POST",
+      path: `/modules/${name}/paths`,
+      json: {
+        directories: [...among(chosen, true), ...paths(directories)],
+        files: [...among(chosen, false), ...paths(files)],
+        local: paths(local),
+      },
+    }),
+  });
+}

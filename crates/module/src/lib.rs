@@ -13,6 +13,7 @@
 
 mod configuration;
 mod connection;
+mod edit;
 mod error;
 mod expression;
 mod fstab;
@@ -38,6 +39,7 @@ pub use configuration::{Matching, Units, is_system_unit, unit_name};
 pub use configuration::{NameUse, Names, ProbeProtocol};
 pub use configuration::{NotReplicated, ReplicationTuning, Schedule};
 pub use connection::{Connection, macro_value};
+pub use edit::append;
 pub use error::{ConfigError, ConfigErrors, ERRORS_MAX, Malformed, Problem, RuleProblem};
 pub use expression::compile_expression;
 pub use fstab::missing_disk;

@@ -193,7 +193,8 @@ impl Application {
     }
 }
 
-fn elements(start: &str, values: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
+/// `<START="VALUE"/>` for each value.
+pub fn elements(start: &str, values: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
     values
         .into_iter()
         .map(|it| format!(r#"<{start}="{}"/>"#, escaped(&it.to_string())))

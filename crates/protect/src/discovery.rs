@@ -103,6 +103,23 @@ impl Discover {
     }
 }
 
+/// Checks and measures only the paths that are named, for a module that exists.
+#[derive(Serialize, Deserialize)]
+pub struct Measure(pub Discover);
+
+impl Measure {
+    pub(crate) fn run(self, _root: &Path) -> Result<Application> {
+        let (subject, mut found) = (
+            Subject::new(&self.0, Vec::new(), &[])?,
+            Application::default(),
+        );
+        settings::add_named(&subject, &mut found)?;
+        data::measure_named(&subject, &mut found)?;
+        settings::add_links(&subject, &settings::Hints::default(), &mut found);
+        Ok(found)
+    }
+}
+
 impl<'a> Subject<'a> {
     fn new(request: &'a Discover, units: Vec<Unit>, all: &'a [Process]) -> Result<Subject<'a>> {
         let names = Vec::from_iter(units.iter().map(|it| it.id().to_owned()));

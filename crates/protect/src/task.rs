@@ -11,7 +11,7 @@ use crate::accounts::Renumber;
 use crate::application::Application;
 use crate::comparison::{Groups, ListGroups};
 use crate::databases::{Existing, FindExisting};
-use crate::discovery::{AwaitStart, Discover, ListServices, ListUnits, Service};
+use crate::discovery::{AwaitStart, Discover, ListServices, ListUnits, Measure, Service};
 use crate::guard::Release;
 use crate::inventory::{Inspect, Inventory, Summary, Survey};
 use crate::standby::{Adjust, CheckStandby, OwnData, Vacate};
@@ -61,6 +61,7 @@ tasks! {
     ListServices -> Vec<Service>,
     ListUnits -> Vec<String>,
     Discover -> Application,
+    Measure -> Application,
     AwaitStart -> Vec<u16>,
     FindExisting -> Existing,
     Inspect -> Inventory,

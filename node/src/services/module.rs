@@ -96,7 +96,8 @@ impl Module for ModuleService {
         &self,
         request: Request<ConfigureRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
-        let reply = config::change(&self.daemon, request.into_inner()).await?;
+        let reply =
+            config::change(&self.daemon, request.into_inner(), config::Missing::Refuse).await?;
         Ok(Response::new(reply))
     }
 

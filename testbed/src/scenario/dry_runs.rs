@@ -188,6 +188,12 @@ fn cases(arena: &Arena, fresh: &Fresh) -> anyhow::Result<Vec<Case>> {
         case("module backup", "s1", &[IDLE, "--", "true"], ToTheRefusal),
         case("module adopt", "s1", &["unknown"], ToTheRefusal),
         case("module finish-update", "s1", &["unknown"], ToTheRefusal),
+        case(
+            "module add",
+            "s2",
+            &[MODULE, "--local", "/srv/scratch"],
+            ToAPlan,
+        ),
         case("module match", "s1", &["unknown"], ToTheRefusal),
         case("module drill", "s2", &of(MODULE), ToAPlan),
         case("module drill", "s1", &of(IDLE), ToTheRefusal),

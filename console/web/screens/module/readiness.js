@@ -1,6 +1,6 @@
 // Would the module survive the loss of a server? The troubles of the picture tell.
 
-import { match } from "../../dialogs/protect.js";
+import { coverage, match } from "../../dialogs/protect.js";
 import { moment } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { isLive, liveSign, picture, troubles } from "../../lib/picture.js";
@@ -95,5 +95,6 @@ export function Readiness({ module }) {
       ${differs && may("Protection/MatchServers") && html`<div class="buttons"><${Action} run=${() => match(module)}>${own("match")}…<//></div>`}
       ${module.evidence?.map(condition)}
       ${module.mode === "mirror" && module.servers.map(lastServed)}
+      ${module.mode === "mirror" && may("Protection/Coverage") && html`<div class="buttons"><${Action} run=${() => coverage(module)}>${own("coverage")}…<//></div>`}
     </section>`;
 }

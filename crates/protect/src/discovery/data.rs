@@ -32,21 +32,7 @@ struct Search<'a> {
 
 pub(super) fn find(subject: &Subject<'_>, hints: &Hints, found: &mut Application) -> Result<()> {
     let request = subject.request;
-    let excluded = request
-        .local
-        .iter()
-        .map(|it| it.canonicalize().at("read", it))
-        .collect::<Result<_>>()?;
-    let mut search = Search {
-        subject,
-        found,
-        mounts: tree::mounts()?,
-        excluded,
-        synced: BTreeSet::new(),
-    };
-    for path in &request.directories {
-        search.add_named(path)?;
-    }
+    let mut search = Search::start(subject, found)?;
     if !request.has_no_data {
         search.add_declared();
         search.add_written()?;
@@ -96,7 +82,32 @@ pub(super) fn find(subject: &Subject<'_>, hints: &Hints, found: &mut Application
     Ok(())
 }
 
-impl Search<'_> {
+pub(super) fn measure_named(subject: &Subject<'_>, found: &mut Application) -> Result<()> {
+    Search::start(subject, found)?.measure_all()
+}
+
+impl<'a> Search<'a> {
+    /// Starts with the paths of `--dir` and `--local`.
+    fn start(subject: &'a Subject<'a>, found: &'a mut Application) -> Result<Search<'a>> {
+        let request = subject.request;
+        let excluded = request
+            .local
+            .iter()
+            .map(|it| it.canonicalize().at("read", it))
+            .collect::<Result<_>>()?;
+        let mut search = Search {
+            subject,
+            found,
+            mounts: tree::mounts()?,
+            excluded,
+            synced: BTreeSet::new(),
+        };
+        for path in &request.directories {
+            search.add_named(path)?;
+        }
+        Ok(search)
+    }
+
     fn is_decided(&self, path: &Path) -> bool {
         tree::is_below(path, self.found.replicated.keys().chain(&self.excluded))
             || is_volatile(path)

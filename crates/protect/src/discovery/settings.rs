@@ -48,7 +48,7 @@ pub(super) fn add(places: &mut Places, path: impl AsRef<Path>, why: &str) {
     }
 }
 
-pub(super) fn find(subject: &Subject<'_>, found: &mut Application) -> Result<Hints> {
+pub(super) fn add_named(subject: &Subject<'_>, found: &mut Application) -> Result<()> {
     for path in &subject.request.files {
         let target = path.canonicalize().at("read", path)?;
         if !Matching::may_copy(&target) || is_shared(&target) {
@@ -63,6 +63,11 @@ pub(super) fn find(subject: &Subject<'_>, found: &mut Application) -> Result<Hin
         add(&mut found.compared, path, "named with --file");
         add(&mut found.compared, target, "named with --file");
     }
+    Ok(())
+}
+
+pub(super) fn find(subject: &Subject<'_>, found: &mut Application) -> Result<Hints> {
+    add_named(subject, found)?;
     let mut hints = Hints::default();
     for process in &subject.processes {
         let current = process.link("cwd").unwrap_or_default();

@@ -2,6 +2,7 @@
 //!
 //! The crate `protect` reads and changes the servers. The verbs here put its tasks in order with the ordinary verbs of a module.
 
+mod adding;
 mod adjustment;
 mod coverage;
 mod matching;
@@ -16,8 +17,8 @@ use std::sync::Arc;
 
 use api::v1::protection_server::{Protection, ProtectionServer};
 use api::v1::{
-    ChangeReply, CoverageRequest, CoverageView, ListServicesRequest, MatchRequest, ModuleRequest,
-    ProtectReply, ProtectRequest, ServiceView, ServicesView, UnprotectRequest,
+    AddPathsRequest, ChangeReply, CoverageRequest, CoverageView, ListServicesRequest, MatchRequest,
+    ModuleRequest, ProtectReply, ProtectRequest, ServiceView, ServicesView, UnprotectRequest,
 };
 use protect::discovery::ListServices;
 use tonic::{Request, Response, Status};
@@ -79,6 +80,14 @@ impl Protection for ProtectionService {
         Ok(Response::new(
             coverage::show(&self.daemon, &request.get_ref().module).await?,
         ))
+    }
+
+    async fn add_paths(
+        &self,
+        request: Request<AddPathsRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        self.detached(adding::add(Arc::clone(&self.daemon), request.into_inner()))
+            .await
     }
 
     async fn protect(

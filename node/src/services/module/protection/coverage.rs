@@ -68,6 +68,7 @@ pub(super) async fn unprotected(
             files: group.files,
             is_partial: group.is_partial,
             option: addition.option(),
+            is_data: addition.is_data,
         })
         .collect())
 }

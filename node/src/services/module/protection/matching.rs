@@ -197,7 +197,7 @@ async fn plan_accounts(
 }
 
 /// The source keeps its numbers, because the replicated files have them.
-fn require_numbers(adjustment: &Adjustment) -> Result<(), Refusal> {
+pub(super) fn require_numbers(adjustment: &Adjustment) -> Result<(), Refusal> {
     let (Some((step, why)), target) = (
         adjustment.accounts.on_primary.first(),
         &adjustment.target.name,

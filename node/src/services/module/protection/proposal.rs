@@ -301,19 +301,24 @@ async fn discover(member: &Member, mut request: Discover) -> Result<Application,
     Ok(application)
 }
 
-fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal> {
-    let lists = [&request.directories, &request.files, &request.local];
+/// The paths of `--dir`, `--file` and `--local`.
+pub(super) fn absolute(lists: [&Vec<String>; 3]) -> Result<[Vec<PathBuf>; 3], Refusal> {
     if let Some(path) = lists.into_iter().flatten().find(|it| !it.starts_with('/')) {
         return Err(
             Refusal::invalid(WHAT, format!("{path:?} is not an absolute path"))
                 .next("repeat the command with the full path"),
         );
     }
+    Ok(lists.map(|it| it.iter().map(PathBuf::from).collect()))
+}
+
+fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal> {
+    let lists = [&request.directories, &request.files, &request.local];
     if request.no_data && !request.directories.is_empty() {
         return Err(Refusal::invalid(WHAT, "--no-data contradicts --dir")
             .next("repeat the command with one of them"));
     }
-    let [directories, files, local] = lists.map(|it| it.iter().map(PathBuf::from).collect());
+    let [directories, files, local] = absolute(lists)?;
     Ok(Discover {
         units: request.units.clone(),
         without: request.without.clone(),

@@ -63,11 +63,19 @@ pub(crate) async fn show(
     })
 }
 
+/// What happens if a server lacks an added directory.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Missing {
+    Refuse,
+    Create,
+}
+
 /// Replaces the package of a module, or shows what that would change. The servers of the module fetch the new package before it
 /// is committed.
 pub(crate) async fn change(
     daemon: &Arc<Daemon>,
     request: ConfigureRequest,
+    missing: Missing,
 ) -> Result<ChangeReply, Refusal> {
     const WHAT: &str = "the configuration was not changed";
     let member = require_member(daemon, WHAT)?;
@@ -122,7 +130,7 @@ pub(crate) async fn change(
             .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
     }
     let given = (!change.is_dry_run()).then_some(hash);
-    let (absent, notices) = prepare(&member, WHAT, &state, &record, &new, given).await?;
+    let (absent, notices) = prepare(&member, WHAT, &state, &record, &new, given, missing).await?;
     if new.configuration().rfs.has_nested() {
         super::directories::require_feature(&member, WHAT, &request.author, request.dry_run)
             .await?;
@@ -417,6 +425,7 @@ async fn prepare(
     record: &Outline,
     new: &Package,
     given: Option<PackageHash>,
+    missing: Missing,
 ) -> Result<(Vec<String>, BTreeSet<String>), Refusal> {
     let added = new.configuration().virtual_addresses.iter();
     let added = added.filter(|each| !record.addresses.contains(&each.addr));
@@ -427,6 +436,10 @@ async fn prepare(
             .get(&record.name)
             .is_some_and(|mirror| !mirror.directories.contains(it))
     });
+    needs.makes_directories = missing == Missing::Create;
+    if needs.makes_directories && given.is_none() {
+        needs.directories.clear();
+    }
     let request = CheckModuleRequest {
         addresses: added
             .map(|each| CheckedAddress {

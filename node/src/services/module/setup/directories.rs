@@ -504,9 +504,16 @@ pub(crate) async fn here(
     // The search of the module's own directories at each start covers these.
     directories.retain(|it| !is_nested(&record, it));
     let is_serving = record.primary == Some(member.id());
+    let is_dry_run = request.dry_run;
     let users = COPIES.run(WHAT, move || {
         let search = |path: String| {
-            let directory = std::fs::canonicalize(&path)?;
+            // A dry run of `module add` has not created it.
+            let directory = match std::fs::canonicalize(&path) {
+                Err(error) if is_dry_run && error.kind() == std::io::ErrorKind::NotFound => {
+                    return Ok(None);
+                }
+                found => found?,
+            };
             Ok(
                 find_bypass(&directory, std::fs::File::open(&directory)?.as_fd())?
                     .map(|it| (path, it)),

@@ -209,6 +209,10 @@ mod tests {
             "Protection/Protect Protection/Unprotect Protection/MatchServers Module/DisableUnits",
         ),
         (
+            "it changes the copies through Module/Configure, which is drawn",
+            "Protection/AddPaths",
+        ),
+        (
             "it needs dpkg; see tests/lab/updates.rs",
             "Maintenance/BeginPackageUpdate",
         ),

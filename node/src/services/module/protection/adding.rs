@@ -1,0 +1,207 @@
+//! `skcli module add`. It prepares the standby as `protect` does, and then is an ordinary change of the configuration.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use api::plan::{Line, Plan};
+use api::v1::{AddPathsRequest, ChangeReply, ConfigureRequest};
+use module::{CONFIGURATION, Configuration, Matching, Package};
+use protect::application::{Application, elements};
+use protect::coverage::Coverage;
+use protect::discovery::{Discover, Measure};
+use protect::inventory::Inspect;
+use protect::standby::CheckStandby;
+
+use super::adjustment::{Adjustment, Numbers};
+use super::matching::{primary_and_standby, require_numbers};
+use super::proposal::{WHAT, absolute};
+use crate::daemon::Daemon;
+use crate::services::module::setup::config::{self, Missing};
+use crate::services::rpc::lookup::{newest_mirror, require_member};
+use crate::services::rpc::refusal::{Refusal, chain};
+use crate::services::rpc::task;
+
+pub(super) async fn add(
+    daemon: Arc<Daemon>,
+    request: AddPathsRequest,
+) -> Result<ChangeReply, Refusal> {
+    let (member, module) = (require_member(&daemon, WHAT)?, &request.module);
+    let (state, record) = newest_mirror(&member, WHAT, module).await?;
+    let old = config::read_package(&member, WHAT, &record.package).await?;
+    let [directories, files, local] = new_paths(&request, old.configuration())?;
+    let adds_logins = request.logins && !old.configuration().matching.has_logins;
+    if directories.is_empty() && files.is_empty() && local.is_empty() && !adds_logins {
+        return Ok(ChangeReply::new(
+            [format!("nothing to do: {module} already has that")],
+            record.epoch.0,
+        ));
+    }
+    let servers @ [primary, standby] = primary_and_standby(&state, &record, WHAT)?;
+    let found = task::run(
+        &member,
+        primary,
+        WHAT,
+        Measure(Discover {
+            directories,
+            files,
+            ..Discover::default()
+        }),
+    )
+    .await?;
+    let bytes = extended(&old, &found, &local, adds_logins)?;
+    let new = Package::read(&bytes)
+        .map_err(|it| Refusal::invalid(WHAT, chain(it)).next("skcli module add --help"))?;
+    let configure = |dry_run| {
+        let change = ConfigureRequest {
+            module: module.clone(),
+            package: bytes.clone().into(),
+            version: 0,
+            dry_run,
+            author: request.author.clone(),
+            replaces_hash: record.package.to_string(),
+        };
+        Box::pin(config::change(&daemon, change, Missing::Create))
+    };
+    let mut reply = configure(true).await?;
+    let mut lines = Plan::default();
+    if !found.replicated.is_empty() || !found.compared.is_empty() {
+        let matching = Coverage::of(new.configuration()).matching;
+        // Fails if the module would have too many files to compare.
+        task::run(
+            &member,
+            primary,
+            WHAT,
+            Inspect {
+                matching: matching.clone(),
+                ..Inspect::default()
+            },
+        )
+        .await?;
+        let wanted = Inspect {
+            matching: Matching {
+                files: found.compared.keys().cloned().collect(),
+                ignored: matching.ignored,
+                ..Matching::default()
+            },
+            owners: found.owners.clone(),
+            directories: found.replicated.keys().cloned().collect(),
+            ..Inspect::default()
+        };
+        let adjustment =
+            Adjustment::plan(&member, WHAT, servers, wanted, Numbers::OfOwners).await?;
+        require_numbers(&adjustment)?;
+        task::run(&member, standby, WHAT, CheckStandby(found.clone())).await?;
+        let steps = adjustment.steps();
+        // A daemon with --root cannot adjust its machine. The change of the configuration creates plain directories.
+        if !request.dry_run && (!steps.is_empty() || member.paths.root() == Path::new("/")) {
+            adjustment.apply(&member, WHAT, module, Vec::new()).await?;
+        }
+        lines.extend(steps.into_iter().map(if request.dry_run {
+            Line::step
+        } else {
+            Line::info
+        }));
+    }
+    if !found.replicated.is_empty() && new.configuration().rfs.tuning.queues_changes {
+        lines.push(Line::risk("with cache=\"writebehind\", a failover loses the last changes that the application has not synced"));
+    }
+    if !request.dry_run {
+        reply = configure(false).await.map_err(|it| it.after(&lines))?;
+    }
+    Ok(reply.followed_by(lines))
+}
+
+/// The paths of `--dir`, `--file` and `--local` that the module does not have yet.
+fn new_paths(request: &AddPathsRequest, old: &Configuration) -> Result<[Vec<PathBuf>; 3], Refusal> {
+    let lists = absolute([&request.directories, &request.files, &request.local])?;
+    if lists.iter().all(Vec::is_empty) && !request.logins {
+        return Err(Refusal::invalid(WHAT, "no path is named")
+            .next(format!("skcli module coverage {}", request.module)));
+    }
+    let [mut directories, mut files, mut local] = lists;
+    let is_replicated = |path: &PathBuf| old.rfs.directories.iter().any(|it| path.starts_with(it));
+    let is_local = |path: &PathBuf| old.matching.ignored.iter().any(|it| path.starts_with(it));
+    local.retain(|it| !is_local(it));
+    let conflicts = [
+        (
+            local.iter().find(|path| {
+                is_replicated(path) || directories.iter().any(|it| path.starts_with(it))
+            }),
+            "is in a replicated directory, so it cannot be local",
+        ),
+        (
+            files
+                .iter()
+                .chain(directories.iter().filter(|it| is_replicated(it)))
+                .find(|it| is_local(it)),
+            "is local, by an <ignore> of the module",
+        ),
+        (
+            directories.iter().find(|path| {
+                !is_replicated(path) && old.rfs.directories.iter().any(|it| it.starts_with(path))
+            }),
+            "contains a replicated directory; name its other subdirectories instead",
+        ),
+    ];
+    if let Some((path, why)) = conflicts
+        .into_iter()
+        .find_map(|(path, why)| Some((path?, why)))
+    {
+        return Err(Refusal::invalid(WHAT, format!("{} {why}", path.display()))
+            .next(format!("skcli module config {}", request.module)));
+    }
+    directories.retain(|it| !is_replicated(it));
+    files.retain(|path| {
+        !is_replicated(path) && !old.matching.files.iter().any(|it| path.starts_with(it))
+    });
+    Ok([directories, files, local])
+}
+
+fn extended(
+    old: &Package,
+    found: &Application,
+    local: &[PathBuf],
+    adds_logins: bool,
+) -> Result<Vec<u8>, Refusal> {
+    let mut files = BTreeMap::from_iter(old.files());
+    let mut text = files
+        .get(CONFIGURATION)
+        .and_then(|it| module::text_of(it))
+        .unwrap_or_default()
+        .into_owned();
+    // `protect` has chosen this mode because all data was in a database.
+    if !found.replicated.is_empty() && old.configuration().matching.follows {
+        text = text.replace(r#"<rfs cache="writebehind""#, "<rfs");
+    }
+    for (section, added) in [
+        (
+            "rfs",
+            elements(
+                "replicated dir",
+                found.replicated.keys().map(|it| it.display()),
+            ),
+        ),
+        (
+            "match",
+            elements("file path", found.compared.keys().map(|it| it.display())),
+        ),
+        (
+            "match",
+            elements("ignore path", local.iter().map(|it| it.display())),
+        ),
+        (
+            "match",
+            Vec::from_iter(adds_logins.then(|| "<logins/>".to_owned())),
+        ),
+    ] {
+        for element in added {
+            text = module::append(&text, section, &element).ok_or_else(|| {
+                Refusal::failed(WHAT, "the configuration has no <service> with content")
+            })?;
+        }
+    }
+    let text = module::declared_as_utf8(&text);
+    files.insert(CONFIGURATION, text.as_bytes());
+    Package::pack_files(&files).map_err(|it| Refusal::failed(WHAT, chain(it)))
+}
