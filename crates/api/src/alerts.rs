@@ -237,6 +237,14 @@ kinds! {
         each module, after 0 s, next "skcli module restart {module}    # after moving the data into a replicated directory"
         en "{module} writes data that is not replicated, in {detail}"
         fr "{module} écrit des données non répliquées, dans {detail:en}"
+    PathsUnprotected "paths_unprotected" Warning, disproves Standby:
+        each module, after 10 s, next "skcli module add {module} {options}    # or with --local, if each server has its own"
+        en "{module} uses files that would not follow a failover: {names}"
+        fr "{module} utilise des fichiers qui ne suivraient pas une bascule : {names}"
+    SettingsReverted "settings_reverted" Warning, disproves Standby:
+        each server, after 0 s, next "skcli module restart {module}    # after fixing those files and copying them back, on {member}"
+        en "{module} did not start with its newer settings, and runs with earlier ones; {member} has saved the newer ones in {names}"
+        fr "{module} n'a pas démarré avec sa nouvelle configuration et tourne avec une précédente ; {member} a sauvegardé la nouvelle dans {names}"
     DataInMemory "data_in_memory" Warning, disproves Data:
         each module, after 60 s, next "redis-cli config set appendonly yes && redis-cli config rewrite    # on {member}; then: skcli module match {module}"
         en "Redis in {module} has no append-only file, so a failover loses the changes since its last snapshot"

@@ -189,6 +189,38 @@ impl Snapshot {
         Ok(())
     }
 
+    /// Identifies all its files. The same `key` gives the same digest on both servers.
+    pub fn digest(&self, key: &[u8; 32]) -> [u8; 32] {
+        let mut digest = blake3::Hasher::new_keyed(key);
+        for (path, entry) in &self.files {
+            digest
+                .update(path.as_os_str().as_encoded_bytes())
+                .update(&entry.digest(key).to_le_bytes());
+        }
+        digest.finalize().into()
+    }
+
+    /// When a file was last changed, or removed from one of the `tops` in `/etc`. Elsewhere, logs change directories too.
+    pub(crate) fn last_change_unix_ms(&self, tops: &BTreeSet<PathBuf>) -> i64 {
+        let directories = self
+            .directories
+            .iter()
+            .filter(|it| it.0.starts_with("/etc") && tree::is_below(it.0, tops));
+        directories
+            .chain(&self.files)
+            .map(|it| it.1.changed_unix_ms)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Leaves out everything below `tops`.
+    pub(crate) fn without(mut self, tops: &BTreeSet<PathBuf>) -> Snapshot {
+        self.files.retain(|path, _| !tree::is_below(path, tops));
+        self.directories
+            .retain(|path, _| !tree::is_below(path, tops));
+        self
+    }
+
     /// The accounts that own something in it.
     pub fn owners(&self) -> Names {
         let entries = self.files.values().chain(self.directories.values());

@@ -5,11 +5,13 @@
 
 pub mod accounts;
 pub mod application;
+pub mod audit;
 pub mod comparison;
 pub mod coverage;
 pub mod databases;
 pub mod discovery;
 mod error;
+pub mod fallback;
 pub mod files;
 pub mod guard;
 pub mod inventory;

@@ -9,9 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounts::Renumber;
 use crate::application::Application;
+use crate::audit::{Audit, Audited};
 use crate::comparison::{Groups, ListGroups};
 use crate::databases::{Existing, FindExisting};
 use crate::discovery::{AwaitStart, Discover, ListServices, ListUnits, Measure, Service};
+use crate::fallback::{Fallback, FindFallback, Revert, StoreFallback};
+use crate::files::Update;
 use crate::guard::Release;
 use crate::inventory::{Inspect, Inventory, Summary, Survey};
 use crate::standby::{Adjust, CheckStandby, OwnData, Vacate};
@@ -67,6 +70,10 @@ tasks! {
     Inspect -> Inventory,
     ListGroups -> Groups,
     Survey -> Summary,
+    Audit -> Audited,
+    FindFallback -> Option<Fallback>,
+    StoreFallback -> (),
+    Revert -> Option<Update>,
     CheckStandby -> Vec<OwnData>,
     Vacate -> (),
     Adjust -> (),

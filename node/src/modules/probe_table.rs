@@ -16,6 +16,8 @@ const CUT_OFF_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(crate) struct ProbeTable {
+    /// Makes a survey due.
+    pub(crate) settings_changed: tokio::sync::Notify,
     pub(crate) modules: watch::Sender<BTreeMap<ModuleName, ModuleEntry>>,
     /// The clients of each virtual IP for which this server is the standby, as in `ClientConnections`.
     pub(crate) connections: Mutex<BTreeMap<IpAddr, Bytes>>,

@@ -1,6 +1,7 @@
 //! The parts of an application that another manager runs, as systemd runs units. Each kind implements [`Workload`], and [`Workloads`]
 //! stops, freezes and kills all kinds in the same way.
 
+mod fallback;
 pub(crate) mod units;
 
 use std::path::Path;
@@ -11,6 +12,7 @@ use futures_util::future::join_all;
 use protect::guard::Guard;
 use tokio::time::timeout;
 
+use self::fallback::Fallback;
 use self::units::Units;
 use crate::core::app::intervention::UnitState;
 use crate::shell::blocking::blocking;
@@ -65,10 +67,17 @@ pub(crate) struct Workloads {
 
 impl Workloads {
     /// Includes a kind that only an earlier configuration had, whose guards must go.
-    pub(crate) fn new(root: &Path, module: &str, units: module::Units) -> Workloads {
+    pub(crate) fn new(
+        root: &Path,
+        module: &str,
+        configuration: Option<&module::Configuration>,
+    ) -> Workloads {
+        let units = configuration.map(|it| it.units.clone()).unwrap_or_default();
         let mut all = Vec::<Arc<dyn Workload>>::new();
         if !units.is_empty() || protect::guard::blocked(root).contains_key(module) {
-            all.push(Arc::new(Units::new(root, module, units.names)));
+            let mut units = Units::new(root, module, units.names);
+            units.fallback = configuration.and_then(|it| Fallback::of(root, module, it));
+            all.push(Arc::new(units));
         }
         Workloads {
             all,

@@ -13,6 +13,7 @@ pub mod process;
 pub mod resolver;
 pub mod scripts;
 mod spawn;
+pub(crate) mod task;
 pub mod usage;
 pub mod watchdog;
 pub(crate) mod watcher;

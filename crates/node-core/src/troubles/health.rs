@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use api::alerts::{Kind, fill};
 use api::console::v1::EvidenceView;
 use api::health::{Condition, State};
-use api::peer::v1::{ModuleProbes, ProbeOutcome, ProbeResult, ServiceProbes};
+use api::peer::v1::{ModuleProbes, ProbeOutcome, ProbeResult, ServiceProbes, SettingsAudit};
 use consensus::state::{MirrorRecord, Outline, ServerId, THIRD_VOTER, Wanted};
 
 use super::readiness::{acceptances, listed, offer_acceptance};
@@ -200,6 +200,9 @@ impl<'a> Assessment<'a> {
             );
         }
         self.coverage(primary, &service);
+        if let Some(audit) = &service.settings {
+            self.settings(primary, audit, &service.additions);
+        }
         if service.is_redis_in_memory {
             self.raise(Kind::DataInMemory, Some(primary), &[]);
         }
@@ -241,6 +244,25 @@ impl<'a> Assessment<'a> {
                 "skcli module add {module} {}    # or with --local, if a failover may lose it",
                 service.additions.join(" ")
             );
+        }
+    }
+
+    /// `data_outside` has already named the options in `advised`.
+    fn settings(&mut self, primary: ServerId, audit: &SettingsAudit, advised: &[String]) {
+        if let Some(result) = &audit.incomplete {
+            self.add(primary, Some(result), Kind::PathsUnprotected, primary);
+        }
+        if let Some(names) =
+            listed(audit.unprotected.clone()).filter(|_| audit.additions != advised)
+        {
+            self.raise(
+                Kind::PathsUnprotected,
+                Some(primary),
+                &[("names", &names), ("options", &audit.additions.join(" "))],
+            );
+        }
+        if let Some(saved) = &audit.reverted {
+            self.raise(Kind::SettingsReverted, Some(primary), &[("names", saved)]);
         }
     }
 

@@ -15,6 +15,8 @@ use super::{Finding, Findings, HealthInput};
 /// The document with the [`Acceptances`]. It is not sealed, so a witness shows the same status as the servers.
 pub const ACCEPTANCES: &str = "acceptances";
 const CLOCKS_APART_MS_MAX: u64 = 5_000;
+/// An edit that follows automatically within this time notifies nobody.
+const FOLLOW_MS: u64 = 240_000;
 pub(super) const DAY_MS: u64 = 86_400_000;
 /// The cluster renews its own certificate for the consoles ten days before this.
 const CONSOLE_CERTIFICATE_MS_MIN: u64 = 20 * DAY_MS;
@@ -440,15 +442,18 @@ fn settings_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> O
             .filter(|it| ours.get(*it) != theirs.get(*it))
             .cloned(),
     )?;
-    let next = format!(
-        "skcli module match {module}    # shows the differences, and asks before it copies"
+    let (remark, delay_ms) = match first.1.settings_follow {
+        true => (
+            "or wait: an edit on a healthy primary is copied after a minute",
+            FOLLOW_MS,
+        ),
+        false => ("shows the differences, and asks before it copies", 0),
+    };
+    let (fields, next) = (
+        of_pair(module, first, second, &names),
+        format!("skcli module match {module}    # {remark}"),
     );
-    Some(Finding::new(
-        Kind::SettingsDiffer,
-        module,
-        &of_pair(module, first, second, &names),
-        &next,
-    ))
+    Some(Finding::new(Kind::SettingsDiffer, module, &fields, &next).after(delay_ms, None))
 }
 
 fn file_systems_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> Option<Finding> {

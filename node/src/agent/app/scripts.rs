@@ -158,11 +158,8 @@ impl Application {
         let cgroup = Cgroup::of_root(member.paths.root())?.child(module.as_ref())?;
         let scripts = Arc::new(Scripts::new(cgroup, environment, log_bytes_max));
         let mut application = Self::with(scripts, configuration.user.clone());
-        application.runner.workloads = Workloads::new(
-            member.paths.root(),
-            module.as_ref(),
-            configuration.units.clone(),
-        );
+        application.runner.workloads =
+            Workloads::new(member.paths.root(), module.as_ref(), Some(configuration));
         if configuration.mode == Mode::Mirror {
             let (run, state) = (member.paths.run(), member.paths.module(module));
             application.mark = StartedMark::new(&run, &state, module.as_ref());
@@ -183,11 +180,7 @@ impl Application {
         Self {
             directories: scripts.directories().to_vec(),
             runner: Runner {
-                workloads: Workloads::new(
-                    scripts.root(),
-                    scripts.module(),
-                    module::Units::default(),
-                ),
+                workloads: Workloads::new(scripts.root(), scripts.module(), None),
                 scripts,
                 user,
                 present: Arc::new(present),

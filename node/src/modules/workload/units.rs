@@ -6,6 +6,7 @@ use std::time::Duration;
 use protect::guard::Guard;
 use systemd::{Systemd, Unit, stop_order};
 
+use super::fallback::Fallback;
 use super::{Fence, Guarding, Workload};
 use crate::core::app::intervention::UnitState;
 use crate::shell::blocking::blocking;
@@ -17,6 +18,7 @@ pub(crate) struct Units {
     systemd: Systemd,
     /// In start order.
     names: Vec<String>,
+    pub(super) fallback: Option<Fallback>,
 }
 
 impl Units {
@@ -25,37 +27,12 @@ impl Units {
             guard: Guard::new(root, module),
             systemd: Systemd::of(root),
             names,
-        }
-    }
-}
-
-#[tonic::async_trait]
-impl Workload for Units {
-    fn discover(&self) -> Result<Vec<Cgroup>, CgroupError> {
-        Cgroup::of_units(&self.guard.units())
-    }
-
-    async fn guard(&self, guarding: Guarding) -> Result<(), String> {
-        let Units { guard, names, .. } = self.clone();
-        let guarded = blocking(move || match guarding {
-            Guarding::Exactly => guard.install(&names),
-            Guarding::InAddition => guard.extend(&names),
-        });
-        guarded.await.map_err(|it| it.why)
-    }
-
-    fn fence(&self, fence: Fence) -> std::io::Result<()> {
-        let guard = &self.guard;
-        match fence {
-            Fence::Permit => guard.set_permitted(true),
-            Fence::Delay(is_delayed) => guard.set_frozen(is_delayed && guard.is_permitted()),
-            Fence::Revoke => guard.set_permitted(false).and(guard.set_frozen(false)),
-            Fence::Forget => guard.set_units(&[]),
+            fallback: None,
         }
     }
 
     /// Each unit gets its own `TimeoutStartSec=`.
-    async fn start(&self) -> Result<(), String> {
+    async fn start_each(&self) -> Result<(), String> {
         // A full or read-only /etc must not cost the service, as long as fencing knows the units.
         if let Err(why) = self.guard(Guarding::Exactly).await
             && self.guard.units().is_empty()
@@ -85,6 +62,55 @@ impl Workload for Units {
                 return Err(failed(format!("a condition of {unit} is not met")));
             }
         }
+        Ok(())
+    }
+
+    async fn start_with(&self, fallback: &Fallback) -> Result<(), String> {
+        let is_reverted = fallback.begin_start() && fallback.revert().await;
+        let mut started = self.start_each().await;
+        if started.is_err() && !is_reverted && fallback.revert().await {
+            self.reset().await;
+            // The first error is about the settings that the operator knows.
+            started = self.start_each().await.or(started);
+        }
+        match started {
+            Ok(()) => fallback.note_started(),
+            Err(_) => fallback.note_failure().await,
+        }
+        started
+    }
+}
+
+#[tonic::async_trait]
+impl Workload for Units {
+    fn discover(&self) -> Result<Vec<Cgroup>, CgroupError> {
+        Cgroup::of_units(&self.guard.units())
+    }
+
+    async fn guard(&self, guarding: Guarding) -> Result<(), String> {
+        let Units { guard, names, .. } = self.clone();
+        let guarded = blocking(move || match guarding {
+            Guarding::Exactly => guard.install(&names),
+            Guarding::InAddition => guard.extend(&names),
+        });
+        guarded.await.map_err(|it| it.why)
+    }
+
+    fn fence(&self, fence: Fence) -> std::io::Result<()> {
+        let guard = &self.guard;
+        match fence {
+            Fence::Permit => guard.set_permitted(true),
+            Fence::Delay(is_delayed) => guard.set_frozen(is_delayed && guard.is_permitted()),
+            Fence::Revoke => guard.set_permitted(false).and(guard.set_frozen(false)),
+            Fence::Forget => guard.set_units(&[]),
+        }
+    }
+
+    async fn start(&self) -> Result<(), String> {
+        match &self.fallback {
+            Some(fallback) => self.start_with(fallback).await?,
+            None => self.start_each().await?,
+        }
         if !self.names.is_empty()
             && let Err(why) = self.guard.hold().await
         {
@@ -97,6 +123,17 @@ impl Workload for Units {
     }
 
     async fn stop(&self) {
+        if let Some(fallback) = &self.fallback
+            && !self.guard.is_permitted()
+            && fallback.end_trial()
+            && self
+                .probe()
+                .await
+                .iter()
+                .any(|it| it.has_crashed || it.active_state == "failed")
+        {
+            fallback.note_failure().await;
+        }
         for unit in stop_order(&self.guard.units()) {
             if self.guard.is_permitted() {
                 return;

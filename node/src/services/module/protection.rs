@@ -5,6 +5,7 @@
 mod adding;
 mod adjustment;
 mod coverage;
+pub(in crate::services) mod following;
 mod matching;
 mod proposal;
 mod protecting;

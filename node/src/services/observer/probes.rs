@@ -3,6 +3,7 @@
 //! Each mirror has a task that follows the report of its agent. [`primary`] probes the service with the help of [`standby`], and [`records`]
 //! keeps the results that must outlast this server. No agent waits for any of this.
 
+mod audit;
 mod changes;
 mod outside;
 mod primary;

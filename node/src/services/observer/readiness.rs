@@ -126,6 +126,7 @@ pub(super) async fn keep_surveyed(daemon: Arc<Daemon>) {
             },
             _ = asked.changed() => {}
             () = surveyor.member.updates.finished.notified() => all_at = Instant::now(),
+            () = surveyor.member.probes.settings_changed.notified() => all_at = Instant::now(),
             () = sleep(OPEN_AGAIN), if !is_whole => {}
             () = sleep_until(all_at) => {}
         }

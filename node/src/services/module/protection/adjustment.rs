@@ -91,11 +91,7 @@ impl Adjustment {
                 .snapshot
                 .update_for(&target.has.snapshot, &wanted.matching.files),
             listed: wanted.matching.files.clone(),
-            backup: format!(
-                "var/lib/sidekick/replaced/{}",
-                chrono::Utc::now().format("%Y%m%dT%H%M%S%.3fZ")
-            )
-            .into(),
+            backup: crate::shell::task::backup_directory(),
             source,
             target,
         })

@@ -262,7 +262,11 @@ fn direction(
 }
 
 /// When `server` joined the cluster, if that was after the installation of the module.
-fn joined_late(state: &ClusterState, record: &MirrorRecord, server: ServerId) -> Option<i64> {
+pub(super) fn joined_late(
+    state: &ClusterState,
+    record: &MirrorRecord,
+    server: ServerId,
+) -> Option<i64> {
     let (entry, at_unix_ms) = *state.facts.joined.get(&server)?;
     at_unix_ms
         .try_into()
@@ -270,7 +274,7 @@ fn joined_late(state: &ClusterState, record: &MirrorRecord, server: ServerId) ->
         .filter(|_| entry > record.installation)
 }
 
-fn require_safe(
+pub(super) fn require_safe(
     adjustment: &Adjustment,
     request: &MatchRequest,
     source_joined_unix_ms: Option<i64>,

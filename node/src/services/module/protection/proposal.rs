@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use api::features::Feature;
 use api::plan::{Line, Plan};
 use api::v1::{InstallRequest, ProtectRequest};
 use consensus::state::{MemberKind, ServerId};
@@ -45,6 +46,12 @@ impl Proposal {
         let mut application = discover(member, discovery_of(request)?).await?;
         if let [voter] = Vec::from_iter(member.state().voters())[..] {
             application.risks.push(format!("the cluster has no tie-breaker, so it cannot fail over if {} is lost; see: skcli cluster tiebreaker state", member.name_of(voter)));
+        }
+        application.matching.follows = preflight::ask_release(member, WHAT, standby)
+            .await?
+            .supports(Feature::Following);
+        if !application.matching.follows {
+            application.risks.push(format!("{} runs an earlier release, so later changes of the settings need `skcli module match`", member.name_of(standby)));
         }
         let text = application.configuration(address);
         let invalid = |error| {

@@ -14,6 +14,7 @@ use module::Configuration;
 use protect::coverage::Coverage;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::audit::{self, Auditor};
 use super::served::{self, Served};
 use super::{Subject, application_result, outside, run_of, scope_of, standby, unknown};
 use crate::agent::Report;
@@ -44,6 +45,7 @@ struct Prober {
     began: Instant,
     probe_at: Instant,
     scan_at: Instant,
+    auditor: Auditor,
     footprint: Footprint,
     /// Kept until the next start, because applications close their files in between.
     outside: BTreeSet<String>,
@@ -110,6 +112,16 @@ fn has(probes: &ServiceProbes, outcome: ProbeOutcome) -> bool {
         .any(|it| it.outcome() == outcome)
 }
 
+fn has_served(report: &Report, found: &ServiceProbes) -> bool {
+    // A firewall may block the standby alone, so its probes do not count here.
+    let is_fine = |result: Option<&ProbeResult>| {
+        result.is_some_and(|it| matches!(it.outcome(), Confirmed | NotChecked))
+    };
+    is_fine(application_result(report).as_ref())
+        && is_fine(found.listening.as_ref())
+        && !found.is_cut_off
+}
+
 impl Prober {
     fn new(run: Run) -> Prober {
         let now = Instant::now();
@@ -118,6 +130,7 @@ impl Prober {
             began: now,
             probe_at: now,
             scan_at: now,
+            auditor: Auditor::default(),
             footprint: Footprint::default(),
             outside: BTreeSet::new(),
             lans: HashMap::new(),
@@ -163,14 +176,7 @@ impl Prober {
             } else {
                 pause
             };
-        // A firewall may block the standby alone, so its probes do not count here.
-        let is_fine = |result: Option<&ProbeResult>| {
-            result.is_some_and(|it| matches!(it.outcome(), Confirmed | NotChecked))
-        };
-        if is_fine(application_result(report).as_ref())
-            && is_fine(found.listening.as_ref())
-            && !found.is_cut_off
-        {
+        if has_served(report, &found) {
             let ports = if report.needs_restart {
                 Vec::new()
             } else {
@@ -192,7 +198,8 @@ impl Prober {
             served.record.lost_ports = Some(lost.detail.clone());
         }
         self.probed = found.clone();
-        self.observe(subject, report, served, &mut found).await;
+        self.observe(subject, report, served, &mut found, is_urgent)
+            .await;
         self.last = found;
     }
 
@@ -294,6 +301,7 @@ impl Prober {
         report: &Report,
         served: &mut Served,
         found: &mut ServiceProbes,
+        is_urgent: bool,
     ) {
         let Some(configuration) = report
             .configuration
@@ -325,6 +333,18 @@ impl Prober {
         };
         let (files, additions) = evidence.judge();
         (found.files, found.additions) = (Some(files), additions);
+        let input = audit::Input {
+            subject,
+            coverage: &coverage,
+            activity: activity.as_ref().ok(),
+            run: self.run,
+            is_healthy: has_served(report, found) && !report.in_maintenance,
+            is_urgent,
+        };
+        found.settings = self.auditor.renew(input).await;
+        if self.auditor.is_running() {
+            self.probe_at = self.probe_at.min(Instant::now() + CONFIRM_AFTER);
+        }
     }
 
     fn request(

@@ -31,6 +31,7 @@ pub(super) async fn add_to(
     let Some(secret) = ServerSecret::of(&member.security) else {
         return;
     };
+    survey.settings_follow = matching.follows;
     let request = Survey {
         module: module.to_string(),
         matching,

@@ -1,0 +1,92 @@
+//! What a running application needs besides its data. The primary compares its result with that of the standby. Changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use module::Matching;
+use serde::{Deserialize, Serialize};
+
+use crate::accounts::Accounts;
+use crate::coverage::{Coverage, is_content};
+use crate::files::Snapshot;
+use crate::packages::Manager;
+use crate::{Result, fallback, paths, tree};
+
+/// Reads the settings of a module, and those that its application has opened.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Audit {
+    /// The module.
+    pub module: String,
+    /// Its paths.
+    pub coverage: Coverage,
+    /// Further files in `/etc`.
+    pub opened: BTreeSet<PathBuf>,
+    /// The key of the digests.
+    pub key: [u8; 32],
+}
+
+/// The result of [`Audit`].
+#[derive(Serialize, Deserialize)]
+pub struct Audited {
+    /// The digest of all files of `<match>`.
+    pub settings: [u8; 32],
+    /// The digest of each opened file that neither `<match>` nor a package accounts for.
+    pub opened: BTreeMap<PathBuf, u64>,
+    /// With `follow="on"`: the directories with content that the settings name, and that are not replicated.
+    pub named: BTreeSet<PathBuf>,
+    /// Where the newer settings are saved, while the application runs with earlier ones.
+    pub reverted: Option<PathBuf>,
+}
+
+impl Audit {
+    pub(crate) fn run(mut self, root: &Path) -> Result<Audited> {
+        let (coverage, accounts) = (&self.coverage, Accounts::read([])?);
+        let settings = Snapshot::read_with_references(&coverage.matching, &accounts)?;
+        self.opened
+            .retain(|it| !settings.files.contains_key(it) && it.is_file());
+        if !self.opened.is_empty() {
+            let manifest = Manager::detect().settings()?;
+            self.opened.retain(|it| !manifest.is_pristine(it));
+        }
+        let digest = |path: PathBuf| {
+            let alone = Snapshot::read(
+                &Matching {
+                    files: [path.clone()].into(),
+                    ..Matching::default()
+                },
+                &accounts,
+            );
+            // A file that is too large to be copied is compared by its size.
+            let digest = alone
+                .ok()
+                .and_then(|it| Some(it.files.get(&path)?.digest(&self.key)));
+            Some((
+                path.clone(),
+                digest.or_else(|| Some(path.metadata().ok()?.len()))?,
+            ))
+        };
+        let (mounts, has_data) = (
+            tree::mounts()?,
+            coverage.matching.follows && !coverage.replicated.is_empty(),
+        );
+        let is_outside = |it: &PathBuf| {
+            has_data
+                && is_content(it)
+                && paths::is_on_local_disk(it, &mounts)
+                && coverage.is_open(it)
+                && !coverage.has_part_of(it)
+        };
+        let named = settings
+            .mentions()
+            .into_iter()
+            .map(|it| it.0)
+            .filter(is_outside)
+            .filter_map(|it| it.canonicalize().ok());
+        Ok(Audited {
+            named: named.filter(|it| is_outside(it) && it.is_dir()).collect(),
+            opened: self.opened.into_iter().filter_map(digest).collect(),
+            reverted: fallback::reverted(root, &self.module, &settings)?,
+            settings: settings.digest(&self.key),
+        })
+    }
+}

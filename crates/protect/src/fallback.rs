@@ -1,0 +1,176 @@
+//! The last settings with which an application has started. A running application stays healthy with a faulty edit until it reads it,
+//! so that edit reaches the standby too. Without this, neither server could start it.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use module::Matching;
+use serde::{Deserialize, Serialize};
+use store::StateFile;
+
+use crate::accounts::Accounts;
+use crate::error::{Context as _, Result};
+use crate::files::{Snapshot, Update};
+use crate::guard::Guard;
+use crate::standby::Adjust;
+use crate::systemd::Systemd;
+
+/// Settings count as working once the application has run with them for this long.
+pub const TRIAL: Duration = Duration::from_secs(60);
+const SETTINGS: &str = "started-settings.json";
+const REVERSAL: &str = "reverted-settings.json";
+/// These digests stay in files that only root can read.
+const KEY: [u8; 32] = [0; 32];
+
+/// A set of settings. It may be secret.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Fallback {
+    /// The paths of `<file>` at that time. Files of paths that were added later are not removed.
+    pub tops: BTreeSet<PathBuf>,
+    /// Their files.
+    pub snapshot: Snapshot,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Reversal {
+    saved_in: PathBuf,
+    /// Of the settings that have resulted. The next edit ends the alert.
+    digest: [u8; 32],
+}
+
+fn file(root: &Path, module: &str, name: &str) -> StateFile {
+    StateFile::new(
+        root.join("var/lib/sidekick/modules")
+            .join(module)
+            .join(name),
+    )
+}
+
+fn stored(root: &Path, module: &str) -> Result<Option<Fallback>> {
+    let file = file(root, module, SETTINGS);
+    file.read_json().at("read", file.path())
+}
+
+fn current(matching: &Matching) -> Result<Snapshot> {
+    Snapshot::read_with_references(matching, &Accounts::read([])?)
+}
+
+/// Where the newer settings are saved, if `settings` are the result of a [`Revert`].
+pub(crate) fn reverted(root: &Path, module: &str, settings: &Snapshot) -> Result<Option<PathBuf>> {
+    let file = file(root, module, REVERSAL);
+    let reversal = file.read_json::<Reversal>().at("read", file.path())?;
+    Ok(reversal
+        .filter(|it| it.digest == settings.digest(&KEY))
+        .map(|it| it.saved_in))
+}
+
+/// Returns the current settings if all running services have started with them, and otherwise the stored ones.
+#[derive(Serialize, Deserialize)]
+pub struct FindFallback {
+    /// The module.
+    pub module: String,
+    /// Its files.
+    pub matching: Matching,
+}
+
+impl FindFallback {
+    pub(crate) fn run(self, root: &Path) -> Result<Option<Fallback>> {
+        let units = Systemd::of(root).show(&Guard::new(root, &self.module).units())?;
+        let uptime = Duration::try_from(rustix::time::clock_gettime(
+            rustix::time::ClockId::Monotonic,
+        ))
+        .unwrap_or_default();
+        let services = units.iter().filter(|it| it.is_service() && it.is_active());
+        let ages = BTreeSet::from_iter(services.map(|it| {
+            uptime.saturating_sub(Duration::from_micros(
+                it.number("ActiveEnterTimestampMonotonic"),
+            ))
+        }));
+        let (snapshot, tops) = (current(&self.matching)?, self.matching.files);
+        let changed_at = UNIX_EPOCH
+            + Duration::from_millis(snapshot.last_change_unix_ms(&tops).try_into().unwrap_or(0));
+        let proven = TRIAL..=changed_at.elapsed().unwrap_or_default();
+        if !ages.is_empty() && ages.iter().all(|it| proven.contains(it)) {
+            return Ok(Some(Fallback { tops, snapshot }));
+        }
+        stored(root, &self.module)
+    }
+}
+
+/// Stores settings for [`Revert`].
+#[derive(Serialize, Deserialize)]
+pub struct StoreFallback {
+    /// The module.
+    pub module: String,
+    /// The settings.
+    pub fallback: Fallback,
+}
+
+impl StoreFallback {
+    pub(crate) fn run(self, root: &Path) -> Result<()> {
+        let [settings, reversal] = [SETTINGS, REVERSAL].map(|it| file(root, &self.module, it));
+        if reverted(root, &self.module, &self.fallback.snapshot)?.is_none() {
+            reversal.remove().at("remove", reversal.path())?;
+        }
+        settings
+            .write_json(&self.fallback)
+            .at("write", settings.path())
+    }
+}
+
+/// Saves the current settings, and restores the stored ones. Returns the update that undoes this; `None` if there is nothing to restore.
+#[derive(Serialize, Deserialize)]
+pub struct Revert {
+    /// The module.
+    pub module: String,
+    /// Its files.
+    pub matching: Matching,
+    /// As in [`Adjust`].
+    pub backup: PathBuf,
+}
+
+impl Revert {
+    pub(crate) fn run(self, root: &Path) -> Result<Option<Update>> {
+        let Some(Fallback { tops, snapshot }) = stored(root, &self.module)? else {
+            return Ok(None);
+        };
+        let (newer, dropped) = (current(&self.matching)?, &tops - &self.matching.files);
+        let earlier = snapshot.without(&(&self.matching.ignored | &dropped));
+        let update = earlier.update_for(&newer, &tops);
+        if update.paths().next().is_none() {
+            return Ok(None);
+        }
+        let (file, saved_in) = (file(root, &self.module, REVERSAL), root.join(&self.backup));
+        // The alert comes first, so that a crash leaves no reverted settings without it.
+        let announce = |settings: &Snapshot| {
+            file.write_json(&Reversal {
+                saved_in: saved_in.clone(),
+                digest: settings.digest(&KEY),
+            })
+            .at("write", file.path())
+        };
+        announce(&earlier)?;
+        Adjust {
+            module: self.module,
+            update,
+            backup: self.backup,
+            ..Adjust::default()
+        }
+        .run(root)?;
+        let reverted = current(&self.matching)?;
+        announce(&reverted)?;
+        Ok(Some(newer.update_for(&reverted, &tops)))
+    }
+}
+
+#[test]
+fn the_files_of_0_4_are_read() {
+    let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/0.4"));
+    let settings = stored(root, "shop").unwrap().unwrap().snapshot;
+    assert_eq!(
+        settings.files[Path::new("/etc/shop/shop.env")].bytes(),
+        b"PORT=8080\n"
+    );
+    assert_eq!(reverted(root, "shop", &settings), Ok(None));
+}

@@ -1,0 +1,101 @@
+//! Decides when units start with the last settings that have worked (`protect::fallback`).
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use module::{Configuration, Matching};
+use parking_lot::Mutex;
+use protect::coverage::Coverage;
+use protect::fallback::{Revert, TRIAL};
+use protect::files::Update;
+use protect::standby::Adjust;
+use tokio::time::Instant;
+
+use crate::shell::task;
+
+#[derive(Clone)]
+pub(super) struct Fallback {
+    root: PathBuf,
+    module: String,
+    matching: Matching,
+    trial: Arc<Mutex<Trial>>,
+}
+
+/// systemd calls a simple service started before it has read its settings, so such a failure shows only at the next stop.
+#[derive(Default)]
+struct Trial {
+    started_at: Option<Instant>,
+    failed_at: Option<Instant>,
+    /// Restores the newer settings, if this start has the earlier ones.
+    undo: Option<Update>,
+}
+
+impl Fallback {
+    pub(super) fn of(root: &Path, module: &str, configuration: &Configuration) -> Option<Fallback> {
+        configuration.matching.follows.then(|| Fallback {
+            root: root.to_owned(),
+            module: module.to_owned(),
+            matching: Coverage::of(configuration).matching,
+            trial: Arc::default(),
+        })
+    }
+
+    /// Returns whether the previous start has just failed.
+    pub(super) fn begin_start(&self) -> bool {
+        let before = std::mem::take(&mut *self.trial.lock());
+        before.failed_at.is_some_and(|it| it.elapsed() < TRIAL)
+    }
+
+    pub(super) fn note_started(&self) {
+        self.trial.lock().started_at = Some(Instant::now());
+    }
+
+    /// Call it before a stop. Returns whether a crash until now is a failure of the start.
+    pub(super) fn end_trial(&self) -> bool {
+        self.trial
+            .lock()
+            .started_at
+            .take()
+            .is_some_and(|it| it.elapsed() < TRIAL)
+    }
+
+    /// If the earlier settings have failed too, the newer ones were not the cause, and return.
+    pub(super) async fn note_failure(&self) {
+        let Some(update) = self.trial.lock().undo.take() else {
+            return self.trial.lock().failed_at = Some(Instant::now());
+        };
+        let adjust = Adjust {
+            module: self.module.clone(),
+            update,
+            backup: task::backup_directory(),
+            ..Adjust::default()
+        };
+        if let Err(error) = task::run(&self.root, adjust).await {
+            tracing::warn!(module = self.module, %error, "could not restore the newer settings");
+        }
+    }
+
+    /// Returns whether the settings have changed.
+    pub(super) async fn revert(&self) -> bool {
+        let revert = Revert {
+            module: self.module.clone(),
+            matching: self.matching.clone(),
+            backup: task::backup_directory(),
+        };
+        match task::run(&self.root, revert).await {
+            Ok(Some(undo)) => {
+                tracing::warn!(
+                    module = self.module,
+                    "the application did not start; trying the last settings with which it did"
+                );
+                self.trial.lock().undo = Some(undo);
+                return true;
+            }
+            Ok(None) => {}
+            Err(error) => {
+                tracing::warn!(module = self.module, %error, "could not restore the last working settings")
+            }
+        }
+        false
+    }
+}

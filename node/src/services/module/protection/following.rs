@@ -1,0 +1,143 @@
+//! `follow="on"`: copies the settings of a healthy primary, wherever `skcli module match` would need no decision.
+
+use std::sync::Arc;
+
+use api::v1::MatchRequest;
+use consensus::state::{ModuleName, Note, ServerId};
+use module::Matching;
+use protect::fallback::{Fallback, FindFallback, StoreFallback};
+use protect::inventory::Inspect;
+
+use super::adjustment::{Adjustment, Numbers};
+use super::matching::{joined_late, require_safe};
+use super::runner::TURN;
+use crate::member::Member;
+use crate::services::observer::probes::records;
+use crate::services::rpc::lookup::newest_mirror;
+use crate::services::rpc::refusal::Refusal;
+use crate::services::rpc::task;
+
+const WHAT: &str = "the settings were not copied";
+const NOTE_CHARACTERS_MAX: usize = 300;
+
+pub(in crate::services) struct Follower<'a> {
+    pub(in crate::services) member: &'a Arc<Member>,
+    pub(in crate::services) module: &'a ModuleName,
+    pub(in crate::services) matching: &'a Matching,
+    pub(in crate::services) standby: ServerId,
+    pub(in crate::services) key: [u8; 32],
+}
+
+impl Follower<'_> {
+    fn inspection(&self) -> Inspect {
+        Inspect {
+            matching: self.matching.clone(),
+            ..Inspect::default()
+        }
+    }
+
+    /// Gives both servers the last settings with which the application has started, unless their digest is `stored`. Returns that digest.
+    pub(in crate::services) async fn store_fallback(
+        &self,
+        stored: Option<[u8; 32]>,
+    ) -> Result<[u8; 32], Refusal> {
+        let (member, module) = (self.member, self.module.to_string());
+        let find = |server| {
+            task::run(
+                member,
+                server,
+                WHAT,
+                FindFallback {
+                    module: module.clone(),
+                    matching: self.matching.clone(),
+                },
+            )
+        };
+        let mut found = find(member.id()).await?;
+        if found.is_none() {
+            found = find(self.standby).await?;
+        }
+        let fallback = match found {
+            Some(fallback) => fallback,
+            // They were edited within a minute of `protect`, whose copy the standby still has.
+            None => Fallback {
+                tops: self.matching.files.clone(),
+                snapshot: task::run(member, self.standby, WHAT, self.inspection())
+                    .await?
+                    .snapshot,
+            },
+        };
+        let digest = fallback.snapshot.digest(&self.key);
+        if stored != Some(digest) {
+            for server in [member.id(), self.standby] {
+                task::run(
+                    member,
+                    server,
+                    WHAT,
+                    StoreFallback {
+                        module: module.clone(),
+                        fallback: fallback.clone(),
+                    },
+                )
+                .await?;
+            }
+        }
+        Ok(digest)
+    }
+
+    /// Copies the settings if they still have this `digest`.
+    pub(in crate::services) async fn copy(&self, digest: [u8; 32]) -> Result<(), Refusal> {
+        let _turn = TURN
+            .try_lock()
+            .map_err(|_| Refusal::not_now(WHAT, "a command is changing the servers"))?;
+        let (member, module) = (self.member, self.module.as_str());
+        let adjustment = Adjustment::plan(
+            member,
+            WHAT,
+            [member.id(), self.standby],
+            self.inspection(),
+            Numbers::OfOwners,
+        )
+        .await?;
+        let (state, record) = newest_mirror(member, WHAT, module).await?;
+        let (source, target) = (&adjustment.source.has, &adjustment.target.has);
+        if record.primary != Some(member.id())
+            || source.snapshot.digest(&self.key) != digest
+            || !adjustment.has_files()
+        {
+            return Ok(());
+        }
+        if source.software.versions != target.software.versions {
+            return Err(Refusal::not_now(
+                WHAT,
+                "the servers have different versions of its packages",
+            ));
+        }
+        require_safe(
+            &adjustment,
+            &MatchRequest {
+                module: module.to_owned(),
+                ..MatchRequest::default()
+            },
+            joined_late(&state, &record, member.id()),
+        )?;
+        let (steps, server) = (adjustment.steps(), adjustment.target.name.clone());
+        adjustment.apply(member, WHAT, module, Vec::new()).await?;
+        tracing::info!(module, ?steps, "copied the settings");
+        let detail = String::from_iter(steps.join("; ").chars().take(NOTE_CHARACTERS_MAX));
+        let note = Note::new(
+            "settings_copied",
+            &[("server", &server)],
+            format!("the settings were copied: {detail}"),
+        );
+        // The event also makes both servers survey the module.
+        records::record(
+            member,
+            self.module,
+            &format!("server {}", member.name()),
+            &|_| {},
+            Some(note),
+        )
+        .await
+    }
+}

@@ -1,0 +1,260 @@
+//! Compares what a running application needs besides its data with the standby, and lets it follow. That takes child processes on both
+//! servers, so it runs beside the probes, and only when something may have changed.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use api::features::Feature;
+use api::peer::v1::ProbeOutcome::{Pending, Unknown};
+use api::peer::v1::SettingsAudit;
+use consensus::state::ServerId;
+use protect::audit::{Audit, Audited};
+use protect::coverage::{Addition, Coverage};
+use protect::fallback::TRIAL;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+use watcher::Activity;
+
+use super::Subject;
+use crate::modules::probe_table::Run;
+use crate::security::ServerSecret;
+use crate::services::module::protection::following::Follower;
+use crate::services::module::setup::preflight::ask_release;
+use crate::services::observer::checked::AGE_MAX;
+use crate::services::rpc::refusal::Refusal;
+use crate::services::rpc::task;
+use crate::shell::open_files::footprint::PLACES_MAX;
+
+const WHAT: &str = "the settings were not compared";
+const INTERVAL: Duration = Duration::from_secs(120);
+/// Without a watcher, nothing announces a change.
+const UNWATCHED_INTERVAL: Duration = Duration::from_secs(15);
+/// How long a requested check waits for the result.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The audits of all modules take turns, so that they leave child processes for commands and surveys.
+static TURNS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(3);
+
+/// The audits of one start of the application.
+#[derive(Default)]
+pub(super) struct Auditor {
+    running: JoinSet<Memory>,
+    /// When the last audit began, and its input: the changes in `/etc`, and the opened files.
+    last: Option<(Instant, (Run, u64, BTreeSet<PathBuf>))>,
+    memory: Memory,
+    healthy_since: Option<Instant>,
+}
+
+/// What one audit passes on to the next.
+#[derive(Clone, Default)]
+struct Memory {
+    result: Option<SettingsAudit>,
+    /// The digest of the settings, and when it was first seen.
+    settings: Option<([u8; 32], Instant)>,
+    /// The digest of the fallback that this standby has.
+    fallback: Option<(ServerId, [u8; 32])>,
+    /// The result depends on the standby, and so may change without an event here.
+    needs_standby: bool,
+}
+
+pub(super) struct Input<'a> {
+    pub(super) subject: &'a Subject,
+    pub(super) coverage: &'a Coverage,
+    pub(super) activity: Option<&'a Activity>,
+    pub(super) run: Run,
+    pub(super) is_healthy: bool,
+    pub(super) is_urgent: bool,
+}
+
+impl Auditor {
+    pub(super) fn is_running(&self) -> bool {
+        !self.running.is_empty()
+    }
+
+    /// Starts an audit if one is due. Returns the latest result.
+    pub(super) async fn renew(&mut self, input: Input<'_>) -> Option<SettingsAudit> {
+        let (now, matching) = (Instant::now(), &input.coverage.matching);
+        self.healthy_since = input.is_healthy.then(|| self.healthy_since.unwrap_or(now));
+        let activity = input.activity.cloned().unwrap_or_default();
+        let follows = matching.follows || matching.has_logins;
+        if !follows && activity.opened.is_empty() {
+            *self = Auditor::default();
+            return None;
+        }
+        let deadline = if input.is_urgent { now + WAIT_MAX } else { now };
+        self.collect(deadline).await;
+        let causes = (input.run, activity.setting_changes, activity.opened);
+        let is_watched = input.activity.is_some_and(|it| it.unwatched.is_none());
+        let is_due = self.last.as_ref().is_none_or(|(at, before)| {
+            *before != causes
+                || self
+                    .memory
+                    .result
+                    .as_ref()
+                    .is_none_or(|it| it.incomplete.is_some())
+                || self.memory.needs_standby
+                    && (input.is_urgent
+                        || now - *at
+                            >= if is_watched {
+                                INTERVAL
+                            } else {
+                                UNWATCHED_INTERVAL
+                            })
+                || matching.follows && self.proven().is_some_and(|it| (*at..=now).contains(&it.1))
+        });
+        if is_due && !self.is_running() {
+            let round = Round {
+                subject: input.subject.clone(),
+                request: Audit {
+                    module: input.subject.module.to_string(),
+                    coverage: input.coverage.clone(),
+                    opened: causes.2.clone(),
+                    key: ServerSecret::of(&input.subject.member.security)?.digest_key(),
+                },
+                standby: input.run.standby,
+                proven: self.proven().filter(|it| it.1 <= now).map(|it| it.0),
+                memory: self.memory.clone(),
+            };
+            self.running.spawn(Box::pin(round.run()));
+            self.last = Some((now, causes));
+            self.collect(deadline).await;
+        }
+        let mut result = self.memory.result.clone().unwrap_or_default();
+        if self.is_running() && self.last.as_ref().is_some_and(|it| now - it.0 > AGE_MAX) {
+            result.incomplete =
+                Some(Unknown.with("the comparison of its settings does not finish"));
+        } else if self.is_running() && follows && (input.is_urgent || self.memory.result.is_none())
+        {
+            result.incomplete = Some(Pending.with("its settings are being compared"));
+        }
+        Some(result)
+    }
+
+    /// The digest of the settings, and when the application will have been healthy with them for long enough.
+    fn proven(&self) -> Option<([u8; 32], Instant)> {
+        let (digest, since) = self.memory.settings?;
+        Some((digest, since.max(self.healthy_since?) + TRIAL))
+    }
+
+    async fn collect(&mut self, deadline: Instant) {
+        if let Ok(Some(Ok(memory))) = timeout_at(deadline, self.running.join_next()).await {
+            self.memory = memory;
+        }
+    }
+}
+
+/// One audit.
+struct Round {
+    subject: Subject,
+    request: Audit,
+    standby: Option<ServerId>,
+    /// The digest of the settings that may be copied.
+    proven: Option<[u8; 32]>,
+    memory: Memory,
+}
+
+impl Round {
+    async fn run(mut self) -> Memory {
+        let (_turn, mut result) = (TURNS.acquire().await, SettingsAudit::default());
+        if let Err(refusal) = self.compare(&mut result).await {
+            result.incomplete = Some(Unknown.with(format!("{WHAT}: {}", refusal.why())));
+        }
+        Memory {
+            result: Some(result),
+            ..self.memory
+        }
+    }
+
+    async fn compare(&mut self, result: &mut SettingsAudit) -> Result<(), Refusal> {
+        let (member, matching) = (
+            self.subject.member.clone(),
+            self.request.coverage.matching.clone(),
+        );
+        let ours = task::run(&member, member.id(), WHAT, self.request.clone()).await?;
+        if self.memory.settings.is_none_or(|it| it.0 != ours.settings)
+            && self
+                .memory
+                .settings
+                .replace((ours.settings, Instant::now()))
+                .is_some()
+        {
+            member.probes.settings_changed.notify_one();
+        }
+        result.reverted = ours.reverted.as_ref().map(|it| it.display().to_string());
+        let mut additions = Vec::from_iter(ours.named.iter().map(|it| Addition {
+            path: it.clone(),
+            is_data: true,
+        }));
+        self.memory.needs_standby =
+            matching.follows || matching.has_logins || !ours.opened.is_empty();
+        if let Some(standby) = self.standby.filter(|_| self.memory.needs_standby)
+            && ask_release(&member, WHAT, standby)
+                .await?
+                .supports(Feature::Following)
+        {
+            let theirs = task::run(
+                &member,
+                standby,
+                WHAT,
+                Audit {
+                    opened: ours.opened.keys().cloned().collect(),
+                    ..self.request.clone()
+                },
+            )
+            .await?;
+            let differing = ours
+                .opened
+                .iter()
+                .filter(|(path, digest)| theirs.opened.get(*path) != Some(digest));
+            additions.extend(differing.map(|it| Addition {
+                path: it.0.clone(),
+                is_data: false,
+            }));
+            // The surveys report what stays different.
+            if matching.follows
+                && self.proven == Some(ours.settings)
+                && ours.reverted.is_none()
+                && let Err(refusal) = self.follow(standby, &ours, &theirs).await
+            {
+                tracing::debug!(
+                    module = self.request.module,
+                    why = refusal.why(),
+                    "the settings were not copied"
+                );
+            }
+        }
+        let additions = Addition::outermost(additions).into_iter().take(PLACES_MAX);
+        (result.unprotected, result.additions) = additions
+            .map(|it| (it.path.display().to_string(), it.option()))
+            .unzip();
+        Ok(())
+    }
+
+    async fn follow(
+        &mut self,
+        standby: ServerId,
+        ours: &Audited,
+        theirs: &Audited,
+    ) -> Result<(), Refusal> {
+        let follower = Follower {
+            member: &self.subject.member,
+            module: &self.subject.module,
+            matching: &self.request.coverage.matching,
+            standby,
+            key: self.request.key,
+        };
+        let stored = self
+            .memory
+            .fallback
+            .filter(|it| it.0 == standby)
+            .map(|it| it.1);
+        if stored != Some(ours.settings) {
+            self.memory.fallback = Some((standby, follower.store_fallback(stored).await?));
+        }
+        if ours.settings != theirs.settings {
+            follower.copy(ours.settings).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,53 @@
+//! Runs a task of the crate `protect` in a child process.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use protect::task::Task;
+use tokio::io::AsyncWriteExt as _;
+use tokio::process::Command;
+use tokio::sync::Semaphore;
+
+/// Renumbering an account reads all local disks.
+const DEADLINE: Duration = Duration::from_secs(3600);
+/// A disk that hangs holds at most this many processes.
+static CHILDREN: Semaphore = Semaphore::const_new(16);
+
+#[derive(Debug, thiserror::Error)]
+#[error("too many earlier tasks have not finished; a disk or a share may hang")]
+pub(crate) struct Busy;
+
+pub(crate) async fn run<T: Task>(root: &Path, task: T) -> anyhow::Result<T::Output> {
+    Ok(T::decode(&exchange(root, task.encode()?).await?)?)
+}
+
+/// The child finishes its work even if the caller gives up.
+pub(crate) async fn exchange(root: &Path, request: Vec<u8>) -> anyhow::Result<Vec<u8>> {
+    let permit = CHILDREN.try_acquire().map_err(|_| Busy)?;
+    // This is the running program even after a package upgrade.
+    let mut command = Command::new("/proc/self/exe");
+    command
+        .arg0("sknode")
+        .args(["--task", "--root"])
+        .arg(root)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped());
+    let child = tokio::spawn(async move {
+        let (_permit, mut child) = (permit, command.spawn()?);
+        if let Some(mut input) = child.stdin.take() {
+            input.write_all(&request).await?;
+        }
+        child.wait_with_output().await
+    });
+    Ok(tokio::time::timeout(DEADLINE, child).await???.stdout)
+}
+
+/// A new directory for the files that a task replaces, relative to the root directory of its daemon.
+pub(crate) fn backup_directory() -> PathBuf {
+    format!(
+        "var/lib/sidekick/replaced/{}",
+        chrono::Utc::now().format("%Y%m%dT%H%M%S%.3fZ")
+    )
+    .into()
+}
