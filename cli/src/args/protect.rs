@@ -1,6 +1,7 @@
 //! `skcli protect`, `skcli unprotect` and `skcli module match`.
 
 use clap::Args;
+use clap::builder::BoolishValueParser;
 
 use super::cluster::Sure;
 use super::module::Named;
@@ -38,6 +39,9 @@ pub(crate) struct Protect {
     /// The application keeps no data: replicate nothing
     #[arg(long, conflicts_with = "dir")]
     pub(crate) no_data: bool,
+    /// Copy the logins of Unix users to the standby [default: if the application authenticates them]
+    #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    pub(crate) logins: Option<bool>,
     /// Replace the standby's instance even if it is in use; its data is saved
     #[arg(long)]
     pub(crate) replace_standby: bool,

@@ -54,6 +54,7 @@ struct ProtectOptions {
     without: Vec<String>,
     no_data: bool,
     replace_standby: bool,
+    logins: Option<bool>,
 }
 
 /// Protects services that run on this server, with their data in place
@@ -74,6 +75,7 @@ async fn protect(
         without: options.without,
         no_data: options.no_data,
         replace_standby: options.replace_standby,
+        logins: options.logins,
         plan_digest: String::new(),
         dry_run: change.is_dry_run,
         author: change.person.author(),

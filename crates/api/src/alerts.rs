@@ -245,6 +245,10 @@ kinds! {
         each server, after 0 s, next "skcli module restart {module}    # after fixing those files and copying them back, on {member}"
         en "{module} did not start with its newer settings, and runs with earlier ones; {member} has saved the newer ones in {names}"
         fr "{module} n'a pas démarré avec sa nouvelle configuration et tourne avec une précédente ; {member} a sauvegardé la nouvelle dans {names}"
+    LoginsDiffer "logins_differ" Warning, disproves Standby:
+        each module, after 60 s, next "skcli module match {module} --from {member}    # or from the other server; to replace its own account, run userdel there"
+        en "logins that {module} may need differ on its standby: {names}"
+        fr "des comptes dont {module} peut avoir besoin diffèrent sur son serveur de secours : {names:en}"
     DataInMemory "data_in_memory" Warning, disproves Data:
         each module, after 60 s, next "redis-cli config set appendonly yes && redis-cli config rewrite    # on {member}; then: skcli module match {module}"
         en "Redis in {module} has no append-only file, so a failover loses the changes since its last snapshot"

@@ -60,6 +60,8 @@ impl v1::ProtectRequest {
         let flags = [
             self.no_data.then_some("--no-data"),
             self.replace_standby.then_some("--replace-standby"),
+            self.logins
+                .map(|it| if it { "--logins=on" } else { "--logins=off" }),
         ];
         ["protect"]
             .into_iter()

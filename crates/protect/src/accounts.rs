@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Result;
 use crate::discovery::ListServices;
+use crate::logins::{self, PEOPLE, Privileges};
 use crate::processes::{self, Process};
 use crate::program::{command, query, run};
 use crate::systemd::is_among;
@@ -182,6 +183,17 @@ impl Accounts {
         self.0.iter().find(|it| it.kind == kind && it.id == id)
     }
 
+    /// Takes people out of the groups that would make them administrators of another server. `services` need all their groups.
+    pub fn drop_privileges(&mut self, there: &Privileges, services: &BTreeSet<String>) {
+        for person in self
+            .0
+            .iter_mut()
+            .filter(|it| PEOPLE.contains(&it.id) && !services.contains(&it.name))
+        {
+            person.groups.retain(|it| !there.groups.contains(it));
+        }
+    }
+
     /// The names and numbers of these accounts.
     pub fn keys(&self, names: &Names) -> BTreeSet<String> {
         let accounts = names
@@ -205,10 +217,13 @@ impl Accounts {
 }
 
 /// Creates the account unless it exists, and adds a user to its groups.
-pub(crate) fn ensure(account: &Account) -> Result<()> {
+pub(crate) fn ensure(root: &Path, account: &Account) -> Result<()> {
     let exists = Accounts::read([account.name.clone()])?
         .named(account.kind, &account.name)
         .is_some();
+    if !exists && account.kind == Kind::User && PEOPLE.contains(&account.id) {
+        logins::record(root, [(account.name.clone(), Some(String::new()))])?;
+    }
     let (id, others) = (
         account.id.to_string(),
         account.groups.get(1..).unwrap_or_default().join(","),

@@ -40,6 +40,8 @@ pub struct Discover {
     pub local: Vec<PathBuf>,
     /// The application has no data.
     pub has_no_data: bool,
+    /// Whether logins follow; `None` to find out.
+    pub has_logins: Option<bool>,
     /// The lasting files that it has written.
     pub written: BTreeSet<PathBuf>,
     /// The files in `/etc` that it has opened.
@@ -73,13 +75,20 @@ impl Discover {
         let mut found = units::resolve(root, &self, &processes)?;
         // Only an instance of a template has properties.
         let instances = Vec::from_iter(found.guarded.iter().map(|it| it.replace("@.", "@0.")));
-        let subject = Subject::new(&self, systemd.show(&instances)?, &processes)?;
-        found.matching.accounts = subject.users.iter().map(|it| it.name.clone()).collect();
+        let mut subject = Subject::new(&self, systemd.show(&instances)?, &processes)?;
         found.other_accounts = subject
             .words(&["Group", "SupplementaryGroups"])
             .map(|it| (Kind::Group, it))
             .collect();
         let hints = settings::find(&subject, &mut found)?;
+        if found.matching.has_logins {
+            // A process of a person is a session.
+            let declared = Vec::from_iter(subject.words(&["User"]));
+            subject.users.retain(|it| {
+                !crate::logins::PEOPLE.contains(&it.id) || declared.contains(&it.name)
+            });
+        }
+        found.matching.accounts = subject.users.iter().map(|it| it.name.clone()).collect();
         data::find(&subject, &hints, &mut found)?;
         settings::add_housekeeping(&mut found)?;
         settings::finish(&subject, &mut found);

@@ -10,6 +10,7 @@ use crate::accounts::{Account, Accounts, Kind, Names};
 use crate::discovery::left_behind;
 use crate::files::Snapshot;
 use crate::guard::Guard;
+use crate::logins::Privileges;
 use crate::packages::Manager;
 use crate::{Result, processes};
 
@@ -38,6 +39,9 @@ pub struct Inventory {
     pub accounts: Accounts,
     /// Its files.
     pub snapshot: Snapshot,
+    /// Who can administer it.
+    #[serde(default)]
+    pub privileges: Privileges,
     /// Its packages and programs.
     pub software: Software,
 }
@@ -98,6 +102,7 @@ impl Inspect {
             .iter()
             .try_for_each(|it| snapshot.add_directory(it, &accounts))?;
         Ok(Inventory {
+            privileges: Privileges::read(),
             software: Software::read(&self.matching)?,
             accounts,
             snapshot,

@@ -15,6 +15,7 @@ pub mod fallback;
 pub mod files;
 pub mod guard;
 pub mod inventory;
+pub mod logins;
 mod packages;
 pub mod paths;
 mod processes;

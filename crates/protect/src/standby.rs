@@ -211,7 +211,9 @@ impl Adjust {
     pub(crate) fn run(self, root: &Path) -> Result<()> {
         require_machine(root)?;
         self.renumber.run(root)?;
-        self.accounts.iter().try_for_each(accounts::ensure)?;
+        self.accounts
+            .iter()
+            .try_for_each(|it| accounts::ensure(root, it))?;
         let accounts = Accounts::read(self.update.written.owners().into_iter().map(|it| it.1))?;
         self.update.apply(&root.join(&self.backup), &accounts)?;
         if self

@@ -2,6 +2,7 @@
 //!
 //! Requests and responses are JSON. Servers of different releases exchange them, so a new field needs a default.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde::de::DeserializeOwned;
@@ -17,6 +18,7 @@ use crate::fallback::{Fallback, FindFallback, Revert, StoreFallback};
 use crate::files::Update;
 use crate::guard::Release;
 use crate::inventory::{Inspect, Inventory, Summary, Survey};
+use crate::logins::{ChangeLogins, Logins, ReadLogins};
 use crate::standby::{Adjust, CheckStandby, OwnData, Vacate};
 use crate::{Error, Result};
 
@@ -74,6 +76,8 @@ tasks! {
     FindFallback -> Option<Fallback>,
     StoreFallback -> (),
     Revert -> Option<Update>,
+    ReadLogins -> Logins,
+    ChangeLogins -> BTreeMap<String, String>,
     CheckStandby -> Vec<OwnData>,
     Vacate -> (),
     Adjust -> (),

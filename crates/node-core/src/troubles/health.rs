@@ -261,6 +261,9 @@ impl<'a> Assessment<'a> {
                 &[("names", &names), ("options", &audit.additions.join(" "))],
             );
         }
+        if let Some(names) = listed(audit.differing_logins.clone()) {
+            self.raise(Kind::LoginsDiffer, Some(primary), &[("names", &names)]);
+        }
         if let Some(saved) = &audit.reverted {
             self.raise(Kind::SettingsReverted, Some(primary), &[("names", saved)]);
         }

@@ -30,6 +30,10 @@ pub(super) fn add(subject: &Subject<'_>, hints: &mut Hints, found: &mut Applicat
             );
         }
     }
+    found.matching.has_logins = subject
+        .request
+        .has_logins
+        .unwrap_or_else(|| authenticates(subject, &paths));
     let is_top = |path: &&PathBuf| {
         STATE_PARENTS
             .iter()
@@ -97,4 +101,23 @@ fn served_packages(manager: Manager, hints: &Hints) -> Result<BTreeSet<String>> 
         packages.extend(owners);
     }
     Ok(packages)
+}
+
+/// Whether it has used PAM or the password hashes, or its packages have a PAM service. Databases have one, but seldom use it.
+fn authenticates(subject: &Subject<'_>, packaged: &BTreeSet<PathBuf>) -> bool {
+    let (opened, pam) = (&subject.request.opened, Path::new("/etc/pam.d"));
+    let has_service = |paths: &BTreeSet<PathBuf>| {
+        paths
+            .iter()
+            .any(|it| tree::parent(it) == pam && !is_of_server(it))
+    };
+    // A start script with `su` reads the hashes too.
+    let reads_hashes =
+        opened.contains(Path::new("/etc/shadow")) && !opened.iter().any(|it| it.starts_with(pam));
+    has_service(opened)
+        || (reads_hashes || has_service(packaged))
+            && subject
+                .processes
+                .iter()
+                .all(|it| crate::databases::of(it).is_none())
 }

@@ -6,6 +6,7 @@ mod adding;
 mod adjustment;
 mod coverage;
 pub(in crate::services) mod following;
+pub(in crate::services) mod logins;
 mod matching;
 mod proposal;
 mod protecting;

@@ -70,7 +70,7 @@ impl Adjustment {
                 .await?,
             })
         };
-        let source = read(servers[0], Default::default()).await?;
+        let mut source = read(servers[0], Default::default()).await?;
         let mut others = source.has.snapshot.owners();
         let all = &wanted.owners | &source.has.accounts.with_groups(&wanted.matching.accounts);
         let owners = match numbers {
@@ -82,6 +82,10 @@ impl Adjustment {
             Numbers::OfOwners => wanted.owners.clone(),
         };
         let target = read(servers[1], source.has.accounts.keys(&(&owners | &others))).await?;
+        source
+            .has
+            .accounts
+            .drop_privileges(&target.has.privileges, &wanted.matching.accounts);
         let accounts =
             Alignment::plan(&source.has.accounts, &target.has.accounts, &owners, &others);
         Ok(Adjustment {

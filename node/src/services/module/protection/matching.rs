@@ -7,10 +7,11 @@ use api::v1::{ChangeReply, MatchRequest};
 use consensus::state::{ClusterState, MirrorRecord, ServerId};
 use protect::accounts::Names;
 use protect::inventory::Inspect;
+use protect::logins::{LoginPlan, Overwrite};
 use protect::standby::Adjust;
 
 use super::adjustment::{Adjustment, Numbers};
-use super::joined;
+use super::{joined, logins};
 use crate::core::cluster::maintenance::JsonDocument as _;
 use crate::core::cluster::owners::{Owners, Verdict, accounts_of};
 use crate::core::mirror::start_choice::last_primary;
@@ -123,13 +124,24 @@ pub(super) async fn run(
             )
         }));
     }
+    let overwrite = if request.from.is_empty() {
+        Overwrite::Never
+    } else {
+        Overwrite::Edits
+    };
+    let people = match wanted.matching.has_logins {
+        true => logins::plan(&member, servers, overwrite).await?,
+        false => LoginPlan::default(),
+    };
+    steps.extend(logins::steps(&people, &adjustment.target.name));
+    let risk_of_logins = logins::risk(&people, &adjustment.target.name).map(Line::risk);
     if steps.is_empty() {
-        return Ok(ChangeReply::new(
-            [format!(
+        let line = risk_of_logins.unwrap_or_else(|| {
+            Line::info(format!(
                 "the accounts and configuration files of {module} match"
-            )],
-            record.epoch.0,
-        ));
+            ))
+        });
+        return Ok(ChangeReply::new([line], record.epoch.0));
     }
     let needs_restart = record.primary == Some(target) && adjustment.has_files();
     let mut lines = if request.dry_run {
@@ -152,6 +164,9 @@ pub(super) async fn run(
             adjustment = plan().await?;
         }
         adjustment.apply(&member, WHAT, module, Vec::new()).await?;
+        if !people.changes.is_empty() {
+            logins::copy(&member, servers, overwrite).await?;
+        }
         if !survey(source).unguarded.is_empty() {
             task::run(
                 &member,
@@ -167,7 +182,7 @@ pub(super) async fn run(
         renewed_everywhere(&member).await;
         Plan::from_iter(steps)
     };
-    lines.extend(risk_of_new_files);
+    lines.extend(risk_of_new_files.into_iter().chain(risk_of_logins));
     lines.extend(needs_restart.then(|| {
         Line::risk(format!("the files of the running primary are replaced; if those of {} are faulty, neither server can start {module}", state.name_of(source)))
     }));

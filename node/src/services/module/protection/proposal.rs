@@ -12,11 +12,12 @@ use module::Package;
 use protect::application::{Application, Reach};
 use protect::discovery::{Discover, ListUnits};
 use protect::inventory::Inspect;
+use protect::logins::Overwrite;
 use protect::standby::{CheckStandby, OwnData};
 use watcher::{Activity, Query};
 
 use super::adjustment::{Adjustment, Numbers, renumbering, restarts};
-use super::{coverage, joined};
+use super::{coverage, joined, logins};
 use crate::core::replication::amounts::size;
 use crate::member::Member;
 use crate::services::module::setup::preflight;
@@ -31,8 +32,8 @@ pub(super) struct Proposal {
     pub(super) adjustment: Adjustment,
     pub(super) standby_data: Vec<OwnData>,
     pub(super) installation: InstallRequest,
-    /// Only for a dry run: what a failover would lose.
-    gaps: Vec<Line>,
+    /// Only for a dry run: what a failover would lose, and the logins that follow.
+    comparison: Vec<Line>,
     address: Option<IpAddr>,
 }
 
@@ -51,6 +52,13 @@ impl Proposal {
             .await?
             .supports(Feature::Following);
         if !application.matching.follows {
+            if application.matching.has_logins {
+                return Err(preflight::too_old(
+                    WHAT,
+                    &member.name_of(standby),
+                    "take the logins that this application needs",
+                ));
+            }
             application.risks.push(format!("{} runs an earlier release, so later changes of the settings need `skcli module match`", member.name_of(standby)));
         }
         let text = application.configuration(address);
@@ -100,11 +108,22 @@ impl Proposal {
             );
             return Err(Refusal::not_now(WHAT, why).next(format!("run the command on {name} to protect that data, or repeat it with --replace-standby")));
         }
-        let mut gaps = Vec::new();
+        let mut comparison = Vec::new();
         if request.dry_run {
-            gaps = coverage::plan_lines(
+            comparison = coverage::plan_lines(
                 coverage::unprotected(member, servers, package.configuration()).await,
             );
+        }
+        if request.dry_run && application.matching.has_logins {
+            let people = logins::plan(member, servers, Overwrite::Never).await?;
+            comparison.extend(
+                logins::steps(&people, &adjustment.target.name)
+                    .into_iter()
+                    .map(Line::step),
+            );
+            application
+                .risks
+                .extend(logins::risk(&people, &adjustment.target.name));
         }
         let installation = InstallRequest {
             module: request.module.clone(),
@@ -115,7 +134,7 @@ impl Proposal {
             author: request.author.clone(),
         };
         Ok(Proposal {
-            gaps,
+            comparison,
             application,
             adjustment,
             standby_data,
@@ -131,7 +150,7 @@ impl Proposal {
             &self.adjustment.target.name,
         );
         let mut lines = Plan::from_iter(self.findings());
-        lines.extend(self.gaps.clone());
+        lines.extend(self.comparison.clone());
         lines.extend(self.standby_steps().into_iter().map(Line::step));
         lines.extend(
             self.adjustment
@@ -230,6 +249,7 @@ impl Proposal {
                 .filter(|it| !it.1.is_empty())
                 .map(|(label, list)| format!("{label}: {list}")),
         );
+        lines.extend(found.matching.has_logins.then(|| "logins: those of Unix users follow, and work for all services of the standby; to prevent that, add --logins off".to_owned()));
         lines.extend(
             found
                 .is_write_behind
@@ -333,6 +353,7 @@ fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal> {
         files,
         local,
         has_no_data: request.no_data,
+        has_logins: request.logins,
         ..Discover::default()
     })
 }

@@ -12,6 +12,7 @@ use consensus::state::ServerId;
 use protect::audit::{Audit, Audited};
 use protect::coverage::{Addition, Coverage};
 use protect::fallback::TRIAL;
+use protect::logins::Overwrite;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use watcher::Activity;
@@ -20,6 +21,7 @@ use super::Subject;
 use crate::modules::probe_table::Run;
 use crate::security::ServerSecret;
 use crate::services::module::protection::following::Follower;
+use crate::services::module::protection::logins;
 use crate::services::module::setup::preflight::ask_release;
 use crate::services::observer::checked::AGE_MAX;
 use crate::services::rpc::refusal::Refusal;
@@ -211,6 +213,10 @@ impl Round {
                 path: it.0.clone(),
                 is_data: false,
             }));
+            if matching.has_logins {
+                result.differing_logins =
+                    logins::copy(&member, [member.id(), standby], Overwrite::Never).await?;
+            }
             // The surveys report what stays different.
             if matching.follows
                 && self.proven == Some(ours.settings)

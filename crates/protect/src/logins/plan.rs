@@ -1,0 +1,219 @@
+//! Decides which logins change on the standby. Pure.
+//!
+//! A login is copied only if the source has changed it since both servers agreed. So two modules with different primaries do not undo each
+//! other's changes, and a replacement server, whose ledger is empty, removes nobody.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{ChangeLogins, Login, Logins, Person};
+
+/// What happens to a login that was changed only on the target.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Overwrite {
+    /// It is reported.
+    Never,
+    /// An operator has chosen the source.
+    Edits,
+}
+
+/// The differences between the logins of two servers.
+#[derive(Default)]
+pub struct LoginPlan {
+    /// For the target.
+    pub changes: ChangeLogins,
+    /// For both servers: the new entries of their ledgers, for logins that are equal.
+    pub agreed: ChangeLogins,
+    /// The logins that stay different, each with the reason.
+    pub conflicts: BTreeMap<String, String>,
+}
+
+impl LoginPlan {
+    /// After the changes are made, a second plan finds them agreed.
+    pub fn new(source: &Logins, target: &Logins, overwrite: Overwrite) -> LoginPlan {
+        let privileged = &source.privileges.groups | &target.privileges.groups;
+        let mut plan = LoginPlan::default();
+        plan.changes.group_ids = source.group_ids.clone();
+        for name in BTreeSet::from_iter(source.people.keys().chain(source.ledger.keys())) {
+            let [ours, theirs] = [source, target]
+                .map(|it| it.people.get(name).map(|it| it.login.without(&privileged)));
+            let [our_entry, their_entry] = [source, target].map(|it| it.ledger.get(name));
+            let digest = ours.as_ref().map(Login::digest);
+            if ours == theirs {
+                // Hashes are salted, so equal ones come from one person, as on cloned servers.
+                let is_one_person =
+                    ours.is_some_and(|it| it.hash.contains('$')) && !target.is_administrator(name);
+                if (their_entry.is_some() || digest.is_none() || is_one_person)
+                    && [our_entry, their_entry] != [digest.as_ref(); 2]
+                {
+                    plan.agreed.entries.insert(name.clone(), digest);
+                }
+                continue;
+            }
+            let is_changed =
+                our_entry.is_some_and(|it| !it.is_empty()) && our_entry != digest.as_ref();
+            let conflict = match their_entry {
+                None if ours.is_none() || theirs.is_some() && target.is_administrator(name) => {
+                    continue;
+                }
+                _ if target.is_administrator(name) => "an administrator there",
+                None if theirs.is_some() => "its own account",
+                Some(entry)
+                    if !entry.is_empty() && !is_changed && overwrite == Overwrite::Never =>
+                {
+                    "changed there"
+                }
+                _ => {
+                    let person = source
+                        .people
+                        .get(name)
+                        .zip(ours)
+                        .map(|(person, mut login)| {
+                            // Only the source counts these groups as privileged.
+                            login.further_groups.extend(
+                                target
+                                    .people
+                                    .get(name)
+                                    .into_iter()
+                                    .flat_map(|it| &it.login.further_groups & &privileged),
+                            );
+                            Person {
+                                login,
+                                ..person.clone()
+                            }
+                        });
+                    plan.changes.people.insert(name.clone(), person);
+                    continue;
+                }
+            };
+            plan.conflicts.insert(name.clone(), conflict.to_owned());
+        }
+        plan
+    }
+}
+
+impl Login {
+    fn without(&self, privileged: &BTreeSet<String>) -> Login {
+        let group = if privileged.contains(&self.group) {
+            "users"
+        } else {
+            &self.group
+        };
+        let further_groups = self
+            .further_groups
+            .difference(privileged)
+            .filter(|it| *it != group)
+            .cloned()
+            .collect();
+        Login {
+            group: group.to_owned(),
+            further_groups,
+            ..self.clone()
+        }
+    }
+
+    fn digest(&self) -> String {
+        blake3::hash(&serde_json::to_vec(self).unwrap_or_default()).to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Privileges;
+    use super::*;
+
+    /// `people` is a list of `NAME=HASH`.
+    fn server(people: &str, groups: &str) -> Logins {
+        let people = people.split(' ').filter_map(|it| it.split_once('='));
+        let users = String::from_iter(people.clone().map(|it| {
+            format!(
+                "{}:x:{}:100:::\n",
+                it.0,
+                if it.0 == "root" { 0 } else { 1000 }
+            )
+        }));
+        let shadow =
+            String::from_iter(people.map(|(name, hash)| format!("{name}:{hash}:1::::::\n")));
+        Logins {
+            privileges: Privileges::parse("%ops ALL=(ALL) ALL\ndeploy ALL=(ALL) ALL # not clerk"),
+            ..Logins::parse(&users, groups, &shadow)
+        }
+    }
+
+    /// The changes and the conflicts, after both servers had the logins of `agreed`.
+    fn outcome(agreed: &str, source: &str, target: &str, overwrite: Overwrite) -> String {
+        let entries = LoginPlan::new(&server(agreed, ""), &server(agreed, ""), overwrite)
+            .agreed
+            .entries;
+        let ledger = BTreeMap::from_iter(entries.into_iter().map(|(name, it)| (name, it.unwrap())));
+        let [source, target] = [source, target].map(|it| Logins {
+            ledger: ledger.clone(),
+            ..server(it, "sudo:x:27:boss")
+        });
+        let plan = LoginPlan::new(&source, &target, overwrite);
+        let changes =
+            plan.changes.people.into_iter().map(|(name, it)| {
+                format!("{name}={}", it.map(|it| it.login.hash).unwrap_or_default())
+            });
+        changes.chain(plan.conflicts.into_values()).collect()
+    }
+
+    #[test]
+    fn only_changes_of_the_source_follow() {
+        for (agreed, source, target, expected) in [
+            ("", "clerk=$1", "", "clerk=$1"),
+            ("clerk=$1", "clerk=!$1", "clerk=$1", "clerk=!$1"),
+            ("clerk=$1", "", "clerk=$1", "clerk="),
+            ("clerk=$1", "clerk=$1", "clerk=$2", "changed there"),
+            ("clerk=$1", "clerk=$1", "", "changed there"),
+            ("", "clerk=$1", "clerk=$2", "its own account"),
+            ("clerk=!", "clerk=$1", "clerk=!", "its own account"),
+            ("", "", "clerk=$2", ""),
+            ("", "root=$1 boss=$1", "root=$2 boss=$2", ""),
+            ("", "deploy=$1", "", "an administrator there"),
+        ] {
+            assert_eq!(
+                outcome(agreed, source, target, Overwrite::Never),
+                expected,
+                "{agreed}, {source}, {target}"
+            );
+        }
+        assert_eq!(
+            outcome("clerk=$1", "clerk=$1", "clerk=$2", Overwrite::Edits),
+            "clerk=$1"
+        );
+        assert_eq!(
+            outcome("", "clerk=$1", "clerk=$2", Overwrite::Edits),
+            "its own account"
+        );
+    }
+
+    #[test]
+    fn no_privileged_group_is_granted() {
+        let source = server(
+            "boss=$1",
+            "sudo:x:27:boss\nops:x:1001:boss\nsales:x:1002:boss",
+        );
+        let plan = LoginPlan::new(&source, &server("", ""), Overwrite::Never);
+        assert_eq!(
+            plan.changes.people["boss"]
+                .as_ref()
+                .unwrap()
+                .login
+                .further_groups,
+            ["sales".to_owned()].into()
+        );
+    }
+
+    #[test]
+    fn a_replacement_removes_and_overwrites_nobody() {
+        let target = Logins {
+            ledger: ["a", "b"].map(|it| (it.to_owned(), "1".to_owned())).into(),
+            ..server("a=$1 b=$1", "")
+        };
+        assert!(
+            LoginPlan::new(&server("a=$2", ""), &target, Overwrite::Never)
+                .changes
+                .is_empty()
+        );
+    }
+}

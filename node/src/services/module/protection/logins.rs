@@ -1,0 +1,86 @@
+//! `<logins/>`: copies the logins of people from one server of a module to the other. Only their names leave the tasks' messages.
+
+use consensus::state::ServerId;
+use protect::logins::{LoginPlan, Overwrite, ReadLogins};
+use tokio::sync::Mutex;
+
+use super::joined;
+use crate::member::Member;
+use crate::services::rpc::refusal::Refusal;
+use crate::services::rpc::task;
+
+const WHAT: &str = "the logins were not copied";
+const NAMES_MAX: usize = 10;
+
+/// Several modules may have the same logins.
+static TURN: Mutex<()> = Mutex::const_new(());
+
+pub(super) async fn plan(
+    member: &Member,
+    servers: [ServerId; 2],
+    overwrite: Overwrite,
+) -> Result<LoginPlan, Refusal> {
+    let [source, target] = servers.map(|it| task::run(member, it, WHAT, ReadLogins));
+    let (source, target) = tokio::try_join!(source, target)?;
+    Ok(LoginPlan::new(&source, &target, overwrite))
+}
+
+/// Returns the logins that stay different, each with the reason.
+pub(in crate::services) async fn copy(
+    member: &Member,
+    servers: [ServerId; 2],
+    overwrite: Overwrite,
+) -> Result<Vec<String>, Refusal> {
+    let _turn = TURN.lock().await;
+    let mut found = plan(member, servers, overwrite).await?;
+    if !found.changes.is_empty() {
+        tracing::info!(steps = ?steps(&found, &member.name_of(servers[1])), "copying logins");
+        let failures = task::run(member, servers[1], WHAT, found.changes).await?;
+        found = plan(member, servers, overwrite).await?;
+        let (copied, removed) = found.changes.names();
+        found.conflicts.extend(
+            copied
+                .into_iter()
+                .chain(removed)
+                .map(|it| (it.clone(), "not copied yet".to_owned()))
+                .chain(failures),
+        );
+    }
+    if !found.agreed.is_empty() {
+        for server in servers {
+            task::run(member, server, WHAT, found.agreed.clone()).await?;
+        }
+    }
+    Ok(conflicts(&found))
+}
+
+pub(super) fn steps(plan: &LoginPlan, target: &str) -> Vec<String> {
+    let (copied, removed) = plan.changes.names();
+    let lists = [
+        ("get the same password and groups", copied),
+        ("are removed", removed),
+    ]
+    .into_iter()
+    .filter(|it| !it.1.is_empty());
+    lists
+        .map(|(action, names)| {
+            let more =
+                (names.len() > NAMES_MAX).then(|| format!("and {} more", names.len() - NAMES_MAX));
+            format!(
+                "on {target}, these users {action}: {}",
+                joined(names.into_iter().take(NAMES_MAX).chain(&more))
+            )
+        })
+        .collect()
+}
+
+fn conflicts(plan: &LoginPlan) -> Vec<String> {
+    plan.conflicts
+        .iter()
+        .map(|(name, why)| format!("{name} ({why})"))
+        .collect()
+}
+
+pub(super) fn risk(plan: &LoginPlan, target: &str) -> Option<String> {
+    (!plan.conflicts.is_empty()).then(|| format!("these logins stay different on {target}: {}; remove an account there with userdel to let it follow", joined(conflicts(plan))))
+}
