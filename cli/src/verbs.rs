@@ -8,6 +8,7 @@ mod configuration;
 pub(crate) mod console;
 pub(crate) mod context;
 mod errd;
+mod exec;
 pub(crate) mod farm;
 mod import;
 mod local;

@@ -52,6 +52,8 @@ pub(crate) enum ModuleVerb {
     Coverage(Named),
     /// Add directories, configuration files or logins to a mirror. Shows the plan and asks
     Add(super::protect::Add),
+    /// Run a command on this server with the host name that the application sees; exits with its code
+    Exec(super::protect::Exec),
     /// Remove a stopped module from all its servers; its files are kept
     Uninstall(Change),
     /// Compare both copies while the application runs; exits with 6 if they differ

@@ -42,6 +42,9 @@ pub(crate) struct Protect {
     /// Copy the logins of Unix users to the standby [default: if the application authenticates them]
     #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     pub(crate) logins: Option<bool>,
+    /// Give the application this host name on the standby too [default: if its data is named after it]
+    #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    pub(crate) host_name: Option<bool>,
     /// Replace the standby's instance even if it is in use; its data is saved
     #[arg(long)]
     pub(crate) replace_standby: bool,
@@ -92,4 +95,13 @@ pub(crate) struct Add {
     pub(crate) logins: bool,
     #[command(flatten)]
     pub(crate) sure: Sure,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Exec {
+    #[command(flatten)]
+    pub(crate) name: Named,
+    /// The program and its arguments
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<std::ffi::OsString>,
 }

@@ -40,6 +40,7 @@ pub(crate) async fn run(
         ModuleVerb::Match(args) => super::protect::match_servers(args, daemon, output).await,
         ModuleVerb::Coverage(args) => super::protect::coverage(args.get(), daemon, output).await,
         ModuleVerb::Add(args) => super::protect::add(args, daemon, output).await,
+        ModuleVerb::Exec(args) => super::exec::exec(args, daemon).await,
         ModuleVerb::Drill(args) => drill(args, daemon, output).await,
         ModuleVerb::Maintenance(args) => super::maintenance::module(args, daemon, output).await,
         ModuleVerb::Backup(args) => super::maintenance::backup(args, daemon, output).await,

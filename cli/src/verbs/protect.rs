@@ -42,6 +42,7 @@ pub(crate) async fn protect(
         without: args.without.clone(),
         no_data: args.no_data,
         replace_standby: args.replace_standby,
+        host_name: args.host_name,
         logins: args.logins,
         plan_digest: String::new(),
         dry_run: true,

@@ -54,6 +54,7 @@ struct ProtectOptions {
     without: Vec<String>,
     no_data: bool,
     replace_standby: bool,
+    host_name: Option<bool>,
     logins: Option<bool>,
 }
 
@@ -75,6 +76,7 @@ async fn protect(
         without: options.without,
         no_data: options.no_data,
         replace_standby: options.replace_standby,
+        host_name: options.host_name,
         logins: options.logins,
         plan_digest: String::new(),
         dry_run: change.is_dry_run,

@@ -249,6 +249,10 @@ kinds! {
         each module, after 60 s, next "skcli module match {module} --from {member}    # or from the other server; to replace its own account, run userdel there"
         en "logins that {module} may need differ on its standby: {names}"
         fr "des comptes dont {module} peut avoir besoin diffèrent sur son serveur de secours : {names:en}"
+    HostNameLost "host_name_lost" Warning, disproves Standby:
+        each module, after 60 s, next "systemctl edit --full UNIT    # on {member}: remove that setting"
+        en "{module} may not find its data after a failover: {names}"
+        fr "{module} risque de ne pas retrouver ses données après une bascule : {names:en}"
     DataInMemory "data_in_memory" Warning, disproves Data:
         each module, after 60 s, next "redis-cli config set appendonly yes && redis-cli config rewrite    # on {member}; then: skcli module match {module}"
         en "Redis in {module} has no append-only file, so a failover loses the changes since its last snapshot"

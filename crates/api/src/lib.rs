@@ -60,6 +60,13 @@ impl v1::ProtectRequest {
         let flags = [
             self.no_data.then_some("--no-data"),
             self.replace_standby.then_some("--replace-standby"),
+            self.host_name.map(|it| {
+                if it {
+                    "--host-name=on"
+                } else {
+                    "--host-name=off"
+                }
+            }),
             self.logins
                 .map(|it| if it { "--logins=on" } else { "--logins=off" }),
         ];

@@ -123,6 +123,15 @@ impl Configuration {
         Configuration::of(&xml::parse(text)?, &Hosts::new())
     }
 
+    /// The name of `<vhost>`, if the application of the primary sees it.
+    #[must_use]
+    pub fn primary_host_name(&self) -> Option<String> {
+        self.virtual_host
+            .clone()
+            .filter(|it| it.when != When::Second)
+            .map(|it| it.name)
+    }
+
     /// The virtual addresses alone.
     #[must_use]
     pub fn addresses(&self) -> Vec<IpAddr> {

@@ -49,6 +49,8 @@ pub struct Application {
     pub protocols: BTreeMap<u16, String>,
     /// All its data belongs to databases that sync their commits.
     pub is_write_behind: bool,
+    /// The host name that it keeps on the standby, and why.
+    pub host_name: Option<(String, String)>,
     /// What a failover may cost.
     pub risks: Vec<String>,
 }
@@ -175,6 +177,14 @@ impl Application {
                 self.replicated.keys().map(directory_line),
             ),
             section("systemd", "", elements("unit name", &self.units)),
+            section(
+                "vhost",
+                "",
+                elements(
+                    "virtualhostname name",
+                    self.host_name.iter().map(|it| &it.0),
+                ),
+            ),
             section(
                 "match",
                 if *follows { r#" follow="on""# } else { "" },

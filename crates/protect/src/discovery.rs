@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounts::{Account, Accounts, Kind};
 use crate::application::Application;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::processes::{self, Process};
 use crate::systemd::{Systemd, Unit, is_among};
-use crate::{databases, tree};
+use crate::{databases, host_name, tree};
 pub use running::{AwaitStart, ListServices, Service};
 
 const STATE_PARENTS: [&str; 4] = ["/var/lib", "/var/spool", "/var/opt", "/srv"];
@@ -42,6 +42,8 @@ pub struct Discover {
     pub has_no_data: bool,
     /// Whether logins follow; `None` to find out.
     pub has_logins: Option<bool>,
+    /// Whether the host name follows; `None` to find out.
+    pub keeps_host_name: Option<bool>,
     /// The lasting files that it has written.
     pub written: BTreeSet<PathBuf>,
     /// The files in `/etc` that it has opened.
@@ -101,6 +103,7 @@ impl Discover {
         let directories = Vec::from_iter(found.replicated.keys().cloned());
         processes::require_unused(&processes, &found.guarded, &directories)?;
         subject.find_ports(&mut found)?;
+        found.host_name = subject.find_host_name(&found)?;
         let mut risks = left_behind::services(root, &found.guarded, true)?;
         risks.extend(left_behind::cron_jobs(
             &found.units,
@@ -171,6 +174,35 @@ impl<'a> Subject<'a> {
             .map(Unit::stem)
             .chain(self.own_users().map(|it| it.name.as_str()))
             .collect()
+    }
+
+    fn find_host_name(&self, found: &Application) -> Result<Option<(String, String)>> {
+        let name = host_name::own();
+        // In those, people choose the names of the directories.
+        let databases = Vec::from_iter(
+            self.processes
+                .iter()
+                .filter(|it| databases::of(it).is_some())
+                .filter_map(|it| it.link("cwd")),
+        );
+        let searched = found.replicated.keys().filter(|it| !databases.contains(it));
+        let why = match self.request.keeps_host_name {
+            Some(is_kept) => is_kept.then(|| "--host-name is on".to_owned()),
+            None => host_name::find_in(searched, &name)
+                .map(|it| format!("{} is named after this server", it.display())),
+        };
+        let Some(why) = why else {
+            return Ok(None);
+        };
+        for unit in &self.units {
+            if let Some(obstacle) = host_name::obstacle(unit)? {
+                return Err(Error::new(
+                    format!("{why}, but {obstacle}"),
+                    "give the application a fixed name in its own settings if it needs one, then repeat the command with --host-name off",
+                ));
+            }
+        }
+        Ok(Some((name, why)))
     }
 
     fn find_ports(&self, found: &mut Application) -> Result<()> {

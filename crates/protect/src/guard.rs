@@ -286,6 +286,11 @@ impl Release {
             .set_permitted(false)
             .at("remove", guard.file("primary"))?;
         guard.install(&[])?;
+        crate::host_name::SetHostName {
+            module: self.module,
+            name: None,
+        }
+        .run(root)?;
         // An interrupted run may have removed the drop-ins without this.
         guard.systemd().reload()?;
         Ok(guard.systemd().start(&self.start).err().map(|it| it.why))

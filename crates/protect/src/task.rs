@@ -17,6 +17,7 @@ use crate::discovery::{AwaitStart, Discover, ListServices, ListUnits, Measure, S
 use crate::fallback::{Fallback, FindFallback, Revert, StoreFallback};
 use crate::files::Update;
 use crate::guard::Release;
+use crate::host_name::SetHostName;
 use crate::inventory::{Inspect, Inventory, Summary, Survey};
 use crate::logins::{ChangeLogins, Logins, ReadLogins};
 use crate::standby::{Adjust, CheckStandby, OwnData, Vacate};
@@ -78,6 +79,7 @@ tasks! {
     Revert -> Option<Update>,
     ReadLogins -> Logins,
     ChangeLogins -> BTreeMap<String, String>,
+    SetHostName -> Vec<String>,
     CheckStandby -> Vec<OwnData>,
     Vacate -> (),
     Adjust -> (),

@@ -264,6 +264,9 @@ impl<'a> Assessment<'a> {
         if let Some(names) = listed(audit.differing_logins.clone()) {
             self.raise(Kind::LoginsDiffer, Some(primary), &[("names", &names)]);
         }
+        if let Some(names) = listed(audit.unnamed_units.clone()) {
+            self.raise(Kind::HostNameLost, Some(primary), &[("names", &names)]);
+        }
         if let Some(saved) = &audit.reverted {
             self.raise(Kind::SettingsReverted, Some(primary), &[("names", saved)]);
         }

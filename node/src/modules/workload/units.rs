@@ -1,9 +1,10 @@
 //! systemd units as a [`Workload`]. [`Guard`] keeps everybody else from starting them on the standby.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use protect::guard::Guard;
+use protect::host_name::SetHostName;
 use systemd::{Systemd, Unit, stop_order};
 
 use super::fallback::Fallback;
@@ -16,6 +17,9 @@ use crate::shell::cgroup::{Cgroup, CgroupError};
 pub(crate) struct Units {
     guard: Guard,
     systemd: Systemd,
+    root: PathBuf,
+    module: String,
+    pub(super) host_name: Option<String>,
     /// In start order.
     names: Vec<String>,
     pub(super) fallback: Option<Fallback>,
@@ -26,6 +30,9 @@ impl Units {
         Units {
             guard: Guard::new(root, module),
             systemd: Systemd::of(root),
+            root: root.to_owned(),
+            module: module.to_owned(),
+            host_name: None,
             names,
             fallback: None,
         }
@@ -39,6 +46,16 @@ impl Units {
         {
             return Err(why);
         }
+        let Units {
+            root,
+            module,
+            host_name: name,
+            ..
+        } = self.clone();
+        // The audit reports a unit that cannot get the name.
+        blocking(move || SetHostName { module, name }.run(&root))
+            .await
+            .map_err(|it| it.why)?;
         for unit in &self.names {
             let failed = |why| {
                 format!(

@@ -52,11 +52,11 @@ impl Proposal {
             .await?
             .supports(Feature::Following);
         if !application.matching.follows {
-            if application.matching.has_logins {
+            if application.matching.has_logins || application.host_name.is_some() {
                 return Err(preflight::too_old(
                     WHAT,
                     &member.name_of(standby),
-                    "take the logins that this application needs",
+                    "take the logins or the host name that this application needs",
                 ));
             }
             application.risks.push(format!("{} runs an earlier release, so later changes of the settings need `skcli module match`", member.name_of(standby)));
@@ -249,6 +249,7 @@ impl Proposal {
                 .filter(|it| !it.1.is_empty())
                 .map(|(label, list)| format!("{label}: {list}")),
         );
+        lines.extend(found.host_name.iter().map(|(name, why)| format!("host name: {name} on both servers ({why}); run its tools with: skcli module exec {} -- COMMAND", self.installation.module)));
         lines.extend(found.matching.has_logins.then(|| "logins: those of Unix users follow, and work for all services of the standby; to prevent that, add --logins off".to_owned()));
         lines.extend(
             found
@@ -354,6 +355,7 @@ fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal> {
         local,
         has_no_data: request.no_data,
         has_logins: request.logins,
+        keeps_host_name: request.host_name,
         ..Discover::default()
     })
 }

@@ -12,6 +12,7 @@ use consensus::state::ServerId;
 use protect::audit::{Audit, Audited};
 use protect::coverage::{Addition, Coverage};
 use protect::fallback::TRIAL;
+use protect::host_name::SetHostName;
 use protect::logins::Overwrite;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -65,6 +66,8 @@ pub(super) struct Input<'a> {
     pub(super) coverage: &'a Coverage,
     pub(super) activity: Option<&'a Activity>,
     pub(super) run: Run,
+    /// That of its units.
+    pub(super) host_name: Option<String>,
     pub(super) is_healthy: bool,
     pub(super) is_urgent: bool,
 }
@@ -80,7 +83,7 @@ impl Auditor {
         self.healthy_since = input.is_healthy.then(|| self.healthy_since.unwrap_or(now));
         let activity = input.activity.cloned().unwrap_or_default();
         let follows = matching.follows || matching.has_logins;
-        if !follows && activity.opened.is_empty() {
+        if !follows && input.host_name.is_none() && activity.opened.is_empty() {
             *self = Auditor::default();
             return None;
         }
@@ -115,6 +118,7 @@ impl Auditor {
                     key: ServerSecret::of(&input.subject.member.security)?.digest_key(),
                 },
                 standby: input.run.standby,
+                host_name: input.host_name,
                 proven: self.proven().filter(|it| it.1 <= now).map(|it| it.0),
                 memory: self.memory.clone(),
             };
@@ -151,6 +155,7 @@ struct Round {
     subject: Subject,
     request: Audit,
     standby: Option<ServerId>,
+    host_name: Option<String>,
     /// The digest of the settings that may be copied.
     proven: Option<[u8; 32]>,
     memory: Memory,
@@ -182,6 +187,19 @@ impl Round {
                 .is_some()
         {
             member.probes.settings_changed.notify_one();
+        }
+        if let name @ Some(_) = self.host_name.take() {
+            // The drop-ins repeat the commands of the units, which may have been edited.
+            result.unnamed_units = task::run(
+                &member,
+                member.id(),
+                WHAT,
+                SetHostName {
+                    module: self.request.module.clone(),
+                    name,
+                },
+            )
+            .await?;
         }
         result.reverted = ours.reverted.as_ref().map(|it| it.display().to_string());
         let mut additions = Vec::from_iter(ours.named.iter().map(|it| Addition {
