@@ -39,6 +39,16 @@ pub(crate) fn approve() -> Result<(), Failure> {
     require_yes(&[], &format!("type {WORD} to continue: "))
 }
 
+/// Offers a further step. False without a terminal.
+pub(crate) fn offer(question: &str) -> bool {
+    io::stdin().is_terminal()
+        && require_yes(
+            &[],
+            &format!("{question} type {WORD}, or press Enter to skip it: "),
+        )
+        .is_ok()
+}
+
 fn require_yes(plan: &[String], question: &str) -> Result<(), Failure> {
     let typed = ask(plan, question).map_err(|source| Failure::Io {
         action: "prompt on",

@@ -37,8 +37,14 @@ pub(crate) fn text(overview: &Overview) -> String {
             overview.modules.iter().map(module).collect(),
         ));
     }
-    let saved = String::from_iter(overview.modules.iter().filter_map(saved));
-    parts.extend((!saved.is_empty()).then_some(saved));
+    let remarks = String::from_iter(
+        overview
+            .modules
+            .iter()
+            .flat_map(|it| [saved(it), untested(it)])
+            .flatten(),
+    );
+    parts.extend((!remarks.is_empty()).then_some(remarks));
     parts.extend(super::tiebreaker::brief(overview.tiebreaker.as_ref()));
     parts.join("\n")
 }
@@ -76,6 +82,18 @@ fn saved(module: &ModuleView) -> Option<String> {
     Some(format!(
         "saved files: {} on {}{more} (skcli module diverged {})\n",
         first.directory, first.server, module.name
+    ))
+}
+
+fn untested(module: &ModuleView) -> Option<String> {
+    let standby = module.servers.iter().find(|it| {
+        it.state == api::v1::ModuleState::Second.word()
+            && it.served_unix_ms.is_none()
+            && module.sign == "ready"
+    })?;
+    Some(format!(
+        "untested: {} has never served {1} (skcli module drill {1})\n",
+        standby.name, module.name
     ))
 }
 

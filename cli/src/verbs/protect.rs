@@ -70,9 +70,23 @@ pub(crate) async fn protect(
     .unwrap_or_default();
     if !args.no_wait {
         wait_for_sync(&module, daemon, output).await?;
-        done = done.followed_by([format!(
-            "the standby is in sync; to test it: skcli module drill {module}"
-        )]);
+        if !args.sure.yes
+            && confirm::offer(
+                "the standby is in sync; test it now with a drill, which disconnects clients twice?",
+            )
+        {
+            output.progress(&done.into_plan().printed().join("\n"))?;
+            let request = api::v1::ModuleRequest {
+                module: module.clone(),
+                author: author(),
+                ..Default::default()
+            };
+            done = answer(WAIT_S, daemon.module().await?.drill(request)).await?;
+        } else {
+            done = done.followed_by([format!(
+                "the standby is in sync; to test it: skcli module drill {module}"
+            )]);
+        }
     }
     output.module_change(&module, false, &done)
 }

@@ -20,6 +20,7 @@ pub mod logins;
 mod packages;
 pub mod paths;
 mod processes;
+pub mod profile;
 mod program;
 pub mod selinux;
 pub mod standby;

@@ -20,6 +20,7 @@ use crate::guard::Release;
 use crate::host_name::SetHostName;
 use crate::inventory::{Inspect, Inventory, Summary, Survey};
 use crate::logins::{ChangeLogins, Logins, ReadLogins};
+use crate::profile::{Profile, TakeProfile};
 use crate::standby::{Adjust, CheckStandby, OwnData, Vacate};
 use crate::{Error, Result};
 
@@ -80,6 +81,7 @@ tasks! {
     ReadLogins -> Logins,
     ChangeLogins -> BTreeMap<String, String>,
     SetHostName -> Vec<String>,
+    TakeProfile -> Profile,
     CheckStandby -> Vec<OwnData>,
     Vacate -> (),
     Adjust -> (),

@@ -2,6 +2,8 @@
 //!
 //! The primary runs it to its end, even if the caller disconnects.
 
+mod comparison;
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -14,6 +16,7 @@ use consensus::state::{MirrorRecord, ModuleName, Note, RequestKind, ServerId, Wa
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
+use self::comparison::Comparison;
 use super::{CONTROL_DEADLINE, at_primary, start, swap};
 use crate::core::troubles::past::{Past, follows_failure};
 use crate::daemon::Daemon;
@@ -180,6 +183,13 @@ impl Drill<'_> {
         record: &MirrorRecord,
         standby: ServerId,
     ) -> Result<ChangeReply, Refusal> {
+        let mut comparison = Comparison::start(
+            &self.member,
+            record,
+            standby,
+            Duration::from_secs(self.request.wait_s),
+        )
+        .await?;
         let (home, module, began) = (self.member.id(), self.module, Instant::now());
         let (home_name, standby_name) = (self.member.name_of(home), self.member.name_of(standby));
         swap::swap(
@@ -192,7 +202,7 @@ impl Drill<'_> {
         .await?;
         let there = match self.until_served(standby, began).await {
             Ok(served) => Ok(served),
-            Err(Miss::Failed(why)) => Err(String::from_iter(why.chars().take(REASON_CHARS_MAX))),
+            Err(Miss::Failed(why)) => Err(why),
             Err(Miss::Interrupted) => {
                 return Err(self.refusal(
                     "the drill was interrupted",
@@ -200,7 +210,17 @@ impl Drill<'_> {
                 ));
             }
         };
+        if let (Some(comparison), Ok(_)) = (&mut comparison, &there) {
+            comparison.observe_standby(standby).await;
+        }
         let back = self.switch_back(standby).await;
+        let equal = match comparison.filter(|_| there.is_ok()) {
+            Some(comparison) => comparison.conclude(back.is_ok()).await,
+            None => Ok(String::new()),
+        };
+        let there = there
+            .and_then(|(pause, view)| Ok((pause, view, equal?)))
+            .map_err(|why| String::from_iter(why.chars().take(REASON_CHARS_MAX)));
         let failure = there.as_ref().err();
         let unrecorded = self.save(standby, failure).await.err();
         let unrecorded = unrecorded.map(|it| format!("the result was not recorded: {}", it.why()));
@@ -212,7 +232,7 @@ impl Drill<'_> {
             Err(why) => format!("{module} has not returned to {home_name}: {why}"),
         };
         match (there, back) {
-            (Ok((first, view)), Ok(second)) => {
+            (Ok((first, view, equal)), Ok(second)) => {
                 let mut lines = vec![Line::info(format!(
                     "module {module}: {standby_name} served after a pause of {first:.1} s"
                 ))];
@@ -227,6 +247,10 @@ impl Drill<'_> {
                             .map(|it| Line::info(format!("  {} {label}: {}", it.kind, it.detail))),
                     );
                 }
+                lines.extend(
+                    (!equal.is_empty())
+                        .then(|| Line::info(format!("  the same as on {home_name}: {equal}"))),
+                );
                 lines.push(Line::info(format!(
                     "module {module}: {home_name} serves again after a pause of {second:.1} s"
                 )));

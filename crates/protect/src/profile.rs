@@ -1,0 +1,192 @@
+//! How a running application looks from outside. One that lacks its data or settings often starts cleanly, so a drill compares this.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read as _, Write as _};
+use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::guard::Guard;
+use crate::systemd::is_among;
+use crate::{Result, databases, processes};
+
+const GREETING_WAIT: Duration = Duration::from_millis(500);
+const RESPONSE_WAIT: Duration = Duration::from_secs(2);
+const PORTS_MAX: usize = 32;
+const FILES_MAX: usize = 2000;
+
+/// Connects to each TCP port of the units, and sends an HTTP request unless the port greets or belongs to a known database.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct TakeProfile {
+    /// The module.
+    pub module: String,
+    /// Its replicated directories.
+    pub directories: Vec<PathBuf>,
+    /// Its first virtual IP.
+    pub address: Option<IpAddr>,
+}
+
+/// The result of [`TakeProfile`].
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Profile {
+    /// How each port responds, without what may differ between two good responses.
+    pub ports: BTreeMap<u16, String>,
+    /// The files that are open for writing, by replicated directory.
+    pub files: BTreeMap<PathBuf, BTreeSet<PathBuf>>,
+}
+
+impl TakeProfile {
+    pub(crate) fn run(self, root: &Path) -> Result<Profile> {
+        let (units, mut own) = (Guard::new(root, &self.module).units(), processes::all());
+        own.retain(|it| is_among(&it.unit, &units));
+        let open = BTreeSet::from_iter(
+            own.iter()
+                .flat_map(|it| it.written())
+                .map(|it| it.0)
+                .filter(|it| it.to_str().is_some()),
+        );
+        let files = self.directories.into_iter().map(|top| {
+            (
+                top.clone(),
+                open.iter()
+                    .filter(|it| it.starts_with(&top))
+                    .take(FILES_MAX)
+                    .cloned()
+                    .collect(),
+            )
+        });
+        // Their checkers speak their protocols, and they count other connections as attacks.
+        let spared = processes::listeners(own.iter().filter(|it| databases::of(it).is_some()));
+        let mut listeners = Vec::from_iter(processes::listeners(&own));
+        listeners.sort_by_key(|it| (it.0.port(), !it.1));
+        listeners.dedup_by_key(|it| it.0.port());
+        let respond = |(bound, is_tcp): (SocketAddr, bool)| {
+            let ip = self
+                .address
+                .filter(|it| bound.ip().is_unspecified() && it.is_ipv4() == bound.is_ipv4())
+                .unwrap_or(bound.ip());
+            let bytes = (is_tcp && !spared.contains(&(bound, true)))
+                .then(|| response(SocketAddr::new(ip, bound.port())).ok());
+            (bound.port(), describe(&bytes.flatten().unwrap_or_default()))
+        };
+        let ports = std::thread::scope(|scope| {
+            let threads = Vec::from_iter(
+                listeners
+                    .into_iter()
+                    .take(PORTS_MAX)
+                    .map(|it| scope.spawn(move || respond(it))),
+            );
+            threads
+                .into_iter()
+                .filter_map(|it| it.join().ok())
+                .collect()
+        });
+        Ok(Profile {
+            ports,
+            files: files.collect(),
+        })
+    }
+}
+
+fn response(address: SocketAddr) -> io::Result<Vec<u8>> {
+    let (mut stream, mut bytes) = (
+        TcpStream::connect_timeout(&address, RESPONSE_WAIT)?,
+        [0; 64],
+    );
+    stream.set_read_timeout(Some(GREETING_WAIT))?;
+    let length = stream.read(&mut bytes).or_else(|_| {
+        stream.set_read_timeout(Some(RESPONSE_WAIT))?;
+        stream.write_all(format!("GET / HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
+        stream.read(&mut bytes)
+    })?;
+    Ok(bytes[..length].to_vec())
+}
+
+fn describe(response: &[u8]) -> String {
+    let text = String::from_utf8_lossy(response);
+    let is_code = |word: &str| word.len() == 3 && word.bytes().all(|it| it.is_ascii_digit());
+    match Vec::from_iter(text.split([' ', '-', '\r', '\n']))[..] {
+        [""] => "open".to_owned(),
+        [protocol, status, ..] if protocol.starts_with("HTTP/") && is_code(status) => {
+            format!("HTTP {status}")
+        }
+        [code, ..] if is_code(code) => format!("greeting {code}"),
+        [word @ "+OK", ..] | ["" | "*", word @ ("OK" | "ERR" | "BYE"), ..] => {
+            format!("greeting {word}")
+        }
+        _ => "a response".to_owned(),
+    }
+}
+
+impl Profile {
+    /// What two profiles of one server have in common. The rest changes with each start, or with the clients.
+    #[must_use]
+    pub fn common(mut self, other: &Profile) -> Profile {
+        self.ports
+            .retain(|port, it| other.ports.get(port) == Some(it));
+        for (top, files) in &mut self.files {
+            files.retain(|it| other.files.get(top).is_some_and(|all| all.contains(it)));
+        }
+        self
+    }
+
+    /// A sentence for each way in which `standby` falls short of this profile.
+    pub fn differences(&self, standby: &Profile) -> Vec<String> {
+        let ports = self
+            .ports
+            .iter()
+            .filter_map(|(port, ours)| match standby.ports.get(port) {
+                None => Some(format!("port {port} is closed")),
+                Some(theirs) => (theirs != ours && ours != "open").then(|| {
+                    format!(
+                        "port {port} gives {} instead of {ours}",
+                        theirs.replace("open", "no response")
+                    )
+                }),
+            });
+        let files = self.files.iter().filter_map(|(top, ours)| {
+            let example = ours
+                .first()
+                .filter(|_| standby.files.get(top).is_none_or(|it| it.is_disjoint(ours)))?;
+            Some(format!(
+                "the application uses none of its usual files in {}, such as {}",
+                top.display(),
+                example.display()
+            ))
+        });
+        ports.chain(files).collect()
+    }
+}
+
+#[test]
+fn only_what_is_stable_on_the_primary_must_be_equal() {
+    let profile = |responses: &[&str], files: &[&str]| Profile {
+        ports: (1..)
+            .zip(responses.iter().map(|it| describe(it.as_bytes())))
+            .collect(),
+        files: [("/d".into(), files.iter().map(PathBuf::from).collect())].into(),
+    };
+    let before = profile(
+        &["220 s1 ready", "HTTP/1.1 200 OK", "HTTP/1.1 200 OK"],
+        &["/d/s1/index", "/d/1.wal"],
+    );
+    let usual = before.common(&profile(
+        &["220 s1 ready", "HTTP/1.1 200 OK", "HTTP/1.1 503 Busy"],
+        &["/d/s1/index", "/d/3.wal"],
+    ));
+    assert!(
+        usual
+            .differences(&profile(&["220-s2", "HTTP/1.0 200 Fine"], &["/d/s1/index"]))
+            .is_empty()
+    );
+    assert_eq!(
+        usual.differences(&profile(&["421 s2"], &["/d/s2/index"])),
+        [
+            "port 1 gives greeting 421 instead of greeting 220",
+            "port 2 is closed",
+            "the application uses none of its usual files in /d, such as /d/s1/index",
+        ]
+    );
+}
