@@ -213,17 +213,17 @@ async fn enter(daemon: &Arc<Daemon>, request: Request<JoinRequest>) -> Result<Jo
     })?;
     let began = Instant::now();
     // A change of the voters settles only when the leases of the former ones have expired.
-    let hears = member
+    let has_quorum = member
         .hear_majority(FIRST_MAJORITY_MAX + member.lease_length_max())
         .await;
-    let notice = if hears {
+    let notice = if has_quorum {
         resolved.record(&member, &author).await
     } else {
         Some(not_found(member.name().as_ref(), &request.addresses))
     };
     let mut notices = Vec::from_iter(notice);
     if !is_addition {
-        let wait = if hears {
+        let wait = if has_quorum {
             REPLACEMENT_MAX.saturating_sub(began.elapsed())
         } else {
             Duration::ZERO

@@ -87,7 +87,13 @@ impl Tracker {
             });
         let asked = Vec::from_iter(asked);
         match self.observe(member, &mut state, Some(!is_done)).await {
-            Ok(updates) if !is_done => _ = announce(member, &updates).await,
+            Ok(updates) if !is_done => {
+                if !announce(member, &updates).await {
+                    tracing::warn!(
+                        "the cluster has not recorded this package update yet; if this server is lost now, check the version of the data before `skcli module finish-update`"
+                    );
+                }
+            }
             Ok(_) => {}
             Err(error) => tracing::warn!(%error, "{WHAT}"),
         }
