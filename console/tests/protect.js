@@ -31,6 +31,12 @@ browserSuite(
       await marie.sees("+ THEME=dark", marie.dialog);
       await marie.confirm("Make the servers match");
 
+      await marie.press("Find unprotected files…");
+      await marie.dialog.getByLabel("/etc/motto").check();
+      await marie.press("Check", marie.dialog);
+      await marie.sees("/etc/motto is copied from s1", marie.dialog);
+      await marie.confirm("Add the paths");
+
       await marie.press("Remove the protection…");
       await marie.sees("point the clients to s1", marie.dialog);
       await marie.confirm("Remove the protection");

@@ -23,3 +23,4 @@ mod no_loss;
 mod resync;
 mod unknown;
 mod updates;
+mod watcher;

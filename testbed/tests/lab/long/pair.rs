@@ -89,6 +89,15 @@ impl Pair {
         self.until("s1", "skcli cluster check");
     }
 
+    /// Waits until the check on `server` fails with `text`.
+    #[track_caller]
+    pub(super) fn wait_reported(&self, server: &str, text: &str) {
+        self.until(
+            server,
+            &format!("! skcli cluster check >/tmp/status && grep -F -e '{text}' /tmp/status"),
+        );
+    }
+
     pub(super) fn cut(&self, server: &str) {
         self.guest(server).suffer(Fault::PowerCut).unwrap();
     }

@@ -1,7 +1,9 @@
 //! `skcli protect` on booted systems, with the distribution's own packages. `--no-capture` shows each command and its output.
 
+mod applications;
 mod databases;
 mod faults;
+mod following;
 mod housekeeping;
 mod no_loss;
 mod second_year;
@@ -25,7 +27,7 @@ fn in_the_console() {
         include_str!("protect/shop.sh"),
     );
     // Once the standby has a copy, the configuration changes on the primary.
-    pair.run("s1", "systemd-run sh -c 'until skcli module state shop | grep -q SECOND..Ready; do sleep 1; done; echo THEME=dark >>/etc/shop/shop.env; skcli cluster check'");
+    pair.run("s1", "echo hello >/etc/motto; systemd-run sh -c 'until skcli module state shop | grep -q SECOND..Ready; do sleep 1; done; echo THEME=dark >>/etc/shop/shop.env; skcli cluster check'");
     let link = pair.until(
         "s1",
         "skcli console open | grep -om 1 'https://[^ ]*#enter=[^ ]*'",
@@ -53,6 +55,9 @@ fn in_the_console() {
         finished.stdout,
         finished.stderr
     );
-    pair.run("s2", "grep THEME=dark /etc/shop/shop.env");
+    pair.run(
+        "s2",
+        "grep THEME=dark /etc/shop/shop.env; grep hello /etc/motto",
+    );
     pair.until("s1", "curl -fs localhost:8080; ! findmnt -S sidekick");
 }

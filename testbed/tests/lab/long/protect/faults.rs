@@ -21,8 +21,8 @@ fn shop() -> Pair {
 fn bad_input_changes_nothing() {
     let pair = shop();
     pair.run("s1", r"unit() { printf '[Service]\nExecStart=sleep 1d\n%b\n' $2 >/etc/systemd/system/$1.service; }
-        mkdir /mnt/nas/files; unit stopped; unit empty; unit dynamic 'DynamicUser=yes\nStateDirectory=dynamic'; unit remote ReadWritePaths=/mnt/nas/files
-        systemctl start empty dynamic remote; apt-get -qq install redis-server >/dev/null");
+        mkdir /mnt/nas/files; unit stopped; unit empty; unit sealed LoadCredentialEncrypted=token; unit dynamic 'DynamicUser=yes\nStateDirectory=dynamic'; unit remote ReadWritePaths=/mnt/nas/files
+        systemctl start empty sealed dynamic remote; apt-get -qq install redis-server >/dev/null");
     let fingerprints = || ["s1", "s2"].map(|it| pair.run(it, FINGERPRINT));
     let before = fingerprints();
     for (arguments, text) in [
@@ -31,6 +31,7 @@ fn bad_input_changes_nothing() {
         ("ssh.service", "belongs to the server"),
         ("'shop*'", "is not the name of"),
         ("dynamic", "DynamicUser=no"),
+        ("sealed", "only this server can decrypt"),
         ("remote", "only a local disk"),
         ("empty", "--no-data"),
         ("redis-server", "apt-get install redis-server"),

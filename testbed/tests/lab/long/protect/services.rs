@@ -57,7 +57,7 @@ fn five_more_services_keep_their_data() {
     );
     let pair = Pair::boot(
         Image::Services,
-        include_str!("../../../../guest/services"),
+        "mosquitto mosquitto-clients slapd ldap-utils bind9 bind9-dnsutils postfix prometheus",
         &setup,
     );
     let write = |service: &Service, value| {

@@ -1,0 +1,73 @@
+//! The watcher of a module with scripts, and `skcli module add`.
+
+use crate::health::{PROBE, START, Site};
+
+/// Each server gets its own `/srv`, because everything in the directory of a lab counts as temporary.
+fn site() -> Site {
+    let site = Site::with("", PROBE, START);
+    for server in ["s1", "s2"] {
+        site.shell(server, "mkdir -p srv/shares; mount --bind srv /srv");
+    }
+    site
+}
+
+fn data_evidence(site: &Site, state: &str) {
+    site.until("s1", &format!("skcli cluster check || true; skcli module state web >state || true; grep '^data  *{state}' state"));
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_a_file_that_is_open_for_a_moment_is_reported_and_added() {
+    let site = site();
+    // A short-lived child in its own mount namespace, with a log and a temporary file; and a writer outside the module.
+    site.shell("s1", "mkdir -p /srv/{scans/2027,work,spare,other}; echo 1 >page; cp page /srv/other
+        echo 'unshare --mount cp page /srv/scans/2027; cp page /srv/spare; cp page /srv/work/a.log; cp page /srv/work; sleep 1; rm /srv/work/page' >settings
+        skcli module restart web --wait 30; rm settings");
+    site.wait_for(&["data_outside:web"]);
+    site.until("s1", "! skcli cluster check >status && grep 'skcli module add web --dir /srv/scans --dir /srv/spare  ' status");
+
+    // The finding outlasts the watcher and the run of the application.
+    site.shell(
+        "s1",
+        "pkill -KILL -fx 'sknode --watch'; skcli module restart web --wait 30",
+    );
+    site.wait_for(&["data_outside:web"]);
+    for (options, text) in [
+        ("", "no path"),
+        ("--dir /srv/typo", "/srv/typo"),
+        ("--dir /etc", "server itself"),
+        ("--local $PWD/web/a", "cannot be local"),
+    ] {
+        site.shell(
+            "s1",
+            &format!("! skcli module add web {options} --yes 2>error && grep '{text}' error"),
+        );
+    }
+    let add = "module add web --dir /srv/scans --local /srv/spare";
+    site.run(&format!("{add} --dry-run"));
+    site.shell("s2", "[ ! -e /srv/scans ]");
+    site.run(&format!("{add} --yes"));
+    assert!(site.run(&format!("{add} --yes")).contains("nothing to do"));
+    site.wait_for(&[]);
+    site.shell(
+        "s2",
+        "skcli module swap web --wait 30 && grep 1 /srv/scans/2027/page",
+    );
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_stalled_watcher_delays_no_program_and_confirms_nothing() {
+    let site = site();
+    data_evidence(&site, "confirmed");
+    // More events than the kernel queues.
+    site.shell(
+        "s1",
+        "pkill -STOP -fx 'sknode --watch' && (cd /srv && seq 17000 | xargs touch) && umount /srv",
+    );
+    data_evidence(&site, "unknown");
+    site.shell("s1", "pkill -CONT -fx 'sknode --watch'");
+    data_evidence(&site, "not checked.*missed events");
+    site.run("module restart web --wait 30");
+    data_evidence(&site, "confirmed");
+}
