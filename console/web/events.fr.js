@@ -98,6 +98,7 @@ export const frenchEvents = {
   quiet_ended: ({ modules }) => `fin du silence pour ${modules ? "{modules}" : "tout le cluster"}`,
   restarted: "l’application a été redémarrée sur {server}",
   service_interrupted: "le service a été interrompu sur {server} pendant {seconds} s",
+  settings_copied: "la configuration a été copiée sur {server}",
   drill_passed: "l'exercice a réussi sur {server}",
   drill_failed: "l'exercice a échoué sur {server} : {reason:en}",
   drill_missed: "l'exercice planifié n'a pas abouti : {reason:en}",
