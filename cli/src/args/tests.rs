@@ -21,6 +21,7 @@ fn every_module_command_takes_the_name_with_and_without_a_flag() {
             "install" => "NAME db.safe",
             "set" => "NAME -r custom.a -v up",
             "errd" => "enable batch NAME",
+            "exec" => "NAME -- true",
             "note" => "NAME hello",
             "ask" => "state NAME",
             _ => "NAME",
@@ -97,6 +98,8 @@ const READ_ONLY: &[&str] = &[
     "module check",
     "completions",
     "manual",
+    "module coverage",
+    "module exec",
     "package-hook",
 ];
 

@@ -263,6 +263,10 @@ impl MarkedPair {
             while !work.is_finished() {
                 child_kib = children(self.daemon)
                     .iter()
+                    .filter(|it| {
+                        !fs::read_to_string(format!("/proc/{it}/cmdline"))
+                            .is_ok_and(|it| it.contains("--watch"))
+                    })
                     .map(|it| status_kib(*it, "RssAnon:"))
                     .sum::<u64>()
                     .max(child_kib);
