@@ -7,7 +7,7 @@ use module::Matching;
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::Accounts;
-use crate::coverage::{Coverage, is_content};
+use crate::coverage::{Coverage, is_content, is_outgoing_mail};
 use crate::files::Snapshot;
 use crate::packages::Manager;
 use crate::{Result, fallback, paths, tree};
@@ -43,7 +43,7 @@ impl Audit {
         let (coverage, accounts) = (&self.coverage, Accounts::read([])?);
         let settings = Snapshot::read_with_references(&coverage.matching, &accounts)?;
         self.opened
-            .retain(|it| !settings.files.contains_key(it) && it.is_file());
+            .retain(|it| !settings.files.contains_key(it) && !is_outgoing_mail(it) && it.is_file());
         if !self.opened.is_empty() {
             let manifest = Manager::detect().settings()?;
             self.opened.retain(|it| !manifest.is_pristine(it));

@@ -101,18 +101,19 @@ impl ListGroups {
 impl Search {
     fn new() -> Result<Search> {
         let (manager, began) = (Manager::detect(), Instant::now());
-        let foreign = tree::mounts()?
-            .into_iter()
-            .filter(|it| !paths::is_local_disk(&it.kind) || it.kind == "overlay");
+        let mounts = tree::mounts()?;
+        let foreign = mounts
+            .iter()
+            .filter(|it| !paths::is_on_local_disk(&it.point, &mounts) || it.kind == "overlay");
         Ok(Search {
             programs: manager.programs()?,
             settings: manager.settings()?,
-            foreign: foreign.map(|it| it.point.into()).collect(),
+            foreign: foreign.map(|it| it.point.clone().into()).collect(),
             began,
         })
     }
 
-    /// The subdirectories (`true`), and the regular files that no package accounts for.
+    /// The subdirectories (`true`), and the regular files that no package accounts for. Some stores consist of files named `*.log`.
     fn entries(&self, directory: &Path) -> impl Iterator<Item = (PathBuf, bool)> {
         let (has_programs, has_settings) = (
             directory.starts_with("/usr") || directory.starts_with("/opt"),
@@ -130,8 +131,9 @@ impl Search {
                     has_programs && self.programs.contains(&path)
                         || has_settings && self.settings.is_pristine(&path)
                 };
-                ((kind.is_dir() || kind.is_file() && !is_packaged()) && !files::is_clutter(&path))
-                    .then_some((path, kind.is_dir()))
+                ((kind.is_dir() || kind.is_file() && !is_packaged())
+                    && (!files::is_clutter(&path) || tree::name(&path).ends_with(".log")))
+                .then_some((path, kind.is_dir()))
             })
     }
 

@@ -43,18 +43,25 @@ const OF_SERVER: [(&str, &str); 11] = [
         "/var/lib",
         "NetworkManager apt chrony cloud containerd containers dbus dhcp dhcpcd dnf docker dpkg logrotate nfs pam private rpm selinux sidekick* snapd sss sudo systemd ucf",
     ),
-    ("/root", ".*"),
+    (
+        "/root",
+        ".ansible .bash* .cache .profile .selected_editor .ssh .vim* .zsh*",
+    ),
 ];
 /// Each program keeps its own files in these directories of `/etc`, as in those that end in `.d`.
 const SHARED_SETTINGS: &str = "apparmor.d/local cron.daily cron.hourly cron.monthly cron.weekly default opt pki pki/tls pki/tls/certs pki/tls/private security ssl \
     ssl/certs ssl/private sysconfig systemd systemd/system";
-/// `sendmail` writes these as a child of whoever sends a message.
-const OUTGOING_MAIL: [&str; 4] = [
-    "/var/mail/root",
-    "/var/spool/exim4",
-    "/var/spool/mqueue-client",
-    "/var/spool/postfix/maildrop",
-];
+/// `sendmail` uses these as a child of whoever sends a message. A mail server gets them through its packages.
+const OUTGOING_MAIL: &str = "/etc/aliases /etc/aliases.db /etc/email-addresses /etc/exim4 /etc/mail /etc/postfix /var/mail/root /var/spool/exim4 \
+    /var/spool/mqueue-client /var/spool/postfix/maildrop";
+/// The modules and templates of 0.3 have left these local, without recording that.
+const FORMERLY_LOCAL: &str =
+    "/etc/rancher /var/lib/cni /var/lib/kubelet /var/lib/php/sessions /var/lib/rancher";
+const SCRATCH_NAMES: &str = ".cache cache caches lock locks log logs run temp tmp";
+
+pub(crate) fn is_outgoing_mail(path: &Path) -> bool {
+    OUTGOING_MAIL.split(' ').any(|it| path.starts_with(it))
+}
 
 /// Whether `path` does not outlast a boot.
 pub fn is_volatile(path: &Path) -> bool {
@@ -197,16 +204,27 @@ impl Coverage {
     /// The plans of 0.3 left `/var/cache` local and only copied `/etc`, without recording that. So those count only with `follow="on"`.
     pub fn of_write(&self, file: &Path) -> Option<Addition> {
         let is_strict = self.matching.follows;
-        let named = file
-            .strip_prefix("/var/cache")
-            .ok()
-            .filter(|_| is_strict)
-            .map(tree::parent);
-        if tree::is_below(file, &self.matching.ignored)
+        let name = paths::beyond(file, &self.replicated);
+        let is_scratch = |path: &Path| {
+            path.iter().any(|it| {
+                SCRATCH_NAMES
+                    .split(' ')
+                    .any(|name| it.eq_ignore_ascii_case(name))
+            })
+        };
+        let is_expendable = match file.strip_prefix("/var/cache") {
+            _ if !is_strict => {
+                paths::is_expendable(&name)
+                    || FORMERLY_LOCAL.split(' ').any(|it| file.starts_with(it))
+            }
+            Ok(rest) => is_scratch(rest),
+            Err(_) => is_scratch(&name) || paths::is_expendable(Path::new(tree::name(file))),
+        };
+        if is_expendable
+            || tree::is_below(file, &self.matching.ignored)
             || is_transient(file)
             || is_of_server(file)
-            || paths::is_expendable(&paths::beyond(named.unwrap_or(file), &self.replicated))
-            || OUTGOING_MAIL.iter().any(|it| file.starts_with(it))
+            || is_outgoing_mail(file)
         {
             return None;
         }
@@ -220,16 +238,22 @@ impl Coverage {
 
     /// The largest directory around `directory` that holds nothing else of the module or of other programs.
     pub fn addition(&self, directory: &Path) -> Option<Addition> {
-        if is_container(directory) || self.replicated.iter().any(|it| it.starts_with(directory)) {
+        if is_container(directory)
+            || is_of_server(directory)
+            || self.replicated.iter().any(|it| it.starts_with(directory))
+        {
             return None;
         }
+        let is_common = |path: &Path| {
+            ["/", "/media", "/mnt", "/var"]
+                .iter()
+                .any(|it| tree::parent(path) == Path::new(it))
+        };
         let may_grow = !["/etc", "/usr"].iter().any(|it| directory.starts_with(it));
-        let parents = directory.ancestors().skip(1).take_while(|it| {
-            may_grow
-                && !is_shared(it)
-                && tree::parent(it) != Path::new("/")
-                && !self.has_part_of(it)
-        });
+        let parents = directory
+            .ancestors()
+            .skip(1)
+            .take_while(|it| may_grow && !is_shared(it) && !is_common(it) && !self.has_part_of(it));
         Some(Addition {
             path: parents.last().unwrap_or(directory).to_owned(),
             is_data: true,
@@ -258,6 +282,9 @@ fn a_write_outside_the_mirror_names_the_option_that_protects_it() {
         ("/etc/shop/users", "--dir /etc/shop"),
         ("/opt/shop/uploads/1/a", "--dir /opt/shop/uploads"),
         ("/data/shop/a/b", "--dir /data/shop"),
+        ("/mnt/disk/shop/a", "--dir /mnt/disk/shop"),
+        ("/srv/orders/out/1.xml", "--dir /srv/orders"),
+        ("/root/.flows/a", "--dir /root/.flows"),
         ("/home/scanner/a", "--dir /home/scanner"),
         ("/var/lib/misc/leases", "--file /var/lib/misc/leases"),
         ("/etc/shop.conf", ""),

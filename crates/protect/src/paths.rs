@@ -52,7 +52,13 @@ pub fn is_on_local_disk(path: &Path, mounts: &[mountinfo::Mount]) -> bool {
     let mut crossed = mounts
         .iter()
         .filter(|it| path.starts_with(&it.point) && it.point != Path::new("/"));
-    crossed.all(|it| is_local_disk(&it.kind))
+    // An automounted disk lies on its trigger.
+    let is_covered = |point: &Path| {
+        mounts
+            .iter()
+            .any(|it| it.point == point && is_local_disk(&it.kind))
+    };
+    crossed.all(|it| is_local_disk(&it.kind) || it.kind == "autofs" && is_covered(&it.point))
 }
 
 /// Where a link in `directory` leads, without following further links.

@@ -87,7 +87,7 @@ impl Disks {
         for mount in watched {
             let result = known
                 .remove(&mount.id)
-                .filter(|_| before.contains(mount))
+                .filter(|it| it.is_ok() && before.contains(mount))
                 .unwrap_or_else(|| mark(state, &mount.point));
             if !result.as_ref().is_err_and(is_no_directory) {
                 self.marked.insert(mount.id, result);
@@ -122,11 +122,13 @@ impl Disks {
     }
 
     fn resolve(&self, state: &State, pending: Pending) {
-        if pending.keys().any(|it| it.is_write) {
-            let crowded = state.table.lock().crowded();
-            for path in crowded.iter().filter(|it| !has_content(it, &self.mounts)) {
-                state.table.lock().forget(path);
-            }
+        // A removed file must neither displace one that lasts, nor lend its age to a new one.
+        let known = state.table.lock().written_by(&pending);
+        for path in known
+            .iter()
+            .filter(|it| regular_file(it, &self.mounts).is_none())
+        {
+            state.table.lock().forget(path);
         }
         let now = Instant::now();
         for (access, names) in pending {

@@ -115,12 +115,15 @@ impl Table {
         }
     }
 
-    /// The files of the samples that are nearly full. Removed ones must not displace those that last.
-    pub(crate) fn crowded(&self) -> Vec<PathBuf> {
-        let records = self
-            .applications
-            .values()
-            .filter(|it| it.written.len() > WRITTEN_MAX / 2);
+    /// The written files of the applications that have `pending` writes.
+    pub(crate) fn written_by(&self, pending: &Pending) -> Vec<PathBuf> {
+        let writers = pending.keys().filter_map(|it| match &it.owner {
+            Owner::Application(name, _) if it.is_write => Some(name),
+            _ => None,
+        });
+        let records = BTreeSet::from_iter(writers)
+            .into_iter()
+            .filter_map(|it| self.applications.get(it));
         records.flat_map(|it| it.written.keys().cloned()).collect()
     }
 
@@ -187,16 +190,19 @@ impl Table {
     }
 }
 
-/// Removes the paths that are most like another, so that a busy directory hides no quiet one. Of two, the one with the lower value stays.
+/// Removes paths from the fullest branch, so that a busy directory hides no quiet one. Of equal branches, that with the lower value stays.
 pub(crate) fn thin<T: Ord>(sample: &mut BTreeMap<PathBuf, T>, limit: usize) {
     while sample.len() > limit {
-        let neighbours = sample.iter().zip(sample.iter().skip(1));
-        let closest =
-            neighbours.max_by_key(|(a, b)| a.0.iter().zip(b.0).take_while(|(a, b)| a == b).count());
-        let Some(path) = closest.map(|(a, b)| if a.1 > b.1 { a.0.clone() } else { b.0.clone() })
-        else {
-            return;
-        };
+        let all = Vec::from_iter(sample.iter());
+        let (mut branch, mut depth) = (&all[..], 0);
+        while branch.len() > 1 {
+            let children = branch.chunk_by(|a, b| a.0.iter().nth(depth) == b.0.iter().nth(depth));
+            branch = children
+                .max_by_key(|it| (it.len(), it[0].1))
+                .unwrap_or(branch);
+            depth += 1;
+        }
+        let path = branch[0].0.clone();
         sample.remove(&path);
     }
 }

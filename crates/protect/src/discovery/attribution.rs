@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use super::settings::{self, Hints};
 use super::{STATE_PARENTS, Subject};
 use crate::application::Application;
-use crate::coverage::{is_container, is_of_server, is_transient};
+use crate::coverage::{is_container, is_of_server, is_outgoing_mail, is_transient};
 use crate::packages::Manager;
 use crate::{Result, tree};
 
@@ -68,6 +68,7 @@ pub(super) fn add(subject: &Subject<'_>, hints: &mut Hints, found: &mut Applicat
             && !tree::is_below(path, places.keys())
             && !is_of_server(path)
             && !is_transient(path)
+            && !is_outgoing_mail(path)
             && path.is_file()
             && !path.is_symlink()
             && !manifest.is_pristine(path)

@@ -242,7 +242,7 @@ impl<'a> Search<'a> {
             .found
             .local
             .keys()
-            .filter(|it| !it.starts_with("/var/cache"));
+            .filter(|it| !it.starts_with("/var/cache") && it.is_file());
         let matching = Matching {
             files: self.found.compared.keys().cloned().collect(),
             ignored: replicated

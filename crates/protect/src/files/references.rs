@@ -14,7 +14,8 @@ use crate::packages::Manager;
 use crate::{Result, tree};
 
 /// Each server generates these for itself.
-pub(crate) const GENERATED: [&str; 4] = [
+pub(crate) const GENERATED: [&str; 5] = [
+    "cacerts",
     "ca-certificates.crt",
     "ca-bundle.crt",
     "ssl-cert-snakeoil.pem",

@@ -19,6 +19,7 @@ use api::peer::v1::ProbeOutcome::{Confirmed, Failed, NotChecked, Unknown};
 use api::peer::v1::{ModuleProbes, ProbeResult, ServerSurvey, ServiceProbes};
 use consensus::state::{ModuleName, Outline};
 use module::{Probe, When};
+use protect::coverage::Coverage;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -226,6 +227,11 @@ fn scope_of(member: &Member, module: &ModuleName, report: &Report) -> Scope {
         module: module.to_string(),
         root: member.paths.root().to_owned(),
         units: units.collect(),
+        coverage: report
+            .configuration
+            .as_deref()
+            .map(Coverage::of)
+            .unwrap_or_default(),
         mirrored: report
             .configuration
             .iter()

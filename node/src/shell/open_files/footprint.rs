@@ -13,6 +13,7 @@ use std::{fs, io};
 use host_net::SocketTable;
 use mountinfo::Mount;
 use parking_lot::Mutex;
+use protect::coverage::Coverage;
 use protect::paths::{is_data, is_local_disk, is_on_local_disk};
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
@@ -34,6 +35,7 @@ pub(crate) struct Scope {
     pub(crate) root: PathBuf,
     pub(crate) units: Vec<String>,
     pub(crate) mirrored: Vec<PathBuf>,
+    pub(crate) coverage: Coverage,
     /// Files below these paths are local by design.
     pub(crate) local: Vec<PathBuf>,
 }
@@ -49,6 +51,7 @@ pub(crate) struct Footprint {
     /// See [`plugins::loaded_by`].
     pub(crate) plugins: BTreeSet<String>,
     pub(crate) has_processes: bool,
+    pub(crate) has_containers: bool,
     /// A Redis of the module has no append-only file open.
     pub(crate) is_redis_in_memory: bool,
 }
@@ -138,6 +141,7 @@ impl Scope {
             .filter(|(mounts, _)| self.owns(&machine, mounts))
         {
             processes.extend(members);
+            footprint.has_containers = true;
             let volumes = mounts.iter().filter(|it| {
                 it.is_writable && is_local_disk(&it.kind) && volume_name(it).is_some()
             });
@@ -233,7 +237,10 @@ impl Scope {
             }
             let is_candidate = outside.len() < PLACES_MAX
                 && !self.mirrored.is_empty()
-                && is_data(&path, &self.mirrored)
+                && (is_data(&path, &self.mirrored)
+                    || self.coverage.matching.follows
+                        && path.is_absolute()
+                        && self.coverage.of_write(&path).is_some())
                 && !self.local.iter().any(|it| path.starts_with(it))
                 && !output.contains(&path);
             if is_candidate && let Some(id) = mount_if_writable(process, descriptor) {

@@ -91,7 +91,8 @@ pub(super) async fn add(
         let adjustment =
             Adjustment::plan(&member, WHAT, servers, wanted, Numbers::OfOwners).await?;
         require_numbers(&adjustment)?;
-        task::run(&member, standby, WHAT, CheckStandby(found.clone())).await?;
+        let own_data = task::run(&member, standby, WHAT, CheckStandby(found.clone())).await?;
+        lines.extend(own_data.iter().map(|it| Line::risk(format!("{} has files in {} too, which are saved and replaced; if the application wrote them before a failover, see: skcli module diverged {module}", adjustment.target.name, it.path.display()))));
         let steps = adjustment.steps();
         // A daemon with --root cannot adjust its machine. The change of the configuration creates plain directories.
         if !request.dry_run && (!steps.is_empty() || member.paths.root() == Path::new("/")) {

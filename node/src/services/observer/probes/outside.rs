@@ -11,7 +11,7 @@ use protect::coverage::{Addition, Coverage};
 use watcher::{Activity, Query};
 
 use crate::shell::blocking::blocking;
-use crate::shell::open_files::footprint::{PLACES_MAX, Scope};
+use crate::shell::open_files::footprint::{Footprint, PLACES_MAX, Scope};
 
 /// The watcher starts together with the first module.
 const START_SLACK: Duration = Duration::from_secs(1);
@@ -19,7 +19,6 @@ const START_SLACK: Duration = Duration::from_secs(1);
 /// What the application has done, with only those writes that a failover would lose. `written` are such files from earlier.
 pub(super) async fn watch(
     scope: Scope,
-    coverage: &Coverage,
     written: &[String],
     within: Duration,
 ) -> io::Result<Activity> {
@@ -30,6 +29,7 @@ pub(super) async fn watch(
         written: written.iter().map(PathBuf::from).collect(),
     };
     let mut activity = crate::shell::watcher::activity(query).await?;
+    let coverage = &scope.coverage;
     activity.opened.retain(|it| coverage.is_open(it));
     activity
         .written
@@ -48,7 +48,7 @@ pub(super) struct Evidence<'a> {
     pub(super) activity: &'a io::Result<Activity>,
     /// The directories and volumes of its open files.
     pub(super) open: &'a BTreeSet<String>,
-    pub(super) has_processes: bool,
+    pub(super) footprint: &'a Footprint,
     pub(super) running_for: Duration,
 }
 
@@ -65,7 +65,7 @@ impl Evidence<'_> {
             .open
             .iter()
             .map(Path::new)
-            .filter(|it| it.is_absolute());
+            .filter(|it| it.is_absolute() && !self.footprint.has_containers);
         let mut additions =
             Addition::outermost(written.chain(open.clone().filter_map(|it| coverage.addition(it))));
         additions.truncate(PLACES_MAX);
@@ -87,7 +87,9 @@ impl Evidence<'_> {
         let result = match self.activity {
             _ if coverage.replicated.is_empty() => NotChecked.with("nothing is replicated"),
             _ if !places.is_empty() => Failed.with(places.join(", ")),
-            _ if !self.has_processes => NotChecked.with("no process of the application is known"),
+            _ if !self.footprint.has_processes => {
+                NotChecked.with("no process of the application is known")
+            }
             Err(error) => Unknown.with(format!(
                 "the watcher of its files does not respond: {error}"
             )),
@@ -95,6 +97,7 @@ impl Evidence<'_> {
                 unwatched: Some(why),
                 ..
             }) => partly(why),
+            Ok(_) if self.footprint.has_containers => partly("it runs containers"),
             Ok(it) if it.complete_for + START_SLACK < self.running_for => {
                 NotChecked.with("the watcher has missed events since the application started")
             }

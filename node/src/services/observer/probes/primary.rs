@@ -11,7 +11,6 @@ use api::peer::v1::{
 };
 use fs_mirror::tick::until_tick;
 use module::Configuration;
-use protect::coverage::Coverage;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::audit::{self, Auditor};
@@ -30,6 +29,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const START_GRACE: Duration = Duration::from_secs(10);
 /// A new failure counts only if a second probe after this pause finds it too.
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);
+/// One late response of the watcher changes nothing.
+const WATCHED_AGE_MAX: Duration = Duration::from_secs(15);
 const RETRY_MIN: Duration = Duration::from_millis(250);
 /// Many modules share a TLS connection. An older one may lead over a LAN that has failed since.
 const REUSE_WITHIN: Duration = Duration::from_millis(1500);
@@ -45,6 +46,8 @@ struct Prober {
     began: Instant,
     probe_at: Instant,
     scan_at: Instant,
+    /// The last response of the watcher, and its time since `began`.
+    watched: Option<(Duration, watcher::Activity)>,
     auditor: Auditor,
     footprint: Footprint,
     /// Kept until the next start, because applications close their files in between.
@@ -130,6 +133,7 @@ impl Prober {
             began: now,
             probe_at: now,
             scan_at: now,
+            watched: None,
             auditor: Auditor::default(),
             footprint: Footprint::default(),
             outside: BTreeSet::new(),
@@ -310,25 +314,29 @@ impl Prober {
         else {
             return;
         };
-        let (scope, coverage) = (
-            scope_of(&subject.member, &subject.module, report),
-            Coverage::of(configuration),
-        );
-        let (running_for, written) = (self.began.elapsed(), &mut served.record.written_outside);
-        let activity =
-            outside::watch(scope, &coverage, written, subject.known_since.elapsed()).await;
+        let scope = scope_of(&subject.member, &subject.module, report);
+        let (coverage, written) = (scope.coverage.clone(), &mut served.record.written_outside);
+        let mut running_for = self.began.elapsed();
+        let mut activity = outside::watch(scope, written, subject.known_since.elapsed()).await;
         if let Ok(activity) = &activity {
             *written = activity
                 .written
                 .iter()
                 .map(|it| it.display().to_string())
                 .collect();
+            self.watched = Some((running_for, activity.clone()));
+        } else if let Some(last) = self
+            .watched
+            .clone()
+            .filter(|it| running_for - it.0 < WATCHED_AGE_MAX)
+        {
+            (running_for, activity) = (last.0, Ok(last.1));
         }
         let evidence = outside::Evidence {
             coverage: &coverage,
             activity: &activity,
             open: &self.outside,
-            has_processes: self.footprint.has_processes,
+            footprint: &self.footprint,
             running_for,
         };
         let (files, additions) = evidence.judge();
