@@ -132,6 +132,15 @@ impl Configuration {
             .map(|it| it.name)
     }
 
+    /// The name of `<vhost>`, if its units see it.
+    #[must_use]
+    pub fn host_name_of_units(&self) -> Option<String> {
+        self.virtual_host
+            .clone()
+            .filter(|it| it.has_units)
+            .map(|it| it.name)
+    }
+
     /// The virtual addresses alone.
     #[must_use]
     pub fn addresses(&self) -> Vec<IpAddr> {

@@ -181,7 +181,7 @@ impl Application {
                 "vhost",
                 "",
                 elements(
-                    "virtualhostname name",
+                    r#"virtualhostname units="on" name"#,
                     self.host_name.iter().map(|it| &it.0),
                 ),
             ),

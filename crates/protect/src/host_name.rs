@@ -14,7 +14,7 @@ use crate::systemd::{Systemd, Unit};
 use crate::tree;
 use crate::unit_file::{self, Settings};
 
-const DROP_IN: &str = "zz-sidekick-host.conf";
+pub(crate) const DROP_IN: &str = "zz-sidekick-host.conf";
 const COMMANDS: [&str; 6] = [
     "ExecStartPre",
     "ExecStart",
@@ -24,7 +24,11 @@ const COMMANDS: [&str; 6] = [
     "ExecStopPost",
 ];
 /// These forbid the wrapper, or would not survive its change of the user.
-const OBSTACLES: [&str; 9] = [
+const OBSTACLES: [&str; 13] = [
+    "AppArmorProfile",
+    "PAMName",
+    "RootImage",
+    "SecureBits",
     "AmbientCapabilities",
     "CapabilityBoundingSet",
     "DynamicUser",
@@ -189,7 +193,8 @@ fn commands(settings: &Settings, wrapper: &str) -> std::result::Result<String, S
     Ok(text)
 }
 
-/// Writes or removes the drop-ins of a module. Repeat it after each change of a unit. Returns why units cannot get the name.
+/// Writes or removes the drop-ins of a module. Repeat it after each change of a unit. Returns why units could not get the name on
+/// another server, and fails if this is such a server.
 #[derive(Serialize, Deserialize)]
 pub struct SetHostName {
     /// The module, whose guard knows the units.
@@ -215,7 +220,11 @@ impl SetHostName {
                     .show(&[service.replace("@.", "@0.")])?
                     .pop()
                     .ok_or_else(|| Error::new(format!("{service} does not exist"), ""))?;
-                obstacles.extend(obstacle(&unit)?);
+                match obstacle(&unit)? {
+                    // It would start without its data.
+                    Some(why) if !wrapper.is_empty() => return Err(Error::new(why, "")),
+                    why => obstacles.extend(why),
+                }
                 if let Ok(text) = commands(&unit_file::read(&unit)?, &wrapper)
                     && !wrapper.is_empty()
                 {
@@ -263,6 +272,7 @@ mod tests {
             wrapped("ProtectHostname=yes").unwrap_err(),
             "ProtectHostname="
         );
+        assert!(wrapped("CapabilityBoundingSet=").is_err());
         assert!(wrapped("ExecStart=@/a b").is_err());
     }
 

@@ -40,7 +40,8 @@ pub(crate) fn parse(text: &str) -> Settings {
             is_service = line == "[Service]";
         } else if let Some((name, value)) = line.split_once('=').filter(|_| is_service) {
             match value.trim() {
-                "" => _ = settings.remove(name.trim()),
+                // An empty bounding set is the strictest one.
+                "" if name.trim() != "CapabilityBoundingSet" => _ = settings.remove(name.trim()),
                 value => settings
                     .entry(name.trim().to_owned())
                     .or_default()

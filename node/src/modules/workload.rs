@@ -77,7 +77,7 @@ impl Workloads {
         if !units.is_empty() || protect::guard::blocked(root).contains_key(module) {
             let mut units = Units::new(root, module, units.names);
             units.fallback = configuration.and_then(|it| Fallback::of(root, module, it));
-            units.host_name = configuration.and_then(|it| it.primary_host_name());
+            units.host_name = configuration.and_then(|it| it.host_name_of_units());
             all.push(Arc::new(units));
         }
         Workloads {

@@ -20,6 +20,9 @@ pub struct VirtualHost {
     pub env_file: Option<String>,
     /// The states of the module whose scripts have it: `Prim`, `Second` or `Both`.
     pub when: When,
+    /// The units of `<systemd>` have it too. Before 0.4 they never did, and their data may depend on that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_units: bool,
 }
 
 impl VirtualHost {
@@ -30,7 +33,7 @@ impl VirtualHost {
         reading.attributes(element, &[])?;
         reading.children(element, &["virtualhostname"], &[])?;
         let host = reading.required(element, "virtualhostname")?;
-        reading.attributes(host, &["name", "envfile", "when"])?;
+        reading.attributes(host, &["name", "envfile", "when", "units"])?;
         reading.childless(host)?;
         let when = match reading.value(host, "when")? {
             None => When::Prim,
@@ -47,6 +50,9 @@ impl VirtualHost {
                 .map(|value| env_file(&value))
                 .transpose()?,
             when,
+            has_units: reading
+                .value(host, "units")?
+                .map_or(Ok(false), |it| it.on_off())?,
         })
     }
 }

@@ -52,7 +52,6 @@ impl Units {
             host_name: name,
             ..
         } = self.clone();
-        // The audit reports a unit that cannot get the name.
         blocking(move || SetHostName { module, name }.run(&root))
             .await
             .map_err(|it| it.why)?;

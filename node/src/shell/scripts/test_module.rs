@@ -86,6 +86,7 @@ pub(super) fn environment_in(folder: &Path) -> ScriptEnvironment {
             name: "shop-db".to_owned(),
             env_file: Some("vhostenv".to_owned()),
             when: When::Prim,
+            has_units: false,
         }),
     }
 }

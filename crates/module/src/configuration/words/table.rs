@@ -303,6 +303,7 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
             ("name", "db", Works),
             ("envfile", "vhostenv", Works),
             ("when", "both", Works),
+            ("units", "on", Works),
         ],
     ),
     ("service/errd", Works, &[("polltimer", "10s", Works)]),

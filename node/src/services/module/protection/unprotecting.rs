@@ -63,7 +63,7 @@ pub(super) async fn unprotect(
         Line::info
     }));
     lines.extend(remainder(&state, record, keeper));
-    lines.extend(package.configuration().primary_host_name().map(|name| Line::risk(format!("the application may find its data only on the host {name}; if it runs elsewhere, first run: skcli module swap {module}"))));
+    lines.extend(package.configuration().host_name_of_units().map(|name| Line::risk(format!("the application may find its data only on the host {name}; if it runs elsewhere, first run: skcli module swap {module}"))));
     if request.dry_run {
         lines.push(Line::risk(
             "the application restarts, and no longer survives the loss of its server",

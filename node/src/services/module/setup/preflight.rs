@@ -109,13 +109,15 @@ pub(super) fn needed_features(package: &Package) -> Vec<(Feature, String, &'stat
         )
     });
     let matching = &configuration.matching;
-    let following = (matching.follows || matching.has_logins).then(|| {
-        (
-            Feature::Following,
-            "follow and <logins> of <match>".to_owned(),
-            "without them, `skcli module match` copies the settings",
-        )
-    });
+    let following =
+        (matching.follows || matching.has_logins || configuration.host_name_of_units().is_some())
+            .then(|| {
+                (
+                    Feature::Following,
+                    "follow and <logins> of <match>, or units of <virtualhostname>".to_owned(),
+                    "without them, `skcli module match` copies the settings",
+                )
+            });
     units
         .into_iter()
         .chain(following)

@@ -346,9 +346,7 @@ impl Prober {
             coverage: &coverage,
             activity: activity.as_ref().ok(),
             run: self.run,
-            host_name: configuration
-                .primary_host_name()
-                .filter(|_| !configuration.units.is_empty()),
+            host_name: configuration.host_name_of_units(),
             is_healthy: has_served(report, found) && !report.in_maintenance,
             is_urgent,
         };
