@@ -242,7 +242,7 @@ kinds! {
         en "{module} uses files that would not follow a failover: {names}"
         fr "{module} utilise des fichiers qui ne suivraient pas une bascule : {names}"
     SettingsReverted "settings_reverted" Warning, disproves Standby:
-        each server, after 0 s, next "skcli module restart {module}    # after fixing those files and copying them back, on {member}"
+        each server, after 0 s, next "skcli module restart {module}    # after fixing all those files and copying them back; to keep the present ones: skcli module match {module} --from {member}"
         en "{module} did not start with its newer settings, and runs with earlier ones; {member} has saved the newer ones in {names}"
         fr "{module} n'a pas démarré avec sa nouvelle configuration et tourne avec une précédente ; {member} a sauvegardé la nouvelle dans {names}"
     LoginsDiffer "logins_differ" Warning, disproves Standby:

@@ -1,7 +1,7 @@
 //! The last settings with which an application has started. A running application stays healthy with a faulty edit until it reads it,
 //! so that edit reaches the standby too. Without this, neither server could start it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -20,8 +20,6 @@ use crate::systemd::Systemd;
 pub const TRIAL: Duration = Duration::from_secs(60);
 const SETTINGS: &str = "started-settings.json";
 const REVERSAL: &str = "reverted-settings.json";
-/// These digests stay in files that only root can read.
-const KEY: [u8; 32] = [0; 32];
 
 /// A set of settings. It may be secret.
 #[derive(Clone, Serialize, Deserialize)]
@@ -35,8 +33,8 @@ pub struct Fallback {
 #[derive(Serialize, Deserialize)]
 struct Reversal {
     saved_in: PathBuf,
-    /// Of the settings that have resulted. The next edit ends the alert.
-    digest: [u8; 32],
+    /// When each reverted file was written; `None` if it was removed. Empty until all are done.
+    changed_unix_ms: BTreeMap<PathBuf, Option<i64>>,
 }
 
 fn file(root: &Path, module: &str, name: &str) -> StateFile {
@@ -56,12 +54,35 @@ fn current(matching: &Matching) -> Result<Snapshot> {
     Snapshot::read_with_references(matching, &Accounts::read([])?)
 }
 
-/// Where the newer settings are saved, if `settings` are the result of a [`Revert`].
+fn changed(settings: &Snapshot, path: &Path) -> Option<i64> {
+    settings
+        .files
+        .contains_key(path)
+        .then(|| settings.changed_unix_ms(path))
+}
+
+/// Ends the alert about a [`Revert`] of this module.
+#[derive(Serialize, Deserialize)]
+pub struct EndReversal(pub String);
+
+impl EndReversal {
+    pub(crate) fn run(self, root: &Path) -> Result<()> {
+        crate::tree::remove(file(root, &self.0, REVERSAL).path())
+    }
+}
+
+/// Where the newer settings are saved, until each file that a [`Revert`] has changed is written again.
 pub(crate) fn reverted(root: &Path, module: &str, settings: &Snapshot) -> Result<Option<PathBuf>> {
     let file = file(root, module, REVERSAL);
     let reversal = file.read_json::<Reversal>().at("read", file.path())?;
     Ok(reversal
-        .filter(|it| it.digest == settings.digest(&KEY))
+        .filter(|it| {
+            it.changed_unix_ms.is_empty()
+                || it
+                    .changed_unix_ms
+                    .iter()
+                    .any(|(path, at)| changed(settings, path) == *at)
+        })
         .map(|it| it.saved_in))
 }
 
@@ -90,6 +111,14 @@ impl FindFallback {
         let (snapshot, tops) = (current(&self.matching)?, self.matching.files);
         let changed_at = UNIX_EPOCH
             + Duration::from_millis(snapshot.last_change_unix_ms(&tops).try_into().unwrap_or(0));
+        // Until its host name's drop-in is renewed, a unit starts with its former commands.
+        let drop_ins = units
+            .iter()
+            .flat_map(|it| it.list(&["DropInPaths"]))
+            .filter(|it| it.ends_with(crate::host_name::DROP_IN));
+        let changed_at = drop_ins
+            .filter_map(|it| std::fs::metadata(it).ok()?.modified().ok())
+            .fold(changed_at, Ord::max);
         let proven = TRIAL..=changed_at.elapsed().unwrap_or_default();
         if !ages.is_empty() && ages.iter().all(|it| proven.contains(it)) {
             return Ok(Some(Fallback { tops, snapshot }));
@@ -109,10 +138,7 @@ pub struct StoreFallback {
 
 impl StoreFallback {
     pub(crate) fn run(self, root: &Path) -> Result<()> {
-        let [settings, reversal] = [SETTINGS, REVERSAL].map(|it| file(root, &self.module, it));
-        if reverted(root, &self.module, &self.fallback.snapshot)?.is_none() {
-            reversal.remove().at("remove", reversal.path())?;
-        }
+        let settings = file(root, &self.module, SETTINGS);
         settings
             .write_json(&self.fallback)
             .at("write", settings.path())
@@ -143,14 +169,15 @@ impl Revert {
         }
         let (file, saved_in) = (file(root, &self.module, REVERSAL), root.join(&self.backup));
         // The alert comes first, so that a crash leaves no reverted settings without it.
-        let announce = |settings: &Snapshot| {
+        let announce = |changed_unix_ms| {
             file.write_json(&Reversal {
                 saved_in: saved_in.clone(),
-                digest: settings.digest(&KEY),
+                changed_unix_ms,
             })
             .at("write", file.path())
         };
-        announce(&earlier)?;
+        announce(BTreeMap::new())?;
+        let paths = Vec::from_iter(update.paths().cloned());
         Adjust {
             module: self.module,
             update,
@@ -159,7 +186,12 @@ impl Revert {
         }
         .run(root)?;
         let reverted = current(&self.matching)?;
-        announce(&reverted)?;
+        announce(
+            paths
+                .iter()
+                .map(|it| (it.clone(), changed(&reverted, it)))
+                .collect(),
+        )?;
         Ok(Some(newer.update_for(&reverted, &tops)))
     }
 }
@@ -172,5 +204,10 @@ fn the_files_of_0_4_are_read() {
         settings.files[Path::new("/etc/shop/shop.env")].bytes(),
         b"PORT=8080\n"
     );
-    assert_eq!(reverted(root, "shop", &settings), Ok(None));
+    assert_eq!(
+        reverted(root, "shop", &settings),
+        Ok(Some(
+            "/var/lib/sidekick/replaced/20270102T140000.000Z".into()
+        ))
+    );
 }

@@ -14,7 +14,7 @@ use crate::audit::{Audit, Audited};
 use crate::comparison::{Groups, ListGroups};
 use crate::databases::{Existing, FindExisting};
 use crate::discovery::{AwaitStart, Discover, ListServices, ListUnits, Measure, Service};
-use crate::fallback::{Fallback, FindFallback, Revert, StoreFallback};
+use crate::fallback::{EndReversal, Fallback, FindFallback, Revert, StoreFallback};
 use crate::files::Update;
 use crate::guard::Release;
 use crate::host_name::SetHostName;
@@ -77,6 +77,7 @@ tasks! {
     Audit -> Audited,
     FindFallback -> Option<Fallback>,
     StoreFallback -> (),
+    EndReversal -> (),
     Revert -> Option<Update>,
     ReadLogins -> Logins,
     ChangeLogins -> BTreeMap<String, String>,

@@ -32,6 +32,8 @@ pub(crate) trait Workload: Send + Sync {
     fn fence(&self, fence: Fence) -> std::io::Result<()>;
     /// Guards the parts, and starts them in order.
     async fn start(&self) -> Result<(), String>;
+    /// A rule restarts the application, so the next start may need other settings.
+    fn note_failure(&self);
     /// Stops them in reverse order, unless they have the permit.
     async fn stop(&self);
     /// Makes the manager ready to start killed parts again.
@@ -120,6 +122,10 @@ impl Workloads {
             workload.start().await?;
         }
         Ok(())
+    }
+
+    pub(crate) fn note_failure(&self) {
+        self.all.iter().for_each(|it| it.note_failure());
     }
 
     /// Stops everything, and kills what is left after `limit` or `stoptimeout`.

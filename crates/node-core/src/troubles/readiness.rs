@@ -444,7 +444,7 @@ fn settings_differ(module: &str, first: Surveyed<'_>, second: Surveyed<'_>) -> O
     )?;
     let (remark, delay_ms) = match first.1.settings_follow {
         true => (
-            "or wait: an edit on a healthy primary is copied after a minute",
+            "shows the differences; an edit on a healthy primary normally follows after a minute",
             FOLLOW_MS,
         ),
         false => ("shows the differences, and asks before it copies", 0),

@@ -350,6 +350,10 @@ impl Application {
         self.runner.action = action;
     }
 
+    pub(crate) fn note_failure(&self) {
+        self.runner.workloads.note_failure();
+    }
+
     pub(crate) fn shorten_next_stop(&mut self) {
         self.stop_limit = Some(UNRESPONSIVE_STOP_DEADLINE);
     }

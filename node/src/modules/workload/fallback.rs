@@ -21,7 +21,7 @@ pub(super) struct Fallback {
     trial: Arc<Mutex<Trial>>,
 }
 
-/// systemd calls a simple service started before it has read its settings, so such a failure shows only at the next stop.
+/// systemd calls a simple service started before it has read its settings, so a checker may find the failure only later.
 #[derive(Default)]
 struct Trial {
     started_at: Option<Instant>,
@@ -40,29 +40,35 @@ impl Fallback {
         })
     }
 
-    /// Returns whether the previous start has just failed.
-    pub(super) fn begin_start(&self) -> bool {
-        let before = std::mem::take(&mut *self.trial.lock());
-        before.failed_at.is_some_and(|it| it.elapsed() < TRIAL)
+    /// If the previous start has just failed, changes to the other settings. Returns whether these are the earlier ones.
+    pub(super) async fn begin_start(&self) -> bool {
+        let failed_at = self.trial.lock().failed_at.take();
+        if failed_at.is_some_and(|it| it.elapsed() < TRIAL) {
+            return !self.undo().await && self.revert().await;
+        }
+        *self.trial.lock() = Trial::default();
+        false
     }
 
     pub(super) fn note_started(&self) {
         self.trial.lock().started_at = Some(Instant::now());
     }
 
-    /// Call it before a stop. Returns whether a crash until now is a failure of the start.
-    pub(super) fn end_trial(&self) -> bool {
-        self.trial
-            .lock()
+    pub(super) fn note_failure(&self) {
+        let mut trial = self.trial.lock();
+        if trial
             .started_at
             .take()
             .is_some_and(|it| it.elapsed() < TRIAL)
+        {
+            trial.failed_at = Some(Instant::now());
+        }
     }
 
-    /// If the earlier settings have failed too, the newer ones were not the cause, and return.
-    pub(super) async fn note_failure(&self) {
+    /// If the earlier settings have failed too, the newer ones were not the cause, and return. False if this start had the newer ones.
+    pub(super) async fn undo(&self) -> bool {
         let Some(update) = self.trial.lock().undo.take() else {
-            return self.trial.lock().failed_at = Some(Instant::now());
+            return false;
         };
         let adjust = Adjust {
             module: self.module.clone(),
@@ -73,6 +79,7 @@ impl Fallback {
         if let Err(error) = task::run(&self.root, adjust).await {
             tracing::warn!(module = self.module, %error, "could not restore the newer settings");
         }
+        true
     }
 
     /// Returns whether the settings have changed.

@@ -82,7 +82,7 @@ impl Units {
     }
 
     async fn start_with(&self, fallback: &Fallback) -> Result<(), String> {
-        let is_reverted = fallback.begin_start() && fallback.revert().await;
+        let is_reverted = fallback.begin_start().await;
         let mut started = self.start_each().await;
         if started.is_err() && !is_reverted && fallback.revert().await {
             self.reset().await;
@@ -91,7 +91,7 @@ impl Units {
         }
         match started {
             Ok(()) => fallback.note_started(),
-            Err(_) => fallback.note_failure().await,
+            Err(_) => _ = fallback.undo().await,
         }
         started
     }
@@ -138,18 +138,11 @@ impl Workload for Units {
         Ok(())
     }
 
+    fn note_failure(&self) {
+        self.fallback.iter().for_each(Fallback::note_failure);
+    }
+
     async fn stop(&self) {
-        if let Some(fallback) = &self.fallback
-            && !self.guard.is_permitted()
-            && fallback.end_trial()
-            && self
-                .probe()
-                .await
-                .iter()
-                .any(|it| it.has_crashed || it.active_state == "failed")
-        {
-            fallback.note_failure().await;
-        }
         for unit in stop_order(&self.guard.units()) {
             if self.guard.is_permitted() {
                 return;

@@ -85,8 +85,12 @@ impl Follower<'_> {
         Ok(digest)
     }
 
-    /// Copies the settings if they still have this `digest`.
-    pub(in crate::services) async fn copy(&self, digest: [u8; 32]) -> Result<(), Refusal> {
+    /// Copies the settings if they still have this `digest`. `agreed` is the last digest that both servers had.
+    pub(in crate::services) async fn copy(
+        &self,
+        digest: [u8; 32],
+        agreed: Option<[u8; 32]>,
+    ) -> Result<(), Refusal> {
         let _turn = TURN
             .try_lock()
             .map_err(|_| Refusal::not_now(WHAT, "a command is changing the servers"))?;
@@ -113,14 +117,17 @@ impl Follower<'_> {
                 "the servers have different versions of its packages",
             ));
         }
-        require_safe(
-            &adjustment,
-            &MatchRequest {
-                module: module.to_owned(),
-                ..MatchRequest::default()
-            },
-            joined_late(&state, &record, member.id()),
-        )?;
+        if agreed != Some(target.snapshot.digest(&self.key)) {
+            require_safe(
+                &adjustment,
+                &MatchRequest {
+                    module: module.to_owned(),
+                    ..MatchRequest::default()
+                },
+                joined_late(&state, &record, member.id()),
+            )?;
+        }
+        self.store_fallback(None).await?;
         let (steps, server) = (adjustment.steps(), adjustment.target.name.clone());
         adjustment.apply(member, WHAT, module, Vec::new()).await?;
         tracing::info!(module, ?steps, "copied the settings");

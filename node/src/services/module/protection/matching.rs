@@ -6,6 +6,7 @@ use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, MatchRequest};
 use consensus::state::{ClusterState, MirrorRecord, ServerId};
 use protect::accounts::Names;
+use protect::fallback::EndReversal;
 use protect::inventory::Inspect;
 use protect::logins::{LoginPlan, Overwrite};
 use protect::standby::Adjust;
@@ -124,6 +125,13 @@ pub(super) async fn run(
             )
         }));
     }
+    let is_chosen = caller == Caller::Operator && !request.from.is_empty();
+    if is_chosen && wanted.matching.follows {
+        steps.push(format!(
+            "the settings of {} count as the current ones, also if they were reverted",
+            request.from
+        ));
+    }
     let overwrite = if request.from.is_empty() {
         Overwrite::Never
     } else {
@@ -166,6 +174,11 @@ pub(super) async fn run(
         adjustment.apply(&member, WHAT, module, Vec::new()).await?;
         if !people.changes.is_empty() {
             logins::copy(&member, servers, overwrite).await?;
+        }
+        if is_chosen && wanted.matching.follows {
+            for server in servers {
+                task::run(&member, server, WHAT, EndReversal(module.clone())).await?;
+            }
         }
         if !survey(source).unguarded.is_empty() {
             task::run(

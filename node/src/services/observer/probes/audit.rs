@@ -55,6 +55,8 @@ struct Memory {
     result: Option<SettingsAudit>,
     /// The digest of the settings, and when it was first seen.
     settings: Option<([u8; 32], Instant)>,
+    /// The last digest of the settings that the standby had too.
+    agreed: Option<[u8; 32]>,
     /// The digest of the fallback that this standby has.
     fallback: Option<(ServerId, [u8; 32])>,
     /// The result depends on the standby, and so may change without an event here.
@@ -235,13 +237,16 @@ impl Round {
                 result.differing_logins =
                     logins::copy(&member, [member.id(), standby], Overwrite::Never).await?;
             }
+            if ours.settings == theirs.settings {
+                self.memory.agreed = Some(ours.settings);
+            }
             // The surveys report what stays different.
             if matching.follows
                 && self.proven == Some(ours.settings)
                 && ours.reverted.is_none()
                 && let Err(refusal) = self.follow(standby, &ours, &theirs).await
             {
-                tracing::debug!(
+                tracing::info!(
                     module = self.request.module,
                     why = refusal.why(),
                     "the settings were not copied"
@@ -273,11 +278,11 @@ impl Round {
             .fallback
             .filter(|it| it.0 == standby)
             .map(|it| it.1);
-        if stored != Some(ours.settings) {
-            self.memory.fallback = Some((standby, follower.store_fallback(stored).await?));
-        }
         if ours.settings != theirs.settings {
-            follower.copy(ours.settings).await?;
+            follower.copy(ours.settings, self.memory.agreed).await?;
+            self.memory.agreed = Some(ours.settings);
+        } else if stored != Some(ours.settings) {
+            self.memory.fallback = Some((standby, follower.store_fallback(stored).await?));
         }
         Ok(())
     }
