@@ -246,7 +246,7 @@ kinds! {
         en "{module} did not start with its newer settings, and runs with earlier ones; {member} has saved the newer ones in {names}"
         fr "{module} n'a pas démarré avec sa nouvelle configuration et tourne avec une précédente ; {member} a sauvegardé la nouvelle dans {names}"
     LoginsDiffer "logins_differ" Warning, disproves Standby:
-        each module, after 60 s, next "skcli module match {module} --from {member}    # or from the other server; to replace its own account, run userdel there"
+        each module, after 60 s, next "skcli module match {module} --from SERVER    # the one with the right logins; to replace an own account of the standby, run userdel there"
         en "logins that {module} may need differ on its standby: {names}"
         fr "des comptes dont {module} peut avoir besoin diffèrent sur son serveur de secours : {names:en}"
     HostNameLost "host_name_lost" Warning, disproves Standby:

@@ -13,15 +13,15 @@ use store::StateFile;
 use crate::error::{Context as _, Result};
 use crate::tree;
 pub use apply::ChangeLogins;
-pub use plan::{LoginPlan, Overwrite};
+pub use plan::{LoginPlan, Occasion};
 
 /// The numbers that useradd(8) gives to people.
 pub(crate) const PEOPLE: std::ops::RangeInclusive<u32> = 1000..=60_000;
 /// Their members can become root or read its secrets, as can those of the groups in sudoers(5).
 const PRIVILEGED_GROUPS: &str = "adm disk docker incus-admin kmem libvirt lxd root shadow sidekick-console sudo systemd-journal wheel";
 
-/// For each login that follows, the digest with which both servers last had it. It is empty for an account that Sidekick has created only
-/// as the owner of files. All other people of a server are its own.
+/// For each login that follows, the digest with which both servers last had it. It is empty while Sidekick has not completed the
+/// account, and `own` for a person who stays on this server.
 pub type Ledger = BTreeMap<String, String>;
 
 /// What follows of a person.

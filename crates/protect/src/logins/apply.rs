@@ -40,6 +40,11 @@ impl ChangeLogins {
         self.people.is_empty() && self.entries.is_empty()
     }
 
+    /// The names whose entries in the ledger it sets.
+    pub fn recorded(&self) -> Vec<&String> {
+        self.entries.keys().collect()
+    }
+
     /// The names of the logins that are copied, and of those that are removed.
     pub fn names(&self) -> (Vec<&String>, Vec<&String>) {
         self.people
@@ -72,6 +77,8 @@ impl ChangeLogins {
         if exists && existing.is_none() || before.is_administrator(name) {
             return Err(Error::new("its own account", ""));
         }
+        // Otherwise an interrupted change would look like an edit.
+        record(root, [(name.to_owned(), Some(String::new()))])?;
         let change = |program, arguments: &[&str]| {
             run(command(program, arguments).args(["--", name])).map(drop)
         };
@@ -110,7 +117,6 @@ impl ChangeLogins {
         if exists {
             change("usermod", &arguments)?;
         } else {
-            record(root, [(name.to_owned(), Some(String::new()))])?;
             change(
                 "useradd",
                 &[
@@ -124,10 +130,9 @@ impl ChangeLogins {
             create_home(name, &login.group, Path::new(&login.home))?;
         }
         set_hash(name, &login.hash)?;
-        let aging = AGING
-            .iter()
-            .zip(&login.aging)
-            .flat_map(|(option, days)| [option, if days.is_empty() { "-1" } else { days }]);
+        let aging = AGING.iter().zip(&login.aging).flat_map(|(option, days)| {
+            [*option, if days.is_empty() { "-1" } else { days.as_str() }]
+        });
         change("chage", &Vec::from_iter(aging))
     }
 }

@@ -7,13 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ChangeLogins, Login, Logins, Person};
 
-/// What happens to a login that was changed only on the target.
+/// The entry of a person who belongs to one server.
+const OWN: &str = "own";
+
+/// Why logins are compared.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Overwrite {
-    /// It is reported.
-    Never,
-    /// An operator has chosen the source.
-    Edits,
+pub enum Occasion {
+    /// Whatever needs a decision is reported.
+    Routine,
+    /// Logins start to follow. All people of the source do, and the others of the target are its own.
+    Start,
+    /// An operator has chosen the source. It also wins against changes on the target, whose other people are its own.
+    Choice,
 }
 
 /// The differences between the logins of two servers.
@@ -29,14 +34,39 @@ pub struct LoginPlan {
 
 impl LoginPlan {
     /// After the changes are made, a second plan finds them agreed.
-    pub fn new(source: &Logins, target: &Logins, overwrite: Overwrite) -> LoginPlan {
+    pub fn new(source: &Logins, target: &Logins, occasion: Occasion) -> LoginPlan {
         let privileged = &source.privileges.groups | &target.privileges.groups;
         let mut plan = LoginPlan::default();
         plan.changes.group_ids = source.group_ids.clone();
+        let unknown = target
+            .people
+            .keys()
+            .filter(|it| !source.people.contains_key(*it) && !source.ledger.contains_key(*it));
+        for name in unknown {
+            match target.ledger.get(name) {
+                Some(entry) if entry == OWN => {}
+                _ if occasion != Occasion::Routine => {
+                    _ = plan
+                        .changes
+                        .entries
+                        .insert(name.clone(), Some(OWN.to_owned()))
+                }
+                None if target.is_administrator(name) => {}
+                _ => {
+                    _ = plan
+                        .conflicts
+                        .insert(name.clone(), "exists only there".to_owned())
+                }
+            }
+        }
         for name in BTreeSet::from_iter(source.people.keys().chain(source.ledger.keys())) {
             let [ours, theirs] = [source, target]
                 .map(|it| it.people.get(name).map(|it| it.login.without(&privileged)));
-            let [our_entry, their_entry] = [source, target].map(|it| it.ledger.get(name));
+            if source.ledger.get(name).is_some_and(|it| it == OWN) && occasion != Occasion::Start {
+                continue;
+            }
+            let [our_entry, their_entry] =
+                [source, target].map(|it| it.ledger.get(name).filter(|it| *it != OWN));
             let digest = ours.as_ref().map(Login::digest);
             if ours == theirs {
                 // Hashes are salted, so equal ones come from one person, as on cloned servers.
@@ -58,7 +88,10 @@ impl LoginPlan {
                 _ if target.is_administrator(name) => "an administrator there",
                 None if theirs.is_some() => "its own account",
                 Some(entry)
-                    if !entry.is_empty() && !is_changed && overwrite == Overwrite::Never =>
+                    if !entry.is_empty()
+                        && (!is_changed
+                            || theirs.as_ref().map(Login::digest).as_ref() != Some(entry))
+                        && occasion != Occasion::Choice =>
                 {
                     "changed there"
                 }
@@ -140,8 +173,8 @@ mod tests {
     }
 
     /// The changes and the conflicts, after both servers had the logins of `agreed`.
-    fn outcome(agreed: &str, source: &str, target: &str, overwrite: Overwrite) -> String {
-        let entries = LoginPlan::new(&server(agreed, ""), &server(agreed, ""), overwrite)
+    fn outcome(agreed: &str, source: &str, target: &str, occasion: Occasion) -> String {
+        let entries = LoginPlan::new(&server(agreed, ""), &server(agreed, ""), occasion)
             .agreed
             .entries;
         let ledger = BTreeMap::from_iter(entries.into_iter().map(|(name, it)| (name, it.unwrap())));
@@ -149,7 +182,7 @@ mod tests {
             ledger: ledger.clone(),
             ..server(it, "sudo:x:27:boss")
         });
-        let plan = LoginPlan::new(&source, &target, overwrite);
+        let plan = LoginPlan::new(&source, &target, occasion);
         let changes =
             plan.changes.people.into_iter().map(|(name, it)| {
                 format!("{name}={}", it.map(|it| it.login.hash).unwrap_or_default())
@@ -164,27 +197,44 @@ mod tests {
             ("clerk=$1", "clerk=!$1", "clerk=$1", "clerk=!$1"),
             ("clerk=$1", "", "clerk=$1", "clerk="),
             ("clerk=$1", "clerk=$1", "clerk=$2", "changed there"),
+            ("clerk=$1", "clerk=$2", "clerk=!$1", "changed there"),
             ("clerk=$1", "clerk=$1", "", "changed there"),
             ("", "clerk=$1", "clerk=$2", "its own account"),
             ("clerk=!", "clerk=$1", "clerk=!", "its own account"),
-            ("", "", "clerk=$2", ""),
+            ("", "", "clerk=$2", "exists only there"),
             ("", "root=$1 boss=$1", "root=$2 boss=$2", ""),
             ("", "deploy=$1", "", "an administrator there"),
         ] {
             assert_eq!(
-                outcome(agreed, source, target, Overwrite::Never),
+                outcome(agreed, source, target, Occasion::Routine),
                 expected,
                 "{agreed}, {source}, {target}"
             );
         }
         assert_eq!(
-            outcome("clerk=$1", "clerk=$1", "clerk=$2", Overwrite::Edits),
+            outcome("clerk=$1", "clerk=$1", "clerk=$2", Occasion::Choice),
             "clerk=$1"
         );
         assert_eq!(
-            outcome("", "clerk=$1", "clerk=$2", Overwrite::Edits),
+            outcome("", "clerk=$1", "clerk=$2", Occasion::Choice),
             "its own account"
         );
+    }
+
+    #[test]
+    fn the_own_people_of_a_standby_do_not_follow_after_a_failover() {
+        let (primary, mut standby) = (server("", ""), server("keeper=$1", ""));
+        let entries = LoginPlan::new(&primary, &standby, Occasion::Start)
+            .changes
+            .entries;
+        standby.ledger = entries
+            .into_iter()
+            .map(|(name, it)| (name, it.unwrap()))
+            .collect();
+        for (source, target) in [(&primary, &standby), (&standby, &primary)] {
+            let plan = LoginPlan::new(source, target, Occasion::Routine);
+            assert!(plan.changes.is_empty() && plan.conflicts.is_empty());
+        }
     }
 
     #[test]
@@ -193,7 +243,7 @@ mod tests {
             "boss=$1",
             "sudo:x:27:boss\nops:x:1001:boss\nsales:x:1002:boss",
         );
-        let plan = LoginPlan::new(&source, &server("", ""), Overwrite::Never);
+        let plan = LoginPlan::new(&source, &server("", ""), Occasion::Routine);
         assert_eq!(
             plan.changes.people["boss"]
                 .as_ref()
@@ -211,7 +261,7 @@ mod tests {
             ..server("a=$1 b=$1", "")
         };
         assert!(
-            LoginPlan::new(&server("a=$2", ""), &target, Overwrite::Never)
+            LoginPlan::new(&server("a=$2", ""), &target, Occasion::Routine)
                 .changes
                 .is_empty()
         );

@@ -11,9 +11,11 @@ use protect::application::{Application, elements};
 use protect::coverage::Coverage;
 use protect::discovery::{Discover, Measure};
 use protect::inventory::Inspect;
+use protect::logins::Occasion;
 use protect::standby::CheckStandby;
 
 use super::adjustment::{Adjustment, Numbers};
+use super::logins;
 use super::matching::{primary_and_standby, require_numbers};
 use super::proposal::{WHAT, absolute};
 use crate::daemon::Daemon;
@@ -65,6 +67,11 @@ pub(super) async fn add(
     };
     let mut reply = configure(true).await?;
     let mut lines = Plan::default();
+    let line: fn(String) -> Line = if request.dry_run {
+        Line::step
+    } else {
+        Line::info
+    };
     if !found.replicated.is_empty() || !found.compared.is_empty() {
         let matching = Coverage::of(new.configuration()).matching;
         // Fails if the module would have too many files to compare.
@@ -98,14 +105,20 @@ pub(super) async fn add(
         if !request.dry_run && (!steps.is_empty() || member.paths.root() == Path::new("/")) {
             adjustment.apply(&member, WHAT, module, Vec::new()).await?;
         }
-        lines.extend(steps.into_iter().map(if request.dry_run {
-            Line::step
-        } else {
-            Line::info
-        }));
+        lines.extend(steps.into_iter().map(line));
     }
     if !found.replicated.is_empty() && new.configuration().rfs.tuning.queues_changes {
         lines.push(Line::risk("with cache=\"writebehind\", a failover loses the last changes that the application has not synced"));
+    }
+    if adds_logins {
+        let steps = logins::steps(
+            &logins::plan(&member, servers, Occasion::Start).await?,
+            &state.name_of(standby),
+        );
+        if !request.dry_run {
+            logins::copy(&member, servers, Occasion::Start).await?;
+        }
+        lines.extend(steps.into_iter().map(line));
     }
     if !request.dry_run {
         reply = configure(false).await.map_err(|it| it.after(&lines))?;

@@ -1,7 +1,7 @@
 //! `<logins/>`: copies the logins of people from one server of a module to the other. Only their names leave the tasks' messages.
 
 use consensus::state::ServerId;
-use protect::logins::{LoginPlan, Overwrite, ReadLogins};
+use protect::logins::{LoginPlan, Occasion, ReadLogins};
 use tokio::sync::Mutex;
 
 use super::joined;
@@ -18,25 +18,25 @@ static TURN: Mutex<()> = Mutex::const_new(());
 pub(super) async fn plan(
     member: &Member,
     servers: [ServerId; 2],
-    overwrite: Overwrite,
+    occasion: Occasion,
 ) -> Result<LoginPlan, Refusal> {
     let [source, target] = servers.map(|it| task::run(member, it, WHAT, ReadLogins));
     let (source, target) = tokio::try_join!(source, target)?;
-    Ok(LoginPlan::new(&source, &target, overwrite))
+    Ok(LoginPlan::new(&source, &target, occasion))
 }
 
 /// Returns the logins that stay different, each with the reason.
 pub(in crate::services) async fn copy(
     member: &Member,
     servers: [ServerId; 2],
-    overwrite: Overwrite,
+    occasion: Occasion,
 ) -> Result<Vec<String>, Refusal> {
     let _turn = TURN.lock().await;
-    let mut found = plan(member, servers, overwrite).await?;
+    let mut found = plan(member, servers, occasion).await?;
     if !found.changes.is_empty() {
         tracing::info!(steps = ?steps(&found, &member.name_of(servers[1])), "copying logins");
         let failures = task::run(member, servers[1], WHAT, found.changes).await?;
-        found = plan(member, servers, overwrite).await?;
+        found = plan(member, servers, occasion).await?;
         let (copied, removed) = found.changes.names();
         found.conflicts.extend(
             copied
@@ -59,6 +59,7 @@ pub(super) fn steps(plan: &LoginPlan, target: &str) -> Vec<String> {
     let lists = [
         ("get the same password and groups", copied),
         ("are removed", removed),
+        ("stay its own", plan.changes.recorded()),
     ]
     .into_iter()
     .filter(|it| !it.1.is_empty());

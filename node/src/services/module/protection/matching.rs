@@ -8,7 +8,7 @@ use consensus::state::{ClusterState, MirrorRecord, ServerId};
 use protect::accounts::Names;
 use protect::fallback::EndReversal;
 use protect::inventory::Inspect;
-use protect::logins::{LoginPlan, Overwrite};
+use protect::logins::{LoginPlan, Occasion};
 use protect::standby::Adjust;
 
 use super::adjustment::{Adjustment, Numbers};
@@ -132,13 +132,13 @@ pub(super) async fn run(
             request.from
         ));
     }
-    let overwrite = if request.from.is_empty() {
-        Overwrite::Never
+    let occasion = if request.from.is_empty() {
+        Occasion::Routine
     } else {
-        Overwrite::Edits
+        Occasion::Choice
     };
     let people = match wanted.matching.has_logins {
-        true => logins::plan(&member, servers, overwrite).await?,
+        true => logins::plan(&member, servers, occasion).await?,
         false => LoginPlan::default(),
     };
     steps.extend(logins::steps(&people, &adjustment.target.name));
@@ -173,7 +173,7 @@ pub(super) async fn run(
         }
         adjustment.apply(&member, WHAT, module, Vec::new()).await?;
         if !people.changes.is_empty() {
-            logins::copy(&member, servers, overwrite).await?;
+            logins::copy(&member, servers, occasion).await?;
         }
         if is_chosen && wanted.matching.follows {
             for server in servers {

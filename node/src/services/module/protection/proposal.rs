@@ -12,7 +12,7 @@ use module::Package;
 use protect::application::{Application, Reach};
 use protect::discovery::{Discover, ListUnits};
 use protect::inventory::Inspect;
-use protect::logins::Overwrite;
+use protect::logins::Occasion;
 use protect::standby::{CheckStandby, OwnData};
 use watcher::{Activity, Query};
 
@@ -43,7 +43,7 @@ impl Proposal {
         request: &ProtectRequest,
         address: Option<IpAddr>,
     ) -> Result<Proposal, Refusal> {
-        let servers @ [me, standby] = [member.id(), choose_standby(member, &request.standby)?];
+        let servers @ [_, standby] = [member.id(), choose_standby(member, &request.standby)?];
         let mut application = discover(member, discovery_of(request)?).await?;
         if let [voter] = Vec::from_iter(member.state().voters())[..] {
             application.risks.push(format!("the cluster has no tie-breaker, so it cannot fail over if {} is lost; see: skcli cluster tiebreaker state", member.name_of(voter)));
@@ -115,7 +115,7 @@ impl Proposal {
             );
         }
         if request.dry_run && application.matching.has_logins {
-            let people = logins::plan(member, servers, Overwrite::Never).await?;
+            let people = logins::plan(member, servers, Occasion::Start).await?;
             comparison.extend(
                 logins::steps(&people, &adjustment.target.name)
                     .into_iter()

@@ -9,13 +9,14 @@ use consensus::state::{MirrorRecord, ServerId};
 use protect::accounts::Renumber;
 use protect::discovery::AwaitStart;
 use protect::guard::Release;
+use protect::logins::Occasion;
 use protect::standby::Vacate;
 
 use super::adjustment::replicated_on;
 use super::matching::Caller;
 use super::proposal::Proposal;
 use super::runner::{Runner, UNFINISHED};
-use super::{joined, matching, module_request};
+use super::{joined, logins, matching, module_request};
 use crate::core::cluster::operation::Step;
 use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
 use crate::services::module::control::{copy_check, prim, stop};
@@ -116,11 +117,15 @@ impl Runner {
             units: application.units,
             skipped: replicated_on(member, member.id()),
         };
+        let servers = [member.id(), adjustment.target.id];
         task::run(member, adjustment.target.id, UNFINISHED, vacate).await?;
         adjustment
             .apply(member, UNFINISHED, module, application.enabled)
             .await?;
         task::run(member, member.id(), UNFINISHED, renumber).await?;
+        if application.matching.has_logins {
+            logins::copy(member, servers, Occasion::Start).await?;
+        }
         install::install(&self.daemon, proposal.installation)
             .await
             .map(drop)

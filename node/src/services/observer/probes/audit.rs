@@ -13,7 +13,7 @@ use protect::audit::{Audit, Audited};
 use protect::coverage::{Addition, Coverage};
 use protect::fallback::TRIAL;
 use protect::host_name::SetHostName;
-use protect::logins::Overwrite;
+use protect::logins::Occasion;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use watcher::Activity;
@@ -43,10 +43,18 @@ static TURNS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(3);
 #[derive(Default)]
 pub(super) struct Auditor {
     running: JoinSet<Memory>,
-    /// When the last audit began, and its input: the changes in `/etc`, and the opened files.
-    last: Option<(Instant, (Run, u64, BTreeSet<PathBuf>))>,
+    /// When the last audit began, and why.
+    last: Option<(Instant, Causes)>,
     memory: Memory,
     healthy_since: Option<Instant>,
+}
+
+/// A change of these makes an audit due.
+#[derive(PartialEq)]
+struct Causes {
+    run: Run,
+    setting_changes: u64,
+    opened: BTreeSet<PathBuf>,
 }
 
 /// What one audit passes on to the next.
@@ -91,7 +99,11 @@ impl Auditor {
         }
         let deadline = if input.is_urgent { now + WAIT_MAX } else { now };
         self.collect(deadline).await;
-        let causes = (input.run, activity.setting_changes, activity.opened);
+        let causes = Causes {
+            run: input.run,
+            setting_changes: activity.setting_changes,
+            opened: activity.opened,
+        };
         let is_watched = input.activity.is_some_and(|it| it.unwatched.is_none());
         let is_due = self.last.as_ref().is_none_or(|(at, before)| {
             *before != causes
@@ -116,7 +128,7 @@ impl Auditor {
                 request: Audit {
                     module: input.subject.module.to_string(),
                     coverage: input.coverage.clone(),
-                    opened: causes.2.clone(),
+                    opened: causes.opened.clone(),
                     key: ServerSecret::of(&input.subject.member.security)?.digest_key(),
                 },
                 standby: input.run.standby,
@@ -235,7 +247,7 @@ impl Round {
             }));
             if matching.has_logins {
                 result.differing_logins =
-                    logins::copy(&member, [member.id(), standby], Overwrite::Never).await?;
+                    logins::copy(&member, [member.id(), standby], Occasion::Routine).await?;
             }
             if ours.settings == theirs.settings {
                 self.memory.agreed = Some(ours.settings);

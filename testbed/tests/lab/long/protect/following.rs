@@ -101,5 +101,6 @@ fn logins_follow_in_both_directions_and_spare_the_own_people_of_a_server() {
     );
     follows("s2", "s1", "echo late:other-word | chpasswd; userdel twin");
     pair.wait_healthy();
+    pair.fails("s1", "id keeper", "no such user");
     pair.on_both(r#"hash=$(getent shadow late | cut -d: -f2); ! { journalctl | grep -F "$hash" || grep -rlF "$hash" /var/lib/sidekick; }"#);
 }
