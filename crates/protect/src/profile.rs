@@ -41,8 +41,10 @@ impl TakeProfile {
     pub(crate) fn run(self, root: &Path) -> Result<Profile> {
         let (units, mut own) = (Guard::new(root, &self.module).units(), processes::all());
         own.retain(|it| is_among(&it.unit, &units));
+        // A database opens its files as its clients need them.
         let open = BTreeSet::from_iter(
             own.iter()
+                .filter(|it| databases::of(it).is_none())
                 .flat_map(|it| it.written())
                 .map(|it| it.0)
                 .filter(|it| it.to_str().is_some()),
@@ -121,11 +123,10 @@ fn describe(response: &[u8]) -> String {
 }
 
 impl Profile {
-    /// What two profiles of one server have in common. The rest changes with each start, or with the clients.
+    /// The ports and files that two profiles of one server have in common. The rest changes with each start, or with the clients.
     #[must_use]
     pub fn common(mut self, other: &Profile) -> Profile {
-        self.ports
-            .retain(|port, it| other.ports.get(port) == Some(it));
+        self.ports.retain(|port, _| other.ports.contains_key(port));
         for (top, files) in &mut self.files {
             files.retain(|it| other.files.get(top).is_some_and(|all| all.contains(it)));
         }
@@ -147,9 +148,12 @@ impl Profile {
                 }),
             });
         let files = self.files.iter().filter_map(|(top, ours)| {
-            let example = ours
-                .first()
-                .filter(|_| standby.files.get(top).is_none_or(|it| it.is_disjoint(ours)))?;
+            let example = ours.first().filter(|_| {
+                standby
+                    .files
+                    .get(top)
+                    .is_some_and(|it| !it.is_empty() && it.is_disjoint(ours))
+            })?;
             Some(format!(
                 "the application uses none of its usual files in {}, such as {}",
                 top.display(),
@@ -173,7 +177,7 @@ fn only_what_is_stable_on_the_primary_must_be_equal() {
         &["/d/s1/index", "/d/1.wal"],
     );
     let usual = before.common(&profile(
-        &["220 s1 ready", "HTTP/1.1 200 OK", "HTTP/1.1 503 Busy"],
+        &["220 s1 ready", "HTTP/1.1 200 OK"],
         &["/d/s1/index", "/d/3.wal"],
     ));
     assert!(
