@@ -23,10 +23,10 @@ use disks::Disks;
 use table::Table;
 
 /// A file that is removed sooner is temporary.
-const LASTING: Duration = Duration::from_secs(5);
+pub const LASTING: Duration = Duration::from_secs(5);
 
 /// Asks about one application.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Query {
     /// Its units, and `sidekick-HASH/MODULE` for what its scripts have started.
     pub owners: Vec<String>,
@@ -41,6 +41,8 @@ pub struct Query {
 pub struct Activity {
     /// A sample of the lasting files that it has written, from as many directories as possible.
     pub written: BTreeSet<PathBuf>,
+    /// Those that it has written for the first time within [`LASTING`].
+    pub fresh: BTreeSet<PathBuf>,
     /// The files in `/etc` that it has opened.
     pub opened: BTreeSet<PathBuf>,
     /// Counts the changes in `/etc` by any process.
@@ -75,11 +77,12 @@ pub fn serve() -> io::Result<()> {
             },
         };
         activity.written.extend(query.written);
-        if !activity.written.is_empty() {
+        if !activity.written.is_empty() || !activity.fresh.is_empty() {
             let mounts = mountinfo::read("self")?;
             activity
                 .written
                 .retain(|it| disks::has_content(it, &mounts));
+            activity.fresh.retain(|it| disks::has_content(it, &mounts));
             let mut sample = BTreeMap::from_iter(activity.written.into_iter().map(|it| (it, ())));
             table::thin(&mut sample, table::WRITTEN_MAX);
             activity.written = sample.into_keys().collect();

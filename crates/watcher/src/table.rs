@@ -173,11 +173,14 @@ impl Table {
             .filter(|it| systemd::is_among(it.0, &query.owners))
         {
             record.rank.0 = true;
-            let lasting = record
-                .written
-                .iter()
-                .filter(|(_, (first, last))| now - *first >= LASTING && is_recent(*last));
-            activity.written.extend(lasting.map(|it| it.0.clone()));
+            for (path, (first, _)) in record.written.iter().filter(|it| is_recent(it.1.1)) {
+                let list = if now - *first >= LASTING {
+                    &mut activity.written
+                } else {
+                    &mut activity.fresh
+                };
+                list.insert(path.clone());
+            }
             activity.opened.extend(
                 record
                     .opened

@@ -321,7 +321,7 @@ async fn discover(member: &Member, mut request: Discover) -> Result<Application,
         unwatched: Some(format!("the watcher does not respond: {error}")),
         ..Activity::default()
     });
-    (request.written, request.opened) = (activity.written, activity.opened);
+    (request.written, request.opened) = (&activity.written | &activity.fresh, activity.opened);
     let mut application = task::run(member, member.id(), WHAT, request).await?;
     application.risks.extend(activity.unwatched.map(|why| {
         format!("files that the application writes elsewhere may go unnoticed, because {why}")

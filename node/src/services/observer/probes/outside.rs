@@ -8,7 +8,7 @@ use std::time::Duration;
 use api::peer::v1::ProbeOutcome::{Confirmed, Failed, NotChecked, Unknown};
 use api::peer::v1::ProbeResult;
 use protect::coverage::{Addition, Coverage};
-use watcher::{Activity, Query};
+use watcher::{Activity, LASTING, Query};
 
 use crate::shell::blocking::blocking;
 use crate::shell::open_files::footprint::{Footprint, PLACES_MAX, Scope};
@@ -21,6 +21,7 @@ pub(super) async fn watch(
     scope: Scope,
     written: &[String],
     within: Duration,
+    is_urgent: bool,
 ) -> io::Result<Activity> {
     let (owners, scope) = blocking(move || (scope.owners(), scope)).await;
     let query = Query {
@@ -28,8 +29,23 @@ pub(super) async fn watch(
         within: Some(within),
         written: written.iter().map(PathBuf::from).collect(),
     };
-    let mut activity = crate::shell::watcher::activity(query).await?;
+    let mut activity = crate::shell::watcher::activity(query.clone()).await?;
     let coverage = &scope.coverage;
+    // A check that follows the first write must not pass.
+    if is_urgent
+        && !coverage.replicated.is_empty()
+        && activity
+            .fresh
+            .iter()
+            .any(|it| coverage.of_write(it).is_some())
+    {
+        tokio::time::sleep(LASTING).await;
+        activity = crate::shell::watcher::activity(Query {
+            within: Some(within + LASTING),
+            ..query
+        })
+        .await?;
+    }
     activity.opened.retain(|it| coverage.is_open(it));
     activity
         .written

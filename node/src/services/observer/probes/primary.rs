@@ -317,7 +317,8 @@ impl Prober {
         let scope = scope_of(&subject.member, &subject.module, report);
         let (coverage, written) = (scope.coverage.clone(), &mut served.record.written_outside);
         let mut running_for = self.began.elapsed();
-        let mut activity = outside::watch(scope, written, subject.known_since.elapsed()).await;
+        let mut activity =
+            outside::watch(scope, written, subject.known_since.elapsed(), is_urgent).await;
         if let Ok(activity) = &activity {
             *written = activity
                 .written
