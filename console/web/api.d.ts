@@ -132,6 +132,15 @@ export interface CopyDifference {
   what: string;
 }
 
+export interface CoverageView {
+  copied: Array<string>;
+  local: Array<string>;
+  primary: string;
+  replicated: Array<string>;
+  standby: string;
+  unprotected: Array<FileGroupView>;
+}
+
 export interface Credentials {
   code?: string;
   name: string;
@@ -242,6 +251,15 @@ export interface FactorOffer {
   qr: Array<string>;
   secret: string;
   uri: string;
+}
+
+export interface FileGroupView {
+  bytes: number;
+  files: number;
+  is_data: boolean;
+  is_partial: boolean;
+  option: string;
+  path: string;
 }
 
 export interface FleetModule {
@@ -570,6 +588,13 @@ export interface Overview {
 
 export type PartKind = string;
 
+export interface PathOptions {
+  directories?: Array<string>;
+  files?: Array<string>;
+  local?: Array<string>;
+  logins?: boolean;
+}
+
 export interface Plan {
   command: string;
   difference: Array<string>;
@@ -597,7 +622,9 @@ export interface ProtectOptions {
   address?: string;
   directories?: Array<string>;
   files?: Array<string>;
+  host_name?: boolean | null;
   local?: Array<string>;
+  logins?: boolean | null;
   name?: string;
   no_data?: boolean;
   replace_standby?: boolean;

@@ -102,7 +102,10 @@ export const match = ({ name, servers }) =>
 export async function coverage({ name }) {
   /** @type {CoverageView} */
   const { primary, standby, unprotected } = await call({ path: `/modules/${name}/coverage` });
-  const options = unprotected.map((each) => [each.path, `${each.path} (${each.is_partial ? "> " : ""}${size(each.bytes)})`]);
+  const options = unprotected.map((each) => [
+    each.path,
+    `${each.path} (${each.is_partial ? "> " : ""}${size(each.bytes)})`,
+  ]);
   /** @param {string[]} chosen @param {boolean} isData */
   const among = (chosen, isData) =>
     unprotected.filter((each) => chosen.includes(each.path) && each.is_data === isData).map((each) => each.path);
