@@ -14,6 +14,7 @@ use crate::{Result, databases, processes};
 
 const GREETING_WAIT: Duration = Duration::from_millis(500);
 const RESPONSE_WAIT: Duration = Duration::from_secs(2);
+const DRAIN_READS_MAX: usize = 8;
 const PORTS_MAX: usize = 32;
 const FILES_MAX: usize = 2000;
 
@@ -103,6 +104,13 @@ fn response(address: SocketAddr) -> io::Result<Vec<u8>> {
         stream.write_all(format!("GET / HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
         stream.read(&mut bytes)
     })?;
+    // Unread data would reset the connection, which many servers log as an error.
+    stream.set_read_timeout(Some(GREETING_WAIT))?;
+    for _ in 0..DRAIN_READS_MAX {
+        if !stream.read(&mut [0; 16 << 10]).is_ok_and(|it| it > 0) {
+            break;
+        }
+    }
     Ok(bytes[..length].to_vec())
 }
 
