@@ -14,16 +14,16 @@ use crate::owner::Owners;
 use crate::table::Access;
 
 const BUFFER_BYTES: usize = 128 << 10;
-/// A busy queue is read at this interval, so that its cost does not grow with the number of events.
-const INTERVAL: Duration = Duration::from_millis(10);
+/// A busy queue is read at its interval, so that its cost does not grow with the number of events.
+const WRITES_INTERVAL: Duration = Duration::from_millis(10);
+const SETTINGS_INTERVAL: Duration = Duration::from_micros(500);
 /// The reads that a quiet queue saves up, as time.
 const BURST: Duration = Duration::from_secs(1);
 /// The highest priority without real-time scheduling.
 const NICENESS: i32 = -20;
 
 pub(crate) fn run(state: &State) -> io::Result<Infallible> {
-    // Without it, more short-lived processes are gone before their events are read.
-    let _ = rustix::process::setpriority_process(None, NICENESS);
+    raise_priority();
     let (mounts, mut buffer) = (File::open("/proc/self/mountinfo")?, vec![0; BUFFER_BYTES]);
     let (mut owners, mut spent_until) = (Owners::new(Instant::now()), [Instant::now(); 2]);
     let groups = [(&state.settings, false), (&state.writes, true)];
@@ -43,7 +43,12 @@ pub(crate) fn run(state: &State) -> io::Result<Infallible> {
             let (events, now) = (group.read(&mut buffer)?, Instant::now());
             // A queue with a backlog is read again immediately.
             if (1..BUFFER_BYTES / 512).contains(&events.len()) {
-                *spent_until = (*spent_until).clamp(now, now + BURST) + INTERVAL;
+                *spent_until = (*spent_until).clamp(now, now + BURST)
+                    + if is_write {
+                        WRITES_INTERVAL
+                    } else {
+                        SETTINGS_INTERVAL
+                    };
             }
             record(state, &mut owners, events, is_write, now);
         }
@@ -52,6 +57,24 @@ pub(crate) fn run(state: &State) -> io::Result<Infallible> {
         if table.has_work() {
             state.has_work.notify_one();
         }
+    }
+}
+
+/// On a busy machine, an ordinary thread waits for longer than `cat` lives. Some control groups forbid real-time scheduling.
+#[expect(unsafe_code, reason = "rustix lacks sched_setscheduler(2)")]
+fn raise_priority() {
+    let lowest: libc::c_int = 1;
+    // SAFETY: the kernel reads a `struct sched_param`, which is one integer.
+    if unsafe {
+        libc::syscall(
+            libc::SYS_sched_setscheduler,
+            0,
+            libc::SCHED_FIFO,
+            &raw const lowest,
+        )
+    } < 0
+    {
+        let _ = rustix::process::setpriority_process(None, NICENESS);
     }
 }
 
