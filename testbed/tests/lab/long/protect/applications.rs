@@ -79,6 +79,7 @@ fn release_applications_keep_their_data_and_their_users() {
         );
         pair.run("s1", &script(host, "new", application.write));
     }
+    pair.run("s1", "skcli cluster accept left_behind:nginx --reason 'both servers have the cleanup job of the wiki'");
     pair.until("s1", FOLLOW_ADVICE);
     pair.run("s1", "cat /tmp/advice; skcli module coverage smbd");
     pair.cut("s1");
