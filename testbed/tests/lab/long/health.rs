@@ -88,7 +88,7 @@ fn a_drill_runs_by_schedule() {
 /// `SIDEKICK_LOAD_MINUTES` sets the duration.
 #[test]
 #[ignore = "needs a lab"]
-fn alone_pgbench_on_saturated_cores_causes_no_restart_and_no_failover() {
+fn release_optimized_pgbench_on_saturated_cores_causes_no_restart_and_no_failover() {
     needs::programs(&["pgbench"]);
     let minutes: u64 = std::env::var("SIDEKICK_LOAD_MINUTES").map_or(5, |it| it.parse().unwrap());
     let site = Site::empty();

@@ -176,7 +176,7 @@ fn data_behind_links_and_in_log_directories_is_found() {
 /// The pause is the longest time between two commits of a local client.
 #[test]
 #[ignore = "needs a lab"]
-fn alone_five_gigabytes_do_not_lengthen_the_pause() {
+fn release_optimized_five_gigabytes_do_not_lengthen_the_pause() {
     let pair = Pair::boot(
         Image::Debian13,
         "postgresql",
