@@ -33,6 +33,7 @@ const WHAT: &str = "the settings were not compared";
 const INTERVAL: Duration = Duration::from_secs(120);
 /// Without a watcher, nothing announces a change.
 const UNWATCHED_INTERVAL: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a requested check waits for the result.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -83,7 +84,16 @@ pub(super) struct Input<'a> {
 }
 
 impl Auditor {
-    pub(super) fn is_running(&self) -> bool {
+    /// When it has a result to collect, or settings to copy.
+    pub(super) fn due_at(&self) -> Option<Instant> {
+        let now = Instant::now();
+        match self.is_running() {
+            true => Some(now + POLL_INTERVAL),
+            false => self.proven().map(|it| it.1).filter(|it| *it > now),
+        }
+    }
+
+    fn is_running(&self) -> bool {
         !self.running.is_empty()
     }
 

@@ -352,8 +352,8 @@ impl Prober {
             is_urgent,
         };
         found.settings = self.auditor.renew(input).await;
-        if self.auditor.is_running() {
-            self.probe_at = self.probe_at.min(Instant::now() + CONFIRM_AFTER);
+        if let Some(due_at) = self.auditor.due_at() {
+            self.probe_at = self.probe_at.min(due_at);
         }
     }
 
