@@ -16,7 +16,6 @@ mod spawn;
 pub(crate) mod task;
 pub mod usage;
 pub mod watchdog;
-pub(crate) mod watcher;
 
 #[cfg(test)]
 mod test_network;

@@ -6,6 +6,7 @@
 pub(crate) mod footprint;
 pub(crate) mod plugins;
 mod volumes;
+pub(crate) mod watcher;
 
 use std::collections::HashSet;
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};

@@ -32,7 +32,7 @@ use crate::member::Member;
 use crate::modules::probe_table::Run;
 use crate::services::module::control::drill;
 use crate::shell::open_files::footprint::Scope;
-use crate::shell::watcher;
+use crate::shell::open_files::watcher;
 
 /// How long a check waits for new probes.
 const RENEW_MAX: Duration = Duration::from_secs(15);

@@ -312,7 +312,7 @@ impl Proposal {
 
 async fn discover(member: &Member, mut request: Discover) -> Result<Application, Refusal> {
     let owners = task::run(member, member.id(), WHAT, ListUnits(request.clone())).await?;
-    let activity = crate::shell::watcher::activity(Query {
+    let activity = crate::shell::open_files::watcher::activity(Query {
         owners,
         ..Query::default()
     })

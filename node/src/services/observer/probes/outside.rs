@@ -29,7 +29,7 @@ pub(super) async fn watch(
         within: Some(within),
         written: written.iter().map(PathBuf::from).collect(),
     };
-    let mut activity = crate::shell::watcher::activity(query.clone()).await?;
+    let mut activity = crate::shell::open_files::watcher::activity(query.clone()).await?;
     let coverage = &scope.coverage;
     // A check that follows the first write must not pass.
     if is_urgent
@@ -40,7 +40,7 @@ pub(super) async fn watch(
             .any(|it| coverage.of_write(it).is_some())
     {
         tokio::time::sleep(LASTING).await;
-        activity = crate::shell::watcher::activity(Query {
+        activity = crate::shell::open_files::watcher::activity(Query {
             within: Some(within + LASTING),
             ..query
         })
