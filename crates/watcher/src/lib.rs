@@ -1,6 +1,6 @@
 //! `sknode --watch`: records which files each service writes on the local disks, and which it opens in `/etc`.
 //!
-//! Three threads share one [`State`]. `reader` attributes events to control groups, and accesses no disk, so it keeps up with the kernel.
+//! Three threads share one `State`. `reader` attributes events to control groups, and accesses no disk, so it keeps up with the kernel.
 //! `disks` sets the marks and turns file handles into paths. The main thread responds to the daemon, one line of JSON each way.
 //! What the paths mean is decided in `protect::coverage`. See docs/internals/protection.md.
 
