@@ -29,8 +29,8 @@ const BATCH: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Disks {
     mounts: Vec<Mount>,
-    /// By mount: the id of its file system, or why that cannot be watched.
-    marked: BTreeMap<u64, io::Result<u64>>,
+    /// By mount: the ids that its events may have, or why it cannot be watched.
+    marked: BTreeMap<u64, io::Result<[u64; 2]>>,
     settings_failure: Option<io::Error>,
 }
 
@@ -88,7 +88,7 @@ impl Disks {
             let result = known
                 .remove(&mount.id)
                 .filter(|it| it.is_ok() && before.contains(mount))
-                .unwrap_or_else(|| mark(state, &mount.point));
+                .unwrap_or_else(|| mark(state, mount));
             if !result.as_ref().is_err_and(is_no_directory) {
                 self.marked.insert(mount.id, result);
             }
@@ -158,7 +158,7 @@ impl Disks {
     /// `None` for a directory that was removed, or that no mount of this namespace shows.
     fn path_of(&self, access: &Access) -> Option<PathBuf> {
         let mut mounts = self.mounts.iter().filter(
-            |it| matches!(self.marked.get(&it.id), Some(Ok(id)) if *id == access.file_system),
+            |it| matches!(self.marked.get(&it.id), Some(Ok(ids)) if ids.contains(&access.file_system)),
         );
         mounts.find_map(|mount| {
             let directory = access
@@ -174,13 +174,35 @@ impl Disks {
     }
 }
 
-/// Returns the id of the file system.
-fn mark(state: &State, point: &Path) -> io::Result<u64> {
-    let directory = open(point, OFlags::DIRECTORY)?;
+/// Returns the ids of the mount and of the whole file system, which differ for a subvolume.
+fn mark(state: &State, mount: &Mount) -> io::Result<[u64; 2]> {
+    let mut directory = open(&mount.point, OFlags::DIRECTORY)?;
     // A container may forbid this, and then no event would have a path.
     FileHandle::of(&directory)?.open(&directory, OFlags::PATH)?;
+    let own_id = rustix::fs::fstatvfs(&directory)?.f_fsid;
+    if mount.kind == "btrfs" && mount.root != Path::new("/") {
+        directory = open_top_subvolume(&mount.source)?;
+    }
     state.writes.watch_file_system(&directory, WRITES)?;
-    Ok(rustix::fs::fstatvfs(&directory)?.f_fsid)
+    Ok([own_id, rustix::fs::fstatvfs(&directory)?.f_fsid])
+}
+
+/// fanotify accepts no other subvolume of Btrfs, but then reports on all. The mount has no path, and ends with its descriptor.
+fn open_top_subvolume(device: &str) -> io::Result<File> {
+    use rustix::mount::{
+        FsMountFlags, FsOpenFlags, MountAttrFlags, fsconfig_create, fsconfig_set_string, fsmount,
+        fsopen,
+    };
+    let context = fsopen("btrfs", FsOpenFlags::FSOPEN_CLOEXEC)?;
+    fsconfig_set_string(&context, "source", device)?;
+    fsconfig_set_string(&context, "subvolid", "5")?;
+    fsconfig_create(&context)?;
+    Ok(fsmount(
+        &context,
+        FsMountFlags::FSMOUNT_CLOEXEC,
+        MountAttrFlags::MOUNT_ATTR_RDONLY,
+    )?
+    .into())
 }
 
 fn is_no_directory(error: &io::Error) -> bool {
