@@ -64,6 +64,8 @@ pub enum Image {
     Debian13,
     /// Debian 13, with the packages of testbed/guest/services in its repository
     Services,
+    /// Debian 13, with the packages of testbed/guest/applications in its repository
+    Applications,
 }
 
 impl Image {
@@ -72,6 +74,7 @@ impl Image {
             Image::Debian12 => "container-12",
             Image::Debian13 => "container",
             Image::Services => "container-services",
+            Image::Applications => "container-applications",
         }
     }
 }

@@ -37,18 +37,27 @@ impl Pair {
         }
     }
 
-    /// A cluster with `packages`, whose accounts have other numbers on s2. s1 has run `setup` before it got Sidekick.
-    pub(super) fn boot(image: Image, packages: &str, setup: &str) -> Pair {
+    /// Two servers without Sidekick. The accounts of `packages` have other numbers on s2.
+    pub(super) fn with_packages(image: Image, packages: &str) -> Pair {
         let packages = format!("apt-get install --no-install-recommends {packages}");
-        let pair = Pair::prepared(
+        Pair::prepared(
             image,
             [&packages, &format!("{FURTHER_ACCOUNTS}; {packages}")],
-        );
+        )
+    }
+
+    /// A cluster of such servers. s1 has run `setup` before it got Sidekick.
+    pub(super) fn boot(image: Image, packages: &str, setup: &str) -> Pair {
+        let pair = Pair::with_packages(image, packages);
         pair.guest("s1").run(setup).unwrap();
-        pair.on_both("dpkg -i /vagrant/sidekick.deb");
-        pair.run("s1", FORM_CLUSTER);
-        pair.run("s2", FORM_CLUSTER);
+        pair.form_cluster();
         pair
+    }
+
+    pub(super) fn form_cluster(&self) {
+        self.on_both("dpkg -i /vagrant/sidekick.deb");
+        self.run("s1", FORM_CLUSTER);
+        self.run("s2", FORM_CLUSTER);
     }
 
     pub(super) fn on_both(&self, script: &str) {

@@ -1,110 +1,134 @@
-//! Applications of Debian that keep their state in unexpected places. They are protected with printed commands only.
+//! Applications of Debian, protected with printed commands only. docs/internals/testing.md describes their recipes.
+
+use std::path::Path;
+use std::time::Duration;
 
 use testbed::guest::Image;
+use testbed::wait;
 
 use super::Pair;
 
-struct Application {
-    units: &'static str,
-    setup: &'static str,
-    /// Runs on the primary, and stores data and a user named after `$1`.
-    write: &'static str,
-    /// Succeeds if the service at `$AT` has both.
-    read: &'static str,
+const RECIPES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/guest/applications");
+const EVENTUALLY: &str = r#"eventually() { local end=$((SECONDS + 90)); until "$@"; do ((SECONDS < end)) || return 1; sleep 0.5; done; }"#;
+/// Runs each `module add` that the status advises, and succeeds once there is nothing to do.
+const FOLLOW_ADVICE: &str = r"skcli cluster check >/tmp/status || { sed -n 's/^ *next: \(skcli module add .*\)    #.*/\1 --yes/p' /tmp/status | tee -a /tmp/advice | sh; cat /tmp/status; false; }";
+/// An addition restarts its application, whose settings follow a minute later.
+const ADVICE_DEADLINE: Duration = Duration::from_secs(240);
+
+struct Recipe {
+    name: String,
+    text: String,
+    address: String,
 }
 
-const PACKAGES: &str = "samba smbclient vsftpd rabbitmq-server amqp-tools cups-daemon cups-client dokuwiki nginx-light php-fpm php-xml";
-const FUNCTIONS: &str = r#"wiki() { curl -fsS -u $1:test-word -H 'Content-Type: application/json' $AT:8081/lib/exe/jsonrpc.php/$2 -d "$3"; }"#;
-/// Runs the first `module add` that the status advises, and succeeds once there is nothing to do.
-const FOLLOW_ADVICE: &str = r"skcli cluster check >/tmp/status || { sed -n 's/^ *next: \(skcli module add .*\)    #.*/\1 --yes/p' /tmp/status | head -n 1 | tee -a /tmp/advice | sh; cat /tmp/status; false; }";
-
-const APPLICATIONS: [Application; 5] = [
-    Application {
-        units: "smbd nmbd",
-        setup: "",
-        write: r"install -d -g users -m 2775 /srv/samba/$1; printf '[%s]\npath = /srv/samba/%s\nread only = no\n' $1 $1 >>/etc/samba/smb.conf; systemctl reload smbd
-            useradd -M -G users s$1; printf 'test-word\ntest-word\n' | smbpasswd -s -a s$1; smbclient //$AT/$1 -U s$1%test-word -c 'put /etc/debian_version page'",
-        read: "smbclient //$AT/$1 -U s$1%test-word -c 'ls page'",
-    },
-    Application {
-        units: "vsftpd",
-        setup: "echo write_enable=YES >>/etc/vsftpd.conf",
-        write: "useradd -m f$1; echo f$1:test-word | chpasswd; curl -fsS -u f$1:test-word -T /etc/debian_version ftp://$AT/page",
-        read: "curl -fsS -u f$1:test-word ftp://$AT/page",
-    },
-    Application {
-        units: "cups",
-        setup: "cupsctl --share-printers DirtyCleanInterval=0",
-        write: "lpadmin -p $1 -E -v file:///dev/null -o printer-is-shared=true; lp -h $AT -d $1 -H hold /etc/debian_version",
-        read: "lpstat -h $AT -o | grep $1-",
-    },
-    Application {
-        units: "nginx php8.4-fpm",
-        setup: r#"echo 'server { listen 8081; root /usr/share/dokuwiki; index doku.php;
-            location ~ \.php(/|$) { include snippets/fastcgi-php.conf; fastcgi_pass unix:/run/php/php8.4-fpm.sock; } }' >/etc/nginx/sites-enabled/wiki
-            echo '<?php $conf = ["useacl" => 1, "superuser" => "@admin", "remote" => 1, "remoteuser" => "", "updatecheck" => 0, "dnslookups" => 0] + $conf;' >/etc/dokuwiki/local.php
-            echo "boss:$(openssl passwd -1 test-word):Boss:boss@wiki.test:admin,user" >>/etc/dokuwiki/users.auth.php; chown www-data /etc/dokuwiki/users.auth.php"#,
-        write: r#"wiki boss core.savePage '{"page": "'$1'", "text": "kept"}'
-            wiki boss plugin.usermanager.createUser '{"user": "'$1'", "name": "U", "mail": "u@wiki.test", "groups": ["admin"], "password": "test-word"}'"#,
-        read: r#"wiki $1 core.whoAmI {} | grep $1; wiki $1 core.getPage '{"page": "'$1'"}' | grep kept"#,
-    },
-    Application {
-        units: "rabbitmq-server",
-        setup: "",
-        write: "rabbitmqctl -q add_user $1 test-word; rabbitmqctl -q set_permissions $1 '.*' '.*' '.*'
-            amqp-declare-queue -u amqp://$1:test-word@$AT -d -q $1; seq 20 | amqp-publish -u amqp://$1:test-word@$AT -p -l -r $1",
-        read: "amqp-get -u amqp://$1:test-word@$AT -q $1",
-    },
-];
-
-#[test]
-#[ignore = "needs a lab"]
-fn release_applications_keep_their_data_and_their_users() {
-    let setup = String::from_iter(
-        APPLICATIONS.map(|it| format!("{}\nsystemctl restart {}\n", it.setup, it.units)),
-    );
-    let pair = Pair::boot(Image::Services, PACKAGES, &setup);
-    let script =
-        |host: u8, value, text| format!("{FUNCTIONS}; AT=10.77.1.{host}; set -- {value}; {text}");
-    for application in &APPLICATIONS {
-        pair.run("s1", &script(1, "old", application.write));
+impl Recipe {
+    fn read_all(round: &str) -> Vec<Recipe> {
+        let entries = Path::new(RECIPES).join(round).read_dir().unwrap();
+        let mut paths = Vec::from_iter(entries.map(|it| it.unwrap().path()));
+        paths.sort();
+        Vec::from_iter(paths.iter().zip(100..).map(|(path, host)| Recipe {
+            name: path.file_name().unwrap().display().to_string(),
+            text: std::fs::read_to_string(path).unwrap(),
+            address: format!("10.77.1.{host}"),
+        }))
     }
-    for (application, host) in APPLICATIONS.iter().zip(100..) {
-        pair.run(
-            "s1",
-            &format!(
-                "skcli protect {} --address 10.77.1.{host} --yes",
-                application.units
-            ),
-        );
-        pair.run("s1", &script(host, "new", application.write));
+
+    fn packages(&self) -> &str {
+        self.text
+            .lines()
+            .find_map(|it| it.strip_prefix("packages="))
+            .unwrap()
+            .trim_matches('\'')
     }
-    pair.run("s1", "skcli cluster accept left_behind:nginx --reason 'both servers have the cleanup job of the wiki'");
-    pair.until("s1", FOLLOW_ADVICE);
-    pair.run("s1", "cat /tmp/advice; skcli module coverage smbd");
-    pair.cut("s1");
-    for (application, host) in APPLICATIONS.iter().zip(100..) {
-        for value in ["old", "new"] {
-            pair.until("s2", &script(host, value, application.read));
+
+    fn install(&self, pair: &Pair) {
+        let Recipe {
+            name,
+            text,
+            address,
+        } = self;
+        pair.on_both(&format!("cat >/var/tmp/{name}.sh <<'RECIPE'\nset +o pipefail; MODULE={name} AT={address}\n{EVENTUALLY}\n{text}RECIPE"));
+    }
+
+    fn script(&self, commands: &str) -> String {
+        format!(". /var/tmp/{}.sh; {commands}", self.name)
+    }
+}
+
+fn run_round(round: &str) {
+    let recipes = Recipe::read_all(round);
+    let packages = Vec::from_iter(recipes.iter().map(Recipe::packages)).join(" ");
+    let pair = Pair::with_packages(Image::Applications, &packages);
+    recipes.iter().for_each(|it| it.install(&pair));
+    let each = |server, commands| {
+        recipes
+            .iter()
+            .for_each(|it| _ = pair.run(server, &it.script(commands)))
+    };
+    let verify = |server| {
+        for recipe in &recipes {
+            pair.until(
+                server,
+                &recipe.script("verify old; verify new; verify_change"),
+            );
         }
-    }
-    pair.run(
-        "s2",
-        "skcli module exec rabbitmq-server -- rabbitmqctl list_users | grep new",
+    };
+    let follow_advice = |server| {
+        wait::until("a healthy cluster", ADVICE_DEADLINE, || {
+            pair.attempt(server, FOLLOW_ADVICE)
+        })
+        .unwrap();
+        pair.run(server, "touch /tmp/advice; sort -u /tmp/advice");
+    };
+    // The watcher sees none of this.
+    each("s1", "AT=10.77.1.1; { setup; store old; } >/dev/null");
+    pair.form_cluster();
+    each(
+        "s1",
+        "skcli protect $units --name $MODULE --address $AT --yes ${options:-}",
     );
+    each(
+        "s1",
+        "{ eventually verify old; store new; change; } >/dev/null",
+    );
+    follow_advice("s1");
+    pair.cut("s1");
+    verify("s2");
+
     pair.power_on("s1");
-    pair.wait_healthy();
+    follow_advice("s2");
+    each("s2", "skcli module drill $MODULE");
     for server in ["s1", "s2"] {
         pair.run(
             server,
-            "apt-get install --reinstall vsftpd cups-daemon samba",
+            &format!("apt-get install --reinstall {packages} >/dev/null"),
         );
     }
     pair.run("s2", "logrotate -f /etc/logrotate.conf");
+    verify("s2");
     pair.wait_healthy();
-    pair.run(
-        "s1",
-        "for module in smbd vsftpd cups nginx rabbitmq-server; do skcli module drill $module; done",
-    );
-    pair.wait_healthy();
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn release_applications_of_round_0_keep_their_data_users_and_settings() {
+    run_round("0");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn release_applications_of_round_1_keep_their_data_users_and_settings() {
+    run_round("1");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn release_applications_of_round_2_keep_their_data_users_and_settings() {
+    run_round("2");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn release_applications_of_round_3_keep_their_data_users_and_settings() {
+    run_round("3");
 }
