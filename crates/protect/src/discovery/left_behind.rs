@@ -9,6 +9,7 @@ use module::Matching;
 
 use super::units::NEEDS;
 use super::{SHARED_USERS, paths_in};
+use crate::packages::Manager;
 use crate::systemd::{Systemd, Unit};
 use crate::{Result, guard, processes, tree};
 
@@ -85,7 +86,14 @@ pub(crate) fn cron_jobs(
         .iter()
         .flat_map(|it| tree::children(Path::new(it)))
         .chain(["/etc/crontab".into()]);
-    let files = Vec::from_iter(files.filter(concerns).map(|it| it.display().to_string()));
+    let mut files = Vec::from_iter(files.filter(concerns));
+    // The standby has the same package, so its job runs wherever the data is writable.
+    if !files.is_empty()
+        && let Ok(manifest) = Manager::detect().settings()
+    {
+        files.retain(|it| !manifest.is_pristine(it));
+    }
+    let files = Vec::from_iter(files.iter().map(|it| it.display().to_string()));
     (!files.is_empty()).then(|| format!(
         "the cron jobs in {} do not follow a failover; put `systemctl -q is-active {unit} &&` before each command, and add the file with --file or to <match>", files.join(", ")))
 }
