@@ -30,6 +30,8 @@ pub struct LoginPlan {
     pub agreed: ChangeLogins,
     /// The logins that stay different, each with the reason.
     pub conflicts: BTreeMap<String, String>,
+    /// When logins start to follow: the administrators of the target whose login differs from that on the source.
+    pub administrators: Vec<String>,
 }
 
 impl LoginPlan {
@@ -83,6 +85,9 @@ impl LoginPlan {
                 our_entry.is_some_and(|it| !it.is_empty()) && our_entry != digest.as_ref();
             let conflict = match their_entry {
                 None if ours.is_none() || theirs.is_some() && target.is_administrator(name) => {
+                    plan.administrators.extend(
+                        (occasion == Occasion::Start && ours.is_some()).then(|| name.clone()),
+                    );
                     continue;
                 }
                 _ if target.is_administrator(name) => "an administrator there",

@@ -60,6 +60,10 @@ pub(super) fn steps(plan: &LoginPlan, target: &str) -> Vec<String> {
         ("get the same password and groups", copied),
         ("are removed", removed),
         ("stay its own", plan.changes.recorded()),
+        (
+            "keep their own password, as administrators",
+            plan.administrators.iter().collect(),
+        ),
     ]
     .into_iter()
     .filter(|it| !it.1.is_empty());
