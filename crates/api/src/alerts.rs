@@ -241,6 +241,10 @@ kinds! {
         each module, after 10 s, next "skcli module add {module} {options}    # or with --local, if each server has its own"
         en "{module} uses files that would not follow a failover: {names}"
         fr "{module} utilise des fichiers qui ne suivraient pas une bascule : {names}"
+    Unmatched "unmatched" Warning, disproves Standby:
+        each server, after 60 s, next "skcli module match {module} --from {holder}    # if {holder} is lost, configure the application on {member}, and accept this finding"
+        en "the new server {member} (member {detail}) does not run {module} before it has its settings and accounts"
+        fr "le nouveau serveur {member} (membre {detail}) n'exécute pas {module} avant d'en avoir la configuration et les comptes"
     SettingsReverted "settings_reverted" Warning, disproves Standby:
         each server, after 0 s, next "skcli module restart {module}    # after fixing all those files and copying them back; to keep the present ones: skcli module match {module} --from {member}"
         en "{module} did not start with its newer settings, and runs with earlier ones; {member} has saved the newer ones in {names}"

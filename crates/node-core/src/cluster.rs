@@ -12,6 +12,7 @@ pub mod forecast;
 pub mod maintenance;
 pub mod operation;
 pub mod owners;
+pub mod replacement;
 pub mod tiebreaker;
 pub mod upgrade;
 pub mod voter_change;

@@ -87,6 +87,8 @@ pub struct Report {
     pub is_bystander: bool,
     /// The module of the same `exclusive` group that runs here.
     pub excluded_by: Option<ModuleName>,
+    /// This server is a replacement that must not start the application yet.
+    pub is_held: bool,
     /// What is watched; `None`: the module is not ready on this server.
     pub resources: Option<Resources>,
     /// The configuration that this server has loaded.
@@ -160,6 +162,7 @@ impl Default for Report {
             waits: None,
             is_bystander: false,
             excluded_by: None,
+            is_held: false,
             resources: None,
             configuration: None,
             checkers: Arc::default(),

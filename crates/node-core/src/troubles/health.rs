@@ -13,6 +13,7 @@ use consensus::state::{MirrorRecord, Outline, ServerId, THIRD_VOTER, Wanted};
 use super::readiness::{acceptances, listed, offer_acceptance};
 use super::test_results::test_results_of;
 use super::{Course, Finding, Findings, HealthInput, Sign};
+use crate::cluster::replacement::is_unmatched;
 
 struct Assessment<'a> {
     input: &'a HealthInput<'a>,
@@ -42,6 +43,7 @@ pub(super) fn judge(input: &HealthInput<'_>, record: &Outline, found: &mut Findi
     if let Some(mirror) = mirror {
         module.service(mirror);
         module.standby(mirror);
+        module.replacements(mirror);
         module.quorum(mirror);
     }
     module.checkers();
@@ -240,8 +242,12 @@ impl<'a> Assessment<'a> {
             .get_mut(before)
             .filter(|_| !service.additions.is_empty())
         {
+            let switchover = match service.are_files_on_standby {
+                true => format!("skcli module swap {module} --wait 300 && "),
+                false => String::new(),
+            };
             raised.trouble.next_command = format!(
-                "skcli module add {module} {}    # or with --local, if a failover may lose it",
+                "{switchover}skcli module add {module} {}    # or with --local, if a failover may lose it",
                 service.additions.join(" ")
             );
         }
@@ -327,6 +333,20 @@ impl<'a> Assessment<'a> {
         } else if let Some(other) = &shown.excluded_by {
             let detail = format!("{name} runs {other} of the same exclusive group");
             self.raise(Kind::FailoverDisabled, None, &[("detail", &detail)]);
+        }
+    }
+
+    fn replacements(&mut self, mirror: &MirrorRecord) {
+        let state = self.input.state;
+        for server in mirror.hosts().filter(|it| is_unmatched(state, mirror, *it)) {
+            if self.probes(server).is_some_and(|it| it.follows_settings) {
+                let holder = state.name_of(mirror.peer_of(server).unwrap_or(server));
+                self.raise(
+                    Kind::Unmatched,
+                    Some(server),
+                    &[("holder", &holder), ("detail", &server.0.to_string())],
+                );
+            }
         }
     }
 

@@ -247,6 +247,10 @@ impl Report {
             let detail = format!("refused, because {other} of the same exclusive group runs here");
             return (ModuleState::Wait, Quality::NotReady, detail);
         }
+        if self.is_held && stage == Stage::Mounted && !self.is_leaving {
+            let detail = "refused, because this server lacks the settings of the application";
+            return (ModuleState::Wait, Quality::NotReady, detail.to_owned());
+        }
         // Another server may already be primary, and scripts ask for this state before they run a job.
         if self.right_is_lost {
             let detail = "no lease from a quorum: serves nothing until it returns";

@@ -172,6 +172,10 @@ pub(super) fn current(member: &Member, module: &ModuleName, report: &Report) -> 
             .and_then(|it| it.verifications.differences()),
         served_unix_ms: Some(entry.served.at_unix_ms / 60_000 * 60_000).filter(|at| *at > 0),
         lost_ports: entry.served.lost_ports,
+        follows_settings: report
+            .configuration
+            .as_ref()
+            .is_some_and(|it| it.matching.follows),
         is_failover_off: report.service.as_ref().is_some_and(|it| !it.failover),
     }
 }

@@ -1,7 +1,7 @@
 //! What the agent does without being asked: the actions of failover rules, and the switchovers that `exclusive` and `defaultprim` call for.
 
 use checkers::Moment;
-use consensus::state::MirrorRecord;
+use consensus::state::{MirrorRecord, ServerId};
 use evidence::Cause;
 
 use super::MirrorAgent;
@@ -9,6 +9,7 @@ use crate::agent::app::supervisor::Remedy;
 use crate::agent::mirror::failback::default_primary;
 use crate::agent::mirror::{resources, script_states};
 use crate::core::app::script_order::StopAction;
+use crate::core::cluster::replacement;
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::plan::{Running, Stage};
 use crate::core::mirror::planner::View;
@@ -16,8 +17,30 @@ use crate::core::mirror::planner::View;
 const TAKES_OVER: &str = "the other server takes over";
 
 impl MirrorAgent {
+    /// Whether this server is a replacement that must not start the application yet.
+    pub(super) fn is_held(&self, record: Option<&MirrorRecord>) -> bool {
+        record.is_some_and(|it| self.holds(it, self.cx.me()))
+    }
+
+    fn is_peer_held(&self, record: Option<&MirrorRecord>) -> bool {
+        record.is_some_and(|it| {
+            it.peer_of(self.cx.me())
+                .is_some_and(|peer| self.holds(it, peer))
+        })
+    }
+
+    fn holds(&self, record: &MirrorRecord, server: ServerId) -> bool {
+        replacement::is_held(
+            &self.cx.member.state(),
+            record,
+            &self.installed.configuration,
+            server,
+        )
+    }
+
     /// Lets the checkers look that the state of the module calls for, and compares their results with the rules.
     pub(super) fn run_checks(&mut self, record: Option<&MirrorRecord>) {
+        let (is_held, is_peer_held) = (self.is_held(record), self.is_peer_held(record));
         let (cx, installed) = (&self.cx, &mut self.installed);
         let (now, moment) = (cx.now(), resources::moment(installed, &self.role, record));
         if let Some(primary) = self.role.primary() {
@@ -26,14 +49,14 @@ impl MirrorAgent {
         let is_needed = moment != Moment::Stopped
             && (installed.checks.needs_other_server()
                 || self.wait_state.is_passing_on()
-                || installed.service().exclusive.is_some() && self.role.is_primary()
+                || (is_held || installed.service().exclusive.is_some()) && self.role.is_primary()
                 || default_primary(cx, installed.service(), record).is_some());
         self.other
             .set_period(installed.configuration.watching.period);
         self.other.need(is_needed);
         let word = self.other.word();
         let has_successor = record.is_some_and(|record| record.in_sync.len() >= 2);
-        let may_swap = has_successor && self.other.excluded_by().is_none();
+        let may_swap = has_successor && !is_peer_held && self.other.excluded_by().is_none();
         installed.checks.set_may_swap(may_swap);
         if let Some(record) = record {
             installed.checks.note_right(cx.standing().right(record));
@@ -95,7 +118,9 @@ impl MirrorAgent {
         // With `failover="off"` only a rule that names it moves the role.
         let may_move = matches!(remedy, Remedy::Swap) && self.other.excluded_by().is_none()
             || !self.last_primary.keeps_role(self.installed.service()) && is_welcome;
-        let successor = record.filter(|record| is_primary && may_move && record.in_sync.len() >= 2);
+        let successor = record.filter(|record| {
+            is_primary && may_move && record.in_sync.len() >= 2 && !self.is_peer_held(Some(record))
+        });
         let mut supervision = self.installed.supervision();
         match (remedy, successor) {
             (Remedy::Done, _) => {}
@@ -119,12 +144,18 @@ impl MirrorAgent {
         true
     }
 
-    /// Asks for a switchover as soon as the other server can run what `exclusive` refuses here; true when it has asked.
+    /// Asks for a switchover as soon as the other server can run what this one refuses; true when it has asked.
     pub(super) fn pass_on_refused(&mut self, record: Option<&MirrorRecord>, goal: Goal) -> bool {
         let excluded_by = self
             .exclusive
             .excluded_by(&self.cx, self.installed.service());
-        let Some((record, module)) = record.zip(excluded_by) else {
+        let cause = excluded_by
+            .map(|it| format!("{it} of the same exclusive group runs here"))
+            .or_else(|| {
+                self.is_held(record)
+                    .then(|| "this server lacks the settings of the application".to_owned())
+            });
+        let Some((record, cause)) = record.zip(cause).filter(|_| !self.is_peer_held(record)) else {
             return false;
         };
         let word = self.other.word();
@@ -134,7 +165,6 @@ impl MirrorAgent {
             && record.in_sync.len() >= 2
             && word.is_some_and(|word| word.copy.is_ready && word.excluded_by.is_none());
         if is_due {
-            let cause = format!("{module} of the same exclusive group runs here");
             self.switchover.set_cause(record.epoch, Cause::Other(cause));
             self.switchover.begin(record.epoch);
         }
@@ -146,6 +176,7 @@ impl MirrorAgent {
         let is_idle = matches!(goal, Goal::Lead { .. })
             && self.role.is_primary()
             && !self.switchover.is_pending()
+            && !self.is_peer_held(record)
             && !self.shutdown.is_asked()
             && self.installed.supervisor.restart.is_none()
             && !self.installed.supervisor.shows_maintenance()

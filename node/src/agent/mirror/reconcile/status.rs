@@ -63,6 +63,7 @@ impl MirrorAgent {
             report.slow_start = slow_start;
             report.waits = checks.waits_noticeably();
             report.is_bystander = is_bystander;
+            report.is_held = self.is_held(record);
             report.excluded_by = self.exclusive.excluded_by(cx, installed.service());
             checks.publish(report, cx.now());
             report.disk_probe = self.health.disk_probe();

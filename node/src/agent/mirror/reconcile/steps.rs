@@ -70,9 +70,10 @@ impl MirrorAgent {
                 false
             }
             Next::InOrder(Some(Step::AddAddresses))
-                if !self
-                    .exclusive
-                    .lock(&self.cx, &self.installed, self.planner.led_at()) =>
+                if self.is_held(view.record)
+                    || !self
+                        .exclusive
+                        .lock(&self.cx, &self.installed, self.planner.led_at()) =>
             {
                 false
             }

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 
 use super::{CONTROL_DEADLINE, asker, at_primary, copy_check, recorded_errand};
 use crate::agent::{self, SwapRefused};
+use crate::core::cluster::replacement::is_held;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::modules::interventions::is_updating_packages;
@@ -71,6 +72,20 @@ pub(super) async fn here(
         );
     }
     if let Some(successor) = record.peer_of(member.id()) {
+        let configuration = daemon
+            .agent(&record.name)
+            .and_then(|it| it.report().borrow().configuration.clone());
+        if configuration.is_some_and(|it| is_held(&state, &record, &it, successor)) {
+            let why = format!(
+                "the new server {} lacks the settings of the application",
+                state.name_of(successor)
+            );
+            return Err(Refusal::not_now(WHAT, why).next(format!(
+                "skcli module match {} --from {}",
+                record.name,
+                member.name()
+            )));
+        }
         copy_check::require(daemon, &member, &record, successor, WHAT).await?;
     }
     if request.dry_run {

@@ -9,8 +9,9 @@ use protect::fallback::{Fallback, FindFallback, StoreFallback};
 use protect::inventory::Inspect;
 
 use super::adjustment::{Adjustment, Numbers};
-use super::matching::{joined_late, require_safe};
+use super::matching::require_safe;
 use super::runner::TURN;
+use crate::core::cluster::replacement::joined_late;
 use crate::member::Member;
 use crate::services::observer::probes::records;
 use crate::services::rpc::lookup::newest_mirror;

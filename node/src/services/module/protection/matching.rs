@@ -15,10 +15,12 @@ use super::adjustment::{Adjustment, Numbers};
 use super::{joined, logins};
 use crate::core::cluster::maintenance::JsonDocument as _;
 use crate::core::cluster::owners::{Owners, Verdict, accounts_of};
+use crate::core::cluster::replacement::{is_unmatched, joined_late};
 use crate::core::mirror::start_choice::last_primary;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::setup::config;
+use crate::services::observer::probes::records;
 use crate::services::observer::readiness::{matching, renewed_everywhere};
 use crate::services::rpc::lookup::{newest_mirror, require_member};
 use crate::services::rpc::refusal::Refusal;
@@ -142,6 +144,16 @@ pub(super) async fn run(
         false => LoginPlan::default(),
     };
     steps.extend(logins::steps(&people, &adjustment.target.name));
+    let new_servers = Vec::from_iter(
+        servers
+            .into_iter()
+            .filter(|it| wanted.matching.follows && is_unmatched(&state, &record, *it)),
+    );
+    steps.extend(
+        new_servers
+            .iter()
+            .map(|it| format!("{} may run {module} from now on", state.name_of(*it))),
+    );
     let risk_of_logins = logins::risk(&people, &adjustment.target.name).map(Line::risk);
     if steps.is_empty() {
         let line = risk_of_logins.unwrap_or_else(|| {
@@ -191,6 +203,9 @@ pub(super) async fn run(
                 },
             )
             .await?;
+        }
+        for server in new_servers {
+            records::record_matched(&member, &record.name, &request.author, server).await?;
         }
         renewed_everywhere(&member).await;
         Plan::from_iter(steps)
@@ -287,19 +302,6 @@ fn direction(
             Refusal::invalid(WHAT, why)
                 .next(format!("skcli module match {} --from SERVER", record.name))
         })
-}
-
-/// When `server` joined the cluster, if that was after the installation of the module.
-pub(super) fn joined_late(
-    state: &ClusterState,
-    record: &MirrorRecord,
-    server: ServerId,
-) -> Option<i64> {
-    let (entry, at_unix_ms) = *state.facts.joined.get(&server)?;
-    at_unix_ms
-        .try_into()
-        .ok()
-        .filter(|_| entry > record.installation)
 }
 
 pub(super) fn require_safe(

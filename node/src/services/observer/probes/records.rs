@@ -8,12 +8,13 @@ use std::time::Duration;
 use api::features::Feature;
 use api::peer::v1::{ModuleTestResults, ProbeOutcome, TestResults};
 use consensus::state::command::{NoteOnModule, WriteDocument};
-use consensus::state::{Command, ModuleName, Note};
+use consensus::state::{Command, ModuleName, Note, ServerId};
 use prost::Message as _;
 use tokio::time::Instant;
 
 use super::{Subject, current};
 use crate::agent::{Report, Verifications};
+use crate::core::cluster::replacement::is_unmatched;
 use crate::core::mirror::plan::Running;
 use crate::core::troubles::probes::interruption::{Interruptions, Service};
 use crate::core::troubles::{TEST_RESULTS, test_results, test_results_of};
@@ -36,6 +37,8 @@ const DETECTION_MS: u64 = 10_000;
 struct Unrecorded {
     differences: Option<u64>,
     outages: VecDeque<Range<u64>>,
+    /// A replacement has served, so a later `follow="on"` must not hold it back.
+    has_served: bool,
 }
 
 pub(super) async fn keep_recorded(mut subject: Subject) {
@@ -61,6 +64,7 @@ pub(super) async fn keep_recorded(mut subject: Subject) {
         if unrecorded.outages.len() > UNRECORDED_MAX {
             unrecorded.outages.pop_front();
         }
+        unrecorded.has_served = matches!(last, Service::Up { .. });
         if Instant::now() >= retry_at
             && has_majority(&subject.member)
             && let Err(refusal) = unrecorded.flush(&subject.member, &subject.module).await
@@ -133,8 +137,35 @@ impl Unrecorded {
             .await?;
             self.outages.pop_front();
         }
+        let state = member.state();
+        // The first document would change the format of the cluster state.
+        if self.has_served
+            && !state.documents.is_empty()
+            && state
+                .modules
+                .get(module)
+                .is_some_and(|it| is_unmatched(&state, it, member.id()))
+        {
+            record_matched(member, module, &author(), member.id()).await?;
+        }
         Ok(())
     }
+}
+
+pub(in crate::services) async fn record_matched(
+    member: &Arc<Member>,
+    module: &ModuleName,
+    author: &str,
+    server: ServerId,
+) -> Result<(), Refusal> {
+    let state = member.state();
+    let edit = |results: &mut ModuleTestResults| {
+        results
+            .matched
+            .retain(|it| *it != server.0 && state.members.contains_key(&ServerId(*it)));
+        results.matched.push(server.0);
+    };
+    record(member, module, author, &edit, None).await
 }
 
 /// Edits the test results of `module`, and adds `note` to its history.
