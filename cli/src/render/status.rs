@@ -41,7 +41,7 @@ pub(crate) fn text(overview: &Overview) -> String {
         overview
             .modules
             .iter()
-            .flat_map(|it| [saved(it), untested(it)])
+            .flat_map(|it| [saved(it), untested(it), unwatched(it)])
             .flatten(),
     );
     parts.extend((!remarks.is_empty()).then_some(remarks));
@@ -94,6 +94,19 @@ fn untested(module: &ModuleView) -> Option<String> {
     Some(format!(
         "untested: {} has never served {1} (skcli module drill {1})\n",
         standby.name, module.name
+    ))
+}
+
+fn unwatched(module: &ModuleView) -> Option<String> {
+    use api::health::{Condition, State};
+    let data = module.evidence.iter().find(|it| {
+        it.kind == Condition::Data.name()
+            && it.state == State::NotChecked.name()
+            && !module.directories.is_empty()
+    })?;
+    Some(format!(
+        "unwatched: {0}: {1} (skcli module coverage {0})\n",
+        module.name, data.detail
     ))
 }
 

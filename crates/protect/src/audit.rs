@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use module::Matching;
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::Accounts;
-use crate::coverage::{Coverage, is_content, is_outgoing_mail};
+use crate::coverage::{Addition, Coverage, is_content, is_outgoing_mail};
 use crate::files::Snapshot;
 use crate::packages::Manager;
-use crate::{Result, fallback, paths, tree};
+use crate::{Result, fallback, paths, search, tree};
 
 /// Reads the settings of a module, and those that its application has opened.
 #[derive(Clone, Serialize, Deserialize)]
@@ -21,6 +22,8 @@ pub struct Audit {
     pub coverage: Coverage,
     /// Further files in `/etc`.
     pub opened: BTreeSet<PathBuf>,
+    /// Also searches the disks for the files that its accounts have written.
+    pub searches: bool,
     /// The key of the digests.
     pub key: [u8; 32],
 }
@@ -32,8 +35,8 @@ pub struct Audited {
     pub settings: [u8; 32],
     /// The digest of each opened file that neither `<match>` nor a package accounts for.
     pub opened: BTreeMap<PathBuf, u64>,
-    /// With `follow="on"`: the directories with content that the settings name, and that are not replicated.
-    pub named: BTreeSet<PathBuf>,
+    /// With `follow="on"`: the content that the settings name, and the results of the search, unless they are replicated.
+    pub unprotected: Vec<Addition>,
     /// Where the newer settings are saved, while the application runs with earlier ones.
     pub reverted: Option<PathBuf>,
 }
@@ -82,8 +85,22 @@ impl Audit {
             .map(|it| it.0)
             .filter(is_outside)
             .filter_map(|it| it.canonicalize().ok());
+        let mut unprotected = Vec::from_iter(named.filter(|it| is_outside(it) && it.is_dir()).map(
+            |path| Addition {
+                path,
+                is_data: true,
+            },
+        ));
+        if self.searches && has_data {
+            let state = root.join("var/lib/sidekick/modules").join(&self.module);
+            let installed_at = state
+                .metadata()
+                .and_then(|it| it.created())
+                .unwrap_or(UNIX_EPOCH);
+            unprotected.extend(search::written(coverage, &accounts, &mounts, installed_at));
+        }
         Ok(Audited {
-            named: named.filter(|it| is_outside(it) && it.is_dir()).collect(),
+            unprotected,
             opened: self.opened.into_iter().filter_map(digest).collect(),
             reverted: fallback::reverted(root, &self.module, &settings)?,
             settings: settings.digest(&self.key),

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use module::{Configuration, Matching};
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::discovery::is_shared;
 use crate::{files, paths, tree};
 
+/// A file that is removed sooner is temporary.
+pub const LASTING: Duration = Duration::from_secs(5);
 /// Nothing in these outlasts a boot.
 const VOLATILE: [&str; 6] = ["/dev", "/proc", "/sys", "/run", "/tmp", "/var/tmp"];
 /// The identity, network, logins, packages and boot of a server, by directory. `*` ends a prefix.

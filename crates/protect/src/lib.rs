@@ -22,6 +22,7 @@ pub mod paths;
 mod processes;
 pub mod profile;
 mod program;
+mod search;
 pub mod selinux;
 pub mod standby;
 mod systemd;

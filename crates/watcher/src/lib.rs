@@ -17,13 +17,11 @@ use std::time::{Duration, Instant};
 
 use fanotify::Group;
 use parking_lot::{Condvar, Mutex};
+pub use protect::coverage::LASTING;
 use serde::{Deserialize, Serialize};
 
 use disks::Disks;
 use table::Table;
-
-/// A file that is removed sooner is temporary.
-pub const LASTING: Duration = Duration::from_secs(5);
 
 /// Asks about one application.
 #[derive(Clone, Default, Serialize, Deserialize)]

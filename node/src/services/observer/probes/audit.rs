@@ -54,6 +54,7 @@ pub(super) struct Auditor {
 #[derive(PartialEq)]
 struct Causes {
     run: Run,
+    is_blind: bool,
     setting_changes: u64,
     opened: BTreeSet<PathBuf>,
 }
@@ -76,6 +77,8 @@ pub(super) struct Input<'a> {
     pub(super) subject: &'a Subject,
     pub(super) coverage: &'a Coverage,
     pub(super) activity: Option<&'a Activity>,
+    /// The watcher may have missed a write.
+    pub(super) is_blind: bool,
     pub(super) run: Run,
     /// That of its units.
     pub(super) host_name: Option<String>,
@@ -111,6 +114,7 @@ impl Auditor {
         self.collect(deadline).await;
         let causes = Causes {
             run: input.run,
+            is_blind: input.is_blind,
             setting_changes: activity.setting_changes,
             opened: activity.opened,
         };
@@ -139,6 +143,7 @@ impl Auditor {
                     module: input.subject.module.to_string(),
                     coverage: input.coverage.clone(),
                     opened: causes.opened.clone(),
+                    searches: input.is_blind,
                     key: ServerSecret::of(&input.subject.member.security)?.digest_key(),
                 },
                 standby: input.run.standby,
@@ -226,10 +231,7 @@ impl Round {
             .await?;
         }
         result.reverted = ours.reverted.as_ref().map(|it| it.display().to_string());
-        let mut additions = Vec::from_iter(ours.named.iter().map(|it| Addition {
-            path: it.clone(),
-            is_data: true,
-        }));
+        let mut additions = ours.unprotected.clone();
         self.memory.needs_standby =
             matching.follows || matching.has_logins || !ours.opened.is_empty();
         if let Some(standby) = self.standby.filter(|_| self.memory.needs_standby)
@@ -243,6 +245,7 @@ impl Round {
                 WHAT,
                 Audit {
                     opened: ours.opened.keys().cloned().collect(),
+                    searches: false,
                     ..self.request.clone()
                 },
             )

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::peer::v1::ProbeOutcome::{Confirmed, Failed, NotChecked, Unknown};
-use api::peer::v1::ProbeResult;
+use api::peer::v1::ServiceProbes;
 use protect::coverage::{Addition, Coverage};
 use watcher::{Activity, LASTING, Query};
 
@@ -64,13 +64,29 @@ pub(super) struct Evidence<'a> {
     pub(super) activity: &'a io::Result<Activity>,
     /// The directories and volumes of its open files.
     pub(super) open: &'a BTreeSet<String>,
+    /// The files that it has left on the standby.
+    pub(super) on_standby: &'a [String],
     pub(super) footprint: &'a Footprint,
     pub(super) running_for: Duration,
 }
 
 impl Evidence<'_> {
-    /// The result, and the options of `skcli module add` that fix a failure.
-    pub(super) fn judge(&self) -> (ProbeResult, Vec<String>) {
+    /// Why the watcher may have missed a write.
+    pub(super) fn blindness(&self) -> Option<&str> {
+        let activity = self.activity.as_ref().ok()?;
+        let has_gap = activity.complete_for + START_SLACK < self.running_for;
+        activity
+            .unwatched
+            .as_deref()
+            .or(self
+                .footprint
+                .has_containers
+                .then_some("it runs containers"))
+            .or(has_gap.then_some("the watcher has missed events since the application started"))
+    }
+
+    /// Sets `files`, and the options of `skcli module add` that fix a failure.
+    pub(super) fn judge(&self, found: &mut ServiceProbes) {
         let coverage = self.coverage;
         let written = self
             .activity
@@ -84,6 +100,14 @@ impl Evidence<'_> {
             .filter(|it| it.is_absolute() && !self.footprint.has_containers);
         let mut additions =
             Addition::outermost(written.chain(open.clone().filter_map(|it| coverage.addition(it))));
+        if additions.is_empty() && self.open.is_empty() {
+            additions = Addition::outermost(
+                self.on_standby
+                    .iter()
+                    .filter_map(|it| coverage.of_write(Path::new(it))),
+            );
+            found.are_files_on_standby = !additions.is_empty();
+        }
         additions.truncate(PLACES_MAX);
         // An acceptance from 0.3 names the directories of the open files.
         let further = additions
@@ -95,31 +119,22 @@ impl Evidence<'_> {
                 .cloned()
                 .chain(further.map(|it| it.path.display().to_string())),
         );
-        let partly = |why: &str| {
-            NotChecked.with(format!(
-                "only open files and links are checked, because {why}"
-            ))
-        };
-        let result = match self.activity {
+        let result = match (self.activity, self.blindness()) {
             _ if coverage.replicated.is_empty() => NotChecked.with("nothing is replicated"),
             _ if !places.is_empty() => Failed.with(places.join(", ")),
             _ if !self.footprint.has_processes => {
                 NotChecked.with("no process of the application is known")
             }
-            Err(error) => Unknown.with(format!(
+            (Err(error), _) => Unknown.with(format!(
                 "the watcher of its files does not respond: {error}"
             )),
-            Ok(Activity {
-                unwatched: Some(why),
-                ..
-            }) => partly(why),
-            Ok(_) if self.footprint.has_containers => partly("it runs containers"),
-            Ok(it) if it.complete_for + START_SLACK < self.running_for => {
-                NotChecked.with("the watcher has missed events since the application started")
-            }
-            Ok(_) => Confirmed
+            (_, Some(why)) => NotChecked.with(format!(
+                "writes outside the mirror may go unnoticed, because {why}"
+            )),
+            (_, None) => Confirmed
                 .with("it has written no data outside the mirror, and no link points to any"),
         };
-        (result, additions.iter().map(Addition::option).collect())
+        found.files = Some(result);
+        found.additions = additions.iter().map(Addition::option).collect();
     }
 }

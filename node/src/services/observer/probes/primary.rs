@@ -52,6 +52,8 @@ struct Prober {
     footprint: Footprint,
     /// Kept until the next start, because applications close their files in between.
     outside: BTreeSet<String>,
+    /// The files that the application wrote outside the mirror while it ran on the present standby.
+    on_standby: Vec<String>,
     /// What this server reached when the standby last missed a virtual IP.
     lans: HashMap<String, LanContact>,
     /// The ports on which clients can connect.
@@ -137,6 +139,7 @@ impl Prober {
             auditor: Auditor::default(),
             footprint: Footprint::default(),
             outside: BTreeSet::new(),
+            on_standby: Vec::new(),
             lans: HashMap::new(),
             ports: Vec::new(),
             probed: ServiceProbes::default(),
@@ -244,6 +247,9 @@ impl Prober {
                 },
             ),
         };
+        if let Ok(reply) = &reply {
+            self.on_standby.clone_from(&reply.written_outside);
+        }
         let reply = reply.unwrap_or_default();
         // The named ports of a module with units are only those of its databases.
         let has_units = !configuration.units.is_empty() && !addresses.is_empty();
@@ -337,15 +343,16 @@ impl Prober {
             coverage: &coverage,
             activity: &activity,
             open: &self.outside,
+            on_standby: &self.on_standby,
             footprint: &self.footprint,
             running_for,
         };
-        let (files, additions) = evidence.judge();
-        (found.files, found.additions) = (Some(files), additions);
+        evidence.judge(found);
         let input = audit::Input {
             subject,
             coverage: &coverage,
             activity: activity.as_ref().ok(),
+            is_blind: evidence.blindness().is_some(),
             run: self.run,
             host_name: configuration.host_name_of_units(),
             is_healthy: has_served(report, found) && !report.in_maintenance,

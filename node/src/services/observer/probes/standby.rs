@@ -19,6 +19,7 @@ use crate::member::Member;
 use crate::services::observer::checked::Checked as _;
 use crate::shell::addresses::{Interface, VirtualAddress, find_interface, lan_contact, responds};
 use crate::shell::blocking::blocking;
+use crate::shell::open_files::footprint::exists_locally;
 use crate::shell::open_files::plugins;
 
 const ATTEMPTS: u16 = 3;
@@ -45,8 +46,12 @@ pub(in crate::services) async fn probe(
     let ports = taken_ports(member, &module, &report, parse(&request.listeners)).await;
     let units = running_units(member, &report, configuration).await;
     let mut unknown = Vec::new();
+    let record = member.probes.entry(&module).served;
     let mut reply = StandbyProbeReply {
-        served_ports: served::ports(&member.probes.entry(&module).served, report.package?).to_vec(),
+        served_ports: served::ports(&record, report.package?).to_vec(),
+        written_outside: remaining(record.written_outside)
+            .await
+            .or_unknown("its mounts", &mut unknown),
         taken_ports: ports.or_unknown("its ports", &mut unknown),
         missing_plugins: missing_plugins(&request.plugins).await,
         running_units: units.or_unknown("its units", &mut unknown),
@@ -83,6 +88,18 @@ pub(in crate::services) async fn probe(
     )
     .await;
     Some(reply)
+}
+
+async fn remaining(mut files: Vec<String>) -> std::io::Result<Vec<String>> {
+    if files.is_empty() {
+        return Ok(files);
+    }
+    blocking(move || {
+        let mounts = mountinfo::read("self")?;
+        files.retain(|it| exists_locally(it.as_ref(), &mounts));
+        Ok(files)
+    })
+    .await
 }
 
 async fn missing_plugins(paths: &[String]) -> Vec<String> {

@@ -104,3 +104,112 @@ fn logins_follow_in_both_directions_and_spare_the_own_people_of_a_server() {
     pair.fails("s1", "id keeper", "no such user");
     pair.on_both(r#"hash=$(getent shadow late | cut -d: -f2); ! { journalctl | grep -F "$hash" || grep -rlF "$hash" /var/lib/sidekick; }"#);
 }
+
+const PROTECT: &str = "skcli protect notes --address 10.77.1.100 --file /opt/theme --yes";
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_a_replacement_starts_nothing_before_it_is_matched() {
+    let pair = Pair::boot(Image::Debian13, "", SETUP);
+    pair.run("s1", PROTECT);
+    pair.wait_healthy();
+    // The join cannot match it, because a directory is read-only.
+    let replace = || {
+        pair.run("s2", "systemctl stop sidekick; sknode --uncover; rm -r /var/lib/sidekick/*;
+            mv /opt/theme /opt/spare; mkdir /opt/theme; mount -r -t tmpfs none /opt/theme; systemctl start sidekick");
+        pair.until("s1", "(skcli cluster state || true) | grep 's2.*DOWN'");
+        let token = pair.run("s1", "skcli cluster token");
+        pair.run(
+            "s2",
+            &format!(
+                "skcli cluster join 10.77.1.1 {} --replaces s2 --server s2",
+                token.lines().next().unwrap()
+            ),
+        );
+        pair.until(
+            "s1",
+            "(skcli module state notes || true) | grep 's2.*SECOND *Ready'",
+        );
+        pair.run("s2", "umount /opt/theme; mv -T /opt/spare /opt/theme");
+        pair.wait_reported("s1", "skcli module match notes --from s1");
+    };
+    let fail_over = || {
+        pair.until(
+            "s1",
+            "(skcli module state notes || true) | grep '^failover *confirmed'",
+        );
+        pair.cut("s1");
+        pair.until(
+            "s2",
+            "(skcli module state notes || true) | grep 'this server lacks the settings'",
+        );
+        pair.fails("s2", "systemctl is-active notes", "inactive");
+    };
+    replace();
+    pair.fails("s1", "skcli module swap notes", "lacks the settings");
+    fail_over();
+    pair.power_on("s1");
+    pair.until("s1", "systemctl is-active notes");
+    pair.run("s1", "skcli module match notes --from s1 --yes");
+    pair.wait_healthy();
+    pair.run("s1", "skcli module drill notes");
+
+    replace();
+    fail_over();
+    pair.run(
+        "s2",
+        "skcli cluster accept unmatched:notes:s2 --reason 's1 is lost'",
+    );
+    pair.until("s2", SERVES);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_without_fanotify_the_files_of_its_account_are_found() {
+    const FORBID: &str = r"printf '[Service]\nSystemCallFilter=~fanotify_init:EPERM\n' | install -Dm 644 /dev/stdin /etc/systemd/system/sidekick.service.d/filter.conf";
+    let pair = Pair::boot(Image::Debian13, "", &format!("{SETUP}\n{FORBID}"));
+    pair.run(
+        "s1",
+        "install -Dm 644 -o notes /etc/hostname /data/dumps/old",
+    );
+    assert!(
+        pair.run("s1", PROTECT)
+            .contains("fanotify is not available")
+    );
+    pair.wait_healthy();
+    pair.run("s1", "skcli status | grep 'unwatched: notes'; install -Dm 644 -o notes /etc/hostname /data/uploads/2027/a; install -D /etc/hostname /data/other/a");
+    pair.wait_reported("s1", "skcli module add notes --dir /data/uploads  ");
+    pair.run(
+        "s1",
+        "useradd clerk; skcli module add notes --dir /data/uploads --logins --yes",
+    );
+    pair.wait_healthy();
+    pair.cut("s1");
+    pair.until(
+        "s2",
+        &format!("{SERVES}; id clerk; grep s1 /data/uploads/2027/a"),
+    );
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn earlier_settings_stay_only_if_they_fix_the_start() {
+    const CHECK: &str = "echo 'ExecStartPre=/bin/sh -ec \". /etc/notes/settings; ! ls /run/broken\"' >>/etc/systemd/system/notes.service; systemctl daemon-reload";
+    let pair = Pair::boot(Image::Debian13, "", &format!("{SETUP}\n{CHECK}"));
+    pair.run("s1", PROTECT);
+    pair.until(
+        "s2",
+        "ls /var/lib/sidekick/modules/notes/started-settings.json",
+    );
+    pair.run(
+        "s1",
+        "echo typo >>/etc/notes/settings; skcli module restart notes --wait 60",
+    );
+    pair.wait_reported("s1", "runs with earlier ones");
+    pair.run("s1", "skcli module match notes --from s1 --yes");
+    pair.wait_healthy();
+
+    pair.run("s1", "echo '# valid' >>/etc/notes/settings; touch /run/broken; skcli module restart notes || true");
+    pair.until("s2", "systemctl is-active notes");
+    pair.run("s1", "grep valid /etc/notes/settings");
+}
