@@ -1,6 +1,7 @@
 //! `follow="on"`: copies the settings of a healthy primary, wherever `skcli module match` would need no decision.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::v1::MatchRequest;
 use consensus::state::{ModuleName, Note, ServerId};
@@ -20,6 +21,8 @@ use crate::services::rpc::task;
 
 const WHAT: &str = "the settings were not copied";
 const NOTE_CHARACTERS_MAX: usize = 300;
+/// Other modules may be copying their settings.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(10);
 
 pub(in crate::services) struct Follower<'a> {
     pub(in crate::services) member: &'a Arc<Member>,
@@ -92,8 +95,8 @@ impl Follower<'_> {
         digest: [u8; 32],
         agreed: Option<[u8; 32]>,
     ) -> Result<(), Refusal> {
-        let _turn = TURN
-            .try_lock()
+        let _turn = tokio::time::timeout(TURN_WAIT_MAX, TURN.lock())
+            .await
             .map_err(|_| Refusal::not_now(WHAT, "a command is changing the servers"))?;
         let (member, module) = (self.member, self.module.as_str());
         let adjustment = Adjustment::plan(

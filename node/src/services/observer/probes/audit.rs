@@ -31,8 +31,8 @@ use crate::shell::open_files::footprint::PLACES_MAX;
 
 const WHAT: &str = "the settings were not compared";
 const INTERVAL: Duration = Duration::from_secs(120);
-/// Without a watcher, nothing announces a change.
-const UNWATCHED_INTERVAL: Duration = Duration::from_secs(15);
+/// Without a watcher, nothing announces a change. Nothing announces either that a refused copy has become possible.
+const SHORT_INTERVAL: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a requested check waits for the result.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -71,6 +71,8 @@ struct Memory {
     fallback: Option<(ServerId, [u8; 32])>,
     /// The result depends on the standby, and so may change without an event here.
     needs_standby: bool,
+    /// The settings were due to be copied, and were not.
+    was_refused: bool,
 }
 
 pub(super) struct Input<'a> {
@@ -129,10 +131,10 @@ impl Auditor {
                 || self.memory.needs_standby
                     && (input.is_urgent
                         || now - *at
-                            >= if is_watched {
+                            >= if is_watched && !self.memory.was_refused {
                                 INTERVAL
                             } else {
-                                UNWATCHED_INTERVAL
+                                SHORT_INTERVAL
                             })
                 || matching.follows && self.proven().is_some_and(|it| (*at..=now).contains(&it.1))
         });
@@ -207,6 +209,7 @@ impl Round {
             self.subject.member.clone(),
             self.request.coverage.matching.clone(),
         );
+        let was_refused = std::mem::take(&mut self.memory.was_refused);
         let ours = task::run(&member, member.id(), WHAT, self.request.clone()).await?;
         if self.memory.settings.is_none_or(|it| it.0 != ours.settings)
             && self
@@ -271,11 +274,14 @@ impl Round {
                 && ours.reverted.is_none()
                 && let Err(refusal) = self.follow(standby, &ours, &theirs).await
             {
-                tracing::info!(
-                    module = self.request.module,
-                    why = refusal.why(),
-                    "the settings were not copied"
-                );
+                self.memory.was_refused = true;
+                if !was_refused {
+                    tracing::info!(
+                        module = self.request.module,
+                        why = refusal.why(),
+                        "the settings were not copied"
+                    );
+                }
             }
         }
         let additions = Addition::outermost(additions).into_iter().take(PLACES_MAX);
