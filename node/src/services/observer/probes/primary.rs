@@ -157,8 +157,19 @@ impl Prober {
     ) {
         let known = served::ports(&served.record, self.run.package);
         let is_starting = self.began.elapsed() < START_GRACE;
+        // An old list of processes would keep reporting the ports that were closed during a restart.
+        let is_closed = self
+            .probed
+            .listening
+            .as_ref()
+            .is_some_and(|it| it.outcome() == Failed);
         let mut found = self
-            .probe(subject, report, known, is_urgent || is_starting)
+            .probe(
+                subject,
+                report,
+                known,
+                is_urgent || is_starting || is_closed,
+            )
             .await;
         if is_starting {
             let results = [&mut found.clients, &mut found.listening]
