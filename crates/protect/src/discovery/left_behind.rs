@@ -52,7 +52,9 @@ pub(crate) fn services(root: &Path, units: &[String], counts_order: bool) -> Res
             other.id()
         ))
     };
-    Ok(others.iter().filter_map(risk).collect())
+    Ok(Vec::from_iter(BTreeSet::from_iter(
+        others.iter().filter_map(risk),
+    )))
 }
 
 /// The risk of cron jobs that run as its users or name its data, unless both servers have them and they check their unit.

@@ -136,6 +136,16 @@ pub(super) fn module_request(module: &str, author: &str, server: &str) -> Module
     }
 }
 
+/// The first `limit` items, and the number of the others.
+fn abridged(items: impl IntoIterator<Item = impl ToString>, limit: usize) -> String {
+    let mut items = items.into_iter();
+    let first = joined(items.by_ref().take(limit));
+    match items.count() {
+        0 => first,
+        more => format!("{first}, and {more} more"),
+    }
+}
+
 fn joined(items: impl IntoIterator<Item = impl ToString>) -> String {
     Vec::from_iter(items.into_iter().map(|it| it.to_string())).join(", ")
 }

@@ -153,38 +153,44 @@ impl Adjustment {
     /// What happens on the target.
     pub(super) fn steps(&self) -> Vec<String> {
         let (source, target) = (&self.source.name, &self.target.name);
-        let mut steps = Vec::from_iter(
-            self.accounts
-                .on_standby
+        let moves = || self.accounts.on_standby.iter().flatten();
+        let renumbered = moves().map(|Move { account, to }| {
+            format!("{} {} ({} to {to})", account.kind, account.name, account.id)
+        });
+        let mut steps = Vec::from_iter(step(target, renumbered, "renumbered on all disks"));
+        steps.extend(restarts(moves(), target));
+        let (known, missing): (Vec<_>, Vec<_>) = self
+            .accounts
+            .ensured
+            .iter()
+            .partition(|it| self.target.has.accounts.named(it.kind, &it.name).is_some());
+        steps.extend(step(
+            target,
+            missing
                 .iter()
-                .flatten()
-                .map(|it| renumbering(it, target)),
-        );
-        steps.extend(restarts(self.accounts.on_standby.iter().flatten(), target));
-        for account in &self.accounts.ensured {
-            let (kind, name) = (account.kind, &account.name);
-            steps.push(match self.target.has.accounts.named(kind, name) {
-                Some(_) => {
-                    format!("on {target}, {kind} {name} joins the groups that it has on {source}")
-                }
-                None => format!(
-                    "on {target}, {kind} {name} is created with number {}",
-                    account.id
-                ),
-            });
-        }
-        for path in self.update.paths().take(FILES_SHOWN_MAX) {
-            steps.push(match self.versions(path) {
-                [None, _] => format!(
-                    "on {target}, {} is removed, because {source} does not have it",
-                    path.display()
-                ),
-                [_, None] => format!("on {target}, {} is copied from {source}", path.display()),
-                _ => format!(
-                    "on {target}, {} is replaced by that of {source}",
-                    path.display()
-                ),
-            });
+                .map(|it| format!("{} {} ({})", it.kind, it.name, it.id)),
+            "created",
+        ));
+        steps.extend(step(
+            target,
+            known.iter().map(|it| format!("{} {}", it.kind, it.name)),
+            &format!("added to the same groups as on {source}"),
+        ));
+        for (exists, action) in [
+            ([true, true], "replaced from"),
+            ([true, false], "copied from"),
+            ([false, true], "removed, as on"),
+        ] {
+            let paths = self
+                .update
+                .paths()
+                .take(FILES_SHOWN_MAX)
+                .filter(|it| self.versions(it).map(|it| it.is_some()) == exists);
+            steps.extend(step(
+                target,
+                paths.map(|it| it.display().to_string()),
+                &format!("{action} {source}"),
+            ));
         }
         let more = self.update.paths().skip(FILES_SHOWN_MAX).count();
         steps.extend((more > 0).then(|| format!("on {target}, {more} more files are changed")));
@@ -267,6 +273,17 @@ impl Adjustment {
         };
         task::run(member, self.target.id, what, adjust).await
     }
+}
+
+/// One line for all `objects` of an action, so that a plan fits on a screen.
+pub(super) fn step(
+    server: &str,
+    objects: impl Iterator<Item = String>,
+    action: &str,
+) -> Option<String> {
+    let objects = Vec::from_iter(objects);
+    let verb = if objects.len() == 1 { "is" } else { "are" };
+    (!objects.is_empty()).then(|| format!("on {server}, {} {verb} {action}", joined(objects)))
 }
 
 pub(super) fn renumbering(Move { account, to }: &Move, server: &str) -> String {

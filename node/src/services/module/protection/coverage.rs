@@ -21,7 +21,7 @@ use crate::services::rpc::task;
 
 const WHAT: &str = "the servers were not compared";
 /// A plan has a line for each of the largest groups, names some more, and counts the rest.
-const LINES_MAX: usize = 5;
+const LINES_MAX: usize = 3;
 const NAMES_MAX: usize = 12;
 /// Keeps the response below the limit of gRPC.
 const GROUPS_MAX: usize = 5000;

@@ -4,7 +4,7 @@ use consensus::state::ServerId;
 use protect::logins::{LoginPlan, Occasion, ReadLogins};
 use tokio::sync::Mutex;
 
-use super::joined;
+use super::{abridged, joined};
 use crate::member::Member;
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
@@ -69,11 +69,9 @@ pub(super) fn steps(plan: &LoginPlan, target: &str) -> Vec<String> {
     .filter(|it| !it.1.is_empty());
     lists
         .map(|(action, names)| {
-            let more =
-                (names.len() > NAMES_MAX).then(|| format!("and {} more", names.len() - NAMES_MAX));
             format!(
                 "on {target}, these users {action}: {}",
-                joined(names.into_iter().take(NAMES_MAX).chain(&more))
+                abridged(names, NAMES_MAX)
             )
         })
         .collect()

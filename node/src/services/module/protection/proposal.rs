@@ -1,5 +1,6 @@
 //! The plan of `skcli protect`. Everything that can be refused is refused here, before the first change.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use protect::logins::Occasion;
 use protect::standby::{CheckStandby, OwnData};
 use watcher::{Activity, Query};
 
-use super::adjustment::{Adjustment, Numbers, renumbering, restarts};
+use super::abridged;
+use super::adjustment::{Adjustment, Numbers, renumbering, restarts, step};
 use super::{coverage, joined, logins};
 use crate::core::replication::amounts::size;
 use crate::member::Member;
@@ -25,6 +27,7 @@ use crate::services::observer::readiness::matching;
 use crate::services::rpc::refusal::{Refusal, chain};
 use crate::services::rpc::task;
 
+const PACKAGES_SHOWN_MAX: usize = 6;
 pub(super) const WHAT: &str = "nothing was changed";
 
 pub(super) struct Proposal {
@@ -210,15 +213,21 @@ impl Proposal {
     fn findings(&self) -> Vec<String> {
         let found = &self.application;
         let mut lines = vec![format!("units, in start order: {}", joined(&found.units))];
-        for (label, places) in [
-            ("replicated", &found.replicated),
-            ("compared", &found.compared),
-            ("local", &found.local),
-        ] {
+        lines.extend(
+            found
+                .replicated
+                .iter()
+                .map(|(path, why)| format!("replicated: {} ({why})", path.display())),
+        );
+        for (label, places) in [("compared", &found.compared), ("local", &found.local)] {
+            let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+            for (path, why) in places {
+                by_reason.entry(why).or_default().push(path.display());
+            }
             lines.extend(
-                places
+                by_reason
                     .iter()
-                    .map(|(path, why)| format!("{label}: {} ({why})", path.display())),
+                    .map(|(why, paths)| format!("{label}: {} ({why})", joined(paths))),
             );
         }
         lines.extend(found.matching.required.iter().map(|it| {
@@ -238,7 +247,10 @@ impl Proposal {
             .map(|(protocol, at)| format!("{protocol} at {at}"));
         let lists = [
             ("accounts", joined(&found.matching.accounts)),
-            ("packages", joined(&found.matching.packages)),
+            (
+                "packages",
+                abridged(&found.matching.packages, PACKAGES_SHOWN_MAX),
+            ),
             ("virtual IP", joined(self.address)),
             ("ports", joined(open)),
             ("probes", joined(probes)),
@@ -261,22 +273,23 @@ impl Proposal {
 
     pub(super) fn standby_steps(&self) -> Vec<String> {
         let name = &self.adjustment.target.name;
-        let saved = self.standby_data.iter().map(|own| match &own.saved_as {
-            Some(saved) => format!(
-                "on {name}, {} is renamed to {}",
-                own.path.display(),
-                saved.display()
-            ),
-            None => format!(
-                "on {name}, the files in {} are saved (skcli module diverged {})",
-                own.path.display(),
-                self.installation.module
-            ),
-        });
+        let paths = |is_renamed| {
+            self.standby_data
+                .iter()
+                .filter(move |it| it.saved_as.is_some() == is_renamed)
+                .map(|it| it.path.display().to_string())
+        };
+        let renamed = step(name, paths(true), "renamed to NAME.sidekick-saved-N");
+        let saved = step(
+            name,
+            paths(false),
+            &format!("saved (skcli module diverged {})", self.installation.module),
+        );
         [format!(
             "on {name}, the units are stopped, and run only while it is the primary"
         )]
         .into_iter()
+        .chain(renamed)
         .chain(saved)
         .chain(self.adjustment.steps())
         .collect()
