@@ -1,5 +1,6 @@
 //! Configuration files and small programs, which stay plain files on both servers. Their content may be secret, so nothing here is `Debug`.
 
+mod logs;
 mod references;
 mod update;
 

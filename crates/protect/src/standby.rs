@@ -12,6 +12,7 @@ use crate::application::Application;
 use crate::error::{Context as _, Error, Result};
 use crate::files::Update;
 use crate::guard::Guard;
+use crate::program::{command, query};
 use crate::systemd::{Systemd, Unit, is_among};
 use crate::{databases, processes, tree};
 
@@ -222,6 +223,16 @@ impl Adjust {
             .any(|it| it.starts_with("/etc/apparmor.d"))
         {
             Systemd::of(root).reload_if_active("apparmor.service")?;
+        }
+        // Otherwise their directories in /run would be missing until the next boot. The other lines could reach a replicated directory.
+        for rules in self
+            .update
+            .written
+            .files
+            .keys()
+            .filter(|it| it.starts_with("/etc/tmpfiles.d"))
+        {
+            query(command("systemd-tmpfiles", &["--create", "--prefix=/run"]).arg(rules))?;
         }
         let (guard, systemd) = (Guard::new(root, &self.module), Systemd::of(root));
         if !guard.missing().is_empty() {
