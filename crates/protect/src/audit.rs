@@ -7,9 +7,10 @@ use std::time::UNIX_EPOCH;
 use module::Matching;
 use serde::{Deserialize, Serialize};
 
-use crate::accounts::Accounts;
+use crate::accounts::{Accounts, Kind};
 use crate::coverage::{Addition, Coverage, is_content, is_outgoing_mail};
 use crate::files::Snapshot;
+use crate::logins::unprotected_homes;
 use crate::packages::Manager;
 use crate::{Result, fallback, paths, search, tree};
 
@@ -35,7 +36,7 @@ pub struct Audited {
     pub settings: [u8; 32],
     /// The digest of each opened file that neither `<match>` nor a package accounts for.
     pub opened: BTreeMap<PathBuf, u64>,
-    /// With `follow="on"`: the content that the settings name, and the results of the search, unless they are replicated.
+    /// With `follow="on"`: the content that the settings name, the homes that it serves, and the results of the search, unless they are replicated.
     pub unprotected: Vec<Addition>,
     /// Where the newer settings are saved, while the application runs with earlier ones.
     pub reverted: Option<PathBuf>,
@@ -91,13 +92,31 @@ impl Audit {
                 is_data: true,
             },
         ));
+        let uses_homes = || {
+            coverage.replicated.iter().any(|it| it.starts_with("/home"))
+                || settings
+                    .mentions()
+                    .iter()
+                    .any(|it| it.0 == Path::new("/home"))
+        };
+        if has_data && coverage.matching.has_logins && uses_homes() {
+            unprotected.extend(unprotected_homes(root, coverage)?);
+        }
         if self.searches && has_data {
             let state = root.join("var/lib/sidekick/modules").join(&self.module);
             let installed_at = state
                 .metadata()
                 .and_then(|it| it.created())
                 .unwrap_or(UNIX_EPOCH);
-            unprotected.extend(search::written(coverage, &accounts, &mounts, installed_at));
+            let names = coverage
+                .matching
+                .accounts
+                .iter()
+                .filter(|it| !["root", "nobody"].contains(&it.as_str()));
+            let users = names
+                .filter_map(|it| Some(accounts.named(Kind::User, it)?.id))
+                .collect();
+            unprotected.extend(search::written(coverage, &users, &mounts, installed_at));
         }
         Ok(Audited {
             unprotected,

@@ -113,12 +113,12 @@ pub(crate) fn is_container(path: &Path) -> bool {
             .is_ok_and(|rest| SHARED_SETTINGS.split(' ').any(|it| rest == Path::new(it)))
 }
 
-/// Whether `path` is where people keep content: in `/srv`, `/var/www`, or a tree of their own such as `/data`.
+/// Whether `path` is where people keep content: in `/srv`, `/var/www`, `/var/mail`, or a tree of their own such as `/data`.
 pub(crate) fn is_content(path: &Path) -> bool {
     let is_of_programs = ["/opt", "/root", "/usr", "/var"]
         .iter()
         .any(|it| path.starts_with(it));
-    (path.starts_with("/var/www") || !is_of_programs)
+    (path.starts_with("/var/www") || path.starts_with("/var/mail") || !is_of_programs)
         && paths::is_data(path, &[])
         && !is_shared(path)
         && !is_of_server(path)

@@ -91,8 +91,8 @@ impl Discover {
             });
         }
         found.matching.accounts = subject.users.iter().map(|it| it.name.clone()).collect();
-        data::find(&subject, &hints, &mut found)?;
-        settings::add_housekeeping(&mut found)?;
+        data::find(root, &subject, &hints, &mut found)?;
+        settings::add_housekeeping(&subject, &mut found)?;
         settings::finish(&subject, &mut found);
         settings::add_links(&subject, &hints, &mut found);
         found.age_s = found
@@ -189,7 +189,17 @@ impl<'a> Subject<'a> {
         let why = match self.request.keeps_host_name {
             Some(is_kept) => is_kept.then(|| "--host-name is on".to_owned()),
             None => host_name::find_in(searched, &name)
-                .map(|it| format!("{} is named after this server", it.display())),
+                .map(|it| format!("{} is named after this server", it.display()))
+                .or_else(|| {
+                    let table = found
+                        .compared
+                        .keys()
+                        .find(|it| it.starts_with("/etc") && host_name::is_key_in(it, &name))?;
+                    Some(format!(
+                        "{} has entries for this server's name",
+                        table.display()
+                    ))
+                }),
         };
         let Some(why) = why else {
             return Ok(None);

@@ -43,6 +43,7 @@ const OBSTACLES: [&str; 13] = [
 const SCRIPT: &str = "/bin/hostname \"$1\" && /bin/mount -n --bind \"$0.hosts\" /etc/hosts && shift && exec \"$@\"\n";
 const SEARCH_DEPTH: usize = 3;
 const SEARCHED_MAX: usize = 2000;
+const TABLE_BYTES_MAX: u64 = 8 << 20;
 
 pub(crate) fn own() -> String {
     fs::read_to_string("/proc/sys/kernel/hostname")
@@ -86,6 +87,23 @@ pub(crate) fn find_in<'a>(tops: impl Iterator<Item = &'a PathBuf>, host: &str) -
         }
     }
     None
+}
+
+/// Whether a binary table has `host` as a field, as a database of logins has its realm. A text file that names it needs no host name.
+pub(crate) fn is_key_in(table: &Path, host: &str) -> bool {
+    let is_small = table
+        .metadata()
+        .is_ok_and(|it| it.is_file() && it.len() < TABLE_BYTES_MAX);
+    let bytes = is_small
+        .then(|| fs::read(table).ok())
+        .flatten()
+        .unwrap_or_default();
+    let is_host = |field: &[u8]| {
+        field
+            .strip_prefix(host.as_bytes())
+            .is_some_and(|it| it.is_empty() || it.starts_with(b"."))
+    };
+    bytes.split(|it| *it == 0).skip(1).any(is_host)
 }
 
 /// The words before a command that give it the host name. `module` and `name` must be valid, and then need no quoting.

@@ -1,6 +1,7 @@
 //! The Unix logins of people, for applications that authenticate them. They include password hashes, so nothing here is `Debug`.
 
 mod apply;
+mod homes;
 mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ use store::StateFile;
 use crate::error::{Context as _, Result};
 use crate::tree;
 pub use apply::ChangeLogins;
+pub(crate) use homes::unprotected_homes;
 pub use plan::{LoginPlan, Occasion};
 
 /// The numbers that useradd(8) gives to people.

@@ -1,14 +1,13 @@
-//! Where the watcher is blind, the owner of a file tells who has written it. That says nothing about the files of root.
+//! Before the watcher has started, and where it is blind, the owner of a file tells who has written it. That says nothing about root.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use mountinfo::Mount;
 
-use crate::accounts::{Accounts, Kind};
 use crate::coverage::{Addition, Coverage, LASTING, is_of_server, is_transient};
 use crate::{paths, tree};
 
@@ -16,20 +15,13 @@ use crate::{paths, tree};
 const ENTRIES_MAX: usize = 20_000;
 const DIRECTORY_ENTRIES_MAX: usize = 500;
 
-/// What would protect the files that the accounts of a module have written after `since`.
+/// What would protect the files that these `users` have written after `since`.
 pub(crate) fn written(
     coverage: &Coverage,
-    accounts: &Accounts,
+    users: &BTreeSet<u32>,
     mounts: &[Mount],
     since: SystemTime,
 ) -> BTreeSet<Addition> {
-    let names = coverage
-        .matching
-        .accounts
-        .iter()
-        .filter(|it| !["root", "nobody"].contains(&it.as_str()));
-    let users =
-        BTreeSet::from_iter(names.filter_map(|it| Some(accounts.named(Kind::User, it)?.id)));
     let is_written = |file: &Metadata| {
         let age = file
             .created()
@@ -62,13 +54,19 @@ pub(crate) fn written(
         if !is_searched(&directory) || foreign.contains(&directory) {
             continue;
         }
-        for entry in fs::read_dir(directory)
+        for entry in fs::read_dir(&directory)
             .into_iter()
             .flatten()
             .map_while(Result::ok)
             .take(DIRECTORY_ENTRIES_MAX)
         {
             count += 1;
+            // Those are the settings of a login.
+            if tree::parent(&directory) == Path::new("/home")
+                && entry.file_name().as_encoded_bytes().starts_with(b".")
+            {
+                continue;
+            }
             if entry.file_type().is_ok_and(|it| it.is_dir()) {
                 pending.push_back(entry.path());
             } else if entry

@@ -1,10 +1,12 @@
 //! Attributes further paths to an application: by the manifests of its packages, and by the files that it was seen to open.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use super::settings::{self, Hints};
-use super::{STATE_PARENTS, Subject};
+use super::{SHARED_USERS, STATE_PARENTS, Subject};
+use crate::accounts::Kind;
 use crate::application::Application;
 use crate::coverage::{is_container, is_of_server, is_outgoing_mail, is_transient};
 use crate::packages::Manager;
@@ -15,7 +17,7 @@ const OPENED_MAX: usize = 20;
 
 pub(super) fn add(subject: &Subject<'_>, hints: &mut Hints, found: &mut Application) -> Result<()> {
     let manager = Manager::detect();
-    let served = served_packages(manager, hints)?;
+    let served = served_packages(manager, subject, hints)?;
     let own = &hints.packages | &served;
     found.matching.packages.extend(served);
     let (related, mut paths) = (manager.siblings(&own)?, BTreeSet::new());
@@ -73,8 +75,12 @@ pub(super) fn add(subject: &Subject<'_>, hints: &mut Hints, found: &mut Applicat
             && !path.is_symlink()
             && !manifest.is_pristine(path)
     };
-    let [edited, opened] =
-        [&paths, &subject.request.opened].map(|it| Vec::from_iter(it.iter().filter(is_local)));
+    let secrets = secrets_of(subject);
+    let [edited, opened, secrets] = [&paths, &subject.request.opened, &secrets]
+        .map(|it| Vec::from_iter(it.iter().filter(is_local)));
+    for path in secrets {
+        settings::add(places, path, "private to a group of its account");
+    }
     for path in edited {
         settings::add(places, path, "an edited file of its package");
     }
@@ -84,12 +90,43 @@ pub(super) fn add(subject: &Subject<'_>, hints: &mut Hints, found: &mut Applicat
     Ok(())
 }
 
-/// The packages in `/usr/share` that the configuration names, as a web server names a web application.
-fn served_packages(manager: Manager, hints: &Hints) -> Result<BTreeSet<String>> {
+/// The files directly in `/etc` that it may read only because of a group.
+fn secrets_of(subject: &Subject<'_>) -> BTreeSet<PathBuf> {
+    let names = subject.own_users().flat_map(|it| &it.groups);
+    let groups = BTreeSet::from_iter(
+        names.filter_map(|it| Some(subject.accounts.named(Kind::Group, it)?.id)),
+    );
+    let is_secret = |path: &PathBuf| {
+        path.symlink_metadata().is_ok_and(|it| {
+            it.mode() & 0o044 == 0o040 && it.gid() != 0 && groups.contains(&it.gid())
+        })
+    };
+    tree::children(Path::new("/etc"))
+        .into_iter()
+        .filter(is_secret)
+        .collect()
+}
+
+/// The packages whose program or state the configuration names, as a web server names a web application.
+fn served_packages(
+    manager: Manager,
+    subject: &Subject<'_>,
+    hints: &Hints,
+) -> Result<BTreeSet<String>> {
+    let is_served_state = |path: &Path| {
+        let mut shared = subject
+            .users
+            .iter()
+            .filter(|it| SHARED_USERS.contains(&it.name.as_str()));
+        path.starts_with("/var/lib")
+            && path
+                .metadata()
+                .is_ok_and(|file| shared.any(|it| it.id == file.uid()))
+    };
     let mentioned = hints
         .mentioned
         .iter()
-        .filter(|it| it.starts_with("/usr/share") && it.is_dir());
+        .filter(|it| (it.starts_with("/usr/share") || is_served_state(it)) && it.is_dir());
     let tops = mentioned.map(|it| PathBuf::from_iter(it.iter().take(4)));
     let mut packages = BTreeSet::new();
     for (directory, mut owners) in manager.owners(&tops.collect())? {

@@ -1,5 +1,6 @@
 //! Finds the directories in which an application keeps its data.
 
+mod idle;
 mod likely;
 
 use std::collections::BTreeSet;
@@ -30,7 +31,12 @@ struct Search<'a> {
     synced: BTreeSet<PathBuf>,
 }
 
-pub(super) fn find(subject: &Subject<'_>, hints: &Hints, found: &mut Application) -> Result<()> {
+pub(super) fn find(
+    root: &Path,
+    subject: &Subject<'_>,
+    hints: &Hints,
+    found: &mut Application,
+) -> Result<()> {
     let request = subject.request;
     let mut search = Search::start(subject, found)?;
     if !request.has_no_data {
@@ -38,6 +44,8 @@ pub(super) fn find(subject: &Subject<'_>, hints: &Hints, found: &mut Application
         search.add_written()?;
         search.add_likely(hints);
         search.add_observed();
+        search.add_owned_files();
+        search.add_homes(root)?;
         search.measure_all()?;
     }
     let Search {

@@ -260,12 +260,16 @@ fn follow_references(subject: &Subject<'_>, hints: &mut Hints, places: &mut Plac
 }
 
 /// Adds the rules that rotate, create, clean or give access to the application's files. A package installs its own rules on the standby.
-pub(super) fn add_housekeeping(found: &mut Application) -> Result<()> {
+pub(super) fn add_housekeeping(subject: &Subject<'_>, found: &mut Application) -> Result<()> {
     let own = Vec::from_iter(found.replicated.keys().chain(found.local.keys()).cloned());
     let concerns = |path: &PathBuf| {
         let text = fs::read_to_string(path).unwrap_or_default();
         let lines = text.lines().filter(|it| !it.trim_start().starts_with('#'));
-        lines.flat_map(paths_in).any(|it| tree::is_below(&it, &own))
+        // The fourth field of tmpfiles.d(5) is the owner.
+        let mut owners = lines.clone().filter_map(|it| it.split_whitespace().nth(3));
+        path.starts_with("/etc/tmpfiles.d")
+            && owners.any(|owner| subject.own_users().any(|it| it.name == owner))
+            || lines.flat_map(paths_in).any(|it| tree::is_below(&it, &own))
     };
     let files = HOUSEKEEPING
         .iter()

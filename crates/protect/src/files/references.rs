@@ -52,14 +52,11 @@ impl Snapshot {
                     .any(|mark| it.trim_start().starts_with(mark))
             });
             for path in lines.flat_map(|it| paths_in(it.split('#').next().unwrap_or_default())) {
-                found.push((
-                    if tree::name(&path).contains('*') {
-                        tree::parent(&path).to_owned()
-                    } else {
-                        path
-                    },
-                    file.as_path(),
-                ));
+                // Without its wildcards and placeholders, as in `/var/mail/%u`.
+                let fixed = path
+                    .iter()
+                    .take_while(|it| !it.to_string_lossy().contains(['*', '%', '$', '{']));
+                found.push((fixed.collect(), file.as_path()));
             }
         }
         found

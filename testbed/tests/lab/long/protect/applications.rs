@@ -11,7 +11,7 @@ use super::Pair;
 const RECIPES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/guest/applications");
 const EVENTUALLY: &str = r#"eventually() { local end=$((SECONDS + 90)); until "$@"; do ((SECONDS < end)) || return 1; sleep 0.5; done; }"#;
 /// Runs each `module add` that the status advises, and succeeds once there is nothing to do.
-const FOLLOW_ADVICE: &str = r"skcli cluster check >/tmp/status || { sed -n 's/^ *next: \(skcli module add .*\)    #.*/\1 --yes/p' /tmp/status | tee -a /tmp/advice | sh; cat /tmp/status; false; }";
+const FOLLOW_ADVICE: &str = r"skcli cluster check >/tmp/status || { sed -n 's/^ *next: \(skcli module add .*\)    #.*/\1 --yes/p' /tmp/status | tee -a /tmp/advice | sh; cat /tmp/status; sleep 3; false; }";
 /// An addition restarts its application, whose settings follow a minute later.
 const ADVICE_DEADLINE: Duration = Duration::from_secs(240);
 
