@@ -8,6 +8,7 @@ use super::context::Context;
 use super::installed::Installed;
 use crate::agent::checks::remote::OtherServer;
 use crate::agent::checks::runner::CheckRunner;
+use crate::core::cluster::replacement::is_held;
 use crate::core::mirror::planner::MayLead;
 use crate::core::mirror::wait_rules::{Part, Situation, Successor, WaitRules, WaitingRole};
 
@@ -40,7 +41,7 @@ impl WaitState {
             part,
             rules: wait_rules(checks),
             successor: match installed.service().failover {
-                true => successor(cx, other, record),
+                true => successor(cx, installed, other, record),
                 false => Successor::Unable,
             },
         })
@@ -61,9 +62,18 @@ impl WaitState {
 }
 
 /// Whether the other server could take over at once.
-fn successor(cx: &Context, other: &OtherServer, record: Option<&MirrorRecord>) -> Successor {
+fn successor(
+    cx: &Context,
+    installed: &Installed,
+    other: &OtherServer,
+    record: Option<&MirrorRecord>,
+) -> Successor {
     let state = cx.member.state();
-    let peer = record.and_then(|record| record.peer_of(cx.me()));
+    let peer = record.and_then(|record| {
+        record
+            .peer_of(cx.me())
+            .filter(|it| !is_held(&state, record, &installed.configuration, *it))
+    });
     let peer = peer.and_then(|peer| state.members.get(&peer));
     if peer.is_none_or(|peer| peer.is_down) {
         return Successor::Unable;

@@ -64,7 +64,13 @@ pub(super) async fn keep_recorded(mut subject: Subject) {
         if unrecorded.outages.len() > UNRECORDED_MAX {
             unrecorded.outages.pop_front();
         }
-        unrecorded.has_served = matches!(last, Service::Up { .. });
+        // The first document would change the format of the cluster state.
+        let may_record = report
+            .configuration
+            .as_ref()
+            .is_some_and(|it| it.matching.follows)
+            || !subject.member.state().documents.is_empty();
+        unrecorded.has_served = may_record && matches!(last, Service::Up { .. });
         if Instant::now() >= retry_at
             && has_majority(&subject.member)
             && let Err(refusal) = unrecorded.flush(&subject.member, &subject.module).await
@@ -138,9 +144,7 @@ impl Unrecorded {
             self.outages.pop_front();
         }
         let state = member.state();
-        // The first document would change the format of the cluster state.
         if self.has_served
-            && !state.documents.is_empty()
             && state
                 .modules
                 .get(module)

@@ -128,7 +128,7 @@ fn regression_a_replacement_starts_nothing_before_it_is_matched() {
         );
         pair.until(
             "s1",
-            "(skcli module state notes || true) | grep 's2.*SECOND *Ready'",
+            "(skcli module state notes || true) | grep 's2.*SECOND..Ready'",
         );
         pair.run("s2", "umount /opt/theme; mv -T /opt/spare /opt/theme");
         pair.wait_reported("s1", "skcli module match notes --from s1");
