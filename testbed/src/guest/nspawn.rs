@@ -38,7 +38,8 @@ impl Nspawn {
         })
     }
 
-    /// Adds disks on which each member has run its script. They are created at their first use, and stay in the directory of the image.
+    /// Adds disks on which each member has run its script, one paragraph at a time.
+    /// They are created at their first use, and stay in the directory of the image.
     pub(super) fn prepared(
         mut self,
         topology: &Topology,
@@ -59,7 +60,9 @@ impl Nspawn {
             let (_lab, guests) =
                 Guests::boot(topology.clone(), Platform::Nspawn(self.clone()), None)?;
             guests.on_all(|guest| {
-                guest.run(scripts[guest.name()])?;
+                for paragraph in scripts[guest.name()].split("\n\n") {
+                    guest.run(paragraph)?;
+                }
                 guest.suffer(Fault::Shutdown)?;
                 guest.wait_off()?;
                 succeed(

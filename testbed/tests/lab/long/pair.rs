@@ -37,9 +37,12 @@ impl Pair {
         }
     }
 
-    /// Two servers without Sidekick. The accounts of `packages` have other numbers on s2.
+    /// Two servers without Sidekick. Each line of `packages` is one installation. Their accounts have other numbers on s2.
     pub(super) fn with_packages(image: Image, packages: &str) -> Pair {
-        let packages = format!("apt-get install --no-install-recommends {packages}");
+        let commands = packages
+            .split('\n')
+            .map(|it| format!("apt-get install --no-install-recommends {it}"));
+        let packages = Vec::from_iter(commands).join("\n\n");
         Pair::prepared(
             image,
             [&packages, &format!("{FURTHER_ACCOUNTS}; {packages}")],

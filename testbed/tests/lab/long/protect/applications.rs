@@ -57,7 +57,7 @@ impl Recipe {
 
 fn run_round(round: &str) {
     let recipes = Recipe::read_all(round);
-    let packages = Vec::from_iter(recipes.iter().map(Recipe::packages)).join(" ");
+    let packages = Vec::from_iter(recipes.iter().map(Recipe::packages)).join("\n");
     let pair = Pair::with_packages(Image::Applications, &packages);
     recipes.iter().for_each(|it| it.install(&pair));
     let each = |server, commands| {
@@ -101,7 +101,10 @@ fn run_round(round: &str) {
     for server in ["s1", "s2"] {
         pair.run(
             server,
-            &format!("apt-get install --reinstall {packages} >/dev/null"),
+            &format!(
+                "apt-get install --reinstall {} >/dev/null",
+                packages.replace('\n', " ")
+            ),
         );
     }
     pair.run("s2", "logrotate -f /etc/logrotate.conf");
