@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 use module::Matching;
 use serde::{Deserialize, Serialize};
@@ -13,6 +12,9 @@ use crate::files::Snapshot;
 use crate::logins::unprotected_homes;
 use crate::packages::Manager;
 use crate::{Result, fallback, paths, search, tree};
+
+/// The known databases keep their files open, and other files of their accounts are dumps.
+const UNSEARCHED_USERS: [&str; 4] = ["root", "nobody", "mysql", "postgres"];
 
 /// Reads the settings of a module, and those that its application has opened.
 #[derive(Clone, Serialize, Deserialize)]
@@ -102,17 +104,18 @@ impl Audit {
         if has_data && coverage.matching.has_logins && uses_homes() {
             unprotected.extend(unprotected_homes(root, coverage)?);
         }
-        if self.searches && has_data {
-            let state = root.join("var/lib/sidekick/modules").join(&self.module);
-            let installed_at = state
+        let state = root.join("var/lib/sidekick/modules").join(&self.module);
+        if self.searches
+            && has_data
+            && let Ok(installed_at) = state
                 .metadata()
-                .and_then(|it| it.created())
-                .unwrap_or(UNIX_EPOCH);
+                .and_then(|it| it.created().or(it.modified()))
+        {
             let names = coverage
                 .matching
                 .accounts
                 .iter()
-                .filter(|it| !["root", "nobody"].contains(&it.as_str()));
+                .filter(|it| !UNSEARCHED_USERS.contains(&it.as_str()));
             let users = names
                 .filter_map(|it| Some(accounts.named(Kind::User, it)?.id))
                 .collect();

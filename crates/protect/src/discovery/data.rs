@@ -39,13 +39,14 @@ pub(super) fn find(
 ) -> Result<()> {
     let request = subject.request;
     let mut search = Search::start(subject, found)?;
+    let mut homes = None;
     if !request.has_no_data {
         search.add_declared();
         search.add_written()?;
         search.add_likely(hints);
         search.add_observed();
         search.add_owned_files();
-        search.add_homes(root)?;
+        homes = search.note_homes(root)?;
         search.measure_all()?;
     }
     let Search {
@@ -54,7 +55,10 @@ pub(super) fn find(
     if found.replicated.is_empty() && !request.has_no_data {
         return Err(Error::new(
             "no data directory was found",
-            "repeat the command with --dir DIRECTORY, or with --no-data if the application keeps none",
+            format!(
+                "repeat the command with {}, or with --no-data if the application keeps none",
+                homes.as_deref().unwrap_or("--dir DIRECTORY")
+            ),
         ));
     }
     // `ALTER SYSTEM` stores its settings with the data.

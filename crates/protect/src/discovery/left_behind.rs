@@ -92,8 +92,16 @@ pub(crate) fn cron_jobs(
     // The standby has the same package, so its job runs wherever the data is writable.
     if !files.is_empty()
         && let Ok(manifest) = Manager::detect().settings()
+        && let Ok(owners) = Manager::detect().owners(&files.iter().cloned().collect())
     {
-        files.retain(|it| !manifest.is_pristine(it));
+        let is_required = |path: &PathBuf| {
+            owners
+                .get(path)
+                .into_iter()
+                .flatten()
+                .any(|it| matching.packages.contains(it))
+        };
+        files.retain(|it| !(manifest.is_pristine(it) && is_required(it)));
     }
     let files = Vec::from_iter(files.iter().map(|it| it.display().to_string()));
     (!files.is_empty()).then(|| format!(

@@ -52,11 +52,7 @@ impl Snapshot {
                     .any(|mark| it.trim_start().starts_with(mark))
             });
             for path in lines.flat_map(|it| paths_in(it.split('#').next().unwrap_or_default())) {
-                // Without its wildcards and placeholders, as in `/var/mail/%u`.
-                let fixed = path
-                    .iter()
-                    .take_while(|it| !it.to_string_lossy().contains(['*', '%', '$', '{']));
-                found.push((fixed.collect(), file.as_path()));
+                found.push((fixed_part(path), file.as_path()));
             }
         }
         found
@@ -86,6 +82,19 @@ impl Snapshot {
         let packaged = Manager::detect().owners(&found.keys().cloned().collect())?;
         found.retain(|path, _| !packaged.contains_key(path));
         Ok(found)
+    }
+}
+
+/// `/var/mail` for `/var/mail/%u`. In `/etc`, the parent of a placeholder may hold the keys of other programs.
+fn fixed_part(path: PathBuf) -> PathBuf {
+    if !path.starts_with("/etc") {
+        path.iter()
+            .take_while(|it| !it.to_string_lossy().contains(['*', '%', '$', '{']))
+            .collect()
+    } else if tree::name(&path).contains('*') {
+        tree::parent(&path).to_owned()
+    } else {
+        path
     }
 }
 

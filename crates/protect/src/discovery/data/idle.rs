@@ -1,5 +1,6 @@
 //! The data that an application has not touched since it is watched, by its owners.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
@@ -12,7 +13,7 @@ use crate::logins::{Privileges, unprotected_homes};
 use crate::{Result, databases, processes, search};
 
 /// Leaves room for later additions among the directories of a module.
-const HOMES_MAX: usize = 8;
+const HOMES_MAX: usize = 4;
 
 impl Search<'_> {
     fn decided(&self) -> Coverage {
@@ -52,25 +53,28 @@ impl Search<'_> {
             .filter(is_exclusive)
             .map(|it| it.id)
             .collect();
-        for addition in search::written(&self.decided(), &users, &self.mounts, UNIX_EPOCH) {
+        let mut found = search::written(&self.decided(), &users, &self.mounts, UNIX_EPOCH);
+        // The directory of somebody else may hold a backup of its files.
+        found.retain(|it| {
+            it.is_data && it.path.metadata().is_ok_and(|it| users.contains(&it.uid()))
+        });
+        for addition in found {
             self.consider(&addition.path, "its account owns files there");
         }
     }
 
-    /// An application with logins and no other data serves the homes.
-    pub(super) fn add_homes(&mut self, root: &Path) -> Result<()> {
+    /// Only the operator may decide to replace a home on the standby. Returns the options for that.
+    pub(super) fn note_homes(&mut self, root: &Path) -> Result<Option<String>> {
         if !self.found.matching.has_logins {
-            return Ok(());
+            return Ok(None);
         }
         let homes = unprotected_homes(root, &self.decided())?;
-        if self.found.replicated.is_empty() && homes.len() <= HOMES_MAX {
-            homes
-                .into_iter()
-                .for_each(|it| self.insert(it.path, "files of its users"));
-        } else if let Some(first) = homes.first() {
-            self.found.risks.push(format!(
-                "the files of its users, as in {}, are not replicated; if it serves them, add --dir /home, which replaces all homes on the standby", first.path.display()));
-        }
-        Ok(())
+        let options = match homes.len() {
+            0 => return Ok(None),
+            1..=HOMES_MAX => Vec::from_iter(homes.iter().map(|it| it.option())).join(" "),
+            _ => "--dir /home".to_owned(),
+        };
+        self.found.risks.push(format!("the files of its users are not replicated; if it serves them, add {options}, which replaces that on the standby"));
+        Ok(Some(options))
     }
 }

@@ -55,6 +55,10 @@ impl Search<'_> {
             self.found
                 .risks
                 .push("the standby cannot send mail through localhost any more".to_owned());
+        } else if self.found.replicated.contains_key(Path::new("/var/mail")) {
+            self.found
+                .risks
+                .push("the standby cannot deliver mail to /var/mail any more".to_owned());
         }
     }
 
