@@ -53,11 +53,23 @@ pub(super) fn find(
         excluded, synced, ..
     } = search;
     if found.replicated.is_empty() && !request.has_no_data {
+        let logs = found
+            .local
+            .keys()
+            .find(|it| it.starts_with("/var/log") && it.is_dir());
+        let logs = logs.map(|it| {
+            format!(
+                "{} if it keeps records there, with another directory",
+                shell_words(&["--dir", &it.display().to_string()])
+            )
+        });
+        let options = homes
+            .or(logs)
+            .unwrap_or_else(|| "--dir DIRECTORY".to_owned());
         return Err(Error::new(
             "no data directory was found",
             format!(
-                "repeat the command with {}, or with --no-data if the application keeps none",
-                homes.as_deref().unwrap_or("--dir DIRECTORY")
+                "repeat the command with {options}, or with --no-data if the application keeps none"
             ),
         ));
     }

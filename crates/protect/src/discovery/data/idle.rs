@@ -8,9 +8,9 @@ use module::Matching;
 
 use super::Search;
 use crate::accounts::Account;
-use crate::coverage::Coverage;
+use crate::coverage::{Coverage, is_container};
 use crate::logins::{Privileges, unprotected_homes};
-use crate::{Result, databases, processes, search};
+use crate::{Result, databases, processes, search, tree};
 
 /// Leaves room for later additions among the directories of a module.
 const HOMES_MAX: usize = 4;
@@ -53,13 +53,36 @@ impl Search<'_> {
             .filter(is_exclusive)
             .map(|it| it.id)
             .collect();
-        let mut found = search::written(&self.decided(), &users, &self.mounts, UNIX_EPOCH);
+        let found = search::written(&self.decided(), &users, &self.mounts, UNIX_EPOCH)
+            .into_iter()
+            .map(|it| it.path);
         // The directory of somebody else may hold a backup of its files.
-        found.retain(|it| {
-            it.is_data && it.path.metadata().is_ok_and(|it| users.contains(&it.uid()))
-        });
-        for addition in found {
-            self.consider(&addition.path, "its account owns files there");
+        let is_owned = |path: &&Path| {
+            path.metadata()
+                .is_ok_and(|it| it.is_dir() && users.contains(&it.uid()))
+        };
+        for path in Vec::from_iter(found.chain(self.found.replicated.keys().cloned())) {
+            match path
+                .ancestors()
+                .take_while(|it| !is_container(it))
+                .filter(is_owned)
+                .last()
+            {
+                // The operator has chosen a part of it.
+                Some(top)
+                    if subject
+                        .request
+                        .directories
+                        .iter()
+                        .any(|it| it.starts_with(top)) => {}
+                Some(home) if tree::parent(home) == Path::new("/home") => {
+                    self.insert(home.to_owned(), "the home of its account")
+                }
+                Some(top) if top == path || path.is_file() => {
+                    self.consider(top, "its account owns files there")
+                }
+                _ => {}
+            }
         }
     }
 

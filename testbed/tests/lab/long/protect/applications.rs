@@ -97,15 +97,18 @@ fn run_round(round: &str) {
 
     pair.power_on("s1");
     follow_advice("s2");
-    each("s2", "skcli module drill $MODULE");
-    for server in ["s1", "s2"] {
+    let names = Vec::from_iter(recipes.iter().map(|it| it.name.as_str()));
+    for batch in names.chunks(5) {
         pair.run(
-            server,
+            "s2",
             &format!(
-                "apt-get install --reinstall {} >/dev/null",
-                packages.replace('\n', " ")
+                "echo {} | xargs -n 1 -P 0 skcli module drill",
+                batch.join(" ")
             ),
         );
+    }
+    for recipe in &recipes {
+        pair.on_both(&recipe.script("apt-get install --reinstall $packages"));
     }
     pair.run("s2", "logrotate -f /etc/logrotate.conf");
     verify("s2");
