@@ -26,10 +26,14 @@ pub struct Group(OwnedFd);
 pub struct Event<'a>(&'a [u8]);
 
 impl Group {
-    /// Its events identify a directory. The kernel merges more of them without names.
-    pub fn new(with_names: bool) -> io::Result<Group> {
-        let names = if with_names { libc::FAN_REPORT_NAME } else { 0 };
-        let flags = libc::FAN_CLOEXEC | libc::FAN_NONBLOCK | libc::FAN_REPORT_DIR_FID | names;
+    /// Its events identify a directory. The kernel merges more of them without the names and handles of the files.
+    pub fn new(with_files: bool) -> io::Result<Group> {
+        let files = if with_files {
+            libc::FAN_REPORT_NAME | libc::FAN_REPORT_FID
+        } else {
+            0
+        };
+        let flags = libc::FAN_CLOEXEC | libc::FAN_NONBLOCK | libc::FAN_REPORT_DIR_FID | files;
         // SAFETY: takes two integers.
         match unsafe { libc::fanotify_init(flags, libc::O_RDONLY as _) } {
             ..0 => Err(io::Error::last_os_error()),
@@ -126,6 +130,16 @@ impl<'a> Event<'a> {
     /// `None` for the event that reports an overflow.
     pub fn directory(self) -> Option<FileHandle> {
         FileHandle::parse(self.0.get(HANDLE_OFFSET..)?)
+    }
+
+    /// The file that was opened or closed, from the record after that of its directory.
+    pub fn file(self) -> Option<FileHandle> {
+        let length_at = size_of::<libc::fanotify_event_metadata>()
+            + std::mem::offset_of!(libc::fanotify_event_info_header, len);
+        FileHandle::parse(
+            self.0
+                .get(HANDLE_OFFSET + usize::from(u16::from_ne_bytes(self.field(length_at)))..)?,
+        )
     }
 
     /// The name of the file in that directory.

@@ -17,12 +17,12 @@ use protect::paths::{is_local_disk, is_on_local_disk};
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
 use crate::State;
-use crate::table::{Access, Pending};
+use crate::table::Pending;
 
-/// `FAN_MODIFY` would cost an event for each write. The daemon finds the files that stay open in `/proc`.
-const WRITES: u64 = libc::FAN_CLOSE_WRITE | libc::FAN_CREATE | libc::FAN_MOVED_TO;
+/// `FAN_MODIFY` would cost an event for each write, and `FAN_CREATE` a second one for each file. The daemon finds the files that stay open in `/proc`.
+const WRITES: u64 = libc::FAN_CLOSE_WRITE | libc::FAN_MOVED_TO;
 pub(crate) const SETTING_CHANGES: u64 =
-    WRITES | libc::FAN_DELETE | libc::FAN_MOVED_FROM | libc::FAN_ATTRIB;
+    WRITES | libc::FAN_CREATE | libc::FAN_DELETE | libc::FAN_MOVED_FROM | libc::FAN_ATTRIB;
 /// Repeated accesses within this time cost one lookup.
 const BATCH: Duration = Duration::from_secs(1);
 
@@ -132,15 +132,19 @@ impl Disks {
         }
         let now = Instant::now();
         for (access, names) in pending {
-            let Some(directory) = self.path_of(&access) else {
+            let Some(directory) = self.path_of(access.file_system, &access.directory) else {
                 continue;
             };
+            let paths = names.iter().filter_map(|(name, file)| {
+                let path = directory.join(name);
+                // A mail server links a finished message into its folder, and removes the first name.
+                match access.is_write && regular_file(&path, &self.mounts).is_none() {
+                    true => self.path_of(access.file_system, file.as_ref()?),
+                    false => Some(path),
+                }
+            });
             // JSON and module files need UTF-8.
-            for path in names
-                .iter()
-                .map(|it| directory.join(it))
-                .filter(|it| it.to_str().is_some())
-            {
+            for path in paths.filter(|it| it.to_str().is_some()) {
                 if !access.is_write {
                     state.table.lock().add_opened(&access.owner, path, now);
                 } else if !is_transient(&path)
@@ -155,21 +159,19 @@ impl Disks {
         }
     }
 
-    /// `None` for a directory that was removed, or that no mount of this namespace shows.
-    fn path_of(&self, access: &Access) -> Option<PathBuf> {
+    /// `None` for an object that was removed, or that no mount of this namespace shows.
+    fn path_of(&self, file_system: u64, handle: &FileHandle) -> Option<PathBuf> {
         let mut mounts = self.mounts.iter().filter(
-            |it| matches!(self.marked.get(&it.id), Some(Ok(ids)) if ids.contains(&access.file_system)),
+            |it| matches!(self.marked.get(&it.id), Some(Ok(ids)) if ids.contains(&file_system)),
         );
         mounts.find_map(|mount| {
-            let directory = access
-                .directory
+            let object = handle
                 .open(open(&mount.point, OFlags::DIRECTORY).ok()?, OFlags::PATH)
                 .ok()?;
-            let path = fs::read_link(format!("/proc/self/fd/{}", directory.as_raw_fd()))
+            let path = fs::read_link(format!("/proc/self/fd/{}", object.as_raw_fd()))
                 .ok()
                 .filter(|it| is_on_local_disk(it, &self.mounts))?;
-            (FileHandle::of(open(&path, OFlags::PATH).ok()?).ok()? == access.directory)
-                .then_some(path)
+            (FileHandle::of(open(&path, OFlags::PATH).ok()?).ok()? == *handle).then_some(path)
         })
     }
 }

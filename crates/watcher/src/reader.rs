@@ -108,7 +108,7 @@ fn record(
                 file_system: event.file_system(),
                 directory,
             };
-            state.table.lock().enqueue(access, name, now);
+            state.table.lock().enqueue(access, name, event.file(), now);
         }
     }
 }

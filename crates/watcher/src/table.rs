@@ -28,7 +28,7 @@ pub(crate) struct Access {
     pub(crate) directory: FileHandle,
 }
 
-pub(crate) type Pending = HashMap<Access, VecDeque<OsString>>;
+pub(crate) type Pending = HashMap<Access, VecDeque<(OsString, Option<FileHandle>)>>;
 
 pub(crate) struct Table {
     pending: Pending,
@@ -70,20 +70,26 @@ impl Table {
         self.pending.len() > PENDING_MAX / 4
     }
 
-    pub(crate) fn enqueue(&mut self, access: Access, name: &OsStr, now: Instant) {
+    pub(crate) fn enqueue(
+        &mut self,
+        access: Access,
+        name: &OsStr,
+        file: Option<FileHandle>,
+        now: Instant,
+    ) {
         if self.pending.len() >= PENDING_MAX && !self.pending.contains_key(&access) {
             self.complete_since = now;
             return;
         }
         let limit = if access.is_write { 8 } else { OPENED_MAX };
         let names = self.pending.entry(access).or_default();
-        if names.iter().all(|it| it != name) {
+        if names.iter().all(|it| it.0 != name) {
             if names.len() >= limit || self.pending_names >= PENDING_NAMES_MAX {
                 names.pop_front();
             } else {
                 self.pending_names += 1;
             }
-            names.push_back(name.to_owned());
+            names.push_back((name.to_owned(), file));
         }
     }
 

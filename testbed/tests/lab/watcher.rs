@@ -19,9 +19,9 @@ fn data_evidence(site: &Site, state: &str) {
 #[ignore = "needs a lab"]
 fn regression_a_file_that_is_open_for_a_moment_is_reported_and_added() {
     let site = site();
-    // A short-lived child in its own mount namespace, with a log and a temporary file; and a writer outside the module.
+    // A short-lived child in its own mount namespace, a link, a log and a temporary file; and a writer outside the module.
     site.shell("s1", "mkdir -p /srv/{scans/2027,work,spare,other}; echo 1 >page; cp page /srv/other
-        echo 'unshare --mount cp page /srv/scans/2027; cp page /srv/spare; cp page /srv/work/a.log; cp page /srv/work; sleep 1; rm /srv/work/page' >settings
+        echo 'unshare --mount cp page /srv/scans/2027; cp page /srv/work/new; ln /srv/work/new /srv/spare; rm /srv/work/new; cp page /srv/work/a.log; cp page /srv/work; sleep 1; rm /srv/work/page' >settings
         skcli module restart web --wait 30; rm settings");
     site.shell("s1", "! skcli cluster check >status && grep 'skcli module add web --dir /srv/scans --dir /srv/spare  ' status");
 

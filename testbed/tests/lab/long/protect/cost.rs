@@ -1,23 +1,22 @@
 //! What the plan and the watcher cost. `--no-capture` prints the figures.
 
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use testbed::guest::Image;
 
 use super::Pair;
 
-/// The speed of a shared machine drifts by more than the limit, so the result is the median of many short pairs.
-const PAIRS: usize = 21;
-const COST_MAX: f64 = 1.03;
-/// Each prints its time.
-const LOADS: [(&str, &str); 2] = [
+const SHARE_MAX: f64 = 3.0;
+/// The programs of each load, and its command.
+const LOADS: [(&[&str], &str); 2] = [
     (
-        "pgbench",
-        "sudo -u postgres pgbench -n -c 4 -T 1 | sed -n 's/^latency average = \\(.*\\) ms/\\1/p'",
+        &["pgbench", "postgres"],
+        "sudo -u postgres pgbench -n -c 4 -T 15",
     ),
     (
-        "tar -x",
-        "cd $(mktemp -d -p /srv); sync -f .; TIMEFORMAT=%R; time tar -xf /var/tmp/share.tar",
+        &["tar"],
+        "for _ in {1..15}; do tar -C $(mktemp -d -p /srv) -xf /var/tmp/share.tar; done",
     ),
 ];
 const START_WATCHER: &str = r#"coproc sknode --watch; echo '{"owners": [], "written": []}' >&${COPROC[1]}; head -n 1 <&${COPROC[0]} >/tmp/reply; grep -q '"unwatched":null' /tmp/reply"#;
@@ -43,21 +42,49 @@ fn release_optimized_protection_plans_beside_a_million_files() {
     assert!(time < Duration::from_secs(30) && private.parse::<u64>().unwrap() <= 16 << 10);
 }
 
+/// The speed of a shared machine varies by far more than the limit, so this counts the samples of a profile instead of comparing times.
 #[test]
 #[ignore = "needs a lab"]
 fn release_optimized_protection_watches_cheaply() {
+    needs::programs(&["perf"]);
     let pair = Pair::with_packages(Image::Debian13, "postgresql");
     pair.run("s1", "dpkg -i /vagrant/sidekick.deb; systemctl stop sidekick; sudo -u postgres pgbench -qi -s 10; tar -cf /var/tmp/share.tar usr/share");
-    let costs = LOADS.map(|(name, load)| {
-        let time = |start: &str| pair.attempt("s1", &format!("{start}\n{load}")).unwrap().parse::<f64>().unwrap();
-        let mut ratios = Vec::from_iter((0..PAIRS).map(|number| match number % 2 {
-            0 => time(START_WATCHER) / time(""),
-            _ => time("").recip() * time(START_WATCHER),
-        }));
-        ratios.sort_by(f64::total_cmp);
-        let [low, median, high] = [1, 2, 3].map(|it| ratios[it * PAIRS / 4]);
-        println!("{name} takes {median:.3} times as long with the watcher; the quartiles are {low:.3} and {high:.3}");
-        median
-    });
-    assert!(costs.iter().all(|it| *it < COST_MAX));
+    let profile = pair.lab.site().directory().join("profile");
+    for (programs, load) in LOADS {
+        // It ends with the input of `cat`.
+        let mut recorder = Command::new("perf")
+            .args(["record", "-qag", "-o"])
+            .arg(&profile)
+            .arg("cat")
+            .stdin(Stdio::piped())
+            .spawn()
+            .unwrap();
+        pair.run("s1", &format!("{START_WATCHER}; {load}"));
+        assert!(recorder.wait().unwrap().success());
+        let stacks = Command::new("perf")
+            .args(["script", "-F", "comm,ip,sym", "-i"])
+            .arg(&profile)
+            .output()
+            .unwrap()
+            .stdout;
+        let stacks = String::from_utf8_lossy(&stacks);
+        let count = |programs: &[&str], symbol| {
+            stacks
+                .split("\n\n")
+                .filter(|it| {
+                    it.split_whitespace()
+                        .next()
+                        .is_some_and(|it| programs.contains(&it))
+                        && it.contains(symbol)
+                })
+                .count() as f64
+        };
+        let [delay, watcher] = [count(programs, "fsnotify"), count(&["sknode"], "")]
+            .map(|it| 100.0 * it / count(programs, ""));
+        println!(
+            "{} spends {delay:.1} % of its processor time on notifications, and the watcher takes {watcher:.1} % beside it",
+            programs[0]
+        );
+        assert!(delay > 0.0 && delay < SHARE_MAX);
+    }
 }
