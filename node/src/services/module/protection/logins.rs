@@ -85,5 +85,5 @@ fn conflicts(plan: &LoginPlan) -> Vec<String> {
 }
 
 pub(super) fn risk(plan: &LoginPlan, target: &str) -> Option<String> {
-    (!plan.conflicts.is_empty()).then(|| format!("these logins stay different on {target}: {}; remove an account there with userdel to let it follow", joined(conflicts(plan))))
+    (!plan.conflicts.is_empty()).then(|| format!("these logins stay different on {target}: {}; for a changed one, choose a side with `skcli module match MODULE --from SERVER`; an own account follows after userdel there", joined(conflicts(plan))))
 }
