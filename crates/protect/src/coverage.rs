@@ -239,6 +239,14 @@ impl Coverage {
         (!is_copied || is_strict && addition.is_data).then_some(addition)
     }
 
+    /// Whether a failover may lose a written `file` only because of its name. The application still needs its directory.
+    pub fn is_scratch(&self, file: &Path) -> bool {
+        self.matching.follows
+            && self.is_open(file)
+            && !is_outgoing_mail(file)
+            && self.of_write(file).is_none()
+    }
+
     /// The largest directory around `directory` that holds nothing else of the module or of other programs.
     pub fn addition(&self, directory: &Path) -> Option<Addition> {
         if is_container(directory)

@@ -98,7 +98,11 @@ impl Inspect {
         let mut accounts = Accounts::read(names.cloned())?;
         accounts.mark_used(root, &processes::all(), &self.units);
         let mut snapshot = Snapshot::read_with_references(&self.matching, &accounts)?;
-        snapshot.add_log_directories(&self.matching, &accounts)?;
+        snapshot.add_log_directories(
+            &self.matching,
+            &Vec::from_iter(self.directories.iter().cloned()),
+            &accounts,
+        )?;
         self.directories
             .iter()
             .try_for_each(|it| snapshot.add_directory(it, &accounts))?;

@@ -41,6 +41,9 @@ pub struct Activity {
     pub written: BTreeSet<PathBuf>,
     /// Those that it has written for the first time within [`LASTING`].
     pub fresh: BTreeSet<PathBuf>,
+    /// The daemon moves the directories of temporary files here from `written`.
+    #[serde(skip)]
+    pub scratch: BTreeSet<PathBuf>,
     /// The files in `/etc` that it has opened.
     pub opened: BTreeSet<PathBuf>,
     /// Counts the changes in `/etc` by any process.

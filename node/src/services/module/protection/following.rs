@@ -1,5 +1,7 @@
 //! `follow="on"`: copies the settings of a healthy primary, wherever `skcli module match` would need no decision.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -89,15 +91,36 @@ impl Follower<'_> {
         Ok(digest)
     }
 
+    /// Creates those of these `directories` that the standby lacks, without their files.
+    pub(in crate::services) async fn create(
+        &self,
+        directories: &BTreeSet<PathBuf>,
+    ) -> Result<(), Refusal> {
+        let _turn = turn().await?;
+        let wanted = Inspect {
+            directories: directories.iter().cloned().collect(),
+            ..Inspect::default()
+        };
+        let adjustment = Adjustment::plan(
+            self.member,
+            WHAT,
+            [self.member.id(), self.standby],
+            wanted,
+            Numbers::OfOwners,
+        )
+        .await?;
+        adjustment
+            .apply(self.member, WHAT, self.module.as_str(), Vec::new())
+            .await
+    }
+
     /// Copies the settings if they still have this `digest`. `agreed` is the last digest that both servers had.
     pub(in crate::services) async fn copy(
         &self,
         digest: [u8; 32],
         agreed: Option<[u8; 32]>,
     ) -> Result<(), Refusal> {
-        let _turn = tokio::time::timeout(TURN_WAIT_MAX, TURN.lock())
-            .await
-            .map_err(|_| Refusal::not_now(WHAT, "a command is changing the servers"))?;
+        let _turn = turn().await?;
         let (member, module) = (self.member, self.module.as_str());
         let adjustment = Adjustment::plan(
             member,
@@ -151,4 +174,10 @@ impl Follower<'_> {
         )
         .await
     }
+}
+
+async fn turn() -> Result<tokio::sync::MutexGuard<'static, ()>, Refusal> {
+    tokio::time::timeout(TURN_WAIT_MAX, TURN.lock())
+        .await
+        .map_err(|_| Refusal::not_now(WHAT, "a command is changing the servers"))
 }

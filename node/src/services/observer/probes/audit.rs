@@ -73,6 +73,8 @@ struct Memory {
     needs_standby: bool,
     /// The settings were due to be copied, and were not.
     was_refused: bool,
+    /// The directories of temporary files that this standby has.
+    scratch: Option<(ServerId, BTreeSet<PathBuf>)>,
 }
 
 pub(super) struct Input<'a> {
@@ -149,6 +151,7 @@ impl Auditor {
                     key: ServerSecret::of(&input.subject.member.security)?.digest_key(),
                 },
                 standby: input.run.standby,
+                scratch: activity.scratch,
                 host_name: input.host_name,
                 proven: self.proven().filter(|it| it.1 <= now).map(|it| it.0),
                 memory: self.memory.clone(),
@@ -186,6 +189,7 @@ struct Round {
     subject: Subject,
     request: Audit,
     standby: Option<ServerId>,
+    scratch: BTreeSet<PathBuf>,
     host_name: Option<String>,
     /// The digest of the settings that may be copied.
     proven: Option<[u8; 32]>,
@@ -314,6 +318,11 @@ impl Round {
             self.memory.agreed = Some(ours.settings);
         } else if stored != Some(ours.settings) {
             self.memory.fallback = Some((standby, follower.store_fallback(stored).await?));
+        }
+        let scratch = Some((standby, self.scratch.clone()));
+        if !self.scratch.is_empty() && self.memory.scratch != scratch {
+            follower.create(&self.scratch).await?;
+            self.memory.scratch = scratch;
         }
         Ok(())
     }

@@ -46,6 +46,10 @@ pub(super) async fn watch(
         })
         .await?;
     }
+    let scratch = activity.written.iter().filter(|it| coverage.is_scratch(it));
+    activity.scratch = scratch
+        .filter_map(|it| Some(it.parent()?.to_owned()))
+        .collect();
     activity.opened.retain(|it| coverage.is_open(it));
     activity
         .written

@@ -213,3 +213,17 @@ fn earlier_settings_stay_only_if_they_fix_the_start() {
     pair.until("s2", "systemctl is-active notes");
     pair.run("s1", "grep valid /etc/notes/settings");
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_the_standby_gets_the_directories_of_logs_and_temporary_files() {
+    let pair = Pair::boot(Image::Debian13, "", SETUP);
+    pair.run("s1", PROTECT);
+    // The settings name only the log.
+    pair.run("s1", "install -d -o notes /srv/site/logs /srv/work/tmp/sessions
+        echo 'date >/srv/site/logs/start.log; cd /; date >srv/work/tmp/sessions/1' >>/etc/notes/settings; systemctl restart notes");
+    pair.until("s2", "ls /srv/site/logs /srv/work/tmp/sessions");
+    pair.wait_healthy();
+    pair.cut("s1");
+    pair.until("s2", &format!("{SERVES}; ls /srv/work/tmp/sessions/1"));
+}
