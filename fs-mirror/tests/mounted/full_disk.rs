@@ -52,7 +52,7 @@ fn a_full_disk_is_full_for_whom_it_would_be_without_a_mirror() {
         # Root does not get the room for this server's own records: a twentieth.
         is_full $fill of=more; [ "$(free)" -ge 700 ]; $fill of=../state/log count=16
         # What is there can be changed, and removing helps.
-        printf x | dd of=theirs conv=notrunc status=none; is_full sh -c 'cat roots > again'
+        printf x | dd of=theirs conv=notrunc,nocreat status=none; is_full sh -c 'cat roots > again'
         rm theirs; until [ "$(free)" -ge 5000 ]; do sleep 0.01; done
         as sh -c 'echo room > mine'; [ "$(cat mine)" = room ]
         "#);

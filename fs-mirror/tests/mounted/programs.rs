@@ -104,11 +104,11 @@ fn permissions_of_another_user() {
         [ "$(cd tmp; stat -c %u:%g:%a mine dir link pipe | xargs)" = '1000:1000:644 1000:1000:755 1000:1000:777 1000:1000:644' ]
         mkdir -m 2777 tmp/shared; chgrp 77 tmp/shared; chmod 2777 tmp/shared; as sh -c 'echo > tmp/shared/f; mkdir tmp/shared/d'
         [ "$(cd tmp/shared; stat -c %u:%g:%a f d | xargs)" = '1000:77:644 1000:77:2755' ]
-        cp /bin/true tmp/su; chmod 6777 tmp/su; as sh -c 'printf x | dd of=tmp/su conv=notrunc bs=1 seek=20000 status=none'
+        cp /bin/true tmp/su; chmod 6777 tmp/su; as sh -c 'printf x | dd of=tmp/su conv=notrunc,nocreat bs=1 seek=20000 status=none'
         [ "$(stat -c %a tmp/su)" = 777 ]
         chmod 6777 tmp/su; as truncate -s 100 tmp/su; [ "$(stat -c %a tmp/su)" = 777 ]
         chmod 6777 tmp/su; chown 5 tmp/su; [ "$(stat -c %a tmp/su)" = 777 ]
-        chmod 6777 tmp/su; printf x | dd of=tmp/su conv=notrunc bs=1 status=none; [ "$(stat -c %a tmp/su)" = 6777 ]
+        chmod 6777 tmp/su; printf x | dd of=tmp/su conv=notrunc,nocreat bs=1 status=none; [ "$(stat -c %a tmp/su)" = 6777 ]
         "#,
     );
 }
