@@ -190,6 +190,14 @@ impl Snapshot {
         Ok(())
     }
 
+    /// Whether it has every directory of `other`.
+    pub fn has_directories_of(&self, other: &Snapshot) -> bool {
+        other
+            .directories
+            .keys()
+            .all(|it| self.directories.contains_key(it))
+    }
+
     /// Identifies all its files. The same `key` gives the same digest on both servers.
     pub fn digest(&self, key: &[u8; 32]) -> [u8; 32] {
         let mut digest = blake3::Hasher::new_keyed(key);

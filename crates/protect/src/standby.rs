@@ -12,7 +12,7 @@ use crate::application::Application;
 use crate::error::{Context as _, Error, Result};
 use crate::files::Update;
 use crate::guard::Guard;
-use crate::program::{command, query};
+use crate::program::{command, run};
 use crate::systemd::{Systemd, Unit, is_among};
 use crate::{databases, processes, tree};
 
@@ -224,6 +224,14 @@ impl Adjust {
         {
             Systemd::of(root).reload_if_active("apparmor.service")?;
         }
+        let (guard, systemd) = (Guard::new(root, &self.module), Systemd::of(root));
+        if !guard.missing().is_empty() {
+            guard.write_drop_ins(&guard.units())?;
+        }
+        if !self.enabled.is_empty() {
+            systemd.enable(&self.enabled)?;
+        }
+        systemd.reload()?;
         // Otherwise their directories in /run would be missing until the next boot. The other lines could reach a replicated directory.
         for rules in self
             .update
@@ -232,16 +240,9 @@ impl Adjust {
             .keys()
             .filter(|it| it.starts_with("/etc/tmpfiles.d"))
         {
-            query(command("systemd-tmpfiles", &["--create", "--prefix=/run"]).arg(rules))?;
+            run(command("systemd-tmpfiles", &["--create", "--prefix=/run"]).arg(rules))?;
         }
-        let (guard, systemd) = (Guard::new(root, &self.module), Systemd::of(root));
-        if !guard.missing().is_empty() {
-            guard.write_drop_ins(&guard.units())?;
-        }
-        if !self.enabled.is_empty() {
-            systemd.enable(&self.enabled)?;
-        }
-        systemd.reload()
+        Ok(())
     }
 }
 

@@ -150,6 +150,14 @@ impl Adjustment {
         self.update.paths().next().is_some()
     }
 
+    pub(super) fn has_new_directories(&self) -> bool {
+        !self
+            .target
+            .has
+            .snapshot
+            .has_directories_of(&self.source.has.snapshot)
+    }
+
     /// What happens on the target.
     pub(super) fn steps(&self) -> Vec<String> {
         let (source, target) = (&self.source.name, &self.target.name);

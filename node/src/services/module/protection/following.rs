@@ -96,20 +96,26 @@ impl Follower<'_> {
         &self,
         directories: &BTreeSet<PathBuf>,
     ) -> Result<(), Refusal> {
-        let _turn = turn().await?;
-        let wanted = Inspect {
-            directories: directories.iter().cloned().collect(),
-            ..Inspect::default()
+        let plan = || {
+            let wanted = Inspect {
+                directories: directories.iter().cloned().collect(),
+                ..Inspect::default()
+            };
+            Adjustment::plan(
+                self.member,
+                WHAT,
+                [self.member.id(), self.standby],
+                wanted,
+                Numbers::OfOwners,
+            )
         };
-        let adjustment = Adjustment::plan(
-            self.member,
-            WHAT,
-            [self.member.id(), self.standby],
-            wanted,
-            Numbers::OfOwners,
-        )
-        .await?;
-        adjustment
+        // Usually nothing is missing, and then there is no need to wait for a command that changes the servers.
+        if !plan().await?.has_new_directories() {
+            return Ok(());
+        }
+        let _turn = turn().await?;
+        plan()
+            .await?
             .apply(self.member, WHAT, self.module.as_str(), Vec::new())
             .await
     }

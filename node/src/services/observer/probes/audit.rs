@@ -272,6 +272,12 @@ impl Round {
             if ours.settings == theirs.settings {
                 self.memory.agreed = Some(ours.settings);
             }
+            if let Err(refusal) = self.create_scratch(standby).await {
+                result.incomplete = Some(Unknown.with(format!(
+                    "the standby may lack a directory for temporary files: {}",
+                    refusal.why()
+                )));
+            }
             // The surveys report what stays different.
             if matching.follows
                 && self.proven == Some(ours.settings)
@@ -295,19 +301,33 @@ impl Round {
         Ok(())
     }
 
+    fn follower(&self, standby: ServerId) -> Follower<'_> {
+        Follower {
+            member: &self.subject.member,
+            module: &self.subject.module,
+            matching: &self.request.coverage.matching,
+            standby,
+            key: self.request.key,
+        }
+    }
+
+    /// An empty directory harms nothing, so it does not wait until the settings are proven.
+    async fn create_scratch(&mut self, standby: ServerId) -> Result<(), Refusal> {
+        let scratch = Some((standby, self.scratch.clone()));
+        if !self.scratch.is_empty() && self.memory.scratch != scratch {
+            self.follower(standby).create(&self.scratch).await?;
+            self.memory.scratch = scratch;
+        }
+        Ok(())
+    }
+
     async fn follow(
         &mut self,
         standby: ServerId,
         ours: &Audited,
         theirs: &Audited,
     ) -> Result<(), Refusal> {
-        let follower = Follower {
-            member: &self.subject.member,
-            module: &self.subject.module,
-            matching: &self.request.coverage.matching,
-            standby,
-            key: self.request.key,
-        };
+        let follower = self.follower(standby);
         let stored = self
             .memory
             .fallback
@@ -318,11 +338,6 @@ impl Round {
             self.memory.agreed = Some(ours.settings);
         } else if stored != Some(ours.settings) {
             self.memory.fallback = Some((standby, follower.store_fallback(stored).await?));
-        }
-        let scratch = Some((standby, self.scratch.clone()));
-        if !self.scratch.is_empty() && self.memory.scratch != scratch {
-            follower.create(&self.scratch).await?;
-            self.memory.scratch = scratch;
         }
         Ok(())
     }

@@ -22,13 +22,15 @@ const SERVES: &str = "curl -fsm 3 10.77.1.100:8080 | grep kept";
 #[ignore = "needs a lab"]
 fn a_faulty_edit_follows_and_costs_no_service() {
     let pair = Pair::boot(Image::Debian13, "", SETUP);
+    // A container cannot load profiles, so this unit only records the reload.
+    pair.run("s2", "systemd-run --unit apparmor -p 'ExecReload=cp /etc/apparmor.d/local/notes /run/loaded' sleep infinity");
     let plan = pair.run("s1", "skcli protect notes --address 10.77.1.100 --yes");
     assert!(
         plan.contains("add --dir /opt/theme") && plan.contains("host name: s1"),
         "{plan}"
     );
     pair.wait_healthy();
-    pair.run("s2", "ls /etc/apparmor.d/local/notes; skcli status | grep 'untested: s2'; skcli module coverage notes | grep /opt/theme");
+    pair.run("s2", "grep /srv/notes /run/loaded; skcli status | grep 'untested: s2'; skcli module coverage notes | grep /opt/theme");
     pair.fails(
         "s1",
         "skcli module drill notes",
@@ -100,6 +102,14 @@ fn logins_follow_in_both_directions_and_spare_the_own_people_of_a_server() {
         "skcli cluster check; skcli module swap notes --wait 60",
     );
     follows("s2", "s1", "echo late:other-word | chpasswd; userdel twin");
+    pair.wait_healthy();
+    pair.run("s1", "echo late:third-word | chpasswd");
+    pair.wait_reported("s2", "skcli module match notes --from SERVER");
+    follows(
+        "s1",
+        "s2",
+        "skcli module match notes --from s1 --yes >/dev/null",
+    );
     pair.wait_healthy();
     pair.fails("s1", "id keeper", "no such user");
     pair.on_both(r#"hash=$(getent shadow late | cut -d: -f2); ! { journalctl | grep -F "$hash" || grep -rlF "$hash" /var/lib/sidekick; }"#);
@@ -196,7 +206,16 @@ fn regression_without_fanotify_the_files_of_its_account_are_found() {
 fn earlier_settings_stay_only_if_they_fix_the_start() {
     const CHECK: &str = "echo 'ExecStartPre=/bin/sh -ec \". /etc/notes/settings; ! ls /run/broken\"' >>/etc/systemd/system/notes.service; systemctl daemon-reload";
     let pair = Pair::boot(Image::Debian13, "", &format!("{SETUP}\n{CHECK}"));
-    pair.run("s1", PROTECT);
+    // The second answer accepts the offered drill.
+    let on_terminal = format!(
+        r"printf 'yes\nyes\n' | script -qec '{}' /dev/null",
+        PROTECT.replace(" --yes", "")
+    );
+    assert!(
+        pair.run("s1", &on_terminal)
+            .contains("test it now with a drill")
+    );
+    pair.run("s2", "journalctl -u notes | grep Started");
     pair.until(
         "s2",
         "ls /var/lib/sidekick/modules/notes/started-settings.json",
@@ -219,9 +238,12 @@ fn earlier_settings_stay_only_if_they_fix_the_start() {
 fn regression_the_standby_gets_the_directories_of_logs_and_temporary_files() {
     let pair = Pair::boot(Image::Debian13, "", SETUP);
     pair.run("s1", PROTECT);
+    pair.run("s2", "mkdir /srv/work; mount -r -t tmpfs none /srv/work");
     // The settings name only the log.
     pair.run("s1", "install -d -o notes /srv/site/logs /srv/work/tmp/sessions
         echo 'date >/srv/site/logs/start.log; cd /; date >srv/work/tmp/sessions/1' >>/etc/notes/settings; systemctl restart notes");
+    pair.wait_reported("s1", "may lack a directory for temporary files");
+    pair.run("s2", "umount /srv/work");
     pair.until("s2", "ls /srv/site/logs /srv/work/tmp/sessions");
     pair.wait_healthy();
     pair.cut("s1");
