@@ -113,6 +113,9 @@ fn run_round(round: &str) {
     pair.run("s2", "logrotate -f /etc/logrotate.conf");
     verify("s2");
     pair.wait_healthy();
+    pair.guest("s2").reboot().unwrap();
+    verify("s1");
+    pair.wait_healthy();
 }
 
 #[test]
