@@ -15,13 +15,15 @@ use rustix::thread::UnshareFlags;
 use super::mount_table;
 
 /// A write through a mapping shows only as `FAN_CLOSE_WRITE`.
-const CHANGES: u64 = libc::FAN_MODIFY
-    | libc::FAN_CLOSE_WRITE
+const WRITES: u64 = libc::FAN_MODIFY | libc::FAN_CLOSE_WRITE;
+const CHANGES: u64 = WRITES
     | libc::FAN_ATTRIB
     | libc::FAN_CREATE
     | libc::FAN_DELETE
     | libc::FAN_MOVE
     | libc::FAN_ONDIR;
+/// More events than this fit into one read, so a shorter one has emptied the queue.
+const EVENTS_PER_READ_MIN: usize = 256;
 /// Enough to empty the kernel's queue. Others may keep filling it.
 const READS_MAX: usize = 64;
 
@@ -93,13 +95,18 @@ impl ChangeWatch {
 
     fn changed_directories(&self) -> io::Result<HashSet<FileHandle>> {
         let (mut handles, mut buffer) = (HashSet::new(), vec![0; 64 << 10]);
+        let daemon = std::process::id();
         for _ in 0..READS_MAX {
             let events = self.events.read(&mut buffer)?;
-            if events.is_empty() {
-                return Ok(handles);
-            }
-            for event in events {
+            // The daemon tests the disk by writing to a file without a name. The cover does not stop that either.
+            for event in events
+                .iter()
+                .filter(|it| it.process() != daemon || it.has(!WRITES))
+            {
                 handles.insert(event.directory().ok_or(Errno::OVERFLOW)?);
+            }
+            if events.len() < EVENTS_PER_READ_MIN {
+                return Ok(handles);
             }
         }
         Err(Errno::OVERFLOW.into())

@@ -48,7 +48,8 @@ fn a_return_after_a_daemon_crash_searches_the_copy_only_if_it_was_touched() {
     let mut site = Site::with_files();
     for (server, hook, searches) in [
         ("s2", "", 0),
-        ("s1", "", 0),
+        // The daemon makes a test write every 10 s.
+        ("s1", "sleep 11", 0),
         ("s1", "echo mine >>files/a", 1),
     ] {
         let before = site.searches(server);
