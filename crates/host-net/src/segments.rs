@@ -62,21 +62,27 @@ pub async fn probe_port(
     Ok(PortState::Filtered)
 }
 
-/// Sends an ACK with a wrong sequence number to a client of a connection that this machine does not have. The client responds with the
+/// Sends ACKs with wrong sequence numbers to a client of a connection that this machine does not have. The client responds with the
 /// right number, and the kernel resets that. A live connection is not affected.
 ///
 /// # Errors
 /// This machine does not have the address `local`, or has no route to `client`.
 pub fn send_tickle(local: SocketAddr, client: SocketAddr) -> io::Result<()> {
-    // A socket for each segment, because those to unreachable clients would fill a shared buffer.
+    // A socket for each connection, because segments to unreachable clients would fill a shared buffer.
     let socket = raw_socket(local)?;
     socket.bind(&without_port(local).into())?;
-    let mut header = TcpHeader::new(local.port(), client.port(), 0, WINDOW);
-    header.ack = true;
-    let segment = encode(header, local.ip(), client.ip())?;
-    socket
-        .send_to(&segment, &without_port(client).into())
-        .map(drop)
+    // A stateful firewall drops a segment if one of its numbers is ahead of the connection. Of two numbers that are half the range
+    // apart, one is behind.
+    const HALF: u32 = 1 << 31;
+    for (sequence, acknowledgement) in [(0, 0), (0, HALF), (HALF, 0), (HALF, HALF)] {
+        let mut header = TcpHeader::new(local.port(), client.port(), sequence, WINDOW);
+        (header.ack, header.acknowledgment_number) = (true, acknowledgement);
+        socket.send_to(
+            &encode(header, local.ip(), client.ip())?,
+            &without_port(client).into(),
+        )?;
+    }
+    Ok(())
 }
 
 fn raw_socket(address: SocketAddr) -> io::Result<Socket> {

@@ -11,7 +11,7 @@ use host_net::{PacketSocket, frames};
 
 use super::addresses::Interface;
 
-/// When the announcements are sent, counted from the moment the address was added.
+/// When the first announcements are sent, counted from the moment the address was added.
 pub const ANNOUNCE_AT: [Duration; 5] = [
     Duration::ZERO,
     Duration::from_millis(100),
@@ -20,25 +20,30 @@ pub const ANNOUNCE_AT: [Duration; 5] = [
     Duration::from_secs(10),
 ];
 
-/// The repetitions that are still to be sent. Pure: the time since the start is an argument.
+/// The interval from then on. A router that has missed all of those may keep its old entry for hours.
+pub const ANNOUNCE_EVERY: Duration = Duration::from_secs(10);
+
+/// When an address is announced. Pure: the time since the start is an argument.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Schedule {
-    sent: usize,
+    next: Duration,
 }
 
 impl Schedule {
-    /// The time since the start at which the next one is due; `None` after the last.
+    /// The time since the start at which the next one is due.
     #[must_use]
-    pub fn next(&self) -> Option<Duration> {
-        ANNOUNCE_AT.get(self.sent).copied()
+    pub fn next(&self) -> Duration {
+        self.next
     }
 
     /// True when an announcement is due now. Several missed ones count as one, because a repetition makes up for lost frames, not for lost
     /// time.
     pub fn take_due(&mut self, since_start: Duration) -> bool {
-        let due = ANNOUNCE_AT.partition_point(|at| *at <= since_start);
-        let is_due = due > self.sent;
-        self.sent = self.sent.max(due);
+        let is_due = since_start >= self.next;
+        if is_due {
+            let early = ANNOUNCE_AT.into_iter().find(|at| *at > since_start);
+            self.next = early.unwrap_or(since_start + ANNOUNCE_EVERY);
+        }
         is_due
     }
 }
@@ -86,12 +91,13 @@ mod tests {
         let mut schedule = Schedule::default();
         assert!(schedule.take_due(ms(0)));
         assert!(!schedule.take_due(ms(99)));
-        assert_eq!(schedule.next(), Some(ms(100)));
+        assert_eq!(schedule.next(), ms(100));
         assert!(schedule.take_due(ms(100)));
         assert!(schedule.take_due(ms(3000)), "500 ms and 2 s at once");
         assert!(!schedule.take_due(ms(3001)));
         assert!(schedule.take_due(ms(10_000)));
-        assert_eq!(schedule.next(), None);
-        assert!(!schedule.take_due(ms(100_000)));
+        assert_eq!(schedule.next(), ms(20_000));
+        assert!(schedule.take_due(ms(100_000)));
+        assert_eq!(schedule.next(), ms(110_000));
     }
 }

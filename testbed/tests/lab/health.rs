@@ -451,6 +451,8 @@ echo $! >pid
         },
     )
     .unwrap();
+    // As ufw and firewalld do.
+    site.shell(CLIENT, "nft 'table inet guard { chain input { type filter hook input priority 0; ct state invalid drop; }; }'");
     let network = site.arena.lab().client_network().unwrap();
     let connect = move || {
         network.enter().unwrap();

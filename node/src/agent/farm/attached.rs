@@ -165,6 +165,7 @@ impl Attached {
                 .iter()
                 .filter_map(|each| each.announcements);
             if dealt < ANNOUNCES_FOR
+                || announced >= crate::shell::announce::ANNOUNCE_EVERY
                 || asked.any(|asked| dealt <= asked.lasting && announced >= asked.every)
             {
                 self.announce(filter, &mut known);

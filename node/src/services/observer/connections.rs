@@ -26,7 +26,7 @@ const ENTRY_BYTES: usize = 20;
 const CONNECTIONS_MAX: usize = 131_072;
 /// The pause before each round. A segment may be lost, and Linux responds to one in 500 ms at most.
 const PAUSES_MS: [u64; 5] = [0, 600, 600, 1200, 5000];
-/// Segments between two pauses of a millisecond, so that neither a queue nor the neighbour table overflows.
+/// Connections between two pauses of a millisecond, so that neither a queue nor the neighbour table overflows.
 const BURST: usize = 32;
 const ADDRESS_RETRY: Duration = Duration::from_millis(50);
 

@@ -235,7 +235,7 @@ impl HeldAddress {
 
     fn next_announcement(&self) -> Option<Instant> {
         self.announcer.as_ref()?;
-        Some(self.added_at + self.schedule.next()?)
+        Some(self.added_at + self.schedule.next())
     }
 
     fn announce_if_due(&mut self) {
