@@ -213,6 +213,10 @@ kinds! {
         each server, after 60 s, next "skcli module swap {module}    # if the other server works; then compare the application's settings on both"
         en "{module} does not listen for clients on {member}: {detail}"
         fr "{module} n'écoute pas les clients sur {member} : {detail:en}"
+    StandbyFailed "standby_failed" Warning, disproves Standby:
+        each server, after 0 s, next "skcli module drill {module}    # after fixing the cause on {member}"
+        en "{module} kept failing when it last ran on {member}: {detail}"
+        fr "{module} échouait sans cesse lors de sa dernière exécution sur {member} : {detail:en}"
     PortWasClosed "port_was_closed" Warning, disproves Standby:
         each server, after 0 s, next "skcli module drill {module}    # after fixing the cause on {member}"
         en "{module} did not listen for clients when it last ran on {member}: {detail}"

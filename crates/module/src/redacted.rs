@@ -9,7 +9,7 @@ const REMOVED: &str = "[removed]";
 const HARMLESS: &str = "acl action addr allocthreshold arpelapse arpinterval arpreroute async atleast atmax automatic_reboot boot \
     boot_delay cache check checkintv checktime class connections defaultprim dir exclusive exec extends failover filter \
     forcestoptimeout handle_time ident interval iotimeout local_addr locktimeout logging loop_interval maxloop mode name nbrei netmask \
-    nicestoptimeout path period polltimer port power proto pulse regexpath reiallowedbw reitimeout scriptcontrol service start_after \
+    nicestoptimeout path period polltimer port power proto pulse regexpath reiallowedbw reitimeout retry scriptcontrol service start_after \
     starttimeout syncat syncdelta tcpreset timeout type userlogsize verifyat virtual_addr when where";
 
 /// A configuration without comments, free text, arguments and the values of variables.

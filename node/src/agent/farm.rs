@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use checkers::Moment;
-use consensus::state::{FarmRecord, ModuleName, PackageHash, Wanted};
+use consensus::state::{FarmRecord, ModuleName, PackageHash, Presence, ServerId, Wanted};
 use module::{Configuration, Package};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -233,6 +233,7 @@ impl FarmAgent {
                 .is_some_and(|farm| farm.granted.contains_key(&me) || farm.next.contains_key(&me)),
             is_configured: record.is_some_and(|farm| farm.settings.package == self.package),
             is_open: !self.is_closed_by_script()
+                && !record.is_some_and(|farm| self.is_kept_out(farm))
                 && !self.supervisor.tolerates_failure(&self.checks)
                 && !self.traffic.is_deaf()
                 && record.and_then(|farm| self.why_blocked(farm)).is_none(),
@@ -259,6 +260,21 @@ impl FarmAgent {
 
     fn why_blocked(&self, farm: &FarmRecord) -> Option<String> {
         self.probing.as_ref()?.why_blocked(farm)
+    }
+
+    /// An application on probation gets clients only if nobody else takes them. It then keeps them.
+    fn is_kept_out(&self, farm: &FarmRecord) -> bool {
+        let state = self.member.state();
+        let is_taking = |id: &ServerId| {
+            farm.servers
+                .get(id)
+                .is_some_and(|it| it.presence == Presence::Taking)
+                && !state.farms.drained.contains(id)
+        };
+        self.supervisor.is_on_probation()
+            && !farm.is_light
+            && !is_taking(&self.member.id())
+            && farm.servers.keys().any(is_taking)
     }
 
     fn is_closed_by_script(&self) -> bool {

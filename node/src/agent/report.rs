@@ -69,6 +69,10 @@ pub struct Report {
     pub application_trouble: Option<String>,
     /// That trouble has made this server stop the module.
     pub is_trouble_final: bool,
+    /// The application has exceeded its restart limit, and has not started since.
+    pub is_retrying: bool,
+    /// It has left this server for that reason, and has not worked here since.
+    pub handover: Option<crate::core::app::recovery::Handover>,
     /// The operators' wish: the module is started or stopped here.
     pub wanted: Wanted,
     /// A start or stop script is under way.
@@ -153,6 +157,8 @@ impl Default for Report {
             trouble: None,
             application_trouble: None,
             is_trouble_final: false,
+            is_retrying: false,
+            handover: None,
             wanted: Wanted::Stopped,
             is_script_running: false,
             has_left_nothing: false,

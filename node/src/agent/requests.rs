@@ -116,10 +116,8 @@ pub enum SwapRefused {
     /// The other server would not start the application.
     #[error("the other server would refuse it, because {0} of the same exclusive group runs there")]
     Excluded(String),
-    /// Scripts of the module have asked too often, so it stops here, and the other server takes over.
-    #[error(
-        "the module stops on this server, because it has failed more often than maxloop allows"
-    )]
+    /// Scripts of the module have asked too often, which exceeds the restart limit.
+    #[error("the application has failed on this server more often than maxloop allows")]
     GivenUp,
     /// The role moved, or the application came back here, before the switchover was committed.
     #[error("the role changed before the switchover was committed")]

@@ -20,6 +20,7 @@ mod life;
 mod long;
 mod maintenance;
 mod no_loss;
+mod recovery;
 mod resync;
 mod unknown;
 mod updates;

@@ -69,6 +69,10 @@ pub struct Service {
     pub restarts_max: u64,
     /// `loop_interval`; zero: restarts are not counted.
     pub restarts_within: Duration,
+    /// `retry`: beyond that limit the application is still restarted, and the module stays started.
+    pub retries: bool,
+    /// That attribute is written, which release 0.3 cannot read.
+    pub has_retry: bool,
     /// `drillat`: when a mirror runs a drill.
     pub drill_at: Option<Schedule>,
 }
@@ -84,6 +88,7 @@ const ATTRIBUTES: &[&str] = &[
     "automatic_reboot",
     "exclusive",
     "drillat",
+    "retry",
 ];
 
 impl Service {
@@ -102,6 +107,10 @@ impl Service {
         let mut default_primary = read_default_primary(element, reading)?;
         let last_primary_returns = default_primary.take_if(|name| name == "lastprim").is_some();
         let (restarts_max, restarts_within) = read_loop(element, reading)?;
+        let retries = match reading.value(element, "retry")? {
+            Some(retry) => retry.on_off()?,
+            None => reading.value(element, "maxloop")?.is_none(),
+        };
         let reboots = reading.value(element, "automatic_reboot")?;
         let reboots = reboots.map_or(Ok(false), |reboots| reboots.on_off())?;
         let exclusive = reading
@@ -125,6 +134,8 @@ impl Service {
             reboots,
             restarts_max,
             restarts_within,
+            retries,
+            has_retry: reading.value(element, "retry")?.is_some(),
         };
         Ok((mode, service))
     }

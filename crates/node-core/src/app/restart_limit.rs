@@ -11,6 +11,8 @@ pub struct Limit {
     pub within: Duration,
 }
 
+/// More than the highest `maxloop`. The count stays at this number.
+const DEATHS_KEPT_MAX: usize = 2000;
 /// Reboots are counted over this time at least, because a shorter `loop_interval` would let a server reboot for ever.
 const REBOOTS_WITHIN_MIN: Duration = Duration::from_secs(24 * 3600);
 
@@ -32,7 +34,7 @@ pub enum DeathResponse {
         /// Which restart within the interval this is, from 1; zero when none is counted.
         number: u64,
     },
-    /// The module stops on this server, and another one may lead.
+    /// The limit is exceeded, and another server may lead.
     Stop {
         /// How often the application died within the interval.
         deaths: u64,
@@ -73,6 +75,7 @@ impl RestartLimit {
         self.0
             .retain(|at| now.abs_diff(*at) < limit.within.as_secs());
         self.0.push(now);
+        self.0.drain(..self.0.len().saturating_sub(DEATHS_KEPT_MAX));
         let deaths = self.0.len() as u64;
         if deaths > limit.restarts_max {
             DeathResponse::Stop { deaths }

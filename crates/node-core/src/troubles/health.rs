@@ -72,7 +72,7 @@ impl<'a> Assessment<'a> {
             && self
                 .input
                 .report(&self.record.name, server)
-                .is_some_and(|it| it.takes_clients)
+                .is_some_and(|it| it.takes_clients && it.application_failure.is_none())
     }
 
     /// Adds a result of `server`. A failure raises `kind` about `subject`.
@@ -321,7 +321,14 @@ impl<'a> Assessment<'a> {
                 self.set(Condition::Standby, State::Failed, &detail)
             }
         }
-        if let Some(lost) = self.probes(standby).and_then(|it| it.lost_ports.as_ref()) {
+        let has_failed_drill = || {
+            test_results_of(self.input.state, mirror.installation)
+                .drill_failures
+                .contains_key(&standby.0)
+        };
+        if let Some(why) = shown.failed_here.as_ref().filter(|_| !has_failed_drill()) {
+            self.raise(Kind::StandbyFailed, Some(standby), &[("detail", why)]);
+        } else if let Some(lost) = self.probes(standby).and_then(|it| it.lost_ports.as_ref()) {
             self.raise(Kind::PortWasClosed, Some(standby), &[("detail", lost)]);
         }
         if self.probes(standby).is_some_and(|it| it.is_failover_off) {

@@ -157,15 +157,17 @@ impl Module<'_> {
                 .push((Sign::UnderWay, self.about(Kind::Stopping, host)));
             return Sign::UnderWay;
         }
+        let was_out = found.open_before.contains(&Kind::NoPrimary.id(self.name()));
+        // An application on probation ends no outage, or each attempt would cause two notifications.
         let is_served = self
             .candidates()
-            .any(|host| host.report.is_some_and(|report| report.takes_clients));
+            .filter_map(|host| host.report)
+            .any(|it| it.takes_clients && !(was_out && it.application_failure.is_some()));
         let is_unknown = !is_served
             && self
                 .candidates()
                 .any(|host| host.sign == Sign::Unknown && host.why_given_up.is_none());
         // Silence neither begins an outage nor ends one.
-        let was_out = found.open_before.contains(&Kind::NoPrimary.id(self.name()));
         let is_out = !is_served && (!is_unknown || was_out);
         if is_out {
             self.outage(found);

@@ -12,6 +12,7 @@ use store::StateFile;
 use tokio::task::JoinHandle;
 
 use crate::core::app::given_up::GivenUp;
+use crate::core::app::recovery::Handover;
 use crate::core::app::restart_limit::{DeathResponse, Limit, RestartLimit};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +28,8 @@ struct Notes {
     /// The cluster does not know of that yet. Not written otherwise, so that the file stays as the first release wrote it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_unrecorded: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    handover: Option<Handover>,
 }
 
 /// The notes of one module on one server.
@@ -123,6 +126,26 @@ impl CrashCount {
     /// The cluster knows that the module was given up here.
     pub(super) fn note_recorded(&mut self) {
         if std::mem::take(&mut self.notes.is_unrecorded) {
+            self.keep();
+        }
+    }
+
+    pub(super) fn handover(&self) -> Option<&Handover> {
+        self.notes.handover.as_ref()
+    }
+
+    pub(super) fn record_handover(&mut self, why: String) {
+        self.notes.handover = Some(Handover {
+            at_unix_s: unix_s(),
+            why,
+        });
+        self.keep();
+    }
+
+    /// The application works here again, and gets its restarts back.
+    pub(super) fn clear_handover(&mut self) {
+        if self.notes.handover.take().is_some() {
+            self.notes.deaths.clear();
             self.keep();
         }
     }

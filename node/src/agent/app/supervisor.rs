@@ -1,6 +1,7 @@
-//! Counts the failures of an application, starts it again, and gives it up after too many. Modules of every kind share this.
+//! Counts the failures of an application, and starts it again or gives it up. Modules of every kind share this.
 
 mod remedies;
+mod retries;
 mod suspension;
 
 pub(crate) use remedies::Remedy;
@@ -27,7 +28,7 @@ use crate::core::app::restart_limit::{DeathResponse, Limit};
 use crate::core::app::script_order::StopAction;
 use crate::member::Member;
 
-/// Starts that may fail before the module stops on this server.
+/// This many failed starts in a row exceed the restart limit.
 const START_FAILURES_MAX: u32 = 3;
 const ENDED: &str = "the application exited unexpectedly";
 /// A confined program may be denied even its output, so that the log shows no cause.
@@ -42,7 +43,7 @@ pub(crate) struct Supervisor {
     pub(crate) restart: Option<oneshot::Sender<Result<(), RestartRefused>>>,
     pub(crate) given_up: GivenUp,
     pub(crate) reboot: Reboot,
-    start_failures: u32,
+    retries: retries::Retries,
     suspension: suspension::Suspension,
     /// How often the application died here, and why it was given up.
     deaths: CrashCount,
@@ -82,7 +83,7 @@ impl Supervisor {
             restart: None,
             given_up: deaths.state(),
             reboot: Reboot::default(),
-            start_failures: 0,
+            retries: retries::Retries::default(),
             suspension: suspension::Suspension::default(),
             deaths,
             has_seen_record: false,
@@ -97,8 +98,7 @@ impl Supervision<'_> {
     pub(crate) fn on_script_end(&mut self, end: &ScriptEnd) -> bool {
         match end {
             ScriptEnd::Started => {
-                self.kept.start_failures = 0;
-                self.say_of_application(None);
+                self.on_started();
                 self.answer_restart(Ok(()));
             }
             ScriptEnd::StartFailed(why) => {
@@ -122,19 +122,20 @@ impl Supervision<'_> {
 
     /// Starts an application that has died again; false when it was given up instead.
     fn on_death(&mut self) -> bool {
-        let restarts = self.count_failure(ENDED, "it is started again");
-        if restarts {
-            self.application.expect_life(true);
+        if self.count_failure(ENDED, "it is started again") {
             self.application.stop();
         }
-        restarts
+        self.application.expect_life(true);
+        !self.kept.given_up.is_given_up()
     }
 
-    /// Tries again a few times, then stops the module here, so that the other server can lead.
+    /// Tries again a few times before the other server may lead.
     fn on_start_failed(&mut self, why: &str) {
         let script = self.application.starter();
-        self.kept.start_failures += 1;
-        tracing::error!(module = %self.kept.module, failures = self.kept.start_failures, "{script} failed: {why}");
+        self.pace_restart();
+        self.kept.retries.start_failures += 1;
+        let failures = self.kept.retries.start_failures;
+        tracing::error!(module = %self.kept.module, failures, "{script} failed: {why}");
         self.application
             .note(&format!("error: {script} failed: {why}"));
         if protect::selinux::is_enforcing() {
@@ -143,10 +144,9 @@ impl Supervision<'_> {
         self.say_of_application(Some(format!("{script} failed: {why}")));
         self.answer_restart(Err(RestartRefused::Failed));
         self.application.stop();
-        if self.kept.start_failures >= START_FAILURES_MAX {
-            self.kept.start_failures = 0;
-            self.give_up(&format!(
-                "{script} failed {START_FAILURES_MAX} times in a row, the last time: {why}"
+        if failures >= START_FAILURES_MAX {
+            self.on_limit_exceeded(&format!(
+                "{script} failed {failures} times in a row, the last time: {why}"
             ));
         }
     }
@@ -156,13 +156,14 @@ impl Supervision<'_> {
         Limit::of(self.service)
     }
 
-    /// Counts a failure of the application, and says that `consequence` follows. After too many failures the module stops on this server
-    /// instead, so that the other one can lead; then the answer is false.
+    /// Counts a failure of the application, and says that `consequence` follows. Beyond the restart limit the application is
+    /// stopped instead, so that the other server can lead; then the answer is false.
     pub(crate) fn count_failure(&mut self, because: &str, consequence: &str) -> bool {
         if std::mem::take(&mut self.kept.suspension.is_excused) {
             self.application.note("the application was stopped during maintenance or a package update, and is started again");
             return true;
         }
+        self.pace_restart();
         let limit = self.limit();
         let within = in_words(limit.within);
         let said = match self.kept.deaths.on_death(limit) {
@@ -177,7 +178,7 @@ impl Supervision<'_> {
                     limit.restarts_max
                 );
                 self.answer_restart(Err(RestartRefused::Failed));
-                self.give_up(&why);
+                self.on_limit_exceeded(&why);
                 self.application.stop();
                 return false;
             }
@@ -220,11 +221,12 @@ impl Supervision<'_> {
             Follows::Propose => self.propose_stop(),
             Follows::Noted => self.kept.deaths.note_recorded(),
             Follows::StartedAgain => {
-                self.kept.deaths.forget();
+                self.reset_failures();
                 self.application.expect_life(false);
                 self.say_of_application(None);
             }
         }
+        self.review_retries();
         if is_first && self.kept.given_up.is_given_up() {
             self.say_of_application(self.kept.deaths.given_up().map(str::to_owned));
         }
@@ -266,6 +268,7 @@ impl Supervision<'_> {
         self.kept.report.send_modify(|report| {
             report.is_trouble_final = trouble.as_deref() == self.kept.deaths.given_up();
             report.application_trouble = trouble;
+            report.is_retrying = self.kept.why_failing().is_some();
         });
     }
 
@@ -283,7 +286,7 @@ impl Supervision<'_> {
                 self.count_failure(&format!("requested by the script {script}"), consequence)
             }
             None => {
-                self.kept.deaths.forget();
+                self.reset_failures();
                 true
             }
         }

@@ -33,6 +33,10 @@ pub struct RemoteStatus {
     pub is_ready: bool,
     /// A package manager runs there.
     pub is_updating_packages: bool,
+    /// It has handed over a failing application, which has not worked there since.
+    pub has_failed: bool,
+    /// That was too recent for the application to move back.
+    pub has_failed_recently: bool,
     /// The condition of a `wait` rule holds there.
     pub must_wait: bool,
     /// The module of the same `exclusive` group that runs there.

@@ -55,9 +55,11 @@ impl FarmAgent {
     ) {
         if self.report.borrow().start_waits.is_some() {
             self.supervisor.restart = Some(done);
+            self.supervision().counts(script, RESTARTS);
             return;
         }
         if self.app_state != AppState::Running || self.application.is_busy() {
+            self.supervision().resume(script.is_some());
             return answer(done, Err(RestartRefused::NotServing));
         }
         self.supervisor.restart = Some(done);

@@ -87,7 +87,7 @@ fn could_lead(cx: &Context, other: &OtherServer, record: &MirrorRecord, named: S
     if !record.in_sync.contains(&named)
         || !other
             .word()
-            .is_some_and(|word| word.is_ready && !word.is_updating_packages)
+            .is_some_and(|word| word.is_ready && !word.has_failed && !word.is_updating_packages)
     {
         return false;
     }

@@ -196,6 +196,7 @@ impl MirrorAgent {
         }
         let has_acted = self.act(&view, goal).await
             || self.follow_rules(record, goal)
+            || self.pass_on_failing(record, goal)
             || self.pass_on_refused(record, goal)
             || self.fail_back(record, goal)
             || self.reboot_once_left(&view);
@@ -221,6 +222,9 @@ impl MirrorAgent {
         self.report_slow_peer();
 
         let (cx, is_primary) = (&self.cx, self.role.is_primary());
+        if record.is_some_and(|it| it.primary.is_some_and(|primary| primary != me)) {
+            self.installed.supervisor.stand_by();
+        }
         let mut supervision = self.installed.supervision();
         supervision.watch_wanted(record.map(|record| record.wanted_on(me)));
         // A stop script that runs `umount -f` on a bind mount aborts the mirror. The restart then continues on a new mount.

@@ -79,6 +79,10 @@ fn successor(
         return Successor::Unable;
     }
     match other.word() {
+        // It would find the same as soon as it leads.
+        Some(word) if word.has_failed_recently && installed.checks.waits_as_primary().is_some() => {
+            Successor::Unable
+        }
         Some(word) if word.is_ready => Successor::Ready,
         Some(_) => Successor::Unable,
         None if other.is_silent() => Successor::Unable,

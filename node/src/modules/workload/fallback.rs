@@ -19,6 +19,7 @@ pub(super) struct Fallback {
     module: String,
     matching: Matching,
     trial: Arc<Mutex<Trial>>,
+    futile: Arc<Mutex<Futile>>,
 }
 
 /// systemd calls a simple service started before it has read its settings, so a checker may find the failure only later.
@@ -30,6 +31,14 @@ struct Trial {
     undo: Option<Update>,
 }
 
+/// The earlier settings have failed too. Each further attempt saves files and may disturb an edit, so they become rarer.
+#[derive(Default)]
+struct Futile {
+    attempts: u32,
+    /// The failed starts that pass before the next one.
+    skips: u32,
+}
+
 impl Fallback {
     pub(super) fn of(root: &Path, module: &str, configuration: &Configuration) -> Option<Fallback> {
         configuration.matching.follows.then(|| Fallback {
@@ -37,6 +46,7 @@ impl Fallback {
             module: module.to_owned(),
             matching: Coverage::of(configuration).matching,
             trial: Arc::default(),
+            futile: Arc::default(),
         })
     }
 
@@ -46,7 +56,10 @@ impl Fallback {
         if failed_at.is_some_and(|it| it.elapsed() < TRIAL) {
             return !self.undo().await && self.revert().await;
         }
-        *self.trial.lock() = Trial::default();
+        // The previous start has worked.
+        if std::mem::take(&mut *self.trial.lock()).started_at.is_some() {
+            *self.futile.lock() = Futile::default();
+        }
         false
     }
 
@@ -58,8 +71,8 @@ impl Fallback {
         let mut trial = self.trial.lock();
         if trial
             .started_at
-            .take()
-            .is_some_and(|it| it.elapsed() < TRIAL)
+            .take_if(|it| it.elapsed() < TRIAL)
+            .is_some()
         {
             trial.failed_at = Some(Instant::now());
         }
@@ -70,6 +83,11 @@ impl Fallback {
         let Some(update) = self.trial.lock().undo.take() else {
             return false;
         };
+        {
+            let mut futile = self.futile.lock();
+            futile.attempts += 1;
+            futile.skips = 4_u32.saturating_pow(futile.attempts);
+        }
         let adjust = Adjust {
             module: self.module.clone(),
             update,
@@ -84,6 +102,10 @@ impl Fallback {
 
     /// Returns whether the settings have changed.
     pub(super) async fn revert(&self) -> bool {
+        if let futile @ Futile { skips: 1.., .. } = &mut *self.futile.lock() {
+            futile.skips -= 1;
+            return false;
+        }
         let revert = Revert {
             module: self.module.clone(),
             matching: self.matching.clone(),

@@ -204,7 +204,7 @@ fn unknown_words_are_named_with_the_nearest() {
         ),
         (
             "<safe>\n<service mod=\"mirror\"/></safe>".into(),
-            "line 2, column 10: unknown attribute \"mod\" of <service>; allowed: mode, boot, boot_delay, failover, defaultprim, maxloop, loop_interval, automatic_reboot, exclusive, drillat; did you mean \"mode\"?",
+            "line 2, column 10: unknown attribute \"mod\" of <service>; allowed: mode, boot, boot_delay, failover, defaultprim, maxloop, loop_interval, automatic_reboot, exclusive, drillat, retry; did you mean \"mode\"?",
         ),
         (
             service("<hearth/>"),

@@ -32,6 +32,7 @@ type Attribute = (&'static str, &'static str, Answer);
 pub(super) const OWN: &[(&str, &str)] = &[
     ("service", "exclusive"),
     ("service", "drillat"),
+    ("service", "retry"),
     ("service/user", "starttimeout"),
     ("service/rfs", "verifyat"),
     ("service/rfs", "cache"),

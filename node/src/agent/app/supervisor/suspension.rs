@@ -63,6 +63,8 @@ impl Supervisor {
                 "the application is not started during maintenance: skcli module maintenance off {}",
                 self.module
             ))
+        } else if self.retries.recovery.is_paused(monotonic()) {
+            Some("waits for its next start".to_owned())
         } else {
             (has_failed && is_updating_packages(self.member.paths.root()))
                 .then(|| "the next start waits for the package manager".to_owned())

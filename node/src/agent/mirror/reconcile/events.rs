@@ -187,6 +187,7 @@ impl MirrorAgent {
         let is_serving = self.role.running() == Running::Leading(Stage::Serving);
         let start_waits = self.cx.report.borrow().start_waits.is_some();
         if is_stale || !(is_serving || start_waits) || self.installed.application.is_busy() {
+            self.installed.supervision().resume(asker.is_script);
             return answer(done, Err(RestartRefused::NotServing));
         }
         self.installed.supervisor.restart = Some(done);

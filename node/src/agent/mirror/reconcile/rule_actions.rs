@@ -1,4 +1,4 @@
-//! What the agent does without being asked: the actions of failover rules, and the switchovers that `exclusive` and `defaultprim` call for.
+//! What the agent does without being asked: the actions of failover rules, and the switchovers that the restart limit, `exclusive` and `defaultprim` call for.
 
 use checkers::Moment;
 use consensus::state::{MirrorRecord, ServerId};
@@ -12,7 +12,8 @@ use crate::core::app::script_order::StopAction;
 use crate::core::cluster::replacement;
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::plan::{Running, Stage};
-use crate::core::mirror::planner::View;
+use crate::core::mirror::planner::{ScriptActivity, View};
+use crate::core::mirror::wait_rules::Successor;
 
 const TAKES_OVER: &str = "the other server takes over";
 
@@ -49,6 +50,7 @@ impl MirrorAgent {
         let is_needed = moment != Moment::Stopped
             && (installed.checks.needs_other_server()
                 || self.wait_state.is_passing_on()
+                || installed.supervisor.why_failing().is_some()
                 || (is_held || installed.service().exclusive.is_some()) && self.role.is_primary()
                 || default_primary(cx, installed.service(), record).is_some());
         self.other
@@ -142,6 +144,49 @@ impl MirrorAgent {
             }
         }
         true
+    }
+
+    /// Whether the other server takes over an application that has exceeded its restart limit here.
+    pub(super) fn successor_of_failing(&self, record: Option<&MirrorRecord>) -> Successor {
+        let supervisor = &self.installed.supervisor;
+        let may_move = supervisor.why_failing().is_some()
+            && !supervisor.shows_maintenance()
+            && self.installed.service().failover
+            && record.is_some_and(|it| it.in_sync.len() >= 2)
+            && !self.is_peer_held(record)
+            && !self.other.is_silent();
+        match self.other.word() {
+            _ if !may_move => Successor::Unable,
+            None => Successor::Unheard,
+            Some(it)
+                if it.copy.is_ready
+                    && !it.must_wait
+                    && !it.has_failed_recently
+                    && it.excluded_by.is_none() =>
+            {
+                Successor::Ready
+            }
+            Some(_) => Successor::Unable,
+        }
+    }
+
+    /// Asks for that switchover, unless a start is under way, which may succeed. True when it has asked.
+    pub(super) fn pass_on_failing(&mut self, record: Option<&MirrorRecord>, goal: Goal) -> bool {
+        let (Goal::Lead { epoch, .. }, Some(why)) = (goal, self.installed.supervisor.why_failing())
+        else {
+            return false;
+        };
+        let is_due = self.role.is_primary()
+            && !self.switchover.is_pending()
+            && self.installed.application.scripts_under_way() != ScriptActivity::Starting
+            && self.successor_of_failing(record) == Successor::Ready;
+        if is_due {
+            self.switchover
+                .set_cause(epoch, Cause::Failure(why.to_owned()));
+            self.switchover.note_stop();
+            self.switchover.begin(epoch);
+        }
+        is_due
     }
 
     /// Asks for a switchover as soon as the other server can run what this one refuses; true when it has asked.

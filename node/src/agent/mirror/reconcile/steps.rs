@@ -17,6 +17,7 @@ use crate::agent::mirror::{Role, fencing, script_states, stop_order};
 use crate::core::mirror::goal::Goal;
 use crate::core::mirror::plan::{Stage, Step};
 use crate::core::mirror::planner::{MayLead, Next, STEP_RETRY, View};
+use crate::core::mirror::wait_rules::Successor;
 use crate::core::vip::lifetime::wait_before_adding;
 use crate::shell::blocking::blocking;
 
@@ -65,7 +66,8 @@ impl MirrorAgent {
                 false
             }
             Next::InOrder(Some(Step::StartApplication))
-                if self.installed.supervisor.why_start_waits().is_some() =>
+                if self.installed.supervisor.why_start_waits().is_some()
+                    || self.successor_of_failing(view.record) != Successor::Unable =>
             {
                 false
             }

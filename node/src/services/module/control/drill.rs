@@ -380,7 +380,10 @@ impl Drill<'_> {
         let moved = past
             .last_move(self.module)
             .filter(|it| follows_failure(it))
-            .map(|it| it.kind.to_string());
+            .map(|it| match evidence::Evidence::read(&it.evidence).cause {
+                evidence::Cause::Failure(why) => why,
+                _ => it.kind.to_string(),
+            });
         let why = state
             .facts
             .request(self.module, server, RequestKind::GivenUp)

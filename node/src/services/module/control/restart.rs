@@ -1,17 +1,22 @@
 //! `skcli module restart`: stops and starts the application where it runs, without a failover.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::peer::v1::{ControlRequest, Verb};
 use api::plan::Line;
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::Note;
+use consensus::state::{Outline, ServerId, Wanted};
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::{CONTROL_DEADLINE, asker, at_primary};
 use crate::agent::{self, RestartRefused};
 use crate::daemon::Daemon;
+use crate::member::Member;
 use crate::services::access::note_on_module;
+use crate::services::module::status::state::of_server;
 use crate::services::rpc::agents::ask_agent;
 use crate::services::rpc::lookup::{require_member, require_module};
 use crate::services::rpc::preconditions::{check_epoch, check_newest};
@@ -24,6 +29,28 @@ pub(crate) async fn restart(
     request: ModuleRequest,
 ) -> Result<ChangeReply, Refusal> {
     at_primary(daemon, request, Verb::Restart, WHAT).await
+}
+
+/// For `skcli module start`: starts an application that keeps failing on `server` now, because the operator may have fixed it.
+pub(super) async fn end_pause(
+    daemon: &Arc<Daemon>,
+    member: &Arc<Member>,
+    record: &Outline,
+    server: ServerId,
+    author: &str,
+) {
+    /// The restart continues afterwards, and `--wait` reports its result.
+    const WAIT_MAX: Duration = Duration::from_secs(2);
+    if record.wanted_on(server) == Wanted::Started
+        && of_server(daemon, member, &member.state(), record, server)
+            .await
+            .is_retrying
+    {
+        let request = super::numbered(Verb::Restart, record.name.as_str(), author, false);
+        let restart: BoxFuture<'_, _> =
+            Box::pin(super::run_on(daemon, member, server, request, WHAT));
+        drop(tokio::time::timeout(WAIT_MAX, restart).await);
+    }
 }
 
 /// Runs on the server where the application is.

@@ -10,7 +10,7 @@ use consensus::state::{ClusterState, Command, MirrorRecord, ServerId, Wanted};
 
 use super::promotion::{Choice, Start};
 use super::wait::{Until, WaitGoal, settled};
-use super::{boot_start, stop};
+use super::{boot_start, restart, stop};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::maintenance;
@@ -132,6 +132,9 @@ pub(super) async fn set_wanted(
                 record.name
             ));
             continue;
+        }
+        if wanted == Wanted::Started && !change.is_dry_run() && !request.from_script {
+            restart::end_pause(daemon, &member, &record, *server, &request.author).await;
         }
         let command = Command::SetWanted(SetWanted {
             module: record.name.clone(),

@@ -176,6 +176,8 @@ struct Looks {
     /// Servers of which the record has asked for it since the wait began. Before that, this server may not have applied the
     /// change.
     asked: BTreeSet<ServerId>,
+    /// Servers that were seen without a recent failure.
+    unfailed: BTreeSet<ServerId>,
     reached: Vec<String>,
     missing: Vec<String>,
     given_up: Vec<String>,
@@ -186,6 +188,7 @@ impl Looks {
         Looks {
             until,
             asked: BTreeSet::new(),
+            unfailed: BTreeSet::new(),
             reached: Vec::new(),
             missing: Vec::new(),
             given_up: Vec::new(),
@@ -205,17 +208,33 @@ impl Looks {
             reply.state().word(),
             reply.detail
         );
+        let failure = |line| match reply.failed_here.as_ref().filter(|_| !reply.is_retrying) {
+            Some(why) => format!("{}: {why}", reply.server),
+            None => line,
+        };
         if self.until.is_asked_for(record, server) {
             self.asked.insert(server);
         } else if self.asked.contains(&server) {
-            self.given_up.push(line);
-            return;
+            return self.given_up.push(failure(line));
+        }
+        if self.until != Until::Stopped
+            && (reply.is_retrying || self.has_handed_over(server, reply))
+        {
+            return self.given_up.push(failure(line));
         }
         if self.until.is_reached(record, server, reply) {
             self.reached.push(line);
         } else {
             self.missing.push(line);
         }
+    }
+
+    /// Whether the application has failed on `server` and left it during this wait.
+    fn has_handed_over(&mut self, server: ServerId, reply: &ServerModuleReply) -> bool {
+        if reply.state() != ModuleState::Unknown && !reply.has_failed_recently {
+            self.unfailed.insert(server);
+        }
+        reply.has_failed_recently && self.unfailed.contains(&server)
     }
 
     /// The end of the wait: a line about each server, or why the cluster gave up. `None`: it goes on.

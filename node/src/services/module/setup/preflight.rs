@@ -121,6 +121,13 @@ pub(super) fn needed_features(package: &Package) -> Vec<(Feature, String, &'stat
     units
         .into_iter()
         .chain(following)
+        .chain(configuration.service.has_retry.then(|| {
+            (
+                Feature::Retry,
+                "retry of <service>".to_owned(),
+                "the module works without that attribute",
+            )
+        }))
         .chain(nested)
         .chain(host)
         .chain(word)

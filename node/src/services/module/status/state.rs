@@ -247,6 +247,8 @@ fn word_of(reply: &ServerModuleReply) -> RemoteStatus {
     RemoteStatus {
         states: resources::states(&reply.resources),
         started_unix_ms: Some(reply.started_unix_ms).filter(|at| *at > 0),
+        has_failed: reply.failed_here.is_some(),
+        has_failed_recently: reply.has_failed_recently,
         must_wait: has_wait_rule,
         is_updating_packages: reply.is_updating_packages,
         is_ready: is_secondary && !has_wait_rule && reply.excluded_by.is_none(),
@@ -351,6 +353,12 @@ pub(crate) fn of_report(
                 crate::member::unix_ms(),
             )
             .is_some(),
+        is_retrying: report.is_retrying,
+        failed_here: report.handover.as_ref().map(|it| it.why.clone()),
+        has_failed_recently: report
+            .handover
+            .as_ref()
+            .is_some_and(|it| it.is_recent(crate::member::unix_ms() / 1000)),
         copy_check: None,
         is_updating_packages: false,
         stops: Some(report.is_stopping()),
