@@ -94,6 +94,37 @@ impl Systemd {
         Ok(names)
     }
 
+    /// How often `unit` has failed within the last `period`, up to `limit`. Only the journal knows that once the unit runs again.
+    pub async fn count_failures(
+        &self,
+        unit: &str,
+        period: Duration,
+        limit: usize,
+    ) -> Result<usize> {
+        // SD_MESSAGE_UNIT_FAILURE_RESULT
+        const FAILED: &str = "MESSAGE_ID=d9b373ed55a64feb8242e02dbe79a49c";
+        let (since, lines, unit) = (
+            format!("--since=-{}s", period.as_secs()),
+            format!("--lines={limit}"),
+            format!("UNIT={unit}"),
+        );
+        let arguments = [
+            "--quiet",
+            "--output=cat",
+            &since,
+            &lines,
+            "_PID=1",
+            FAILED,
+            &unit,
+        ];
+        Ok(self
+            .within(QUERY_DEADLINE)
+            .run("journalctl", &arguments, NO_UNITS)
+            .await?
+            .lines()
+            .count())
+    }
+
     /// Stops `units` and no other. Dependent units would not be started again, and during a shutdown they may wait for the daemon.
     pub async fn stop(&self, units: &[impl AsRef<str>]) -> Result<()> {
         self.control(&["stop", "--job-mode=ignore-dependencies"], units)

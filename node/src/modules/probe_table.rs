@@ -23,8 +23,17 @@ pub(crate) struct ProbeTable {
     pub(crate) connections: Mutex<BTreeMap<IpAddr, Bytes>>,
     /// The connection of the last successful probe by each standby, and its time.
     pub(crate) channels: Mutex<BTreeMap<ServerId, (Instant, tonic::transport::Channel)>>,
+    /// The applications that have no port for their clients.
+    pub(crate) portless: Mutex<BTreeMap<ModuleName, Portless>>,
     /// By virtual IP: its interface, and when that was last found cut off.
     cut_off: Mutex<BTreeMap<IpAddr, (String, Instant)>>,
+}
+
+pub(crate) struct Portless {
+    /// The start of the application that was probed.
+    pub(crate) started_unix_ms: u64,
+    /// Why it must be restarted. Its agent takes this.
+    pub(crate) failure: Option<String>,
 }
 
 #[derive(Clone, Default)]

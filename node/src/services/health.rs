@@ -86,5 +86,11 @@ fn takes_clients(daemon: &Daemon, path: &str) -> Option<bool> {
         .strip_suffix("/ready.txt")?
         .parse()
         .ok()?;
-    Some(daemon.agent(&module)?.report().borrow().takes_clients())
+    let is_portless = daemon
+        .member()?
+        .probes
+        .portless
+        .lock()
+        .contains_key(&module);
+    Some(daemon.agent(&module)?.report().borrow().takes_clients() && !is_portless)
 }

@@ -5,6 +5,10 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use systemd::{Systemd, Unit as Properties};
 
+/// This many crashes within [`CRASH_PERIOD`] are a crash loop, although the unit is active at each check.
+const CRASHES_MAX: usize = 3;
+const CRASH_PERIOD: std::time::Duration = std::time::Duration::from_secs(300);
+
 pub(super) struct Unit {
     name: String,
     systemd: Systemd,
@@ -67,7 +71,7 @@ impl Unit {
     async fn check(&self) -> Found {
         let shown = self.show(std::slice::from_ref(&self.name)).await?;
         let unit = shown.into_iter().next().unwrap_or_default();
-        if self.restarts.lock().is_looping(&unit) {
+        if self.keeps_failing(&unit).await {
             return Err(Fault::Down(format!(
                 "{} keeps failing, and systemd keeps restarting it",
                 self.name
@@ -79,6 +83,15 @@ impl Unit {
             return Ok(found);
         }
         judge_parts(&self.name, &self.show(&parts).await?)
+    }
+
+    async fn keeps_failing(&self, unit: &Properties) -> bool {
+        let has_restarted = self.restarts.lock().count < unit.number("NRestarts");
+        let is_looping = self.restarts.lock().is_looping(unit);
+        let crashes = self
+            .systemd
+            .count_failures(unit.id(), CRASH_PERIOD, CRASHES_MAX);
+        is_looping || has_restarted && crashes.await.is_ok_and(|it| it >= CRASHES_MAX)
     }
 
     async fn show(&self, units: &[String]) -> Result<Vec<Properties>, Fault> {

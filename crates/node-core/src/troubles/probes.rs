@@ -4,4 +4,5 @@
 pub mod application;
 pub mod interruption;
 pub mod network;
+pub mod port_loss;
 pub mod tablespaces;

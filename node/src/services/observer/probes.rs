@@ -6,6 +6,7 @@
 mod audit;
 mod changes;
 mod outside;
+mod ports;
 mod primary;
 pub(in crate::services) mod records;
 mod served;

@@ -7,6 +7,7 @@ mod faults;
 mod following;
 mod housekeeping;
 mod no_loss;
+mod recovery;
 mod second_year;
 mod services;
 mod upgrade;

@@ -83,8 +83,31 @@ impl Supervision<'_> {
         if self.checks.is_off() {
             return None;
         }
-        let (action, reason) = handled.or_else(|| self.checks.take_due(now))?;
+        let (action, reason) = handled
+            .or_else(|| self.checks.take_due(now))
+            .or_else(|| self.take_port_loss())?;
         Some(Failure::Rule(action, reason))
+    }
+
+    fn take_port_loss(&self) -> Option<(Action, Reason)> {
+        let (member, module) = (&self.kept.member, &self.kept.module);
+        let started = member.start_times.of(module.as_str())?;
+        let text = member
+            .probes
+            .portless
+            .lock()
+            .get_mut(module)
+            .filter(|it| it.started_unix_ms == started)?
+            .failure
+            .take()?;
+        Some((
+            Action::Restart,
+            Reason {
+                label: "no port is left".to_owned(),
+                text,
+                resources: Vec::new(),
+            },
+        ))
     }
 
     /// The consequence of a program that has failed to mend something.

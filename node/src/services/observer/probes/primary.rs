@@ -15,16 +15,19 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::audit::{self, Auditor};
 use super::served::{self, Served};
-use super::{Subject, application_result, outside, run_of, scope_of, standby, unknown};
+use super::{Subject, application_result, outside, ports, run_of, scope_of, standby, unknown};
 use crate::agent::Report;
+use crate::core::mirror::plan::Running;
 use crate::core::troubles::probes::application::endpoints;
 use crate::core::troubles::probes::network::{self, PORTS_MAX};
+use crate::core::troubles::probes::port_loss::PortLoss;
 use crate::modules::probe_table::{ModuleEntry, Run};
 use crate::services::observer::dial;
 use crate::shell::blocking::blocking;
 use crate::shell::open_files::footprint::{Footprint, PLACES_MAX};
 
 const INTERVAL: Duration = Duration::from_secs(10);
+const CLOSED_INTERVAL: Duration = Duration::from_secs(3);
 /// An application gets this time to open its ports, as it does from `<tcp>`.
 const START_GRACE: Duration = Duration::from_secs(10);
 /// A new failure counts only if a second probe after this pause finds it too.
@@ -58,6 +61,8 @@ struct Prober {
     lans: HashMap<String, LanContact>,
     /// The ports on which clients can connect.
     ports: Vec<u32>,
+    /// Those on which it has served, on either server.
+    known_ports: Vec<u32>,
     /// `last` without the results of `observe`.
     probed: ServiceProbes,
     last: ServiceProbes,
@@ -69,12 +74,26 @@ pub(super) async fn keep_probed(mut subject: Subject) {
     let mut served = Served::load(subject.member.paths.module(&subject.module)).await;
     let mut requests = subject.member.surveys_asked.subscribe();
     let (mut prober, mut entry) = (None::<Prober>, ModuleEntry::default());
+    let mut port_loss = PortLoss::default();
     let mut report = subject.next_report().await;
     loop {
         let round = *requests.borrow_and_update();
         let run = run_of(&subject.member, &subject.module, &report);
         let ended =
             prober.take_if(|it| Some(it.run.started_unix_ms) != run.map(|run| run.started_unix_ms));
+        if ended.is_some() {
+            port_loss.on_start();
+        }
+        // The health URL stays down across a restart, until a port is open.
+        if !matches!(report.running, Running::Leading(_)) {
+            port_loss = PortLoss::default();
+            subject
+                .member
+                .probes
+                .portless
+                .lock()
+                .remove(&subject.module);
+        }
         if let Some(run) = run {
             let prober = prober.get_or_insert_with(|| Prober::new(run));
             if prober.run.package != run.package {
@@ -87,6 +106,7 @@ pub(super) async fn keep_probed(mut subject: Subject) {
                 prober
                     .renew(&subject, &report, &mut served, is_urgent)
                     .await;
+                prober.sample().publish(&subject, &report, &mut port_loss);
                 entry.probed_at = Some(Instant::now());
             }
         }
@@ -142,9 +162,25 @@ impl Prober {
             on_standby: Vec::new(),
             lans: HashMap::new(),
             ports: Vec::new(),
+            known_ports: Vec::new(),
             probed: ServiceProbes::default(),
             last: ServiceProbes::default(),
             application: None,
+        }
+    }
+
+    fn sample(&self) -> ports::Sample<'_> {
+        let closed = self
+            .probed
+            .listening
+            .as_ref()
+            .filter(|it| matches!(it.outcome(), Failed | Pending));
+        ports::Sample {
+            started_unix_ms: self.run.started_unix_ms,
+            running_for: self.began.elapsed(),
+            footprint: &self.footprint,
+            known: &self.known_ports,
+            closed: closed.map(|it| it.detail.as_str()),
         }
     }
 
@@ -184,6 +220,8 @@ impl Prober {
         }
         let pause = match has(&found, Pending) || has(&found, Unknown) {
             true => (self.began.elapsed() / 8).clamp(RETRY_MIN, CONFIRM_AFTER),
+            // The health URL waits for the port.
+            false if is_closed => CLOSED_INTERVAL,
             // Soon after a start, the application may still open ports and files.
             false => self.began.elapsed().clamp(CONFIRM_AFTER, INTERVAL),
         };
@@ -271,6 +309,7 @@ impl Prober {
             true => network::listening(&own, &addresses, &known, &reply.served_ports),
             false => NotChecked.with(""),
         };
+        self.known_ports = [&known[..], &reply.served_ports].concat();
         let compared = standby::compare_lans(
             &subject.member,
             configuration,

@@ -1,0 +1,79 @@
+//! Tells the health URL and the agent about an application that has lost all its ports.
+
+use std::time::Duration;
+
+use api::alerts::Kind;
+
+use super::Subject;
+use crate::agent::Report;
+use crate::core::troubles::acceptances;
+use crate::core::troubles::probes::port_loss::{PortLoss, Ports};
+use crate::modules::probe_table::Portless;
+use crate::shell::open_files::footprint::Footprint;
+
+/// The result of one probe.
+pub(super) struct Sample<'a> {
+    pub(super) started_unix_ms: u64,
+    pub(super) running_for: Duration,
+    pub(super) footprint: &'a Footprint,
+    /// The ports on which it has served, on either server.
+    pub(super) known: &'a [u32],
+    /// The detail of `port_closed`.
+    pub(super) closed: Option<&'a str>,
+}
+
+impl Sample<'_> {
+    pub(super) fn publish(&self, subject: &Subject, report: &Report, loss: &mut PortLoss) {
+        let ports = self.ports(subject);
+        // Without `retry`, a mistake would stop the module for good.
+        let may_act =
+            !report.in_maintenance && report.service.as_ref().is_some_and(|it| it.retries);
+        let has_failed = loss.observe(
+            self.running_for,
+            if may_act { ports } else { Ports::Irrelevant },
+        );
+        let mut all = subject.member.probes.portless.lock();
+        match ports {
+            Ports::Closed(_) => {
+                let failure = self.closed.filter(|_| has_failed).map(str::to_owned);
+                all.insert(
+                    subject.module.clone(),
+                    Portless {
+                        started_unix_ms: self.started_unix_ms,
+                        failure,
+                    },
+                )
+            }
+            Ports::Open | Ports::Irrelevant => all.remove(&subject.module),
+        };
+    }
+
+    fn ports(&self, subject: &Subject) -> Ports {
+        let Footprint {
+            listeners,
+            foreign,
+            has_processes,
+            processor_time,
+            ..
+        } = self.footprint;
+        let id = Kind::PortClosed.id(&format!("{}:{}", subject.module, subject.member.name()));
+        // systemd may listen for it, or an operator has bound it to loopback.
+        let is_bound = listeners
+            .iter()
+            .flatten()
+            .chain(foreign)
+            .any(|it| self.known.contains(&it.port().into()));
+        if listeners.iter().flatten().any(|it| !it.ip().is_loopback()) {
+            Ports::Open
+        } else if self.closed.is_none()
+            || is_bound
+            || acceptances(&subject.member.state())
+                .iter()
+                .any(|it| it.id == id)
+        {
+            Ports::Irrelevant
+        } else {
+            Ports::Closed(has_processes.then_some(*processor_time))
+        }
+    }
+}
