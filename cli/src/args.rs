@@ -86,6 +86,9 @@ pub(crate) enum Verb {
         /// Show each change until Ctrl-C; with --json, one document per line
         #[arg(long)]
         watch: bool,
+        /// Print one line for Nagios, Icinga or Zabbix, and exit with 0 (OK), 1 (warning), 2 (critical) or 3 (unknown)
+        #[arg(long, conflicts_with = "watch")]
+        nagios: bool,
     },
     /// Protect an application that already runs on this server, with its data in place. Shows the plan and asks
     Protect(protect::Protect),

@@ -42,6 +42,9 @@ fn main() -> ExitCode {
     let output = Output::new(args.json);
     let code = match run(&args, &output) {
         Ok(code) => code,
+        Err(failure) if matches!(args.verb, Verb::Status { nagios: true, .. }) => {
+            output.plugin_result(&render::nagios::of_failure(&failure))
+        }
         Err(failure) => output.failure(&failure),
     };
     ExitCode::from(code)
@@ -62,7 +65,9 @@ fn run(args: &Args, output: &Output) -> Result<u8, Failure> {
             *shell, typed, &daemon, output,
         )),
         Verb::Manual { directory } => verbs::completions::manual(directory),
-        Verb::Status { watch } => block_on(verbs::status::status(*watch, &daemon, output)),
+        Verb::Status { watch, nagios } => {
+            block_on(verbs::status::status(*watch, *nagios, &daemon, output))
+        }
         Verb::Apply(file) => block_on(verbs::apply::apply(file, &args.socket(), &daemon, output)),
         Verb::Protect(args) => block_on(verbs::protect::protect(args, &daemon, output)),
         Verb::Unprotect(args) => block_on(verbs::protect::unprotect(args, &daemon, output)),

@@ -37,6 +37,19 @@ impl Output {
         self.bytes(rendered.as_bytes()).map(|()| 0)
     }
 
+    /// Returns the exit code, which holds even if the line cannot be written.
+    pub(crate) fn plugin_result(&self, (state, line): &(render::nagios::State, String)) -> u8 {
+        let _ = match self.is_json {
+            true => writeln!(
+                io::stdout(),
+                "{}",
+                serde_json::json!({ "exit_code": *state as u8, "line": line })
+            ),
+            false => writeln!(io::stdout(), "{}", render::clean(line)),
+        };
+        *state as u8
+    }
+
     /// Prints the plan of a dry run.
     pub(crate) fn planned(&self, plan: &[String]) -> Result<u8, Failure> {
         self.answer(|| json::planned(plan), || cluster::planned(plan))

@@ -10,6 +10,7 @@ pub(crate) mod farm;
 pub(crate) mod health;
 pub(crate) mod json;
 pub(crate) mod module;
+pub(crate) mod nagios;
 pub(crate) mod placement;
 mod progress;
 pub(crate) mod protect;

@@ -50,6 +50,7 @@ pub(super) fn problems(overview: &Overview) -> Vec<String> {
 
 pub(crate) async fn status(
     watches: bool,
+    is_plugin: bool,
     daemon: &DaemonClient,
     output: &Output,
 ) -> Result<u8, Failure> {
@@ -65,6 +66,9 @@ pub(crate) async fn status(
         apply(&mut overview, change);
         if !is_whole {
             continue;
+        }
+        if is_plugin {
+            return Ok(output.plugin_result(&crate::render::nagios::of(&overview)));
         }
         if !watches {
             return output.answer(|| json(&overview), || text(&overview));

@@ -15,6 +15,21 @@ impl Site {
         self.until(server, &format!("[ $(wc -l <attempts) -ge {count} ]"));
     }
 
+    /// Waits for this exit code and beginning of the line of the monitoring plugin on s1.
+    fn wait_plugin(&self, expected: &str) {
+        let result = || {
+            self.shell(
+                "s1",
+                r#"set +e; line=$(skcli status --nagios); echo "$? $line""#,
+            )
+        };
+        wait::until(expected, DEADLINE, || match result() {
+            found if found.starts_with(expected) && found.lines().count() == 1 => Ok(()),
+            found => Err(found),
+        })
+        .unwrap();
+    }
+
     fn switchovers(&self) -> usize {
         self.run("cluster events --json")
             .matches(r#""switched_over""#)
@@ -74,6 +89,7 @@ fn regression_a_mirror_that_fails_on_both_servers_moves_once_and_returns_by_itse
     site.shell("s1", &format!("{BREAK}; kill $(cat pid)"));
     site.wait_attempts("s2", 5);
     site.wait_for(&["application_failed:web", "standby_failed:web:s1"]);
+    site.wait_plugin("2 SIDEKICK CRITICAL - web");
     for server in ["s1", "s2"] {
         site.shell(server, "rm settings");
     }
@@ -91,9 +107,12 @@ fn an_operator_can_stop_start_and_test_a_failing_mirror() {
     site.shell("s1", "kill $(cat pid)");
     site.wait_served_by("s2");
     site.arena.lab_mut().kill_daemon("s1").unwrap();
+    site.wait_plugin("3 SIDEKICK UNKNOWN - ");
     site.arena.lab_mut().start_daemon("s1").unwrap();
     site.wait_for(&["standby_failed:web:s1"]);
+    site.wait_plugin("1 SIDEKICK WARNING - web kept failing");
     site.until("s2", "skcli module drill web");
+    site.wait_plugin("0 SIDEKICK OK - all is well");
     site.wait_for(&[]);
 
     site.run("module stop web --server s1 --wait 30");
