@@ -4,6 +4,7 @@
 //! connection limit or a changed password. A recognized refusal of new clients is only reported. The requests are chosen so that the servers do
 //! not log them.
 
+mod mysql_penalty;
 mod mysql_socket;
 mod postgresql_slots;
 mod refusal;
@@ -42,6 +43,8 @@ pub(super) struct Request {
     is_root_rejected: AtomicBool,
     /// PostgreSQL has logged the beginning of a login as a failure, so that is not tried again.
     is_login_logged: AtomicBool,
+    /// See [`mysql_penalty`].
+    is_penalized: AtomicBool,
     slots: Mutex<Slots>,
 }
 
@@ -60,11 +63,15 @@ impl Request {
             has_responded: AtomicBool::new(false),
             is_root_rejected: AtomicBool::new(false),
             is_login_logged: AtomicBool::new(false),
+            is_penalized: AtomicBool::new(false),
             slots: Mutex::default(),
         }
     }
 
     async fn send(&self, to: SocketAddr) -> Found {
+        if self.is_penalized.load(Ordering::Relaxed) {
+            return mysql_penalty::observe(to).await;
+        }
         let mut response = Vec::new();
         if self.protocol == ProbeProtocol::Mysql
             && !self.is_root_rejected.load(Ordering::Relaxed)
@@ -123,6 +130,15 @@ impl Request {
         };
         // An error means that the application has closed the connection, which is a response.
         let mut response = Vec::new();
+        if self.protocol == ProbeProtocol::Mysql {
+            response.reserve(1024);
+            let _ = stream.read_buf(&mut response).await;
+            if mysql_penalty::is_possible(&response) {
+                let is_imposed = mysql_penalty::is_imposed(stream, &request(self.protocol)).await;
+                self.is_penalized.store(is_imposed, Ordering::Relaxed);
+                return Ok(response);
+            }
+        }
         let _ = exchange(&mut stream, self.protocol, &mut response).await;
         Ok(response)
     }
@@ -160,6 +176,7 @@ impl Look for Request {
     fn reset(&self) {
         self.has_responded.store(false, Ordering::Relaxed);
         self.is_login_logged.store(false, Ordering::Relaxed);
+        self.is_penalized.store(false, Ordering::Relaxed);
     }
 }
 
@@ -182,10 +199,8 @@ async fn exchange(
     response: &mut Vec<u8>,
 ) -> io::Result<()> {
     let mut buffer = [0; 1024];
-    match protocol {
-        ProbeProtocol::Generic => stream.shutdown().await?,
-        ProbeProtocol::Mysql => _ = stream.read(&mut buffer).await?,
-        _ => {}
+    if protocol == ProbeProtocol::Generic {
+        stream.shutdown().await?;
     }
     stream.write_all(&request(protocol)).await?;
     let length = stream.read(&mut buffer).await?;
@@ -205,7 +220,7 @@ fn request(protocol: ProbeProtocol) -> Vec<u8> {
     match protocol {
         // GSSENCRequest, which a new backend handles before it reads pg_hba.conf.
         ProbeProtocol::Postgresql => words(&[8, 80_877_104]),
-        // The plugin is unknown, so the server asks for another one, and no login has failed.
+        // The plugin is unknown, so the server asks for another one, and MariaDB counts no failed login.
         ProbeProtocol::Mysql => mysql_handshake(b"sidekick_probe\0\0none\0"),
         ProbeProtocol::Redis => b"PING\r\n".to_vec(),
         // It reaches no page and no backend.

@@ -188,3 +188,33 @@ fn regression_a_slow_server_is_shown_with_the_wide_lease() {
         "{shown}"
     );
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_a_mysql_that_delays_failed_logins_is_restarted_only_when_it_hangs() {
+    const BIN: &str = "/usr/local/lib/sidekick-mysql/bin";
+    const PROBE: &str = r#"<check><tcp ident="db" protocol="mysql"><to addr="10.77.1.100" port="3306" interval="2" timeout="2"/></tcp></check>"#;
+    needs::programs(&[&format!("{BIN}/mysqld")]);
+    let start = format!(
+        r#"#!/bin/sh -e
+        cd "$SK_DIRECTORY/.."; echo 'create user if not exists shop;' >web/init.sql
+        server="{BIN}/mysqld --no-defaults --user=root --datadir=$SK_DIRECTORY/data --innodb-redo-log-capacity=8M"
+        [ -d web/data ] || $server --initialize-insecure
+        exec $server --daemonize --pid-file=$PWD/pid --socket=/dev/shm/mysql.sock --mysqlx=0 --skip-name-resolve --init-file=$PWD/web/init.sql \
+            --plugin-load-add=connection_control.so --connection-control-min-connection-delay=60000 --max-connections=4"#
+    );
+    let site = Site::with("", PROBE, &start);
+    let query =
+        format!("{BIN}/mysql --no-defaults --connect-timeout=2 -h 10.77.1.100 -u shop -e 'do 1'");
+    let first = site.shell("s1", "cat pid");
+    site.shell(
+        "client",
+        &format!("for _ in $(seq 30); do {query}; sleep 1; done"),
+    );
+    assert!(
+        site.run("module resources web")
+            .contains("delays failed logins")
+    );
+    assert_eq!(site.shell("s1", "kill -STOP $(cat pid); cat pid"), first);
+    site.until("client", &query);
+}

@@ -17,6 +17,8 @@ pub(super) fn of(protocol: ProbeProtocol, response: &[u8]) -> Option<&'static st
             b"57P03" => Some(NOT_OPEN),
             _ => None,
         },
+        // Error 1040 instead of the greeting.
+        ProbeProtocol::Mysql if response.get(4..7)? == b"\xff\x10\x04" => Some(AT_LIMIT),
         ProbeProtocol::Redis if response.starts_with(b"-ERR max number of clients") => {
             Some(AT_LIMIT)
         }
@@ -43,6 +45,19 @@ fn sql_state(response: &[u8]) -> Option<&[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_error_1040_is_the_connection_limit_of_mysql() {
+        let responses = [
+            &b"\x17\0\0\0\xff\x10\x04Too many connections"[..],
+            b"\x07\0\0\0\xff\x6a\x04Host",
+            b"",
+        ];
+        assert_eq!(
+            responses.map(|it| of(ProbeProtocol::Mysql, it)),
+            [Some(AT_LIMIT), None, None]
+        );
+    }
 
     #[test]
     fn only_a_login_that_postgresql_logs_is_not_repeated() {
