@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 /// This many failures in a row cause no pause.
 const PROMPT_RESTARTS: u32 = 3;
+/// This many take at least a minute.
+const PERSISTENT_FAILURES: u32 = 9;
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// A run of this length may have served clients, so the next one is not delayed.
 const USEFUL_RUN: Duration = Duration::from_secs(15);
@@ -25,6 +27,8 @@ pub struct Recovery {
     paused_until: Duration,
     /// How long the next run must last before it counts as a recovery.
     probation: Duration,
+    /// The last failure has ended a stable run.
+    was_stable: bool,
 }
 
 impl Recovery {
@@ -42,6 +46,7 @@ impl Recovery {
         };
         *self = Recovery {
             failures,
+            was_stable: run >= HOLD_DOWN,
             ..Recovery::default()
         };
         if failures > PROMPT_RESTARTS {
@@ -67,6 +72,19 @@ impl Recovery {
         self.running_for(now) >= HOLD_DOWN
     }
 
+    /// True when even a server on which it has failed before is worth a try.
+    pub fn is_persistent(&self) -> bool {
+        self.failures >= PERSISTENT_FAILURES
+    }
+
+    pub fn handover(&self, at_unix_s: u64, why: String) -> Handover {
+        Handover {
+            at_unix_s,
+            why,
+            was_stable: self.was_stable,
+        }
+    }
+
     fn running_for(&self, now: Duration) -> Duration {
         self.started_at
             .map_or(Duration::ZERO, |at| now.saturating_sub(at))
@@ -78,12 +96,14 @@ impl Recovery {
 pub struct Handover {
     pub at_unix_s: u64,
     pub why: String,
+    /// It had only crashed now and then, and would start again.
+    pub was_stable: bool,
 }
 
 impl Handover {
     /// True while the other server must keep the application, even if it fails there too.
     pub fn is_recent(&self, now_unix_s: u64) -> bool {
-        now_unix_s.abs_diff(self.at_unix_s) < HOLD_DOWN.as_secs()
+        !self.was_stable && now_unix_s.abs_diff(self.at_unix_s) < HOLD_DOWN.as_secs()
     }
 }
 
@@ -128,9 +148,21 @@ mod tests {
     }
 
     #[test]
+    fn a_server_that_has_served_for_long_may_take_the_application_back_immediately() {
+        let is_held = |run| {
+            let mut recovery = Recovery::default();
+            recovery.on_started(Duration::ZERO);
+            recovery.on_failure(Duration::from_secs(run));
+            recovery.handover(0, String::new()).is_recent(1)
+        };
+        assert_eq!([599, 600].map(is_held), [true, false]);
+    }
+
+    #[test]
     fn the_sample_of_a_handover_holds_for_ten_minutes_even_if_the_clock_is_set_back() {
         let handover: Handover =
-            serde_json::from_str(r#"{"at_unix_s":9000,"why":"exit 1"}"#).unwrap();
+            serde_json::from_str(r#"{"at_unix_s":9000,"why":"exit 1","was_stable":false}"#)
+                .unwrap();
         assert_eq!(
             [100, 9000, 9599, 9600].map(|now| handover.is_recent(now)),
             [false, true, true, false]

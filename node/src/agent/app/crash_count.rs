@@ -12,7 +12,7 @@ use store::StateFile;
 use tokio::task::JoinHandle;
 
 use crate::core::app::given_up::GivenUp;
-use crate::core::app::recovery::Handover;
+use crate::core::app::recovery::{Handover, Recovery};
 use crate::core::app::restart_limit::{DeathResponse, Limit, RestartLimit};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,11 +134,8 @@ impl CrashCount {
         self.notes.handover.as_ref()
     }
 
-    pub(super) fn record_handover(&mut self, why: String) {
-        self.notes.handover = Some(Handover {
-            at_unix_s: unix_s(),
-            why,
-        });
+    pub(super) fn record_handover(&mut self, recovery: &Recovery, why: String) {
+        self.notes.handover = Some(recovery.handover(unix_s(), why));
         self.keep();
     }
 

@@ -55,6 +55,8 @@ pub(super) struct MirrorAgent {
     cx: Context,
     installed: Installed,
     other: OtherServer,
+    /// This primary has yet to learn that the other server would take a failing application back.
+    is_peer_in_doubt: bool,
     role: Role,
     /// Covered below the mounts of `role`, and so dropped after them.
     directories: Directories,
@@ -111,6 +113,7 @@ impl MirrorAgent {
             directories: Directories::new(&installed.copy, CoveredList::of(&member.paths, module)),
             installed,
             other: OtherServer::new(Arc::clone(ask), Arc::clone(member), module.clone()),
+            is_peer_in_doubt: true,
             role: Role::Nothing,
             planner,
             sessions: Sessions::default(),
@@ -222,8 +225,8 @@ impl MirrorAgent {
         self.report_slow_peer();
 
         let (cx, is_primary) = (&self.cx, self.role.is_primary());
-        if record.is_some_and(|it| it.primary.is_some_and(|primary| primary != me)) {
-            self.installed.supervisor.stand_by();
+        if let Some(primary) = record.and_then(|it| it.primary) {
+            self.installed.supervisor.follow_role(primary == me);
         }
         let mut supervision = self.installed.supervision();
         supervision.watch_wanted(record.map(|record| record.wanted_on(me)));

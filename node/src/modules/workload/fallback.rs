@@ -53,7 +53,8 @@ impl Fallback {
     /// If the previous start has just failed, changes to the other settings. Returns whether these are the earlier ones.
     pub(super) async fn begin_start(&self) -> bool {
         let failed_at = self.trial.lock().failed_at.take();
-        if failed_at.is_some_and(|it| it.elapsed() < TRIAL) {
+        // The pause before a restart may take as long as a trial.
+        if failed_at.is_some_and(|it| it.elapsed() < 2 * TRIAL) {
             return !self.undo().await && self.revert().await;
         }
         // The previous start has worked.

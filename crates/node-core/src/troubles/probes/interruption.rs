@@ -4,6 +4,8 @@ use std::ops::Range;
 
 /// Outages closer than this are one, so that a crash loop does not flood the history.
 const MERGE_MS: u64 = 10_000;
+/// A longer outage is recorded in parts, because the daemon may exit before it ends.
+const PART_MS: u64 = 600_000;
 
 /// The application at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +29,7 @@ pub struct Interruptions {
 }
 
 impl Interruptions {
-    /// Returns an outage that has ended.
+    /// Returns an outage that has ended, or a part of a long one.
     pub fn observe(&mut self, now_ms: u64, service: Service) -> Option<Range<u64>> {
         let began_ms = match (service, self.last_up) {
             (Service::Failed { since_ms }, Some((_, seen_ms))) => Some(since_ms.min(seen_ms)),
@@ -51,6 +53,12 @@ impl Interruptions {
             Service::Elsewhere => (self.last_up, self.is_down) = (None, false),
             Service::Failed { .. } | Service::Paused => {}
         }
+        if self.is_down
+            && let Some(part) = self.outage.take_if(|it| it.end >= it.start + PART_MS)
+        {
+            self.outage = Some(now_ms..now_ms);
+            return Some(part);
+        }
         self.outage
             .take_if(|outage| now_ms.abs_diff(outage.end) >= MERGE_MS)
     }
@@ -73,6 +81,16 @@ mod tests {
     fn hangs_and_restarts_are_outages_and_a_switchover_is_left_to_its_event() {
         let [first, second, third] = [1, 2, 3].map(|started_ms| Up { started_ms });
         let hung = Failed { since_ms: 5000 };
+        assert_eq!(
+            outages(&[
+                (9, first),
+                (10, hung),
+                (700, hung),
+                (750, second),
+                (760, second)
+            ]),
+            [(5, 700), (700, 750)]
+        );
         assert_eq!(
             outages(&[
                 (9, first),

@@ -115,7 +115,7 @@ impl Supervision<'_> {
         let Handler { reason, task } = self.checks.take_ended_handler()?;
         match futures_util::FutureExt::now_or_never(task)? {
             Ok(Ok(())) => {
-                self.say_of_application(None);
+                self.on_started();
                 None
             }
             Ok(Err(why)) => {

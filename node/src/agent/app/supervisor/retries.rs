@@ -12,6 +12,7 @@ pub(super) struct Retries {
     /// The failure beyond the restart limit, until the next successful start.
     exceeded: Option<String>,
     is_on_probation: bool,
+    was_primary: bool,
 }
 
 impl Supervisor {
@@ -25,11 +26,23 @@ impl Supervisor {
         self.retries.is_on_probation
     }
 
-    /// Call it while the other server is the primary.
-    pub(crate) fn stand_by(&mut self) {
-        if let Some(why) = std::mem::take(&mut self.retries).exceeded {
-            self.deaths.record_handover(why);
+    pub(crate) fn fails_persistently(&self) -> bool {
+        self.retries.recovery.is_persistent()
+    }
+
+    /// Call it while the mirror has a primary.
+    pub(crate) fn follow_role(&mut self, is_primary: bool) {
+        if !is_primary
+            && let Retries {
+                exceeded: Some(why),
+                was_primary: true,
+                recovery,
+                ..
+            } = std::mem::take(&mut self.retries)
+        {
+            self.deaths.record_handover(&recovery, why);
         }
+        self.retries.was_primary = is_primary;
     }
 }
 

@@ -51,6 +51,7 @@ impl MirrorAgent {
             && (installed.checks.needs_other_server()
                 || self.wait_state.is_passing_on()
                 || installed.supervisor.why_failing().is_some()
+                || self.is_peer_in_doubt && self.role.is_primary()
                 || (is_held || installed.service().exclusive.is_some()) && self.role.is_primary()
                 || default_primary(cx, installed.service(), record).is_some());
         self.other
@@ -58,7 +59,14 @@ impl MirrorAgent {
         self.other.need(is_needed);
         let word = self.other.word();
         let has_successor = record.is_some_and(|record| record.in_sync.len() >= 2);
-        let may_swap = has_successor && !is_peer_held && self.other.excluded_by().is_none();
+        let has_peer_failed = word.as_ref().is_some_and(|it| it.has_failed_recently);
+        let is_cleared =
+            !has_successor || !has_peer_failed && word.as_ref().is_some_and(|it| it.copy.is_ready);
+        self.is_peer_in_doubt = !self.role.is_primary() || self.is_peer_in_doubt && !is_cleared;
+        let may_swap = has_successor
+            && !has_peer_failed
+            && !is_peer_held
+            && self.other.excluded_by().is_none();
         installed.checks.set_may_swap(may_swap);
         if let Some(record) = record {
             installed.checks.note_right(cx.standing().right(record));
@@ -116,7 +124,9 @@ impl MirrorAgent {
         let is_primary = self.role.is_primary();
         // A server that must wait would give the role back.
         let word = self.other.word();
-        let is_welcome = word.is_none_or(|word| !word.must_wait && word.excluded_by.is_none());
+        let is_welcome = word.is_none_or(|word| {
+            !word.must_wait && !word.has_failed_recently && word.excluded_by.is_none()
+        });
         // With `failover="off"` only a rule that names it moves the role.
         let may_move = matches!(remedy, Remedy::Swap) && self.other.excluded_by().is_none()
             || !self.last_primary.keeps_role(self.installed.service()) && is_welcome;
@@ -162,6 +172,7 @@ impl MirrorAgent {
                 if it.copy.is_ready
                     && !it.must_wait
                     && !it.has_failed_recently
+                    && (!it.has_failed || supervisor.fails_persistently())
                     && it.excluded_by.is_none() =>
             {
                 Successor::Ready

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::peer::v1::{ControlRequest, Verb};
 use api::plan::Line;
-use api::v1::{ChangeReply, ModuleRequest};
+use api::v1::{ChangeReply, ModuleRequest, ServerModuleReply};
 use consensus::state::Note;
 use consensus::state::{Outline, ServerId, Wanted};
 use futures_util::future::BoxFuture;
@@ -42,9 +42,11 @@ pub(super) async fn end_pause(
     /// The restart continues afterwards, and `--wait` reports its result.
     const WAIT_MAX: Duration = Duration::from_secs(2);
     if record.wanted_on(server) == Wanted::Started
-        && of_server(daemon, member, &member.state(), record, server)
-            .await
-            .is_retrying
+        && let ServerModuleReply {
+            is_retrying: true,
+            in_maintenance: false,
+            ..
+        } = of_server(daemon, member, &member.state(), record, server).await
     {
         let request = super::numbered(Verb::Restart, record.name.as_str(), author, false);
         let restart: BoxFuture<'_, _> =
