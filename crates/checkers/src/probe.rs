@@ -95,7 +95,7 @@ pub(crate) fn source_of(checker: &Checker, with: &Surroundings) -> Source {
         }),
         Probe::SplitBrain { hosts } => Arc::new(ping::AnyPing::new(hosts, &with.programs)),
         Probe::Process(wanted) => Arc::new(process::Process::new(wanted, with.processes.clone())),
-        Probe::Unit { name } => Arc::new(unit::Unit::new(name)),
+        Probe::Unit { name } => Arc::new(unit::Unit::new(name, with.programs.retries())),
         Probe::Custom {
             program,
             arguments,

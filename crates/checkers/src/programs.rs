@@ -50,4 +50,9 @@ pub trait Programs: Send + Sync {
 
     /// Why the virtual address is not here alone, in words that name it; `None`: it is. It must not block.
     fn other_owner(&self, address: IpAddr) -> Option<String>;
+
+    /// False if repeated failures stop the module, which is worse than a crash loop.
+    fn retries(&self) -> bool {
+        false
+    }
 }

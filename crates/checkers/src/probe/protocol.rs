@@ -16,6 +16,7 @@ use crate::look::{Fault, Found, Look};
 use async_trait::async_trait;
 use host_net::SocketTable;
 use module::ProbeProtocol;
+use mysql_penalty::Penalty;
 use parking_lot::Mutex;
 use postgresql_slots::Slots;
 use std::io;
@@ -43,8 +44,7 @@ pub(super) struct Request {
     is_root_rejected: AtomicBool,
     /// PostgreSQL has logged the beginning of a login as a failure, so that is not tried again.
     is_login_logged: AtomicBool,
-    /// See [`mysql_penalty`].
-    is_penalized: AtomicBool,
+    penalty: Mutex<Penalty>,
     slots: Mutex<Slots>,
 }
 
@@ -63,13 +63,13 @@ impl Request {
             has_responded: AtomicBool::new(false),
             is_root_rejected: AtomicBool::new(false),
             is_login_logged: AtomicBool::new(false),
-            is_penalized: AtomicBool::new(false),
+            penalty: Mutex::default(),
             slots: Mutex::default(),
         }
     }
 
     async fn send(&self, to: SocketAddr) -> Found {
-        if self.is_penalized.load(Ordering::Relaxed) {
+        if self.penalty.lock().holds() {
             return mysql_penalty::observe(to).await;
         }
         let mut response = Vec::new();
@@ -135,7 +135,7 @@ impl Request {
             let _ = stream.read_buf(&mut response).await;
             if mysql_penalty::is_possible(&response) {
                 let is_imposed = mysql_penalty::is_imposed(stream, &request(self.protocol)).await;
-                self.is_penalized.store(is_imposed, Ordering::Relaxed);
+                self.penalty.lock().note(is_imposed);
                 return Ok(response);
             }
         }
@@ -176,7 +176,7 @@ impl Look for Request {
     fn reset(&self) {
         self.has_responded.store(false, Ordering::Relaxed);
         self.is_login_logged.store(false, Ordering::Relaxed);
-        self.is_penalized.store(false, Ordering::Relaxed);
+        self.penalty.lock().note(false);
     }
 }
 

@@ -13,14 +13,16 @@ pub(super) struct Unit {
     name: String,
     systemd: Systemd,
     restarts: Mutex<Restarts>,
+    counts_crashes: bool,
 }
 
 impl Unit {
-    pub(super) fn new(name: &str) -> Unit {
+    pub(super) fn new(name: &str, counts_crashes: bool) -> Unit {
         Unit {
             name: name.to_owned(),
             systemd: Systemd::of("/"),
             restarts: Mutex::default(),
+            counts_crashes,
         }
     }
 }
@@ -91,7 +93,10 @@ impl Unit {
         let crashes = self
             .systemd
             .count_failures(unit.id(), CRASH_PERIOD, CRASHES_MAX);
-        is_looping || has_restarted && crashes.await.is_ok_and(|it| it >= CRASHES_MAX)
+        is_looping
+            || self.counts_crashes
+                && has_restarted
+                && crashes.await.is_ok_and(|it| it >= CRASHES_MAX)
     }
 
     async fn show(&self, units: &[String]) -> Result<Vec<Properties>, Fault> {
@@ -218,7 +223,7 @@ mod tests {
             std::os::unix::fs::symlink(systemctl, root.path().join("bin/systemctl")).unwrap();
             let found = Unit {
                 systemd: Systemd::of(&root),
-                ..Unit::new("x")
+                ..Unit::new("x", true)
             }
             .look()
             .await;

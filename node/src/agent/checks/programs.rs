@@ -35,6 +35,7 @@ static RUNS: AtomicU64 = AtomicU64::new(0);
 
 /// The programs of one module.
 pub(crate) struct ModulePrograms {
+    retries: bool,
     member: Arc<member::Member>,
     module: ModuleName,
     environment: ScriptEnvironment,
@@ -62,6 +63,7 @@ impl ModulePrograms {
         let (environment, log_bytes_max) = environment_of(member, module, configuration, unpacked);
         let cgroup = Cgroup::of_root(member.paths.root())?.child(CHECKERS)?;
         Ok(ModulePrograms {
+            retries: configuration.service.retries,
             member: Arc::clone(member),
             module: module.clone(),
             environment,
@@ -237,6 +239,10 @@ impl checkers::Programs for ModulePrograms {
 
     fn is_cut_off(&self, interface: &str) -> bool {
         self.member.probes.is_cut_off(interface)
+    }
+
+    fn retries(&self) -> bool {
+        self.retries
     }
 
     fn waits_for_secondary(&self) -> bool {

@@ -51,8 +51,8 @@ pub(crate) struct Footprint {
     /// See [`plugins::loaded_by`].
     pub(crate) plugins: BTreeSet<String>,
     pub(crate) has_processes: bool,
-    /// That of its processes and their finished children.
-    pub(crate) processor_time: Duration,
+    /// The processor time of its processes and their finished children, plus a second for each 10 MB that they have read or written.
+    pub(crate) work: Duration,
     pub(crate) has_containers: bool,
     /// A Redis of the module has no append-only file open.
     pub(crate) is_redis_in_memory: bool,
@@ -109,13 +109,19 @@ impl Machine {
     }
 }
 
-fn processor_time(process: u32) -> Option<Duration> {
+fn work(process: u32) -> Option<Duration> {
     // utime, stime, cutime and cstime of proc_pid_stat(5), in hundredths of a second.
     let status = about(process, "stat")?;
     let fields = status.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
-    Some(Duration::from_millis(
-        10 * fields.flat_map(str::parse::<u64>).sum::<u64>(),
-    ))
+    let ticks: u64 = fields.flat_map(str::parse::<u64>).sum();
+    // rchar and wchar
+    let transfers = about(process, "io").unwrap_or_default();
+    let bytes: u64 = transfers
+        .split_whitespace()
+        .flat_map(str::parse::<u64>)
+        .take(2)
+        .sum();
+    Some(Duration::from_millis(10 * ticks + bytes / 10_000))
 }
 
 impl Scope {
@@ -174,7 +180,7 @@ impl Scope {
         footprint.is_redis_in_memory =
             !self.mirrored.is_empty() && processes.iter().any(|it| is_redis_in_memory(*it));
         footprint.has_processes = !processes.is_empty();
-        footprint.processor_time = processes.iter().filter_map(|it| processor_time(*it)).sum();
+        footprint.work = processes.iter().filter_map(|it| work(*it)).sum();
         let mut own = Vec::new();
         let listed = SocketTable::scan(SocketTable::LISTENING, |it| {
             match sockets.contains(&it.inode) {

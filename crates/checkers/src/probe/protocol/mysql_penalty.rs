@@ -1,8 +1,8 @@
 //! MySQL counts each probe as a failed login, and its plugin `connection_control` then delays the next ones and keeps their connections.
-//! Such a server is probed no further. Its clients show whether it hangs.
+//! Such a server is probed only once an hour. In between, its clients show whether it hangs.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use host_net::{PortState, SocketTable};
 use tokio::io::AsyncWriteExt as _;
@@ -17,6 +17,26 @@ const ACCEPT_MAX: Duration = Duration::from_secs(3);
 /// A client that has given up stays in the queue in this state.
 const CLOSE_WAIT: u32 = 1 << 8;
 const PROTOCOL_VERSION: u8 = 10;
+
+const PAUSE: Duration = Duration::from_secs(3600);
+
+#[derive(Default)]
+pub(super) struct Penalty {
+    was_delayed: bool,
+    since: Option<Instant>,
+}
+
+impl Penalty {
+    /// A single delay may be due to load.
+    pub(super) fn note(&mut self, is_delayed: bool) {
+        self.since =
+            (std::mem::replace(&mut self.was_delayed, is_delayed) && is_delayed).then(Instant::now);
+    }
+
+    pub(super) fn holds(&self) -> bool {
+        self.since.is_some_and(|it| it.elapsed() < PAUSE)
+    }
+}
 
 /// MariaDB has no such plugin.
 pub(super) fn is_possible(greeting: &[u8]) -> bool {

@@ -7,6 +7,8 @@ use std::time::Duration;
 /// A port that closes sooner was temporary.
 const LASTING: Duration = Duration::from_secs(15);
 const IDLE_MAX: Duration = Duration::from_secs(20);
+/// After these, that limit doubles each time, so that even a recovery that looks idle finishes.
+const PROMPT_FAILURES: u32 = 3;
 /// A hundredth of a core counts as work.
 const IDLE_SHARE: u32 = 100;
 
@@ -15,7 +17,7 @@ const IDLE_SHARE: u32 = 100;
 pub enum Ports {
     /// Clients can connect.
     Open,
-    /// No port is left. Its processes have used this much processor time; `None` if there is no process.
+    /// No port is left. Its processes have worked for this long; `None` if there is no process.
     Closed(Option<Duration>),
     /// The application needs no port, or a restart would not help.
     Irrelevant,
@@ -28,7 +30,9 @@ pub struct PortLoss {
     /// How long it took to open a lasting port. After a failure, the next start is expected to do the same.
     startup: Option<Duration>,
     has_failed: bool,
-    /// With the processor time at that moment.
+    /// The failures since it last had a port.
+    failures: u32,
+    /// With the time that it had worked until then.
     idle_since: Option<(Duration, Duration)>,
 }
 
@@ -36,6 +40,7 @@ impl PortLoss {
     pub fn on_start(&mut self) {
         *self = PortLoss {
             startup: self.startup.filter(|_| self.has_failed),
+            failures: self.failures,
             ..PortLoss::default()
         };
     }
@@ -50,17 +55,23 @@ impl PortLoss {
                 if now >= opened_at + LASTING {
                     self.startup.get_or_insert(opened_at);
                 }
-                self.has_failed = false;
+                (self.has_failed, self.failures) = (false, 0);
                 false
             }
             Ports::Closed(used) => {
-                let startup = used.map_or(Some(Duration::ZERO), |_| self.startup);
+                let (startup, growth_max) =
+                    used.map_or((Some(Duration::ZERO), 1), |_| (self.startup, u32::MAX));
                 let used = used.unwrap_or_default();
                 let is_idle = |&(at, before): &(Duration, Duration)| {
                     used.abs_diff(before) * IDLE_SHARE <= now.saturating_sub(at)
                 };
                 let since = idle_since.filter(is_idle).unwrap_or((now, used));
-                let is_due = startup.is_some_and(|it| now >= since.0 + IDLE_MAX + 2 * it);
+                let limit = IDLE_MAX
+                    * 2_u32
+                        .saturating_pow(self.failures.saturating_sub(PROMPT_FAILURES))
+                        .min(growth_max);
+                let is_due = startup.is_some_and(|it| now >= since.0 + limit + 2 * it);
+                self.failures += u32::from(is_due);
                 self.idle_since = Some(since).filter(|_| !is_due);
                 self.has_failed |= is_due;
                 is_due
@@ -81,6 +92,7 @@ fn only_an_idle_application_that_had_a_port_is_restarted() {
         "ooobbbiI",
         "ioooiiiiI",
         "nnN",
+        "oooiiI|iiI|iiI|iiI|iiiiI",
         "oooiimiiI",
     ] {
         let (mut loss, mut now, mut used) = (PortLoss::default(), 0, 0);

@@ -24,13 +24,18 @@ pub(super) struct Sample<'a> {
 
 impl Sample<'_> {
     pub(super) fn publish(&self, subject: &Subject, report: &Report, loss: &mut PortLoss) {
-        let ports = self.ports(subject);
         // Without `retry`, a mistake would stop the module for good.
-        let may_act =
-            !report.in_maintenance && report.service.as_ref().is_some_and(|it| it.retries);
+        let is_enabled =
+            !report.are_checkers_off && report.service.as_ref().is_some_and(|it| it.retries);
+        let ports = if is_enabled {
+            self.ports(subject)
+        } else {
+            Ports::Irrelevant
+        };
+        let is_excused = report.in_maintenance || report.is_peer_slow;
         let has_failed = loss.observe(
             self.running_for,
-            if may_act { ports } else { Ports::Irrelevant },
+            if is_excused { Ports::Irrelevant } else { ports },
         );
         let mut all = subject.member.probes.portless.lock();
         match ports {
@@ -53,7 +58,7 @@ impl Sample<'_> {
             listeners,
             foreign,
             has_processes,
-            processor_time,
+            work,
             ..
         } = self.footprint;
         let id = Kind::PortClosed.id(&format!("{}:{}", subject.module, subject.member.name()));
@@ -73,7 +78,7 @@ impl Sample<'_> {
         {
             Ports::Irrelevant
         } else {
-            Ports::Closed(has_processes.then_some(*processor_time))
+            Ports::Closed(has_processes.then_some(*work))
         }
     }
 }
