@@ -180,6 +180,24 @@ pub(in crate::services) async fn record(
     edit: &(dyn Fn(&mut ModuleTestResults) + Sync),
     note: Option<Note>,
 ) -> Result<(), Refusal> {
+    // All modules share the document, and in each conflict another one has succeeded.
+    const CONFLICTS_MAX: usize = 100;
+    for _ in 0..CONFLICTS_MAX {
+        match record_once(member, module, author, edit, note.clone()).await {
+            Err(refusal) if refusal.has_kind("stale_document") => {}
+            outcome => return outcome,
+        }
+    }
+    record_once(member, module, author, edit, note).await
+}
+
+async fn record_once(
+    member: &Arc<Member>,
+    module: &ModuleName,
+    author: &str,
+    edit: &(dyn Fn(&mut ModuleTestResults) + Sync),
+    note: Option<Note>,
+) -> Result<(), Refusal> {
     let (state, mirror) = newest_mirror(member, WHAT, module.as_str()).await?;
     let before = test_results_of(&state, mirror.installation);
     let mut results = before.clone();

@@ -99,13 +99,14 @@ fn run_round(round: &str) {
     follow_advice("s2");
     let names = Vec::from_iter(recipes.iter().map(|it| it.name.as_str()));
     for batch in names.chunks(5) {
-        pair.run(
+        let output = pair.run(
             "s2",
             &format!(
                 "echo {} | xargs -n 1 -P 0 skcli module drill",
                 batch.join(" ")
             ),
         );
+        assert!(!output.contains("not recorded"), "{output}");
     }
     for recipe in &recipes {
         pair.on_both(&recipe.script("apt-get install --reinstall $packages"));
