@@ -31,8 +31,8 @@ impl Site {
     }
 
     fn switchovers(&self) -> usize {
-        self.run("cluster events --json")
-            .matches(r#""switched_over""#)
+        self.run("cluster events")
+            .matches("planned switchover")
             .count()
     }
 
