@@ -102,7 +102,14 @@ fn response(address: SocketAddr) -> io::Result<Vec<u8>> {
     let length = stream.read(&mut bytes).or_else(|_| {
         stream.set_read_timeout(Some(RESPONSE_WAIT))?;
         stream.write_all(format!("GET / HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
-        stream.read(&mut bytes)
+        // Another protocol may reject the request in a different way each time.
+        stream.read(&mut bytes).map(|length| {
+            if bytes.starts_with(b"HTTP/") {
+                length
+            } else {
+                0
+            }
+        })
     })?;
     // Unread data would reset the connection, which many servers log as an error.
     stream.set_read_timeout(Some(GREETING_WAIT))?;
@@ -139,6 +146,13 @@ impl Profile {
             files.retain(|it| other.files.get(top).is_some_and(|all| all.contains(it)));
         }
         self
+    }
+
+    /// Whether a port of `standby` is open but does not respond yet, as while a server loads its applications.
+    pub fn is_awaited_on(&self, standby: &Profile) -> bool {
+        self.ports.iter().any(|(port, ours)| {
+            ours != "open" && standby.ports.get(port).is_some_and(|it| it == "open")
+        })
     }
 
     /// A sentence for each way in which `standby` falls short of this profile.
@@ -193,6 +207,8 @@ fn only_what_is_stable_on_the_primary_must_be_equal() {
             .differences(&profile(&["220-s2", "HTTP/1.0 200 Fine"], &["/d/s1/index"]))
             .is_empty()
     );
+    assert!(usual.is_awaited_on(&profile(&["220 s2", ""], &[])));
+    assert!(!usual.is_awaited_on(&profile(&["421 s2"], &[])));
     assert_eq!(
         usual.differences(&profile(&["421 s2"], &["/d/s2/index"])),
         [

@@ -16,6 +16,8 @@ use crate::services::rpc::task;
 
 /// An application may open its port before it has loaded its data.
 const WARM_UP: Duration = Duration::from_secs(10);
+/// The same while that port does not respond at all.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 const DEADLINE: Duration = Duration::from_secs(15);
 
@@ -100,7 +102,10 @@ impl Comparison {
             let profile = profile
                 .map_err(|_| "its ports and files could not be read in time")?
                 .map_err(|it| it.why().to_owned())?;
-            if self.usual.differences(&profile).is_empty() || began.elapsed() >= self.warm_up {
+            let is_loading = self.usual.is_awaited_on(&profile) && began.elapsed() < SILENCE_MAX;
+            if self.usual.differences(&profile).is_empty()
+                || began.elapsed() >= self.warm_up && !is_loading
+            {
                 return Ok(profile);
             }
             sleep(RETRY_AFTER).await;
