@@ -16,22 +16,26 @@ pub(crate) enum State {
 
 pub(crate) fn of(overview: &Overview) -> (State, String) {
     let headline = overview.headline.clone().unwrap_or_default();
-    let open = Vec::from_iter(overview.troubles.iter().filter(|it| it.is_open));
-    let [critical, warnings] = [Severity::Critical, Severity::Warning].map(|severity| {
-        open.iter()
-            .filter(|it| it.weight == severity.name())
-            .count()
-    });
-    let state = match headline.sign.as_str() {
-        sign if sign == "down" || critical > 0 => State::Critical,
-        sign if sign == "at_risk" || warnings > 0 => State::Warning,
-        "ready" | "off" | "under_way" => State::Ok,
-        _ => State::Unknown,
+    let listed = || overview.troubles.iter().filter(|it| it.accepted.is_none());
+    let [critical, warnings] = [Severity::Critical, Severity::Warning]
+        .map(|severity| listed().filter(|it| it.weight == severity.name()).count());
+    let open = |severity: Severity| listed().find(|it| it.is_open && it.weight == severity.name());
+    // The headline may understate an open alert, such as that of a long resync.
+    let (state, alert) = match (
+        headline.sign.as_str(),
+        open(Severity::Critical),
+        open(Severity::Warning),
+    ) {
+        ("down", ..) => (State::Critical, None),
+        (_, alert @ Some(_), _) => (State::Critical, alert),
+        ("at_risk", ..) => (State::Warning, None),
+        (_, _, alert @ Some(_)) => (State::Warning, alert),
+        ("ready" | "off" | "under_way", ..) => (State::Ok, None),
+        _ => (State::Unknown, None),
     };
     let mut sentences = Vec::from_iter(headline.sentences.into_iter().map(|it| it.text));
-    // The headline omits a resync that takes long.
-    let first = open.first().and_then(|it| Some(it.what.clone()?.text));
-    sentences.extend(first.filter(|it| !sentences.contains(it)));
+    let alert = alert.and_then(|it| Some(it.what.clone()?.text));
+    sentences.extend(alert.filter(|it| !sentences.contains(it)));
     (
         state,
         format!(
@@ -42,12 +46,11 @@ pub(crate) fn of(overview: &Overview) -> (State, String) {
 }
 
 pub(crate) fn of_failure(failure: &Failure) -> (State, String) {
-    let lines = Vec::from_iter(
-        super::failure(failure)
-            .lines()
-            .map(|it| it.trim().to_owned()),
-    );
-    (State::Unknown, line(State::Unknown, &lines.join(", ")))
+    let text = format!("{failure}: {}", failure.why());
+    (
+        State::Unknown,
+        line(State::Unknown, text.trim_end_matches(": ")),
+    )
 }
 
 /// A bar would begin the performance data.

@@ -90,6 +90,7 @@ fn regression_a_mirror_that_fails_on_both_servers_moves_once_and_returns_by_itse
     site.wait_attempts("s2", 5);
     site.wait_for(&["application_failed:web", "standby_failed:web:s1"]);
     site.wait_plugin("2 SIDEKICK CRITICAL - web");
+    site.until("s1", "skcli status --nagios | grep ' | critical=2 '");
     for server in ["s1", "s2"] {
         site.shell(server, "rm settings");
     }
