@@ -48,13 +48,11 @@ impl PortLoss {
     /// True if the application must be restarted.
     pub fn observe(&mut self, now: Duration, ports: Ports) -> bool {
         let (opened_at, idle_since) = (self.opened_at.take(), self.idle_since.take());
+        self.startup = self.startup.or(opened_at.filter(|at| now >= *at + LASTING));
         match ports {
             Ports::Irrelevant => false,
             Ports::Open => {
-                let opened_at = *self.opened_at.insert(opened_at.unwrap_or(now));
-                if now >= opened_at + LASTING {
-                    self.startup.get_or_insert(opened_at);
-                }
+                self.opened_at = opened_at.or(Some(now));
                 (self.has_failed, self.failures) = (false, 0);
                 false
             }
@@ -92,6 +90,7 @@ fn only_an_idle_application_that_had_a_port_is_restarted() {
         "ooobbbiI",
         "ioooiiiiI",
         "nnN",
+        "ooiiI",
         "oooiiI|iiI|iiI|iiI|iiiiI",
         "oooiimiiI",
     ] {

@@ -86,10 +86,22 @@ fn service(subject: &Subject, report: &Report) -> Service {
         return Service::Elsewhere;
     }
     let probes = current(&subject.member, &subject.module, report);
-    let is_cut_off = probes.service.is_some_and(|it| it.is_cut_off);
+    let is_portless = subject
+        .member
+        .probes
+        .portless
+        .lock()
+        .contains_key(&subject.module);
+    let is_unreachable = probes.service.is_some_and(|it| {
+        it.is_cut_off
+            || is_portless
+                && it
+                    .listening
+                    .is_some_and(|it| it.outcome() == ProbeOutcome::Failed)
+    });
     let started_ms = subject.member.start_times.of(subject.module.as_str());
     match started_ms.zip(probes.application.map(|it| it.outcome())) {
-        Some((started_ms, outcome)) if is_cut_off || outcome == ProbeOutcome::Failed => {
+        Some((started_ms, outcome)) if is_unreachable || outcome == ProbeOutcome::Failed => {
             Service::Failed {
                 since_ms: unix_ms().saturating_sub(DETECTION_MS).max(started_ms),
             }
