@@ -366,6 +366,7 @@ impl FarmAgent {
             self.application.state() == ScriptState::Up && !self.is_closed_by_script();
         self.configuration = configuration.clone();
         self.package = PackageHash(package.hash());
+        self.supervision().resume(false);
         Ok(())
     }
 

@@ -203,6 +203,7 @@ impl Installed {
         self.tuning.set(&configuration);
         self.configuration = configuration;
         self.package = PackageHash(package.hash());
+        self.supervision().resume(false);
         Ok(())
     }
 }

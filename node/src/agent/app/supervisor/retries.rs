@@ -69,7 +69,7 @@ impl Supervision<'_> {
         if !self.service.retries {
             return self.give_up(why);
         }
-        let text = format!("keeps failing, and is restarted at least once a minute: {why}");
+        let text = format!("keeps failing, and is restarted except during maintenance: {why}");
         self.log_error(&text);
         self.kept.retries.exceeded = Some(why.to_owned());
         self.say_of_application(Some(text));
@@ -81,7 +81,7 @@ impl Supervision<'_> {
         self.kept.retries = Retries::default();
     }
 
-    /// An operator's restart ends the pauses, even if it is refused because an attempt is under way.
+    /// A new configuration ends the pauses, as does an operator's restart that is refused because an attempt is under way.
     pub(crate) fn resume(&mut self, is_script: bool) {
         if !is_script && self.kept.why_failing().is_some() {
             self.reset_failures();
@@ -101,6 +101,7 @@ impl Supervision<'_> {
             }
         } else if retries.is_on_probation && !retries.recovery.is_on_probation(now) {
             retries.is_on_probation = false;
+            self.application.note("the application has recovered");
             self.say_of_application(None);
         } else if self.application.is_running() && retries.recovery.is_stable(now) {
             self.kept.deaths.clear_handover();
