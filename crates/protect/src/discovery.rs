@@ -104,7 +104,7 @@ impl Discover {
         processes::require_unused(&processes, &found.guarded, &directories)?;
         subject.find_ports(&mut found)?;
         found.host_name = subject.find_host_name(&found)?;
-        let mut risks = left_behind::services(root, &found.guarded, true)?;
+        let mut risks = left_behind::services(root, &found.guarded, &found.matching, true)?;
         risks.extend(left_behind::cron_jobs(
             &found.units,
             &found.matching,

@@ -160,7 +160,7 @@ impl Survey {
             &self.directories,
         ));
         if guard.is_permitted() {
-            left_behind.extend(left_behind::services(root, &units, false)?);
+            left_behind.extend(left_behind::services(root, &units, &self.matching, false)?);
         }
         Ok(Summary {
             left_behind,

@@ -24,7 +24,12 @@ const CRON_DIRECTORIES: [&str; 6] = [
 
 /// A sentence for each running service outside all modules that `units` depend on, or the reverse. With `counts_order`, `After=` is a
 /// dependency too. That suits a plan but no alert, because mail and monitoring services are ordered after every database.
-pub(crate) fn services(root: &Path, units: &[String], counts_order: bool) -> Result<Vec<String>> {
+pub(crate) fn services(
+    root: &Path,
+    units: &[String],
+    matching: &Matching,
+    counts_order: bool,
+) -> Result<Vec<String>> {
     let systemd = Systemd::of(root);
     let own = systemd.show(units)?;
     let needs = |unit: &Unit, other: &Unit| {
@@ -35,7 +40,8 @@ pub(crate) fn services(root: &Path, units: &[String], counts_order: bool) -> Res
             .iter()
             .any(|it| it.ends_with(".service") && needed.contains(it))
     };
-    let mut others = super::running::services(&systemd, &processes::all())?;
+    let processes = processes::all();
+    let mut others = super::running::services(&systemd, &processes)?;
     others.retain(|other| {
         own.iter().all(|it| it.id() != other.id())
             && (counts_order || !guard::drop_in(root, other.id()).exists())
@@ -45,6 +51,10 @@ pub(crate) fn services(root: &Path, units: &[String], counts_order: bool) -> Res
             .iter()
             .flat_map(|it| [(it, other), (other, it)])
             .find(|(a, b)| needs(a, b))?;
+        let is_pulled_in = pair.0.list(&NEEDS[..3]).iter().any(|it| *it == other.id());
+        if is_pulled_in && is_runtime_helper(other, &own, matching, &processes) {
+            return None;
+        }
         Some(format!(
             "{} depends on {}, but {} would not follow a failover; name it too if it is part of the application",
             pair.0.id(),
@@ -55,6 +65,46 @@ pub(crate) fn services(root: &Path, units: &[String], counts_order: bool) -> Res
     Ok(Vec::from_iter(BTreeSet::from_iter(
         others.iter().filter_map(risk),
     )))
+}
+
+/// Whether `unit` has neither settings nor data, and comes with a runtime of the `own` units, which the standby must have. Each server then runs its own, which
+/// package scripts may need on the standby too.
+fn is_runtime_helper(
+    unit: &Unit,
+    own: &[Unit],
+    matching: &Matching,
+    processes: &[processes::Process],
+) -> bool {
+    let manager = Manager::detect();
+    let is_of_application = |file: &PathBuf| {
+        ["/etc", "/opt", "/srv", "/var"]
+            .iter()
+            .any(|it| file.starts_with(it))
+            || own.iter().any(|it| {
+                tree::name(Path::new(it.get("FragmentPath"))) == tree::name(file)
+                    && file.extension().is_some()
+            })
+    };
+    let has_only_programs = |package: &String| {
+        matching.packages.contains(package)
+            && manager
+                .files(package)
+                .is_ok_and(|files| !files.iter().any(is_of_application))
+    };
+    [
+        "StateDirectory",
+        "ReadWritePaths",
+        "EnvironmentFiles",
+        "DropInPaths",
+    ]
+    .iter()
+    .all(|it| unit.get(it).is_empty())
+        && processes
+            .iter()
+            .all(|it| it.unit != unit.id() || it.written().is_empty())
+        && manager
+            .owners(&[PathBuf::from(unit.get("FragmentPath"))].into())
+            .is_ok_and(|it| it.values().flatten().any(has_only_programs))
 }
 
 /// The risk of cron jobs that run as its users or name its data, unless both servers have them and they check their unit.
