@@ -209,7 +209,8 @@ export const texts = {
   setting_nicestoptimeout: "Stop timeout",
   about_nicestoptimeout: "How long the stop script may take",
   setting_maxloop: "Restarts",
-  about_maxloop: "After this many, a mirror fails over. If set, the module also stops on that server, unless retry is on",
+  about_maxloop:
+    "After this many, a mirror fails over. If set, the module also stops on that server, unless retry is on",
   setting_loop_interval: "Counting period",
   about_loop_interval: "Older restarts do not count",
   setting_defaultprim: "Preferred server",

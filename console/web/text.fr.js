@@ -212,7 +212,8 @@ export const texts = {
   setting_nicestoptimeout: "Délai d’arrêt",
   about_nicestoptimeout: "Durée maximale du script d’arrêt",
   setting_maxloop: "Redémarrages",
-  about_maxloop: "Au-delà, un miroir bascule. Si la valeur est définie, le module s’arrête aussi sur ce serveur, sauf si retry est activé",
+  about_maxloop:
+    "Au-delà, un miroir bascule. Si la valeur est définie, le module s’arrête aussi sur ce serveur, sauf si retry est activé",
   setting_loop_interval: "Période de comptage",
   about_loop_interval: "Les redémarrages plus anciens ne comptent pas",
   setting_defaultprim: "Serveur préféré",
