@@ -30,10 +30,10 @@ impl Site {
         .unwrap();
     }
 
-    fn switchovers(&self) -> usize {
-        self.run("cluster events")
-            .matches("planned switchover")
-            .count()
+    /// Each change of roles raises it.
+    fn epoch(&self) -> u64 {
+        let status: serde_json::Value = serde_json::from_str(&self.run("status --json")).unwrap();
+        status["modules"][0]["epoch"].as_u64().unwrap()
     }
 
     /// The farm `web` on both servers. Each responds with its name, and exits when its `back-end` is missing.
@@ -85,6 +85,7 @@ impl Site {
 #[ignore = "needs a lab"]
 fn regression_a_mirror_that_fails_on_both_servers_moves_once_and_returns_by_itself() {
     let mut site = Site::with("", PROBE, START);
+    let epoch = site.epoch();
     site.shell("s2", BREAK);
     site.shell("s1", &format!("{BREAK}; kill $(cat pid)"));
     site.wait_attempts("s2", 5);
@@ -95,7 +96,7 @@ fn regression_a_mirror_that_fails_on_both_servers_moves_once_and_returns_by_itse
         site.shell(server, "rm settings");
     }
     site.wait_served_by("s2");
-    assert_eq!(site.switchovers(), 1);
+    assert_eq!(site.epoch(), epoch + 1);
     site.shell("s2", "echo kept >web/page");
     site.arena.lab_mut().power_cut("s2").unwrap();
     site.until(CLIENT, &format!("{REQUEST}page | grep kept"));
