@@ -24,7 +24,7 @@ pub(super) struct Sample<'a> {
 
 impl Sample<'_> {
     pub(super) fn publish(&self, subject: &Subject, report: &Report, loss: &mut PortLoss) {
-        // Without `retry`, a mistake would stop the module for good.
+        // Without `retry`, a mistake would stop the module permanently.
         let is_enabled =
             !report.are_checkers_off && report.service.as_ref().is_some_and(|it| it.retries);
         let ports = if is_enabled {
