@@ -66,6 +66,11 @@ pub enum Image {
     Services,
     /// Debian 13, with the packages of testbed/guest/applications in its repository
     Applications,
+    /// Debian 13, with libvirt and QEMU in its repository
+    Vm,
+    /// The same with Debian 12
+    #[value(name = "vm-12")]
+    Vm12,
 }
 
 impl Image {
@@ -75,6 +80,8 @@ impl Image {
             Image::Debian13 => "container",
             Image::Services => "container-services",
             Image::Applications => "container-applications",
+            Image::Vm => "container-vm",
+            Image::Vm12 => "container-vm-12",
         }
     }
 }
