@@ -40,6 +40,7 @@ mod other_names;
 pub(crate) mod page_cache;
 mod removed;
 mod rename;
+mod role;
 pub(crate) mod room;
 mod send_ahead;
 mod stale_pages;
@@ -85,6 +86,7 @@ use handles::{DirectoryHandle, Handles, OpenFile};
 use inodes::{Inode, InodeTable};
 use leading_names::LeadingNames;
 use listing::ListedObject;
+use role::Role;
 use room::{ReserveKeeper, Room};
 use times::PendingTimes;
 
@@ -157,11 +159,9 @@ pub type OnFault = Box<dyn Fn(DiskFault) + Send + Sync>;
 
 /// The file system over one copy.
 pub struct Fs<C: Completion> {
-    access: MountAccess,
-    cache: CacheMode,
-    gate: Arc<Gate>,
-    shipping: Arc<dyn Shipping<C>>,
-    on_fault: OnFault,
+    first_role: Role<C>,
+    promoted_role: OnceLock<Role<C>>,
+    expects_promotion: AtomicBool,
     on_stale: OnceLock<OnStale>,
     /// See [`Fs::allow_uncached_writers`].
     may_bypass_cache: AtomicBool,
@@ -203,7 +203,7 @@ pub struct Fs<C: Completion> {
 impl<C: Completion> std::fmt::Debug for Fs<C> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Fs")
-            .field("access", &self.access)
+            .field("access", &self.access())
             .field("open", &self.open_count())
             .finish_non_exhaustive()
     }
@@ -257,21 +257,16 @@ impl<C: Completion> Fs<C> {
             .map_err(|e| Errno::from_io_error(&e).unwrap_or(Errno::IO))?;
         let inodes = InodeTable::new(root, descriptors)?;
         if access == MountAccess::ReadOnly {
-            inodes.set_only_read();
+            inodes.set_only_read(true);
         }
         Ok(Fs {
             nested_roots: covered::nested_roots(copy)?
                 .into_iter()
                 .map(|it| inodes.node_of(it))
                 .collect(),
-            access,
-            cache: match access {
-                MountAccess::ReadWrite => copy.tuning().get().cache,
-                MountAccess::ReadOnly => CacheMode::WriteThrough,
-            },
-            gate,
-            shipping,
-            on_fault,
+            first_role: Role::new(copy, access, gate, shipping, on_fault),
+            promoted_role: OnceLock::new(),
+            expects_promotion: AtomicBool::new(false),
             on_stale: OnceLock::new(),
 
             may_bypass_cache: AtomicBool::new(false),
@@ -303,17 +298,17 @@ impl<C: Completion> Fs<C> {
 
     /// The access that applications have here.
     pub fn access(&self) -> MountAccess {
-        self.access
+        self.role().access
     }
 
-    /// The mode that was configured when this file system was made.
+    /// The mode that was configured when this file system took its role.
     pub(crate) fn cache(&self) -> CacheMode {
-        self.cache
+        self.role().cache
     }
 
     /// True when the kernel answers writes from its page cache, and passes them on later.
     pub(crate) fn gathers_writes(&self) -> bool {
-        self.cache == CacheMode::WriteBack
+        self.cache() == CacheMode::WriteBack
     }
 
     /// The paths of the files that somebody has open for writing, from the root, and the number of those whose name was not found.
@@ -351,13 +346,16 @@ impl<C: Completion> Fs<C> {
     pub fn complete(&self, changed: Changed<C>) {
         let is_queued = match changed.wait {
             Wait::Always => false,
-            Wait::UnlessWriteBehind => self.cache == CacheMode::WriteBehind,
+            Wait::UnlessWriteBehind => self.cache() == CacheMode::WriteBehind,
             Wait::Later => true,
         };
         if is_queued {
-            self.shipping.complete_queued(changed.ticket, changed.value);
+            self.role()
+                .shipping
+                .complete_queued(changed.ticket, changed.value);
         } else {
-            self.shipping
+            self.role()
+                .shipping
                 .complete_all(changed.ticket, &changed.others, changed.value);
         }
     }
@@ -374,35 +372,35 @@ impl<C: Completion> Fs<C> {
 
     /// Lets in a request that only reads.
     fn admit(&self) -> Result<(), Errno> {
-        self.gate.wait_open().map_err(|_| Errno::IO)
+        self.role().gate.wait_open().map_err(|_| Errno::IO)
     }
 
     /// Waits for the gate again before a read value is returned: this server must still have the right to serve after
     /// the reading.
     fn confirm<T>(&self, value: T) -> Result<T, Errno> {
-        self.gate.wait_open().map_err(|_| Errno::IO)?;
+        self.role().gate.wait_open().map_err(|_| Errno::IO)?;
         Ok(value)
     }
 
     /// Lets in a request that changes something and needs `bytes` on the wire.
     fn admit_change(&self, bytes: usize) -> Result<(), Errno> {
-        if self.access == MountAccess::ReadOnly {
+        if self.access() == MountAccess::ReadOnly {
             return Err(Errno::ROFS);
         }
         self.admit()?;
-        self.shipping.reserve(bytes);
+        self.role().shipping.reserve(bytes);
         Ok(())
     }
 
     /// Takes a share of the journal. The next role waits only for requests that have one, so a request that hung before must end here.
     fn changing(&self) -> Result<ChangeGuard<'_, C>, Errno> {
         let share = self.journal.changing();
-        if self.gate.is_fenced() {
+        if self.role().gate.is_fenced() {
             return Err(Errno::IO);
         }
         Ok(ChangeGuard {
             _share: share,
-            shipping: &*self.shipping,
+            shipping: &*self.role().shipping,
             leading: Some(&self.leading),
         })
     }
@@ -432,13 +430,13 @@ impl<C: Completion> Fs<C> {
 
     fn note_fault(&self, operation: &'static str, errno: Errno) {
         if errno::is_disk_failure(errno) {
-            (self.on_fault)(DiskFault { operation, errno });
+            (self.role().on_fault)(DiskFault { operation, errno });
         }
     }
 
     /// Reports that a sync of the whole copy has failed.
     pub(crate) fn note_failed_sync(&self, errno: Errno) {
-        (self.on_fault)(DiskFault {
+        (self.role().on_fault)(DiskFault {
             operation: "syncfs",
             errno,
         });
@@ -459,7 +457,7 @@ impl<C: Completion> Fs<C> {
             };
             self.calls.lengthy(operation, sync).inspect_err(|&errno| {
                 if errno::is_failed_sync(errno) {
-                    (self.on_fault)(DiskFault { operation, errno });
+                    (self.role().on_fault)(DiskFault { operation, errno });
                 }
             })
         })
@@ -482,9 +480,9 @@ impl<C: Completion> Fs<C> {
 
     /// Ships a change of one object, if the secondary knows it. With the object's order lock held.
     fn ship_for<'a>(&self, inode: &Inode, change: impl FnOnce(FileId) -> Change<'a>) -> Ticket {
-        let session = self.shipping.session();
+        let session = self.role().shipping.session();
         match inode.binding.file_in(session) {
-            Some(file) => self.shipping.ship(session, &change(file)),
+            Some(file) => self.role().shipping.ship(session, &change(file)),
             None => Ticket::NotShipped,
         }
     }

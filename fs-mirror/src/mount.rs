@@ -12,6 +12,7 @@ mod label;
 pub(crate) mod mapped;
 pub(crate) mod overlay;
 mod program;
+mod retained;
 mod served;
 mod watch;
 mod writeback;
@@ -40,6 +41,7 @@ pub(crate) use cover::{Cover, open_below_cover};
 pub use cover::{cover, uncover};
 pub(crate) use inner::move_below;
 pub use overlay::detach_overlay;
+pub use retained::RetainedMount;
 pub use served::abort_all;
 use watch::MountWatch;
 pub use watch::OnLost;
@@ -285,7 +287,14 @@ impl Mount {
     /// Makes the kernel forget the content of open files, because it would show that to whoever has them open although another server leads.
     /// Before the abort this may wait for requests, so the gate must be fenced; after it, newer kernels refuse.
     pub(crate) fn forget_pages(&self) {
-        let (nodes, notifier) = (self.fs.open_files(), self.notifier.clone());
+        if !self.drop_pages(self.fs.open_files()) {
+            tracing::warn!(directory = %self.directory.display(), "the kernel may still show the content of open files");
+        }
+    }
+
+    /// False if that takes too long.
+    fn drop_pages(&self, nodes: Vec<crate::fs::NodeId>) -> bool {
+        let notifier = self.notifier.clone();
         let (done, forgotten) = mpsc::channel();
         thread::spawn(move || {
             for node in nodes {
@@ -296,9 +305,7 @@ impl Mount {
             // Nobody listens any more when we were too slow.
             let _ = done.send(());
         });
-        if forgotten.recv_timeout(THREADS_END_WITHIN).is_err() {
-            tracing::warn!(directory = %self.directory.display(), "the kernel may still show the content of open files");
-        }
+        forgotten.recv_timeout(THREADS_END_WITHIN).is_ok()
     }
 
     /// Waits for the threads, which end when the kernel has dropped the connection. A copy of the mount in another

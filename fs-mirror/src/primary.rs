@@ -33,7 +33,7 @@ use crate::copy::{OnFound, UseId};
 use crate::fs::shipping::{Shipping, Ticket};
 use crate::fs::{DiskFault, Fs, MountAccess};
 use crate::mount::fuse::Answer;
-use crate::mount::{self, Mount, THREADS_DEFAULT, UnmountError};
+use crate::mount::{self, Mount, RetainedMount, THREADS_DEFAULT, UnmountError};
 use crate::primary::dialogue::Dialogue;
 use crate::primary::journaling::Journaling;
 use crate::primary::replicator::{
@@ -126,6 +126,19 @@ impl Primary {
         events: PrimaryEventSink,
         options: PrimaryOptions,
     ) -> Result<Primary, PrimaryStartError> {
+        Primary::start_on(None, copy, epoch, counts_peer, gate, events, options)
+    }
+
+    /// The same, on the mount of the former secondary if that was `retained`.
+    pub(crate) fn start_on(
+        retained: Option<RetainedMount>,
+        copy: Arc<Copy>,
+        epoch: Epoch,
+        counts_peer: bool,
+        gate: Arc<Gate>,
+        events: PrimaryEventSink,
+        options: PrimaryOptions,
+    ) -> Result<Primary, PrimaryStartError> {
         if copy.journal.standing_still().is_none() {
             return Err(PrimaryStartError::FormerWrite);
         }
@@ -140,18 +153,30 @@ impl Primary {
         );
         let replicator = Arc::new(replicator.map_err(PrimaryStartError::Thread)?);
         let shipping: Arc<dyn Shipping<Answer>> = Arc::clone(&replicator) as _;
-        let fs = Fs::new(
-            &copy,
-            MountAccess::ReadWrite,
-            Arc::clone(&gate),
-            shipping,
-            disk_events(&events, &copy),
-        );
-        let fs = Arc::new(fs.map_err(PrimaryStartError::Directory)?);
+        let on_fault = disk_events(&events, &copy);
+        let fs = match retained.as_ref().and_then(RetainedMount::fs) {
+            Some(fs) => {
+                fs.promote(&copy, Arc::clone(&gate), shipping, on_fault);
+                fs
+            }
+            None => Arc::new(
+                Fs::new(
+                    &copy,
+                    MountAccess::ReadWrite,
+                    Arc::clone(&gate),
+                    shipping,
+                    on_fault,
+                )
+                .map_err(PrimaryStartError::Directory)?,
+            ),
+        };
         let sweeper = Sweeper::start(Arc::clone(&fs), Arc::clone(&copy), Arc::clone(&replicator))
             .map_err(PrimaryStartError::Thread)?;
-        let mut mount = Mount::start(Arc::clone(&fs), copy.mount_point(), options.threads)?
-            .with_nested(&copy.inner)?;
+        let mut mount = match retained.and_then(RetainedMount::into_mount) {
+            Some(mount) => mount,
+            None => Mount::start(Arc::clone(&fs), copy.mount_point(), options.threads)?
+                .with_nested(&copy.inner)?,
+        };
         let use_id = copy.begin_use(true);
         let watched = mount.watch(on_mount_lost(&copy, use_id, &gate, &replicator, &events));
         if let Err(error) = watched {

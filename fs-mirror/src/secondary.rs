@@ -22,7 +22,7 @@ use crate::Gate;
 use crate::copy::{OnFound, UseId};
 use crate::fs::{Fs, MountAccess};
 use crate::mount::fuse::Answer;
-use crate::mount::{Mount, MountEnd, MountError, THREADS_DEFAULT, UnmountError};
+use crate::mount::{Mount, MountEnd, MountError, RetainedMount, THREADS_DEFAULT, UnmountError};
 use crate::secondary::session::{
     AcceptError, ApplySession, EndCause, OnReceipt, SessionFigures, SessionOptions,
 };
@@ -213,6 +213,10 @@ impl Secondary {
             return Err(AcceptError::FormerWrite);
         }
         running.finish();
+        // Whoever has opened files for a promotion may have read them while this copy was behind (R25).
+        self.mount
+            .iter()
+            .for_each(|it| it.fs().set_expects_promotion(false));
         // The threads of the session before have ended, so they report no more failures of the disk.
         if hello.start == Start::Compare {
             self.copy.begin_rewriting();
@@ -344,6 +348,25 @@ impl Secondary {
                 applied: running.last,
             },
         }
+    }
+
+    /// Lets files be opened for writing until the next session, so that they can stay open during a promotion.
+    pub(crate) fn expect_promotion(&self) -> std::io::Result<()> {
+        self.mount.iter().try_for_each(Mount::expect_promotion)
+    }
+
+    /// As [`Secondary::stop`], but keeps a mount that can be promoted in place.
+    pub(crate) fn retain_mount(mut self) -> Option<RetainedMount> {
+        self.running.lock().finish();
+        // The kernel negotiates `writeback` only when it mounts.
+        let is_usable = !self.has_lost_mount()
+            && !self.is_nested()
+            && self.copy.tuning().get().cache != crate::CacheMode::WriteBack;
+        let mount = self
+            .mount
+            .take_if(|it| is_usable && it.prepare_promotion())?;
+        self.copy.end_use(self.use_id);
+        Some(mount.retain())
     }
 
     /// Ends the session, applies what had arrived whole, and unmounts. Afterwards the copy may become primary, and nothing

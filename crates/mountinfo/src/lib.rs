@@ -4,6 +4,9 @@ use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
+/// The source of the tmpfs that holds the TPM state of a virtual machine while it migrates to a standby.
+pub const SCRATCH_SOURCE: &str = "sidekick-scratch";
+
 /// One line of the table.
 #[derive(Debug, PartialEq)]
 pub struct Mount {

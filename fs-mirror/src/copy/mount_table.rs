@@ -68,9 +68,9 @@ pub(crate) fn foreign_points_below<'a>(
     all: &'a [Mount],
     directory: &'a Path,
 ) -> impl Iterator<Item = &'a Path> {
-    let foreign = all
-        .iter()
-        .filter(move |it| !is_ours(it) && it.point != directory);
+    let foreign = all.iter().filter(move |it| {
+        !is_ours(it) && it.source != mountinfo::SCRATCH_SOURCE && it.point != directory
+    });
     foreign.filter_map(move |it| it.point.strip_prefix(directory).ok())
 }
 

@@ -24,13 +24,13 @@ impl<C: Completion> Fs<C> {
     /// True when no resync will describe every object in this session.
     pub(super) fn binds_on_use(&self, session: u64) -> bool {
         session != 0
-            && (self.shipping.binds_on_use()
+            && (self.role().shipping.binds_on_use()
                 || self.on_use_session.load(Ordering::Acquire) == session)
     }
 
     /// Binds `inode` before its first change, in a session that binds on use. With no lock held.
     pub(super) fn bind_on_use(&self, inode: &Inode) {
-        let session = self.shipping.session();
+        let session = self.role().shipping.session();
         if !needs_binding(inode, session) || !self.binds_on_use(session) {
             return;
         }
@@ -45,7 +45,7 @@ impl<C: Completion> Fs<C> {
         drop(namespace);
         let found = self.search_name(inode);
         let _namespace = self.lock_namespace();
-        if self.shipping.session() != session {
+        if self.role().shipping.session() != session {
             return;
         }
         if let Ok(Some(path)) = found {
@@ -78,7 +78,9 @@ impl<C: Completion> Fs<C> {
         if let Err(errno) = bound {
             self.note_fault("find the name", errno);
             tracing::info!(%errno, "could not find the name of a changed file: the secondary must resync");
-            self.shipping.abandon(session, "an object cannot be named");
+            self.role()
+                .shipping
+                .abandon(session, "an object cannot be named");
             // A resync from the journals would meet the same object again.
             self.needs_whole_listing.store(true, Ordering::Release);
         }
@@ -185,7 +187,7 @@ impl<C: Completion> Fs<C> {
                 let (file, directory) = (self.next_file_id(), parent_file);
                 let place = FollowedDirectory { session, directory };
                 self.expect(place, name, &stat, attributes::on_wire(&stat).size);
-                self.shipping.ship(
+                self.role().shipping.ship(
                     session,
                     &Change::Bind {
                         parent: parent_file,

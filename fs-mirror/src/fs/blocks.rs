@@ -69,7 +69,7 @@ impl<C: Completion> Fs<C> {
                 length,
                 digest,
             };
-            (self.shipping.ship(session, &change), length)
+            (self.role().shipping.ship(session, &change), length)
         })
     }
 
@@ -114,7 +114,7 @@ impl<C: Completion> Fs<C> {
                 bytes += data.len() as u32;
                 Change::Write { file, offset, data }
             };
-            last = self.shipping.ship(session, &change);
+            last = self.role().shipping.ship(session, &change);
         }
         (last, bytes)
     }

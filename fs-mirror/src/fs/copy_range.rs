@@ -47,7 +47,7 @@ impl<C: Completion> Fs<C> {
         self.bind_source(&from.inode);
         self.bind_on_use(&to.inode);
         let (_source_order, mut order) = lock_both(&from.inode, &to.inode);
-        let session = self.shipping.session();
+        let session = self.role().shipping.session();
         let on_wire = self.numbers_for_copy(session, &from.inode, &to.inode)?;
         let size = self.checked("stat", from.inode.stat())?.st_size as u64;
         let length = copying
@@ -74,7 +74,7 @@ impl<C: Completion> Fs<C> {
         let copied = self.checked("copy", copied);
         let length = copied.inspect_err(|_| self.ship_failure(&to.inode))? as u32;
         let ticket = on_wire.map_or(Ticket::NotShipped, |(source, file)| {
-            self.shipping.ship(
+            self.role().shipping.ship(
                 session,
                 &Change::CopyRange {
                     source,
@@ -91,7 +91,7 @@ impl<C: Completion> Fs<C> {
 
     /// Binds a file that is only read, unless the attempt would end the session.
     fn bind_source(&self, source: &Inode) {
-        let session = self.shipping.session();
+        let session = self.role().shipping.session();
         if self.is_bound(source) || !self.binds_on_use(session) {
             return;
         }
@@ -112,9 +112,9 @@ impl<C: Completion> Fs<C> {
             return Ok(None);
         };
         // The content of a file without a name may still be on its way.
-        let is_there = self.shipping.is_peer_equal(session) && !source.is_gone();
+        let is_there = self.role().shipping.is_peer_equal(session) && !source.is_gone();
         match source.binding.file_in(session) {
-            Some(source) if is_there && self.shipping.is_peer_current(session) => {
+            Some(source) if is_there && self.role().shipping.is_peer_current(session) => {
                 Ok(Some((source, target)))
             }
             Some(_) | None => Err(Errno::OPNOTSUPP),

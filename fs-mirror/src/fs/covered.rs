@@ -44,15 +44,15 @@ impl<C: Completion> Fs<C> {
 
     /// Lets the kernel resolve paths during `work` although the gate is not open yet. Nothing can be opened or changed.
     pub(crate) fn while_mounting<T>(&self, work: impl FnOnce() -> T) -> T {
-        self.gate.is_mounting.store(true, Ordering::Release);
+        self.role().gate.is_mounting.store(true, Ordering::Release);
         let outcome = work();
-        self.gate.is_mounting.store(false, Ordering::Release);
+        self.role().gate.is_mounting.store(false, Ordering::Release);
         outcome
     }
 
     /// The gate for the requests with which the kernel resolves a path.
     pub(super) fn admit_resolving(&self) -> Result<(), Errno> {
-        match self.gate.is_mounting.load(Ordering::Acquire) {
+        match self.role().gate.is_mounting.load(Ordering::Acquire) {
             true => Ok(()),
             false => self.admit(),
         }

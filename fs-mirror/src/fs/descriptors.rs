@@ -245,8 +245,8 @@ impl Volume {
         }
     }
 
-    pub(crate) fn set_only_read(&self) {
-        self.is_only_read.store(true, Ordering::Relaxed);
+    pub(crate) fn set_only_read(&self, is_read_only: bool) {
+        self.is_only_read.store(is_read_only, Ordering::Relaxed);
     }
 
     pub(crate) fn descriptors(&self) -> &Arc<Descriptors> {

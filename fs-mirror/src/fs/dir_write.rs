@@ -250,7 +250,7 @@ impl<C: Completion> Fs<C> {
     /// Lists the directory of the new name first when the secondary knows the object. Otherwise the secondary would
     /// lose the object if its other names were removed before that listing.
     fn place_for_link(&self, inode: &Inode, parent: &Arc<Inode>) -> Option<FollowedDirectory> {
-        let session = self.shipping.session();
+        let session = self.role().shipping.session();
         if self.binds_on_use(session) {
             self.bind_locked(inode, session);
         }
@@ -265,7 +265,7 @@ impl<C: Completion> Fs<C> {
         match inode.binding.file_in(place.session) {
             Some(file) => {
                 inode.binding.add_name();
-                self.shipping.ship(
+                self.role().shipping.ship(
                     place.session,
                     &Change::Link {
                         file,
@@ -319,7 +319,7 @@ impl<C: Completion> Fs<C> {
             } else {
                 Change::Unlink { parent, name }
             };
-            self.shipping.ship(place.session, &change)
+            self.role().shipping.ship(place.session, &change)
         });
         self.after_removal(victim);
         self.mark_times(&parent);
@@ -383,7 +383,7 @@ impl<C: Completion> Fs<C> {
         if !victim.is_told {
             return;
         }
-        let session = self.shipping.session();
+        let session = self.role().shipping.session();
         let is_unknown = inode.binding.file_in(session).is_some() && inode.binding.remove_name();
         // The remaining names are in directories that the resync has yet to list: it will find a new object there.
         // After a resync from the journals they are names that it had no need to list.

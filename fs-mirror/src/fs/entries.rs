@@ -28,7 +28,7 @@ impl<C: Completion> Fs<C> {
     /// The place in the stream for changes of names in `directory`, if the secondary follows them. With the namespace
     /// lock held.
     pub(super) fn place(&self, directory: &Inode) -> Option<FollowedDirectory> {
-        let session = self.shipping.session();
+        let session = self.role().shipping.session();
         if self.binds_on_use(session) {
             self.bind_locked(directory, session);
             self.list_or_abandon(directory, session);
@@ -91,7 +91,7 @@ impl<C: Completion> Fs<C> {
             attributes: attributes::on_wire(stat),
         };
         let _order = inode.order.lock();
-        let ticket = self.shipping.ship(place.session, &create);
+        let ticket = self.role().shipping.ship(place.session, &create);
         inode.binding.bind(place.session, file, 1);
         if inode.is_directory() {
             inode.binding.set_listed(place.session);

@@ -26,7 +26,7 @@ impl<C: Completion> Fs<C> {
             mode: stat.st_mode,
             size_min,
         };
-        self.shipping.expect(place.session, expected);
+        self.role().shipping.expect(place.session, expected);
     }
 
     /// The size that the secondary's object has at least; `None` when the marks let it be missing. With the namespace lock and the

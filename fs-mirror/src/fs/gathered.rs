@@ -19,7 +19,7 @@ impl<C: Completion> Fs<C> {
         }
         let inode = &self.files.get(handle)?.inode;
         let gathered = inode.order.lock().gathered;
-        if gathered.is_none_or(|ticket| self.shipping.is_acknowledged(ticket)) {
+        if gathered.is_none_or(|ticket| self.role().shipping.is_acknowledged(ticket)) {
             return Ok(None);
         }
         self.admit_change(SMALL_CHANGE_BYTES)?;

@@ -58,7 +58,7 @@ impl<C: Completion> Fs<C> {
         self.admit()?;
         let inode = self.inode(node)?;
         let writes = OFlags::from_bits_retain(flags) & OFlags::ACCMODE != OFlags::RDONLY;
-        if writes && self.access == MountAccess::ReadOnly {
+        if writes && !self.expects_promotion() && self.access() == MountAccess::ReadOnly {
             return Err(Errno::ROFS);
         }
         let seat = self.inodes.descriptors().seat()?;
@@ -126,7 +126,7 @@ impl<C: Completion> Fs<C> {
         self.admit()?;
         let handle = self.files.get(handle)?;
         let length = self.on_disk("read", || read_full(&handle.file, offset, buffer))?;
-        if self.access == MountAccess::ReadWrite
+        if self.access() == MountAccess::ReadWrite
             && !handle.is_direct
             && !handle.is_uncached
             && let Some(end) = content::stretch_end(offset, length)

@@ -113,7 +113,7 @@ impl<C: Completion> Fs<C> {
         };
         if writing.is_writeback && written < length {
             // The kernel would call all of these pages clean. The attempt to write the rest gives the error for the next fsync.
-            self.shipping.flush();
+            self.role().shipping.flush();
             let (offset, data) = (writing.offset + written as u64, &writing.data[written..]);
             let rest = self.write(
                 id,
@@ -217,7 +217,10 @@ impl<C: Completion> Fs<C> {
             };
             self.ship_for(inode, |file| Change::SetAttributes { file, change });
         } else if self.is_bound(inode) {
-            self.abandon(self.shipping.session(), "a range may be zeroed in part");
+            self.abandon(
+                self.role().shipping.session(),
+                "a range may be zeroed in part",
+            );
         }
         Ok(())
     }
@@ -243,7 +246,10 @@ impl<C: Completion> Fs<C> {
             }
             Err(Errno::NODATA | Errno::OPNOTSUPP) => false,
             Err(_) => {
-                self.abandon(self.shipping.session(), "an attribute cannot be read");
+                self.abandon(
+                    self.role().shipping.session(),
+                    "an attribute cannot be read",
+                );
                 true
             }
         }
@@ -282,7 +288,7 @@ impl<C: Completion> Fs<C> {
             })
         };
         if ticket != Ticket::NotShipped {
-            self.shipping.flush();
+            self.role().shipping.flush();
         }
         ticket
     }
@@ -299,7 +305,7 @@ impl<C: Completion> Fs<C> {
         if handle.is_writable {
             if handle.inode.has_times_pending.load(Ordering::Relaxed) {
                 self.ship_times(&handle.inode);
-                self.shipping.flush_soon();
+                self.role().shipping.flush_soon();
             }
             self.write_back_replaced(&handle);
         }
@@ -321,7 +327,7 @@ impl<C: Completion> Fs<C> {
             let change = AttributeChange::default();
             self.ship_for(inode, |file| Change::SetAttributes { file, change });
         }
-        self.shipping.flush_soon();
+        self.role().shipping.flush_soon();
         self.calls
             .lengthy("fadvise", || content::start_writeback(&handle.file));
     }

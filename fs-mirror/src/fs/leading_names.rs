@@ -60,7 +60,7 @@ pub(super) struct WaySync {
 impl<C: Completion> Fs<C> {
     /// `inode` has got a name in `parent`. With the namespace lock held, here and in the next two.
     pub(super) fn note_fresh_name(&self, parent: &Inode, inode: &Inode) {
-        if self.cache == CacheMode::WriteBehind {
+        if self.cache() == CacheMode::WriteBehind {
             self.leading.fresh.lock().note(parent.node, inode.node);
             inode.way.note_change();
         }
@@ -89,13 +89,13 @@ impl<C: Completion> Fs<C> {
 
     /// Ships the syncs that the way to `inode` needs, without sending them. `None`: nothing is to be done. With no lock held.
     pub(super) fn ship_way(&self, inode: &Inode) -> Option<WaySync> {
-        if self.cache != CacheMode::WriteBehind || self.is_way_synced(inode) {
+        if self.cache() != CacheMode::WriteBehind || self.is_way_synced(inode) {
             return None;
         }
         let _namespace = self.lock_namespace();
         let (version, count) = (self.version_of_way(inode), self.name_count());
         let changes = self.leading.changes.load(Ordering::Acquire);
-        let session = self.shipping.session();
+        let session = self.role().shipping.session();
         let mut directories = Vec::new();
         for node in self.directories_to_sync(inode) {
             // The kernel knows every directory above a name that is open.
@@ -172,7 +172,7 @@ impl<C: Completion> Fs<C> {
 
     /// A sync that was not shipped is made up for by the barrier that ends the resync.
     fn is_done(&self, sync: Ticket) -> bool {
-        sync == Ticket::NotShipped || self.shipping.is_acknowledged(sync)
+        sync == Ticket::NotShipped || self.role().shipping.is_acknowledged(sync)
     }
 
     /// With the namespace lock held, here and below.

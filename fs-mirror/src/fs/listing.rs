@@ -110,24 +110,24 @@ impl<C: Completion> Fs<C> {
     /// Ships the end of a resync: its acknowledgement says that the secondary has applied and synced everything.
     pub(crate) fn ship_barrier(&self, session: u64) -> Ticket {
         self.sweep_times();
-        let ticket = self.shipping.ship(session, &Change::Barrier);
-        self.shipping.flush();
+        let ticket = self.role().shipping.ship(session, &Change::Barrier);
+        self.role().shipping.flush();
         ticket
     }
 
     /// Waits while too much is in flight for another listing.
     pub(crate) fn pace(&self) {
-        self.shipping.reserve(0);
+        self.role().shipping.reserve(0);
     }
 
     /// Ends the session, because a part of the tree cannot be described to the secondary.
     pub(crate) fn abandon(&self, session: u64, reason: &'static str) {
-        self.shipping.abandon(session, reason);
+        self.role().shipping.abandon(session, reason);
     }
 
     /// Sends the shipped changes.
     pub(crate) fn flush(&self) {
-        self.shipping.flush();
+        self.role().shipping.flush();
     }
 
     /// Gives back the reference of something found.
@@ -184,7 +184,8 @@ impl<C: Completion> Fs<C> {
 
     fn abandon_listing(&self, session: u64, errno: Errno) {
         tracing::warn!(%errno, "could not list a directory for the secondary: closing the session");
-        self.shipping
+        self.role()
+            .shipping
             .abandon(session, "a directory cannot be listed");
     }
 
@@ -210,7 +211,8 @@ impl<C: Completion> Fs<C> {
         // Some of the names come from the peer.
         for name in names.iter().filter(|name| names::check(name).is_ok()) {
             if !self.list_name(place, directory, name, marked.take_child(name))? {
-                self.shipping
+                self.role()
+                    .shipping
                     .ship(session, &Change::Absent { parent: file, name });
             }
         }
@@ -219,7 +221,8 @@ impl<C: Completion> Fs<C> {
             mtime: Some(attributes::mtime(&directory.stat()?)),
             ..AttributeChange::default()
         };
-        self.shipping
+        self.role()
+            .shipping
             .ship(session, &Change::SetAttributes { file, change });
         directory.binding.set_listed(session);
         Ok(())
@@ -238,7 +241,7 @@ impl<C: Completion> Fs<C> {
         {
             let _order = directory.order.lock();
             let attributes = attributes::on_wire(&directory.stat()?);
-            self.shipping.ship(
+            self.role().shipping.ship(
                 session,
                 &Change::DirectoryBegin {
                     directory: file,
@@ -264,7 +267,7 @@ impl<C: Completion> Fs<C> {
         })?;
         let _order = directory.order.lock();
         let attributes = attributes::on_wire(&directory.stat()?);
-        self.shipping.ship(
+        self.role().shipping.ship(
             session,
             &Change::DirectoryEnd {
                 directory: file,
@@ -360,7 +363,7 @@ impl<C: Completion> Fs<C> {
             attributes,
             xattrs: &xattrs,
         };
-        let ticket = self.shipping.ship(session, &entry);
+        let ticket = self.role().shipping.ship(session, &entry);
         let last = self.ship_xattr_values(inode, file, session, &xattrs)?;
         if known.is_some() {
             inode.binding.add_name();
@@ -408,7 +411,7 @@ impl<C: Completion> Fs<C> {
             .filter(|name| !name.is_empty())
         {
             let value = xattr::value(inode, name)?;
-            last = Some(self.shipping.ship(
+            last = Some(self.role().shipping.ship(
                 session,
                 &Change::SetXattr {
                     file,

@@ -49,7 +49,7 @@ impl<C: Completion> Fs<C> {
 
     /// True when a search, or a listing of everything, has not found the object, so that all its names are local.
     pub(super) fn was_left_out(&self, inode: &Inode) -> bool {
-        let session = self.shipping.session();
+        let session = self.role().shipping.session();
         let is_all_bound = self.is_bound(self.inodes.root())
             && !self.is_listing(session)
             && !self.binds_on_use(session);

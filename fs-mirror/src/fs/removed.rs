@@ -19,7 +19,7 @@ impl<C: Completion> Fs<C> {
 
     /// Call it after a close, because a reader may have had the file open when it was removed.
     pub(super) fn release_if_removed(&self, inode: &Inode) {
-        if self.access == MountAccess::ReadOnly
+        if self.access() == MountAccess::ReadOnly
             && let Ok(stat) = inode.stat()
             && stat.st_nlink == 0
         {

@@ -201,14 +201,14 @@ impl<C: Completion> Fs<C> {
             flags,
             ..
         } = renaming;
-        let session = self.shipping.session();
+        let session = self.role().shipping.session();
         let (Some(parent), Some(new_parent)) = (
             from.binding.listed_in(session),
             to.binding.listed_in(session),
         ) else {
             return Ticket::NotShipped;
         };
-        self.shipping.ship(
+        self.role().shipping.ship(
             session,
             &Change::Rename {
                 parent,

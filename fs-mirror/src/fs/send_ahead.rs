@@ -20,16 +20,19 @@ impl<C: Completion> Fs<C> {
     /// Ships and sends the write if it qualifies. Call it with the order lock held, after the journal has the mark (R9).
     pub(super) fn send_ahead(&self, handle: &OpenFile, writing: Writing<'_>) -> Option<Ticket> {
         let Writing { offset, data, .. } = writing;
-        let qualifies = self.cache == CacheMode::WriteThrough
+        let qualifies = self.cache() == CacheMode::WriteThrough
             && data.len() >= WRITE_BYTES_MIN
             && offset < FILE_BYTES_MAX
-            && self.shipping.is_peer_equal(self.shipping.session())
+            && self
+                .role()
+                .shipping
+                .is_peer_equal(self.role().shipping.session())
             && fstat(&handle.file).is_ok_and(|stat| stat.st_size as u64 == offset)
             && fstatvfs(&handle.file)
                 .is_ok_and(|disk| disk.f_bavail * disk.f_frsize >= FREE_BYTES_MIN);
         qualifies.then(|| {
             let ticket = self.ship_for(&handle.inode, |file| Change::Write { file, offset, data });
-            self.shipping.flush();
+            self.role().shipping.flush();
             ticket
         })
     }

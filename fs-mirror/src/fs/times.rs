@@ -76,8 +76,10 @@ impl<C: Completion> Fs<C> {
             Err(errno) => {
                 self.note_fault("stat", errno);
                 tracing::warn!(%errno, "could not read a modification time: the secondary must resync");
-                let session = self.shipping.session();
-                self.shipping.abandon(session, "a time cannot be read");
+                let session = self.role().shipping.session();
+                self.role()
+                    .shipping
+                    .abandon(session, "a time cannot be read");
             }
         }
         true
@@ -99,11 +101,14 @@ impl<C: Completion> Fs<C> {
             self.ship_times(inode);
         }
         if !pending.is_empty() {
-            self.shipping.flush();
+            self.role().shipping.flush();
         }
     }
 
     pub(super) fn is_bound(&self, inode: &Inode) -> bool {
-        inode.binding.file_in(self.shipping.session()).is_some()
+        inode
+            .binding
+            .file_in(self.role().shipping.session())
+            .is_some()
     }
 }

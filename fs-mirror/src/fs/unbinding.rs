@@ -31,7 +31,7 @@ impl<C: Completion> Fs<C> {
     }
 
     pub(crate) fn unbind_parked(&self) {
-        let session = self.shipping.session();
+        let session = self.role().shipping.session();
         if self.unbinding_session.load(Ordering::Acquire) != session
             || !self.is_bound(self.inodes.root())
         {
@@ -45,9 +45,9 @@ impl<C: Completion> Fs<C> {
         }
         let namespace = self.lock_namespace();
         for file in self.inodes.take_parked_files(session) {
-            self.shipping.ship(session, &Change::Unbind { file });
+            self.role().shipping.ship(session, &Change::Unbind { file });
         }
         drop(namespace);
-        self.shipping.flush();
+        self.role().shipping.flush();
     }
 }

@@ -32,10 +32,10 @@ impl<C: Completion> Fs<C> {
         flags: u32,
     ) -> Result<Changed<(KernelAttributes, HandleId)>, Errno> {
         self.admit_growth(0)?;
-        let session = self.shipping.session();
+        let session = self.role().shipping.session();
         if session != 0
-            && !self.shipping.is_peer_current(session)
-            && session == self.shipping.session()
+            && !self.role().shipping.is_peer_current(session)
+            && session == self.role().shipping.session()
         {
             return Err(Errno::OPNOTSUPP);
         }
@@ -92,9 +92,9 @@ impl<C: Completion> Fs<C> {
         let _changing = self.changing()?;
         let _namespace = self.lock_namespace();
         let place = self.place_of_name(parent, name, false)?;
-        let Some(place) = place
-            .filter(|place| self.shipping.is_peer_current(place.session) && !self.is_bound(inode))
-        else {
+        let Some(place) = place.filter(|place| {
+            self.role().shipping.is_peer_current(place.session) && !self.is_bound(inode)
+        }) else {
             return Ok(None);
         };
         let _order = inode.order.lock();
@@ -103,7 +103,7 @@ impl<C: Completion> Fs<C> {
             self.next_file_id(),
             attributes::on_wire(&inode.stat()?),
         );
-        self.shipping.ship(
+        self.role().shipping.ship(
             place.session,
             &Change::CreateUnnamed {
                 parent,
@@ -123,11 +123,11 @@ impl<C: Completion> Fs<C> {
                 Err(Errno::NXIO) => break,
                 found => found?,
             };
-            self.shipping.reserve(block.length as usize);
+            self.role().shipping.reserve(block.length as usize);
             if self.ship_content(session, block, &mut buffer)? == BlockShipment::SessionOver {
                 break;
             }
-            self.shipping.flush();
+            self.role().shipping.flush();
             block.offset += u64::from(block.length);
         }
         let _order = block.inode.order.lock();

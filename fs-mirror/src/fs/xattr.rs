@@ -27,6 +27,10 @@ impl<C: Completion> Fs<C> {
         if name == OWN_ATTRIBUTE {
             return Err(Errno::NODATA);
         }
+        // libvirt counts the users of a disk in these. It tolerates their absence, but not that it cannot change them.
+        if self.expects_promotion() && name.starts_with(b"trusted.libvirt.") {
+            return Err(Errno::NOTSUP);
+        }
         let inode = self.inode(node)?;
         let value = self.calls.brief("getxattr", || value(&inode, name))?;
         self.admit_resolving().map(|()| value)

@@ -9,6 +9,7 @@ use super::aside::AsideGroup;
 use super::copy::CopyGroup;
 use super::names::StreamName;
 use super::side_by_side;
+use crate::mount::RetainedMount;
 use crate::primary::replicator::{AdditionHold, AttachError, OnLoneWrite, WaitError};
 use crate::primary::verify::{Verifier, VerifyError};
 use crate::primary::{PrimaryEventSink, PrimaryStartError, RecordError};
@@ -35,6 +36,29 @@ impl PrimaryGroup {
         events: PrimaryEventSink,
         options: PrimaryOptions,
     ) -> Result<PrimaryGroup, PrimaryStartError> {
+        PrimaryGroup::start_on(
+            Vec::new(),
+            copies,
+            epoch,
+            counts_peer,
+            gate,
+            events,
+            options,
+        )
+    }
+
+    /// The same, on the mounts of [`crate::SecondaryGroup::retain_mounts`] if there are any.
+    pub fn start_on(
+        retained: Vec<RetainedMount>,
+        copies: &CopyGroup,
+        epoch: Epoch,
+        counts_peer: bool,
+        gate: Arc<Gate>,
+        events: PrimaryEventSink,
+        options: PrimaryOptions,
+    ) -> Result<PrimaryGroup, PrimaryStartError> {
+        // No directory is nested then, so they are mounted in this order.
+        let retained = Mutex::new(retained.into_iter());
         let (tally, directories) = (Mutex::new(ResyncTally::default()), copies.copies.len());
         let sink = Arc::new(move |event| {
             let event = tally.lock().pass(event, directories);
@@ -45,7 +69,15 @@ impl PrimaryGroup {
         let primaries = copies.mount_all(|copy| {
             let (copy, gate, sink) = (Arc::clone(copy), Arc::clone(&gate), Arc::clone(&sink));
             let sink = Box::new(move |event| sink(event));
-            Primary::start(copy, epoch, counts_peer, gate, sink, options)
+            Primary::start_on(
+                retained.lock().next(),
+                copy,
+                epoch,
+                counts_peer,
+                gate,
+                sink,
+                options,
+            )
         })?;
         Ok(PrimaryGroup { primaries })
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::copy::CopyGroup;
 use super::names::StreamName;
 use super::side_by_side;
-use crate::mount::UnmountError;
+use crate::mount::{RetainedMount, UnmountError};
 use crate::secondary::BackupSource;
 use crate::secondary::session::AcceptError;
 use crate::secondary::{SecondaryEventSink, SecondaryStartError};
@@ -114,6 +114,22 @@ impl SecondaryGroup {
             secondary.take_leave();
             Ok::<_, std::convert::Infallible>(())
         });
+    }
+
+    /// Lets files be opened for writing until the next session. Changes are still refused.
+    pub fn expect_promotion(&self) -> std::io::Result<()> {
+        self.secondaries
+            .iter()
+            .try_for_each(Secondary::expect_promotion)
+    }
+
+    /// Stops every directory. Returns their mounts if all can be promoted in place, and unmounts otherwise.
+    #[must_use]
+    pub fn retain_mounts(self) -> Option<Vec<RetainedMount>> {
+        self.secondaries
+            .into_iter()
+            .map(Secondary::retain_mount)
+            .collect()
     }
 
     /// Stops every directory, also when one of them fails; see [`Secondary::stop`].

@@ -114,3 +114,63 @@ fn a_session_that_lacks_a_directory_ends() {
     fs::write(ours.path().join("0/row"), "answered alone").unwrap();
     primary.stop(Unmount::Clean).unwrap();
 }
+
+#[test]
+#[ignore = "needs root and FUSE"]
+fn an_open_file_outlasts_a_promotion_in_place_and_shows_no_stale_page() {
+    use std::os::unix::fs::FileExt as _;
+    needs::fuse();
+    for has_new_session in [false, true] {
+        let root = server();
+        let path = root.path().join("1/disk");
+        fs::write(&path, "old").unwrap();
+        let open_disk = || fs::File::options().read(true).write(true).open(&path);
+        let content = |file: &fs::File| {
+            let mut bytes = [0; 3];
+            file.read_exact_at(&mut bytes, 0).map(|()| bytes).ok()
+        };
+        let (below, copies) = (open_disk().unwrap(), open(root.path()).unwrap());
+        let secondary = SecondaryGroup::start(&copies, Box::new(drop)).unwrap();
+        assert!(open_disk().is_err());
+        secondary.expect_promotion().unwrap();
+        let disk = open_disk().unwrap();
+        assert!(
+            disk.write_at(b"x", 0).is_err()
+                && disk.set_len(0).is_err()
+                && fs::remove_file(&path).is_err()
+        );
+        assert_eq!(content(&disk), Some(*b"old"));
+        // As replication does.
+        below.write_at(b"new", 0).unwrap();
+        let (gate, options) = (Arc::new(Gate::open_forever()), PrimaryOptions::default());
+        if has_new_session {
+            let (other, (dialled, mut link)) = (server(), links());
+            let copy = Arc::clone(&open(other.path()).unwrap().copies[0]);
+            let primary =
+                crate::Primary::start(copy, Epoch(1), false, gate, Box::new(drop), options)
+                    .unwrap();
+            std::thread::scope(|scope| {
+                scope.spawn(|| primary.attach(dialled, hello(1, 1)).unwrap());
+                let hello = link.read_hello(PATIENCE).unwrap();
+                secondary.accept(link, &hello, None).unwrap();
+            });
+            assert!(secondary.retain_mounts().is_none() && disk.write_at(b"x", 0).is_err());
+            continue;
+        }
+        let primary = PrimaryGroup::start_on(
+            secondary.retain_mounts().unwrap(),
+            &copies,
+            Epoch(1),
+            false,
+            gate,
+            Box::new(drop),
+            options,
+        )
+        .unwrap();
+        assert_eq!(content(&disk), Some(*b"new"));
+        disk.write_at(b"f", 0).unwrap();
+        assert_eq!(content(&below), Some(*b"few"));
+        drop(disk);
+        primary.stop(Unmount::Clean).unwrap();
+    }
+}

@@ -60,7 +60,6 @@ const WELCOME: [InitFlags; 7] = [
 pub struct Frontend {
     fs: Arc<Fs<Answer>>,
     blocking: BlockingRequests,
-    timeout: Duration,
     /// The kernel drops pages from its memory that direct I/O changes on the disk.
     keeps_pages_right: bool,
 }
@@ -68,14 +67,9 @@ pub struct Frontend {
 impl Frontend {
     /// Serves `fs` on a mount with so many threads.
     pub fn new(fs: Arc<Fs<Answer>>, threads: usize) -> Frontend {
-        let timeout = match fs.access() {
-            MountAccess::ReadWrite => KEPT,
-            MountAccess::ReadOnly => Duration::ZERO,
-        };
         Frontend {
             fs,
             blocking: BlockingRequests::new(threads),
-            timeout,
             keeps_pages_right: false,
         }
     }
@@ -88,6 +82,15 @@ impl Frontend {
 
     fn is_primary(&self) -> bool {
         self.fs.access() == MountAccess::ReadWrite
+    }
+
+    /// Call it before reading, so that the kernel does not keep what was read before a promotion.
+    fn timeout(&self) -> Duration {
+        if self.is_primary() {
+            KEPT
+        } else {
+            Duration::ZERO
+        }
     }
 
     fn open_flags(&self, handle: HandleId, flags: u32) -> FopenFlags {
@@ -151,11 +154,12 @@ impl Filesystem for Frontend {
     }
 
     fn lookup(&self, _req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        let timeout = self.timeout();
         match self.fs.lookup(NodeId(parent.0), name.as_bytes()) {
-            Ok(attributes) => reply.entry(&self.timeout, &file_attr(&attributes), GENERATION),
+            Ok(attributes) => reply.entry(&timeout, &file_attr(&attributes), GENERATION),
             // An entry without an inode: the kernel may remember that there is none.
             Err(fs::Errno::NOENT) if self.is_primary() => {
-                reply.entry(&self.timeout, &NO_ATTRIBUTES, GENERATION)
+                reply.entry(&timeout, &NO_ATTRIBUTES, GENERATION)
             }
             Err(e) => reply.error(errno(e)),
         }
@@ -166,8 +170,9 @@ impl Filesystem for Frontend {
     }
 
     fn getattr(&self, _req: &Request, ino: INodeNo, _fh: Option<FileHandle>, reply: ReplyAttr) {
+        let timeout = self.timeout();
         match self.fs.attributes(NodeId(ino.0)) {
-            Ok(attributes) => reply.attr(&self.timeout, &file_attr(&attributes)),
+            Ok(attributes) => reply.attr(&timeout, &file_attr(&attributes)),
             Err(e) => reply.error(errno(e)),
         }
     }
@@ -459,6 +464,7 @@ impl Filesystem for Frontend {
         offset: u64,
         mut reply: ReplyDirectoryPlus,
     ) {
+        let timeout = self.timeout();
         let read =
             self.fs
                 .read_directory_plus(HandleId(fh.0), offset, |node, listed, attributes| {
@@ -468,7 +474,7 @@ impl Filesystem for Frontend {
                         attr.ino,
                         listed.next_position,
                         name,
-                        &self.timeout,
+                        &timeout,
                         &attr,
                         GENERATION,
                     )

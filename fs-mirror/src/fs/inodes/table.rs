@@ -81,8 +81,8 @@ impl InodeTable {
     }
 
     /// See [`Descriptors::close_those_of_readers`].
-    pub(crate) fn set_only_read(&self) {
-        self.volume.set_only_read();
+    pub(crate) fn set_only_read(&self, is_read_only: bool) {
+        self.volume.set_only_read(is_read_only);
     }
 
     pub(crate) fn root(&self) -> &Arc<Inode> {
@@ -242,6 +242,21 @@ impl InodeTable {
             }));
         }
         directories
+    }
+
+    /// The objects that are in use, without the root.
+    pub(crate) fn live_nodes(&self) -> Vec<NodeId> {
+        let mut nodes = Vec::new();
+        for shard in &self.shards {
+            nodes.extend(
+                shard
+                    .lock()
+                    .iter()
+                    .filter(|it| matches!(it.1, InodeSlot::Live { .. }))
+                    .map(|it| NodeId(*it.0)),
+            );
+        }
+        nodes
     }
 
     /// How many objects are in use.

@@ -6,7 +6,7 @@ impl Fixture {
     /// The secondary follows an empty root, and acknowledges everything at once.
     pub(super) fn following(cache: CacheMode) -> Fixture {
         let mut fixture = Fixture::new(MountAccess::ReadWrite);
-        fixture.fs.cache = cache;
+        fixture.fs.first_role.cache = cache;
         fixture.begin(true);
         fixture.recorder.acknowledges.store(true, Ordering::Relaxed);
         fixture

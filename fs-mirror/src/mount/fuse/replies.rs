@@ -88,7 +88,7 @@ impl Frontend {
         match changed {
             Ok(changed) => self.fs.complete(changed.map(|value| Answer::Entry {
                 reply,
-                timeout: self.timeout,
+                timeout: self.timeout(),
                 attr: file_attr(&value),
             })),
             Err(e) => reply.error(errno(e)),
@@ -103,7 +103,7 @@ impl Frontend {
         match changed {
             Ok(changed) => self.fs.complete(changed.map(|value| Answer::Attributes {
                 reply,
-                timeout: self.timeout,
+                timeout: self.timeout(),
                 attr: file_attr(&value),
             })),
             Err(e) => reply.error(errno(e)),
@@ -121,7 +121,7 @@ impl Frontend {
                 .fs
                 .complete(changed.map(|(value, handle)| Answer::Created {
                     reply,
-                    timeout: self.timeout,
+                    timeout: self.timeout(),
                     attr: file_attr(&value),
                     handle,
                     flags: self.open_flags(handle, flags),
