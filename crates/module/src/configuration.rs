@@ -11,6 +11,7 @@ mod errd;
 mod failover;
 mod farm;
 mod gathering;
+mod guest;
 mod heart;
 mod matching;
 mod mending;
@@ -31,6 +32,7 @@ pub use balancing::{Balancing, BalancingRule, Delivery, Group, Protocol, Spread}
 pub use built_in::{BuiltIn, MirrorFact, OwnFact};
 pub use cluster::{Cluster, Server};
 pub use gathering::is_program_name;
+pub use guest::{Guest, MoveMethod};
 pub use heart::{Heart, Heartbeat};
 pub use matching::Matching;
 pub use names::{NameUse, Names};
@@ -79,6 +81,9 @@ pub struct Configuration {
     /// `<systemd>`: the units that run on the primary.
     #[serde(skip_serializing_if = "Units::is_empty")]
     pub units: Units,
+    /// `<guest>`: the virtual machine that runs on the primary.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guest: Option<Guest>,
     /// `<match>`: what must be the same on both servers.
     #[serde(skip_serializing_if = "Matching::is_empty")]
     pub matching: Matching,
@@ -176,7 +181,7 @@ impl Configuration {
         let (mode, service) = Service::read(element, reading)?;
         let known = [
             "heart", "farm", "vip", "rfs", "user", "vhost", "errd", "check", "failover", "systemd",
-            "match",
+            "match", "guest",
         ];
         reading.children(element, &known, &[])?;
         farm::refuse_other_modes(element, mode)?;
@@ -227,7 +232,12 @@ impl Configuration {
                 Replication::default()
             }
         };
+        let guest = reading
+            .optional(element, "guest")?
+            .map(|it| Guest::read(it, &rfs, reading))
+            .transpose()?;
         Ok(Configuration {
+            guest,
             mode,
             service,
             heart,

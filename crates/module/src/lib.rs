@@ -35,7 +35,7 @@ pub use configuration::{
     Service, Spread, User, VirtualAddress, VirtualHost, Watching, When, Which, is_program_name,
 };
 pub use configuration::{BuiltIn, MirrorFact, OwnFact};
-pub use configuration::{Matching, Units, is_system_unit, unit_name};
+pub use configuration::{Guest, Matching, MoveMethod, Units, is_system_unit, unit_name};
 pub use configuration::{NameUse, Names, ProbeProtocol};
 pub use configuration::{NotReplicated, ReplicationTuning, Schedule};
 pub use connection::{Connection, macro_value};

@@ -10,6 +10,7 @@
 mod filling;
 mod left_out;
 mod service;
+pub mod vm;
 
 pub use filling::{Filling, TemplateError};
 

@@ -278,6 +278,16 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
         Works,
         &[("name", "shop.service", Works), ("check", "off", Works)],
     ),
+    (
+        "service/guest",
+        Works,
+        &[
+            ("name", "erp", Works),
+            ("move", "save", Works),
+            ("movetimeout", "300s", Works),
+            ("stoptimeout", "60s", Works),
+        ],
+    ),
     ("service/match", Works, &[("follow", "on", Works)]),
     ("service/match/logins", Works, &[]),
     ("service/match/file", Works, &[("path", "/etc/shop", Works)]),

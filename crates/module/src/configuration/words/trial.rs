@@ -15,6 +15,7 @@ const BASE: &str = r#"<safe>
   <rfs><replicated dir="/srv/a"><notreplicated regexpath="tmp"/><tocheck path="b"/></replicated><flow name="lan"/></rfs>
   <user><var name="A" value="%A%"/></user>
   <systemd><unit name="u"/></systemd>
+  <guest name="g"/>
     <match><file path="/a"/><ignore path="/a/b"/><require path="/c"/><account name="a"/><package name="a"/><logins/></match>
     <vhost><virtualhostname name="a"/></vhost>
   <errd><proc name="a" class="prim"/></errd>
