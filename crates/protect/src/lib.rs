@@ -14,6 +14,7 @@ mod error;
 pub mod fallback;
 pub mod files;
 pub mod guard;
+pub mod guest;
 pub mod host_name;
 pub mod inventory;
 pub mod logins;

@@ -17,6 +17,12 @@ use crate::discovery::{AwaitStart, Discover, ListServices, ListUnits, Measure, S
 use crate::fallback::{EndReversal, Fallback, FindFallback, Revert, StoreFallback};
 use crate::files::Update;
 use crate::guard::Release;
+use crate::guest::adoption::{AdoptGuest, ConvertGuest, ReleaseGuest};
+use crate::guest::layout::{Layout, PlanGuest};
+use crate::guest::lifecycle::{StartGuest, StopGuest};
+use crate::guest::migration::{CancelMove, DiscardGuest, ExpectGuest, SendGuest};
+use crate::guest::observation::{GuestSummary, ListGuests, Observation, ObserveGuest};
+use crate::guest::requirements::CheckHost;
 use crate::host_name::SetHostName;
 use crate::inventory::{Inspect, Inventory, Summary, Survey};
 use crate::logins::{ChangeLogins, Logins, ReadLogins};
@@ -88,6 +94,19 @@ tasks! {
     Adjust -> (),
     Renumber -> (),
     Release -> Option<String>,
+    ListGuests -> Vec<GuestSummary>,
+    PlanGuest -> Layout,
+    CheckHost -> Vec<String>,
+    AdoptGuest -> (),
+    ConvertGuest -> (),
+    ReleaseGuest -> Option<String>,
+    StartGuest -> Vec<String>,
+    StopGuest -> (),
+    ObserveGuest -> Option<Observation>,
+    ExpectGuest -> (),
+    SendGuest -> (),
+    DiscardGuest -> (),
+    CancelMove -> bool,
 }
 
 /// Runs one request for the daemon whose root directory is `root`.

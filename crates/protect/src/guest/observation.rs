@@ -1,0 +1,287 @@
+//! Follows a guest on the primary: records its changes, and finds storage that is not replicated.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use module::shell_words;
+use serde::{Deserialize, Serialize};
+
+use super::domain::{Domain, Use, UsedFile};
+use super::guard::{self, Flag};
+use super::images::Storage;
+use super::record::Record;
+use super::requirements::{Requirements, processor_of};
+use super::virsh::{self, State, Virsh};
+use super::{Guest, Locked, resolved};
+use crate::error::{Error, Result};
+use crate::tree;
+
+/// The reasons for `shut off` that mean a command, or a shutdown from inside.
+const DELIBERATE: [&str; 4] = ["shutdown", "destroyed", "saved", "from snapshot"];
+
+/// A guest in a list.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct GuestSummary {
+    /// Its name.
+    pub name: String,
+    /// As in `virsh list`.
+    pub state: String,
+    /// Its virtual processors.
+    pub processors: u32,
+    /// Its memory.
+    pub memory_bytes: u64,
+}
+
+/// A protected guest at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Observation {
+    /// What is shown.
+    pub summary: GuestSummary,
+    /// Why it must be restarted.
+    pub failure: Option<String>,
+    /// Why it does not execute although it has not failed, and the command that changes that.
+    pub halt: Option<Error>,
+    /// What a failover would lose.
+    pub unprotected: Vec<Error>,
+    /// What the standby must have.
+    pub requirements: Requirements,
+    /// It has memory that a live migration can move.
+    pub can_migrate: bool,
+}
+
+/// The unprotected guests of this server.
+#[derive(Serialize, Deserialize)]
+pub struct ListGuests;
+
+/// Updates the record. Returns `None` while the guest is not this server's.
+#[derive(Serialize, Deserialize)]
+pub struct ObserveGuest(pub Guest);
+
+impl GuestSummary {
+    pub(super) fn of(domain: &Domain<'_>, state: Option<&State>) -> GuestSummary {
+        GuestSummary {
+            name: domain.text("name").to_owned(),
+            state: state.map_or("undefined", |it| &it.name).to_owned(),
+            processors: domain.processors(),
+            memory_bytes: domain.memory_bytes(),
+        }
+    }
+}
+
+impl ListGuests {
+    pub(crate) fn run(self, _root: &Path) -> Result<Vec<GuestSummary>> {
+        let (names, hooks) = (
+            if virsh::is_installed() {
+                virsh::guests()?
+            } else {
+                Vec::new()
+            },
+            guard::hooks(),
+        );
+        let unprotected = names
+            .iter()
+            .filter(|name| hooks.iter().all(|it| it.1 != **name))
+            .map(|it| Virsh::of(it));
+        unprotected
+            .map(|it| {
+                Ok(GuestSummary::of(
+                    &Domain::parse(&it.current_xml()?)?,
+                    it.state()?.as_ref(),
+                ))
+            })
+            .collect()
+    }
+}
+
+/// Changes whenever libvirt changes the guest, or its process ends. It accesses no replicated directory.
+pub fn fingerprint(name: &str) -> (bool, [Option<SystemTime>; 5]) {
+    let files = [
+        format!("/etc/libvirt/qemu/{name}.xml"),
+        format!("/etc/libvirt/qemu/autostart/{name}.xml"),
+        format!("/run/libvirt/qemu/{name}.xml"),
+        format!("/var/lib/libvirt/qemu/snapshot/{name}"),
+        format!("/var/lib/libvirt/qemu/checkpoint/{name}"),
+    ];
+    (
+        guard::process_of(name).is_some(),
+        files.map(|it| {
+            std::fs::symlink_metadata(it)
+                .and_then(|it| it.modified())
+                .ok()
+        }),
+    )
+}
+
+impl ObserveGuest {
+    pub(crate) fn run(self, root: &Path) -> Result<Option<Observation>> {
+        let guest = self.0.lock(root)?;
+        if !guest.guard.has(Flag::Primary)
+            || guest.guard.has(Flag::Arriving)
+            || !guest.guard.has(Flag::Ready) && !guest.has_process()
+        {
+            return Ok(None);
+        }
+        // libvirt has failed after a move, or the module has got its `<guest>` while that was running.
+        if !guest.guard.has(Flag::Ready) {
+            guest.take_over(false, &mut Vec::new())?;
+        }
+        guest.observe().map(Some)
+    }
+}
+
+impl Locked {
+    pub(super) fn export_with_state(&self) -> Result<(Record, Option<State>)> {
+        let mut record = self.record()?.unwrap_or_default();
+        // Only `unprotect` removes a guest. libvirt would delete the TPM state of an undefined one.
+        if !self.virsh.is_listed("--persistent")? {
+            match self.has_process() {
+                true => {
+                    _ = virsh::run_with(
+                        &["define"],
+                        &self
+                            .virsh
+                            .run("dumpxml", &["--inactive", "--security-info"])?,
+                    )?
+                }
+                false => self.import(&mut record)?,
+            }
+        }
+        let state = self.virsh.state()?;
+        // libvirt forgets the reason when it restarts.
+        let is_off = state.as_ref().is_some_and(|it| {
+            !it.is_active() && (record.is_off || DELIBERATE.contains(&it.reason.as_str()))
+        });
+        Ok((self.export(record, is_off)?, state))
+    }
+
+    fn observe(&self) -> Result<Observation> {
+        let (record, state) = self.export_with_state()?;
+        let (xml, next_xml) = (
+            self.virsh.current_xml()?,
+            virsh::with_paths(&self.virsh.run("dumpxml", &["--inactive"])?)?,
+        );
+        let (domain, mirrored) = (Domain::parse(&xml)?, self.real_directories());
+        let is_active = state.as_ref().is_some_and(State::is_active);
+        let mut found = Observation {
+            summary: GuestSummary::of(&domain, state.as_ref()),
+            ..Observation::default()
+        };
+        match state.as_ref().map_or(("undefined", ""), |it| {
+            (it.name.as_str(), it.reason.as_str())
+        }) {
+            _ if record.is_off => found.halt = Some(Error::new("shut off", self.command("start"))),
+            (name @ ("shut off" | "crashed" | "undefined"), reason)
+            | (name @ "paused", reason @ ("crashed" | "watchdog")) => {
+                found.failure = Some(format!("it is {name} ({reason})"))
+            }
+            ("paused", reason) => {
+                found.halt = Some(Error::new(
+                    format!("paused ({reason})"),
+                    self.command("resume"),
+                ))
+            }
+            ("pmsuspended", _) => {
+                found.halt = Some(Error::new("asleep", self.command("dompmwakeup")))
+            }
+            _ => {}
+        }
+        let mut storage = Storage::named(&xml, &record.definition)?;
+        if !is_active {
+            found.unprotected.extend(storage.add_chains().err());
+            found
+                .unprotected
+                .extend(self.virsh.is_listed("--with-managed-save")?.then(|| {
+                    Error::new(
+                        "libvirt has saved its memory on this server only",
+                        self.command("start"),
+                    )
+                }));
+        }
+        for file in storage
+            .files
+            .iter()
+            .filter(|it| !tree::is_below(&resolved(&it.path), &mirrored))
+        {
+            match (file.kind, file.path.metadata()) {
+                (Use::Medium, found_here) => found
+                    .requirements
+                    .media
+                    .extend(found_here.map(|it| (file.path.clone(), it.len()))),
+                _ => found.unprotected.push(Error::new(
+                    format!("{} is not replicated", file.path.display()),
+                    self.remedy(file, is_active && domain.files().contains(file)),
+                )),
+            }
+        }
+        let obstacles = std::collections::BTreeSet::from_iter(
+            [domain.obstacles(), Domain::parse(&next_xml)?.obstacles()].concat(),
+        );
+        found.unprotected.extend(
+            obstacles
+                .into_iter()
+                .map(|it| Error::new(it, self.command("edit"))),
+        );
+        found.unprotected.extend(record.refused.iter().map(|it| {
+            Error::new(
+                format!("this server's libvirt has refused its snapshot {}", it.name),
+                "virsh version",
+            )
+        }));
+        found
+            .unprotected
+            .extend(self.guard.install(&self.guest.name).err());
+        // QEMU writes the bitmaps of checkpoints when it arrives, and a tmpfs can hide only a directory inside the mirror.
+        let is_coverable = |it: PathBuf| {
+            it.is_dir()
+                && !mirrored.contains(&resolved(&it))
+                && Domain::parse(&next_xml).is_ok_and(|next| next.tpm_state() == Some(it))
+        };
+        found.can_migrate = is_active
+            && domain.tpm_state().is_none_or(is_coverable)
+            && !record.definition.history.iter().any(|it| it.is_checkpoint);
+        found.requirements.processor = processor_of(&domain)?;
+        found.requirements.memory_bytes = if record.is_off {
+            0
+        } else {
+            domain.memory_bytes()
+        };
+        found.requirements.domains = vec![xml.clone(), next_xml];
+        Ok(found)
+    }
+
+    fn command(&self, verb: &str) -> String {
+        shell_words(&["virsh", verb, &self.guest.name])
+    }
+
+    /// The command that brings `file` into the mirror.
+    fn remedy(&self, file: &UsedFile, is_in_use: bool) -> String {
+        let (Guest { module, name, .. }, target) = (
+            &self.guest,
+            self.shared.with_file_name(tree::name(&file.path)),
+        );
+        match &file.device {
+            Some(device) if is_in_use && !target.exists() => shell_words(&[
+                "virsh",
+                "blockcopy",
+                name,
+                device,
+                &target.to_string_lossy(),
+                "--wait",
+                "--pivot",
+                "--transient-job",
+            ]),
+            None if file.kind == Use::State && file.path.is_dir() => shell_words(&[
+                "skcli",
+                "module",
+                "add",
+                module,
+                "--dir",
+                &tree::parent(&file.path).to_string_lossy(),
+            ]),
+            _ => format!(
+                "skcli unprotect {module} && skcli protect --vm {} --name {module}",
+                shell_words(&[name])
+            ),
+        }
+    }
+}

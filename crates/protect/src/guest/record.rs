@@ -1,0 +1,270 @@
+//! What libvirt keeps about a guest outside its disks, and the copy of that in the mirror.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::domain::{Domain, Use};
+use super::virsh::{self, Virsh};
+use super::{Locked, images, read_json, resolved, write_json, write_private};
+use crate::error::{Error, Result};
+use crate::tree;
+
+const VERSION: u32 = 1;
+const RECORD: &str = "record.json";
+/// The `id` of the last record that this server has written.
+const WRITTEN: &str = "written";
+const REPLACED: &str = "replaced.xml";
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Definition {
+    pub(super) xml: String,
+    pub(super) is_autostarted: bool,
+    /// Parents come first.
+    pub(super) history: Vec<Point>,
+}
+
+/// The metadata of a snapshot, or of a checkpoint for incremental backups.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Point {
+    pub(super) name: String,
+    pub(super) xml: String,
+    pub(super) is_checkpoint: bool,
+    is_current: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Record {
+    version: u32,
+    /// Random, and new with each write.
+    id: u64,
+    pub(super) definition: Definition,
+    /// What libvirt has refused on the present primary. The next one tries again.
+    pub(super) refused: Vec<Point>,
+    /// It was shut off on purpose.
+    pub(super) is_off: bool,
+    /// The files beside its disks, just before `definition` was read.
+    known_files: BTreeSet<PathBuf>,
+}
+
+fn verb(is_checkpoint: bool, action: &str) -> String {
+    format!(
+        "{}-{action}",
+        if is_checkpoint {
+            "checkpoint"
+        } else {
+            "snapshot"
+        }
+    )
+}
+
+impl Definition {
+    pub(super) fn read(virsh: &Virsh) -> Result<Definition> {
+        let xml = virsh.run("dumpxml", &["--inactive", "--security-info"])?;
+        let mut history = Vec::new();
+        for is_checkpoint in [false, true] {
+            let names = virsh.run(&verb(is_checkpoint, "list"), &["--name", "--topological"])?;
+            // This fails if no snapshot is current.
+            let current = (!is_checkpoint && !names.is_empty())
+                .then(|| virsh.run("snapshot-current", &["--name"]).ok())
+                .flatten();
+            for name in names.lines() {
+                let xml = virsh.run(
+                    &verb(is_checkpoint, "dumpxml"),
+                    &["--security-info", "--", name],
+                )?;
+                history.push(Point {
+                    name: name.to_owned(),
+                    xml,
+                    is_checkpoint,
+                    is_current: current.as_deref() == Some(name),
+                });
+            }
+        }
+        Ok(Definition {
+            xml,
+            history,
+            is_autostarted: virsh.is_listed("--autostart")?,
+        })
+    }
+
+    /// Removes only the metadata.
+    pub(super) fn remove_history(&self, virsh: &Virsh) -> Result<()> {
+        self.history.iter().rev().try_for_each(|it| {
+            virsh
+                .run(
+                    &verb(it.is_checkpoint, "delete"),
+                    &["--metadata", "--", &it.name],
+                )
+                .map(drop)
+        })
+    }
+}
+
+impl Record {
+    pub(super) fn new(definition: Definition, is_off: bool) -> Record {
+        Record {
+            definition,
+            is_off,
+            ..Record::default()
+        }
+    }
+}
+
+impl Locked {
+    pub(super) fn record(&self) -> Result<Option<Record>> {
+        match read_json::<Record>(&self.shared.join(RECORD))? {
+            Some(record) if record.version > VERSION => Err(Error::new(
+                "a later release has recorded the guest",
+                "skcli cluster upgrade",
+            )),
+            record => Ok(record),
+        }
+    }
+
+    /// True if no other server has had the guest since, so that this server's libvirt is at least as current as the record.
+    pub(super) fn has_written(&self, record: &Record) -> bool {
+        read_json(&self.local.join(WRITTEN)) == Ok(Some(record.id))
+    }
+
+    /// Call it before libvirt loses anything that the record must keep.
+    pub(super) fn disown_record(&self) -> Result<()> {
+        tree::remove(&self.local.join(WRITTEN))
+    }
+
+    pub(super) fn write_record(&self, record: &mut Record) -> Result<()> {
+        (record.version, record.id) = (VERSION, rand::random());
+        write_json(&self.shared.join(RECORD), record)?;
+        // On a full disk, the next start uses the record.
+        let _ = write_json(&self.local.join(WRITTEN), &record.id);
+        Ok(())
+    }
+
+    /// Updates the record from libvirt.
+    pub(super) fn export(&self, before: Record, is_off: bool) -> Result<Record> {
+        let known_files = self.neighbours(&before.definition.xml);
+        let mut record = Record {
+            definition: Definition::read(&self.virsh)?,
+            is_off,
+            known_files,
+            ..before.clone()
+        };
+        if record != before {
+            self.write_record(&mut record)?;
+        }
+        Ok(record)
+    }
+
+    /// Updates libvirt from the record. A snapshot that it refuses must not cost the service, and stays in `refused`.
+    pub(super) fn import(&self, record: &mut Record) -> Result<()> {
+        let (virsh, wanted) = (&self.virsh, &mut record.definition);
+        if Domain::parse(&wanted.xml)?.text("name") != self.guest.name {
+            return Err(Error::new(
+                format!(
+                    "the definition in {} is not that of the guest {}",
+                    tree::parent(&self.shared).display(),
+                    self.guest.name
+                ),
+                "",
+            ));
+        }
+        let present = virsh
+            .state()?
+            .map(|_| Definition::read(virsh))
+            .transpose()?
+            .unwrap_or_default();
+        if present.xml != wanted.xml {
+            if !present.xml.is_empty() {
+                // Somebody may have edited it on the standby.
+                let _ = write_private(&self.local.join(REPLACED), present.xml.as_bytes());
+            }
+            virsh::run_with(&["define"], &wanted.xml)?;
+        }
+        if present.is_autostarted != wanted.is_autostarted {
+            virsh.run(
+                "autostart",
+                if wanted.is_autostarted {
+                    &[]
+                } else {
+                    &["--disable"]
+                },
+            )?;
+        }
+        wanted.history.append(&mut record.refused);
+        if present.history != wanted.history {
+            present.remove_history(virsh)?;
+            let redefine = |it: &Point| {
+                virsh
+                    .run_with(
+                        &verb(it.is_checkpoint, "create"),
+                        if it.is_current {
+                            &["--redefine", "--current"]
+                        } else {
+                            &["--redefine"]
+                        },
+                        &it.xml,
+                    )
+                    .is_ok()
+            };
+            (wanted.history, record.refused) = std::mem::take(&mut wanted.history)
+                .into_iter()
+                .partition(redefine);
+        }
+        Ok(())
+    }
+
+    fn neighbours(&self, xml: &str) -> BTreeSet<PathBuf> {
+        let files = Domain::parse(xml).map(|it| it.files()).unwrap_or_default();
+        let mirrored = self.real_directories();
+        let beside = files
+            .iter()
+            .filter(|it| it.kind == Use::Disk)
+            .map(|it| resolved(tree::parent(&it.path)))
+            .filter(|it| tree::is_below(it, &mirrored));
+        beside
+            .chain(mirrored.clone())
+            .flat_map(|it| tree::children(&it))
+            .collect()
+    }
+
+    /// A guest writes to the overlay of a new snapshot before the record names it. Returns the overlays that were added to the record.
+    pub(super) fn add_unrecorded_overlays(&self, record: &mut Record) -> Result<Vec<PathBuf>> {
+        let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
+        let files = Domain::parse(&record.definition.xml)?.files();
+        let others = self
+            .neighbours(&record.definition.xml)
+            .into_iter()
+            .filter(|path| {
+                images::is_qcow2(path) && !files.iter().any(|it| resolved(&it.path) == *path)
+            });
+        let mut overlays = Vec::from_iter(others.filter_map(|it| images::backing_of(&it).ok()?));
+        overlays.retain(|it| {
+            !record.known_files.contains(&it.image) || modified(&it.image) > modified(&it.file)
+        });
+        overlays.sort_by_key(|it| modified(&it.image));
+        let mut added = Vec::new();
+        for mut top in files
+            .into_iter()
+            .filter(|it| it.kind == Use::Disk)
+            .map(|it| it.path)
+        {
+            while let Some(index) = overlays.iter().rposition(|it| it.file == resolved(&top)) {
+                let overlay = overlays.remove(index).image;
+                record.definition.xml =
+                    Domain::parse(&record.definition.xml)?.with_overlay(&top, &overlay);
+                top.clone_from(&overlay);
+                added.push(overlay);
+            }
+        }
+        Ok(added)
+    }
+}
+
+#[test]
+fn a_stored_record_opens() {
+    let sample = r#"{"version":1,"id":7,"definition":{"xml":"<domain/>","is_autostarted":true,
+        "history":[{"name":"a","xml":"<domainsnapshot/>","is_checkpoint":false,"is_current":true}]},"refused":[],"is_off":true,"known_files":["/a"]}"#;
+    let record: Record = serde_json::from_str(sample).unwrap();
+    assert!(record.is_off && record.definition.history[0].is_current);
+}

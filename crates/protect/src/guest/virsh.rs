@@ -1,0 +1,159 @@
+//! Runs `virsh`, so that Sidekick needs libvirt's libraries only where there are guests.
+
+use std::fs::File;
+use std::io::{Seek as _, Write as _};
+use std::path::Path;
+use std::process::{Command, Output};
+
+use rustix::fs::{MemfdFlags, memfd_create};
+
+use super::domain::Domain;
+use crate::error::{Context as _, Error, Result};
+use crate::program;
+
+const TIMEOUT_S: &str = "120";
+/// Loading a memory image takes as long as reading it.
+const JOB_TIMEOUT_S: &str = "1800";
+const JOBS: [&str; 5] = ["start", "restore", "save", "managedsave", "migrate"];
+/// Exit statuses of `timeout`.
+const TIMED_OUT: i32 = 124;
+const NOT_FOUND: i32 = 127;
+
+/// The commands for one guest.
+pub(super) struct Virsh {
+    name: String,
+}
+
+/// As `virsh domstate --reason` prints them.
+pub(super) struct State {
+    pub(super) name: String,
+    pub(super) reason: String,
+}
+
+impl State {
+    pub(super) fn is_active(&self) -> bool {
+        self.name != "shut off"
+    }
+}
+
+pub(super) fn is_installed() -> bool {
+    Path::new("/usr/bin/virsh").exists() && Path::new("/etc/libvirt/qemu.conf").exists()
+}
+
+fn command(arguments: &[&str]) -> Command {
+    let timeout = if arguments.first().is_some_and(|it| JOBS.contains(it)) {
+        JOB_TIMEOUT_S
+    } else {
+        TIMEOUT_S
+    };
+    let mut command = program::command(
+        "timeout",
+        &[timeout, "virsh", "--quiet", "--connect", "qemu:///system"],
+    );
+    command.args(arguments);
+    command
+}
+
+fn output_of(command: &mut Command) -> Result<String> {
+    let Output {
+        status,
+        stdout,
+        stderr,
+    } = command.output().at("run", "virsh")?;
+    match status.code() {
+        Some(0) => Ok(String::from_utf8_lossy(&stdout).trim().to_owned()),
+        Some(TIMED_OUT) => Err(Error::new("libvirt does not respond", "virsh list --all")),
+        Some(NOT_FOUND) => Err(Error::new(
+            "libvirt is not installed",
+            "apt-get install libvirt-daemon-system    # or: dnf install libvirt qemu-kvm",
+        )),
+        _ => {
+            let message = String::from_utf8_lossy(&stderr);
+            let lines = message
+                .lines()
+                .map(|it| it.trim_start_matches("error: "))
+                .filter(|it| !it.is_empty());
+            Err(Error::new(
+                format!("libvirt: {}", Vec::from_iter(lines.take(4)).join(": ")),
+                "virsh list --all",
+            ))
+        }
+    }
+}
+
+pub(super) fn run(arguments: &[&str]) -> Result<String> {
+    output_of(&mut command(arguments))
+}
+
+pub(super) fn list(arguments: &[&str]) -> Result<Vec<String>> {
+    Ok(run(arguments)?
+        .lines()
+        .map(|it| it.trim().to_owned())
+        .filter(|it| !it.is_empty())
+        .collect())
+}
+
+/// Appends the name of a file that has `xml`, and is on no disk.
+pub(super) fn run_with(arguments: &[&str], xml: &str) -> Result<String> {
+    let mut input =
+        File::from(memfd_create("xml", MemfdFlags::CLOEXEC).at("create", "a file in memory")?);
+    input
+        .write_all(xml.as_bytes())
+        .and_then(|()| input.rewind())
+        .at("write", "a file in memory")?;
+    output_of(command(arguments).arg("/dev/stdin").stdin(input))
+}
+
+pub(super) fn guests() -> Result<Vec<String>> {
+    list(&["list", "--all", "--name"])
+}
+
+/// `xml` with the paths of the volumes that it names by their pool.
+pub(super) fn with_paths(xml: &str) -> Result<String> {
+    Ok(Domain::parse(xml)?.with_volumes_as_files(|pool, volume| {
+        run(&["vol-path", "--pool", pool, "--vol", volume]).ok()
+    }))
+}
+
+impl Virsh {
+    pub(super) fn of(name: &str) -> Virsh {
+        Virsh {
+            name: name.to_owned(),
+        }
+    }
+
+    pub(super) fn run(&self, verb: &str, options: &[&str]) -> Result<String> {
+        run(&[&[verb, "--domain", &self.name], options].concat())
+    }
+
+    pub(super) fn run_with(&self, verb: &str, options: &[&str], xml: &str) -> Result<()> {
+        run_with(&[&[verb, "--domain", &self.name], options].concat(), xml).map(drop)
+    }
+
+    pub(super) fn is_listed(&self, filter: &str) -> Result<bool> {
+        Ok(list(&["list", "--all", "--name", filter])?.contains(&self.name))
+    }
+
+    /// `None` if libvirt does not know the guest.
+    pub(super) fn state(&self) -> Result<Option<State>> {
+        match self.run("domstate", &["--reason"]) {
+            Ok(text) => {
+                let (name, reason) = text
+                    .trim_end_matches(')')
+                    .split_once(" (")
+                    .unwrap_or((&text, ""));
+                Ok(Some(State {
+                    name: name.to_owned(),
+                    reason: reason.to_owned(),
+                }))
+            }
+            Err(error) if guests()?.contains(&self.name) => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// What it runs with, or would boot with. It has no passwords.
+    pub(super) fn current_xml(&self) -> Result<String> {
+        with_paths(&self.run("dumpxml", &[])?)
+    }
+}
