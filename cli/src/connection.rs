@@ -22,7 +22,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
 /// A call may take this long, beyond the time that its caller adds.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(30);
+pub(crate) const ANSWER_DEADLINE: Duration = Duration::from_secs(30);
 /// The seconds that a call adds when the daemon must send a package to every server.
 pub(crate) const PACKAGE_WAIT_S: u64 = 60;
 /// A new configuration with other directories also stops and starts the application.

@@ -20,6 +20,7 @@ mod state;
 mod stats;
 pub(crate) mod status;
 pub(crate) mod support;
+mod switchover;
 mod tiebreaker;
 mod upgrade;
 mod watching;

@@ -17,7 +17,7 @@ pub(crate) enum ModuleVerb {
     Log(Log),
     /// Switch over: the secondary becomes primary
     #[command(visible_alias = "switchover")]
-    Swap(Waited),
+    Swap(Swap),
     /// Start the module on this server, or on the given ones
     Start(Placed),
     /// Stop the module on this server, or on the given ones
@@ -449,6 +449,15 @@ pub(crate) struct Waited {
     /// Refuse unless the module is still at this epoch, as shown by `module state`
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) expect_epoch: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Swap {
+    #[command(flatten)]
+    pub(crate) waited: Waited,
+    /// Cancel the switchover of a virtual machine whose memory is still being transferred
+    #[arg(long, conflicts_with_all = ["wait", "expect_epoch"])]
+    pub(crate) cancel: bool,
 }
 
 #[derive(Debug, Args)]

@@ -9,16 +9,20 @@ use super::values::module_name;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example, on the server where the application runs:\n  skcli protect shop.service postgresql --address 10.0.1.100"
+    after_help = "Examples, on the server where the application runs:\n  skcli protect shop.service postgresql --address 10.0.1.100\n  skcli protect --vm erp"
 )]
 pub(crate) struct Protect {
-    /// The systemd units of the application. Without any, list the services that run here
+    /// The systemd units of the application. Without any, list the services and guests of this server
     #[arg(value_name = "UNIT", requires = "address")]
     pub(crate) units: Vec<String>,
+    /// A virtual machine of libvirt, instead of units
+    #[arg(long, value_name = "GUEST", value_parser = clap::builder::NonEmptyStringValueParser::new(),
+        conflicts_with_all = ["units", "address", "dir", "file", "local", "without", "no_data", "logins", "host_name", "replace_standby"])]
+    pub(crate) vm: Option<String>,
     /// A free IP address that follows the application, or `none`
     #[arg(long, value_name = "IP", requires = "units")]
     pub(crate) address: Option<String>,
-    /// Name of the module [default: that of the first unit]
+    /// Name of the module [default: that of the first unit, or of the guest]
     #[arg(long, value_parser = module_name)]
     pub(crate) name: Option<String>,
     /// The second server, in a cluster of more than two
@@ -59,7 +63,7 @@ pub(crate) struct Protect {
 pub(crate) struct Unprotect {
     #[command(flatten)]
     pub(crate) name: Named,
-    /// For an uninstalled module: unblock its units on this server, whose data may be stale
+    /// For an uninstalled module: unblock its units or guest on this server, whose data may be stale
     #[arg(long)]
     pub(crate) force: bool,
     #[command(flatten)]

@@ -89,6 +89,16 @@ pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
             }
         }
     }
+    if let Some(guest) = &configuration.guest {
+        line(
+            "guest",
+            format!(
+                "{}, move={}",
+                guest.name,
+                format!("{:?}", guest.method).to_lowercase()
+            ),
+        );
+    }
     if !configuration.units.is_empty() {
         line("units", configuration.units.names.join(" "));
     }

@@ -1,11 +1,40 @@
 //! The output of `skcli protect`.
 
-use api::v1::{CoverageView, ServerModuleReply, ServicesView};
+use api::v1::{CoverageView, GuestView, ServerModuleReply, ServicesView};
 
 use super::table::table;
 use super::time::{bytes, duration};
 
+pub(crate) fn guest(guest: &GuestView) -> String {
+    let moving = guest
+        .move_percent
+        .map(|it| format!(", moving ({it} %)"))
+        .unwrap_or_default();
+    format!(
+        "{}, {} vCPU, {}{moving}",
+        guest.state,
+        guest.processors,
+        bytes(guest.memory_bytes)
+    )
+}
+
 pub(crate) fn services(view: &ServicesView) -> String {
+    let Some(width) = view.guests.iter().map(|it| it.name.len()).max() else {
+        return units(view);
+    };
+    let rows = String::from_iter(
+        view.guests
+            .iter()
+            .map(|it| format!("  {:width$}  {}\n", it.name, guest(it))),
+    );
+    format!(
+        "{}\nunprotected guests on {}:\n{rows}next: skcli protect --vm GUEST\n",
+        units(view),
+        view.server
+    )
+}
+
+fn units(view: &ServicesView) -> String {
     let Some(width) = view.services.iter().map(|it| it.unit.len()).max() else {
         return format!("no unprotected service runs on {}\n", view.server);
     };

@@ -145,6 +145,12 @@ fn module(module: &ModuleView) -> Vec<String> {
 
 fn server(server: &ModuleServer) -> String {
     let mut text = format!("{} {}", server.name, server.state);
+    text.extend(
+        server
+            .guest
+            .iter()
+            .map(|it| format!(" (guest {})", super::protect::guest(it))),
+    );
     if let Some(progress) = &server.reintegration {
         text += &match (progress.percent, progress.time_left_ms) {
             (Some(percent), Some(left)) => format!(" ({percent} %, {} left)", duration(left)),

@@ -2,7 +2,7 @@
 
 use super::{asking, configuration, errd, local, new, state, stats, watching};
 use crate::args::module::{
-    Change, Diverged, Drill, Install, Log, ModuleVerb, Named, Placed, Prim, Verify, Waited,
+    Change, Diverged, Drill, Install, Log, ModuleVerb, Named, Placed, Prim, Swap, Verify, Waited,
 };
 use crate::author::author;
 use crate::connection::{DaemonClient, PACKAGE_WAIT_S, answer};
@@ -130,10 +130,13 @@ async fn restart(args: &Waited, daemon: &DaemonClient, output: &Output) -> Resul
     changed(&args.change, &reply, output)
 }
 
-async fn swap(args: &Waited, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = waited_request(args, daemon).await?;
-    let reply = answer(request.wait_s, daemon.module().await?.swap(request)).await?;
-    changed(&args.change, &reply, output)
+async fn swap(args: &Swap, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
+    let request = waited_request(&args.waited, daemon).await?;
+    let reply = match args.cancel {
+        true => answer(0, daemon.protection().await?.cancel_move(request)).await?,
+        false => super::switchover::run(request, daemon, output).await?,
+    };
+    changed(&args.waited.change, &reply, output)
 }
 
 async fn drill(args: &Drill, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {

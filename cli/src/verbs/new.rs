@@ -8,7 +8,7 @@ use crate::output::Output;
 use crate::render::{json, template as text};
 use crate::safekit::typed;
 use api::plan::{Line, Plan};
-use module::template::{ALL, Family, Filling, Template, TemplateError};
+use module::template::{ALL, Family, Filling, Template, TemplateError, vm};
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -18,9 +18,12 @@ pub(super) async fn new(args: &New, daemon: &DaemonClient, output: &Output) -> R
         return output.answer(|| json::templates(ALL), || text::list(ALL));
     }
     let filling = filling(args)?;
-    let files = filling
+    let mut files = filling
         .files()
         .map_err(|error| refusal(&error, &filling, args))?;
+    if !args.install {
+        use_guest(&mut files, filling.module);
+    }
     let directory = args.output.as_deref().unwrap_or(Path::new(filling.module));
     // A run with --install that was cut off has left this very module.
     let is_written = args.install && holds(directory, &files);
@@ -63,6 +66,22 @@ pub(super) async fn new(args: &New, daemon: &DaemonClient, output: &Output) -> R
         || json::made(directory, &names, &next),
         || text::made(directory, &names, &next),
     )
+}
+
+/// Gives a module of the template `vm` its `<guest>`, if its directory has a libvirt domain.
+fn use_guest(files: &mut Vec<(&str, String)>, module: &str) {
+    if let Some((_, text)) = files.iter_mut().find(|it| it.0 == module::CONFIGURATION)
+        && let Some(converted) = vm::with_guest(text, module)
+        && let Ok((configuration, _)) = module::Configuration::parse(&converted)
+        && configuration
+            .rfs
+            .directories
+            .first()
+            .is_some_and(|it| it.join(vm::DEFINITION).exists())
+    {
+        *text = converted;
+        files.retain(|it| !vm::SCRIPTS.contains(&it.0));
+    }
 }
 
 fn filling(args: &New) -> Result<Filling<'_>, Failure> {

@@ -28,13 +28,14 @@ pub(crate) async fn protect(
     daemon: &DaemonClient,
     output: &Output,
 ) -> Result<u8, Failure> {
-    let Some(address) = args.address.clone() else {
+    if args.address.is_none() && args.vm.is_none() {
         return list(daemon, output).await;
-    };
+    }
     let request = ProtectRequest {
         module: args.name.clone().unwrap_or_default(),
         units: args.units.clone(),
-        address,
+        address: args.address.clone().unwrap_or_default(),
+        vm: args.vm.clone().unwrap_or_default(),
         standby: args.standby.clone().unwrap_or_default(),
         directories: args.dir.clone(),
         files: args.file.clone(),
@@ -55,7 +56,12 @@ pub(crate) async fn protect(
         return output.module_change(&module, true, &plan);
     }
     if show_and_ask(plan, &args.sure, output)? {
-        output.progress("preparing the standby and restarting the application; this continues if you press Ctrl-C")?;
+        let work = if args.vm.is_some() {
+            "adopting the guest"
+        } else {
+            "preparing the standby and restarting the application"
+        };
+        output.progress(&format!("{work}; this continues if you press Ctrl-C"))?;
     }
     let mut done = answer(
         WAIT_S,
@@ -71,9 +77,14 @@ pub(crate) async fn protect(
     if !args.no_wait {
         wait_for_sync(&module, daemon, output).await?;
         if !args.sure.yes
-            && confirm::offer(
-                "the standby is in sync; test it now with a drill, which disconnects clients twice?",
-            )
+            && confirm::offer(&format!(
+                "the standby is in sync; test it now with a drill, which {} twice?",
+                if args.vm.is_some() {
+                    "moves the guest"
+                } else {
+                    "disconnects clients"
+                }
+            ))
         {
             output.progress(&done.into_plan().printed().join("\n"))?;
             let request = api::v1::ModuleRequest {

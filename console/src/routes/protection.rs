@@ -24,6 +24,7 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(match_servers))
         .routes(routes!(coverage))
         .routes(routes!(add_paths))
+        .routes(routes!(cancel_move))
 }
 
 /// The unprotected services on this server
@@ -44,6 +45,8 @@ async fn services(Change { app, person, .. }: Change) -> Result<Json<ServicesVie
 #[serde(default, deny_unknown_fields)]
 struct ProtectOptions {
     units: Vec<String>,
+    /// A guest of libvirt, instead of units and an address.
+    vm: String,
     /// The virtual IP, or `none`.
     address: String,
     name: String,
@@ -68,6 +71,7 @@ async fn protect(
     let request = ProtectRequest {
         module: options.name,
         units: options.units,
+        vm: options.vm,
         address: options.address,
         standby: options.standby,
         directories: options.directories,
@@ -121,6 +125,31 @@ async fn unprotect(change: Change, Path(module): Path<String>) -> Result<Outcome
         reply,
         change.is_dry_run,
         &["unprotect", &module],
+    ))
+}
+
+/// Cancels the switchover of a virtual machine whose memory is still being transferred
+#[utoipa::path(post, path = "/api/v1/modules/{module}/cancel-move", security(("bearer" = ["Protection/CancelMove"])))]
+async fn cancel_move(change: Change, Path(module): Path<String>) -> Result<Outcome, Problem> {
+    change.check_epoch(&module)?;
+    let request = api::v1::ModuleRequest {
+        module: module.clone(),
+        dry_run: change.is_dry_run,
+        author: change.person.author(),
+        ..Default::default()
+    };
+    let reply = answer(
+        change
+            .app
+            .daemon
+            .protection()
+            .cancel_move(change.person.request(request)),
+    )
+    .await?;
+    Ok(Outcome::new(
+        reply,
+        change.is_dry_run,
+        &["module", "switchover", &module, "--cancel"],
     ))
 }
 

@@ -225,6 +225,22 @@ kinds! {
         each server, after 60 s, next "ss -ltnp    # on {member}; then stop that program and keep it from starting"
         en "{module} could not start on {member}, where another program listens on {detail}"
         fr "{module} ne pourrait pas démarrer sur {member}, où un autre programme écoute sur {detail:en}"
+    GuestHalted "guest_halted" Warning, disproves Application:
+        each module, after 60 s, next "{command}    # on {member}"
+        en "the guest of {module} is {detail}"
+        fr "la machine virtuelle de {module} ne tourne pas : {detail:en}"
+    GuestTransient "guest_transient" Warning, disproves Data:
+        each module, after 0 s, next "skcli protect --vm {module}    # on {member}; the guest keeps running"
+        en "{module} starts its guest from domain.xml, so a restart or switchover loses its TPM state, its edits and all writes since an external snapshot"
+        fr "{module} démarre sa machine virtuelle depuis domain.xml : un redémarrage ou une bascule perd son TPM, ses modifications et toute écriture depuis un instantané externe"
+    GuestUnprotected "guest_unprotected" Warning, disproves Data:
+        each module, after 10 s, next "{command}    # on {member}"
+        en "a part of the guest of {module} would not survive a failover: {detail}"
+        fr "une partie de la machine virtuelle de {module} ne survivrait pas à une bascule : {detail:en}"
+    HostUnfit "host_unfit" Warning, disproves Standby:
+        each server, after 60 s, next "skcli cluster check    # after fixing that on {member}"
+        en "{member} cannot take over the guest of {module}: {detail}"
+        fr "{member} ne peut pas reprendre la machine virtuelle de {module} : {detail:en}"
     StandbyBlocked "standby_blocked" Warning, disproves Standby:
         each server, after 60 s, next "nft list ruleset    # on {member}; also compare the rules of both servers at your provider"
         en "clients may not reach {module} after a failover, because a firewall blocks {detail} only on {member}"

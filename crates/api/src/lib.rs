@@ -43,6 +43,7 @@ impl v1::ProtectRequest {
     pub fn command(&self) -> Vec<&str> {
         use std::slice::from_ref;
         let options = [
+            ("--vm", from_ref(&self.vm)),
             ("--address", from_ref(&self.address)),
             ("--name", from_ref(&self.module)),
             ("--standby", from_ref(&self.standby)),

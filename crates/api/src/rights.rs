@@ -150,6 +150,7 @@ pub const RIGHTS: &[Right] = &[
     change("Module/SwitchCheckers", ADMINISTRATOR, Remote::Small),
     always("Protection/ListServices", ADMINISTRATOR, Remote::Small),
     always("Protection/Coverage", ADMINISTRATOR, Remote::Small),
+    change("Protection/CancelMove", ITS_OPERATOR, Remote::Small),
     change("Protection/AddPaths", ADMINISTRATOR, Remote::Small),
     change("Protection/Protect", ADMINISTRATOR, Remote::Small),
     change("Protection/Unprotect", ADMINISTRATOR, Remote::Small),

@@ -72,6 +72,11 @@ pub enum Request {
         /// Dropped when they can write to the directories.
         done: oneshot::Sender<()>,
     },
+    /// The guest of the module is about to migrate to this standby.
+    ExpectGuest {
+        /// Receives the result once its disks can be opened.
+        done: oneshot::Sender<Result<(), String>>,
+    },
     /// The primary opened its stream to this copy.
     Session {
         /// The connection; the hello was read from it.
@@ -127,6 +132,9 @@ pub enum SwapRefused {
         "the secondary did not confirm that it has everything, so it was dropped, and the application starts again on the same server"
     )]
     Unconfirmed,
+    /// The guest could not be moved.
+    #[error("the guest stays where it is: {0}")]
+    GuestStays(String),
     /// Somebody else was faster.
     #[error("a switchover is under way already")]
     UnderWay {

@@ -84,7 +84,9 @@ pub(super) fn refuse(request: Request) -> Option<Leaving> {
         // This server is no secondary. The caller learns that, and the primary drops this copy.
         Request::StopLast { .. } | Request::Note { .. } | Request::Traffic { .. } => None,
         // Nothing is mounted, and each attempt opens the copy.
-        Request::OpenCopy { .. } | Request::PackageUpdate { .. } => None,
+        Request::OpenCopy { .. } | Request::PackageUpdate { .. } | Request::ExpectGuest { .. } => {
+            None
+        }
         // The caller says that the module is not ready.
         Request::CountFailures { .. } => None,
         // The agent reads the file that says so.

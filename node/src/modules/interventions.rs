@@ -9,7 +9,6 @@ use systemd::Systemd;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::workload::Workload as _;
 use super::workload::units::Units;
 use crate::core::app::intervention::patience;
 use crate::shell::blocking::blocking;

@@ -8,6 +8,7 @@ use api::peer::v1::{ServedRecord, ServiceProbes};
 use bytes::Bytes;
 use consensus::state::{ModuleName, PackageHash, ServerId};
 use parking_lot::Mutex;
+use protect::guest::observation::Observation;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -27,12 +28,22 @@ pub(crate) struct ProbeTable {
     pub(crate) channels: Mutex<BTreeMap<ServerId, (Instant, tonic::transport::Channel)>>,
     /// The applications that have no port for their clients.
     pub(crate) portless: Mutex<BTreeMap<ModuleName, Portless>>,
+    /// The guests that this server serves.
+    pub(crate) guests: Mutex<BTreeMap<ModuleName, GuestEntry>>,
     /// The requests for the health URL of each installed module.
     pub(crate) polls: Mutex<BTreeMap<ModuleName, Polls>>,
     /// The port of that URL, once it was requested.
     pub(crate) health_port: std::sync::OnceLock<u16>,
     /// By virtual IP: its interface, and when that was last found cut off.
     cut_off: Mutex<BTreeMap<IpAddr, (String, Instant)>>,
+}
+
+pub(crate) struct GuestEntry {
+    /// The start of the application that was observed.
+    pub(crate) started_unix_ms: u64,
+    /// When libvirt's files last showed that `found` is current.
+    pub(crate) confirmed_at: Instant,
+    pub(crate) found: Result<Observation, String>,
 }
 
 pub(crate) struct Portless {
@@ -60,6 +71,23 @@ pub(crate) struct Run {
 }
 
 impl ProbeTable {
+    /// Reads the last observation of a guest, if that is from this start of its module.
+    pub(crate) fn with_guest<T>(
+        &self,
+        module: &ModuleName,
+        started_unix_ms: Option<u64>,
+        read: impl FnOnce(&Observation) -> T,
+    ) -> Option<T> {
+        self.guests
+            .lock()
+            .get(module)
+            .filter(|it| Some(it.started_unix_ms) == started_unix_ms)?
+            .found
+            .as_ref()
+            .ok()
+            .map(read)
+    }
+
     pub(crate) fn entry(&self, module: &ModuleName) -> ModuleEntry {
         self.modules
             .borrow()

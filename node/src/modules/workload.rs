@@ -1,7 +1,10 @@
 //! The parts of an application that another manager runs, as systemd runs units. Each kind implements [`Workload`], and [`Workloads`]
 //! stops, freezes and kills all kinds in the same way.
 
+pub(crate) mod departure;
 mod fallback;
+mod guest;
+pub(crate) mod tunnel;
 pub(crate) mod units;
 
 use std::path::Path;
@@ -10,11 +13,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use protect::guard::Guard;
+use protect::guest::guard::GuestGuard;
 use tokio::time::timeout;
 
 use self::fallback::Fallback;
+use self::guest::Machine;
 use self::units::Units;
-use crate::core::app::intervention::UnitState;
 use crate::shell::blocking::blocking;
 use crate::shell::cgroup::{Cgroup, CgroupError};
 
@@ -30,16 +34,16 @@ pub(crate) trait Workload: Send + Sync {
     /// Makes the manager refuse to start the parts without the permit, also after a reboot.
     async fn guard(&self, guarding: Guarding) -> Result<(), String>;
     fn fence(&self, fence: Fence) -> std::io::Result<()>;
-    /// Guards the parts, and starts them in order.
-    async fn start(&self) -> Result<(), String>;
+    /// Guards the parts, and starts them in order. Returns lines for the module's log.
+    async fn start(&self) -> Result<Vec<String>, String>;
+    /// Kills the processes, and waits until `deadline` for their end.
+    fn kill(&self, deadline: Duration) -> Result<(), CgroupError>;
     /// A rule restarts the application, so the next start may need other settings.
     fn note_failure(&self);
     /// Stops them in reverse order, unless they have the permit.
     async fn stop(&self);
     /// Makes the manager ready to start killed parts again.
     async fn reset(&self);
-    /// What the manager is doing with each part.
-    async fn probe(&self) -> Vec<UnitState>;
 }
 
 #[derive(Clone, Copy)]
@@ -87,18 +91,28 @@ impl Workloads {
             units.host_name = configuration.and_then(|it| it.host_name_of_units());
             all.push(Arc::new(units));
         }
+        let machine = Machine::new(root, module, configuration);
+        let stop_timeout = units.stop_timeout.max(machine.stop_limit());
+        if machine.is_used() {
+            all.push(Arc::new(machine));
+        }
         Workloads {
             all,
-            stop_timeout: units.stop_timeout,
+            stop_timeout,
             log_command,
         }
     }
 
     /// Whatever `modules` may run here, regardless of their configuration.
     pub(crate) fn for_fencing(root: &Path, modules: &[String]) -> Workloads {
-        let units = modules.iter().map(|it| Units::new(root, it, Vec::new()));
+        let kinds = |it: &String| -> [Arc<dyn Workload>; 2] {
+            [
+                Arc::new(Units::new(root, it, Vec::new())),
+                Arc::new(Machine::new(root, it, None)),
+            ]
+        };
         Workloads {
-            all: units.map(|it| Arc::new(it) as _).collect(),
+            all: modules.iter().flat_map(kinds).collect(),
             ..Workloads::default()
         }
     }
@@ -123,11 +137,12 @@ impl Workloads {
         }
     }
 
-    pub(crate) async fn start(&self) -> Result<(), String> {
+    pub(crate) async fn start(&self) -> Result<Vec<String>, String> {
+        let mut log = Vec::new();
         for workload in &self.all {
-            workload.start().await?;
+            log.extend(workload.start().await?);
         }
-        Ok(())
+        Ok(log)
     }
 
     pub(crate) fn note_failure(&self) {
@@ -163,7 +178,18 @@ impl Workloads {
 
     fn kill_blocking(&self, deadline: Duration) -> Result<(), CgroupError> {
         self.fence(Fence::Revoke);
-        Cgroup::kill_managed(|| self.discover(), deadline)
+        // One that survives must not delay the end of the others.
+        let (began, survivors) = (
+            std::time::Instant::now(),
+            Vec::from_iter(
+                self.all
+                    .iter()
+                    .filter(|it| it.kill(Duration::ZERO).is_err()),
+            ),
+        );
+        survivors
+            .iter()
+            .try_for_each(|it| it.kill(deadline.saturating_sub(began.elapsed())))
     }
 
     /// Call it after a kill.
@@ -178,5 +204,9 @@ impl Workloads {
 
 /// Kills the workloads of all modules, which have outlived their daemon. Blocks.
 pub(crate) fn kill_all(root: &Path, deadline: Duration) -> Result<(), CgroupError> {
-    Workloads::for_fencing(root, &Guard::modules(root)).kill_blocking(deadline)
+    Workloads::for_fencing(
+        root,
+        &[Guard::modules(root), GuestGuard::modules(root)].concat(),
+    )
+    .kill_blocking(deadline)
 }

@@ -25,6 +25,22 @@ pub(crate) async fn run<T: Task>(root: &Path, task: T) -> anyhow::Result<T::Outp
 /// The child finishes its work even if the caller gives up.
 pub(crate) async fn exchange(root: &Path, request: Vec<u8>) -> anyhow::Result<Vec<u8>> {
     let permit = CHILDREN.try_acquire().map_err(|_| Busy)?;
+    let response = respond(root, request, false);
+    let child = tokio::spawn(async move { (response.await, permit).0 });
+    Ok(tokio::time::timeout(DEADLINE, child).await???)
+}
+
+/// For the tasks of a guest, which must not outlast a tenure, nor be refused in a failover. The child is killed if the caller gives up.
+pub(crate) async fn run_attached<T: Task>(root: &Path, task: T) -> Result<T::Output, String> {
+    let response = respond(root, task.encode().map_err(|it| it.why)?, true).await;
+    T::decode(&response.map_err(|it| format!("could not run a task: {it}"))?).map_err(|it| it.why)
+}
+
+fn respond(
+    root: &Path,
+    request: Vec<u8>,
+    is_attached: bool,
+) -> impl Future<Output = std::io::Result<Vec<u8>>> + use<> {
     // This is the running program even after a package upgrade.
     let mut command = Command::new("/proc/self/exe");
     command
@@ -32,15 +48,15 @@ pub(crate) async fn exchange(root: &Path, request: Vec<u8>) -> anyhow::Result<Ve
         .args(["--task", "--root"])
         .arg(root)
         .stdin(Stdio::piped())
-        .stdout(Stdio::piped());
-    let child = tokio::spawn(async move {
-        let (_permit, mut child) = (permit, command.spawn()?);
+        .stdout(Stdio::piped())
+        .kill_on_drop(is_attached);
+    async move {
+        let mut child = command.spawn()?;
         if let Some(mut input) = child.stdin.take() {
             input.write_all(&request).await?;
         }
-        child.wait_with_output().await
-    });
-    Ok(tokio::time::timeout(DEADLINE, child).await???.stdout)
+        Ok(child.wait_with_output().await?.stdout)
+    }
 }
 
 /// A new directory for the files that a task replaces, relative to the root directory of its daemon.

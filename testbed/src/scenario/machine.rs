@@ -141,10 +141,19 @@ fn install(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Result<()
             arena.run(server, libvirt::START)?;
         }
     }
+    let settings = if starter == Starter::QemuFromVhdx {
+        " FORMAT=qcow2 DEVICES=emulated"
+    } else {
+        ""
+    };
+    let skcli = arena.cluster().skcli("s1")?;
+    let run = |command: &str| skcli.run(&command.split(' ').collect::<Vec<_>>());
+    run(&format!(
+        "module new vm --template vm -o {package} --set DIR={directory} BRIDGE=br0 MEMORY=16 GRACE=0{settings}"
+    ))?;
+    // Only now, so that the module starts a domain by its scripts, as in 0.3.
     write_machine(arena, starter, reports)?;
-    let mut settings = "";
     if starter == Starter::QemuFromVhdx {
-        settings = " FORMAT=qcow2 DEVICES=emulated";
         // The boot sector never flushes, so its disk must have no write cache.
         arena.run(
             "s1",
@@ -155,11 +164,6 @@ fn install(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Result<()
             ),
         )?;
     }
-    let skcli = arena.cluster().skcli("s1")?;
-    let run = |command: &str| skcli.run(&command.split(' ').collect::<Vec<_>>());
-    run(&format!(
-        "module new vm --template vm -o {package} --set DIR={directory} BRIDGE=br0 MEMORY=16 GRACE=0{settings}"
-    ))?;
     let hurry = r#"s|</service>|<failover handle_time="500" period="500"/>&|"#;
     arena.run(
         "s1",

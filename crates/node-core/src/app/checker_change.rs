@@ -13,6 +13,7 @@ pub struct Launch {
     variables: BTreeMap<String, String>,
     files: blake3::Hash,
     units: Vec<String>,
+    guest: Option<String>,
     /// The package has the script `update`, which brings a change to the application that runs.
     pub is_updated: bool,
 }
@@ -40,13 +41,21 @@ impl Launch {
                 .collect(),
             files: files.finalize(),
             units: package.configuration().units.names.clone(),
+            guest: package
+                .configuration()
+                .guest
+                .as_ref()
+                .map(|it| it.name.clone()),
             is_updated: package.files().any(|(name, _)| name == "bin/update"),
         }
     }
 
     /// In words, what an application that was started with this lacks of `next`.
     pub fn lacks(&self, next: &Launch) -> Option<&'static str> {
-        if self.variables != next.variables {
+        if self.guest != next.guest {
+            // A guest that the scripts have started is adopted while it runs.
+            self.guest.as_ref().map(|_| "another guest")
+        } else if self.variables != next.variables {
             Some("other variables")
         } else if self.units != next.units {
             Some("other units")

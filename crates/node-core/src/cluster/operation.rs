@@ -16,6 +16,8 @@ pub enum Step {
     Prepare,
     /// Makes the server primary, whose agent then restarts the application.
     Promote,
+    /// Suspends a guest, moves its disks into the mirror, and promotes.
+    Adopt,
     AwaitStart,
     StartPeer,
     /// A server on which the module has never started has no drop-ins yet.
@@ -111,6 +113,12 @@ impl Step {
         Step::AwaitStart,
         Step::StartPeer,
     ];
+    pub const PROTECT_GUEST: &[Step] = &[
+        Step::Prepare,
+        Step::Adopt,
+        Step::AwaitStart,
+        Step::StartPeer,
+    ];
     pub const UNPROTECT: &[Step] = &[
         Step::BlockPeer,
         Step::StopPeer,
@@ -190,8 +198,8 @@ impl Operation {
                 Action::Cancel("the module was started again")
             }
             Match if view.is_primary => Action::Cancel("the new server is the primary by now"),
-            Prepare | Promote | AwaitStart | StartPeer | BlockPeer | StopPeer | Stop | Release
-            | Uninstall | Match => Action::Perform(step),
+            Prepare | Promote | Adopt | AwaitStart | StartPeer | BlockPeer | StopPeer | Stop
+            | Release | Uninstall | Match => Action::Perform(step),
         }
     }
 
@@ -199,7 +207,7 @@ impl Operation {
     pub fn holds_application(&self, view: &View) -> bool {
         matches!(
             self.next(view, true),
-            Action::Perform(Step::Stop | Step::Release)
+            Action::Perform(Step::Adopt | Step::Stop | Step::Release)
         )
     }
 
@@ -214,7 +222,7 @@ impl Operation {
     /// The present step has failed. Returns true if the plan continues, in order to restart the application as it was.
     pub fn undo(&mut self, view: &View, why: &str) -> bool {
         let is_down = match self.steps.first() {
-            Some(Step::Promote | Step::AwaitStart) => true,
+            Some(Step::Promote | Step::Adopt | Step::AwaitStart) => true,
             step => step == Some(&Step::StartPeer) && !view.is_started,
         };
         if is_down {

@@ -2,6 +2,8 @@
 //!
 //! A failed probe raises an alert, and every alert about a condition fails it, whichever file has raised it. So alerts and evidence agree.
 
+mod guest;
+
 use std::collections::BTreeMap;
 
 use api::alerts::{Kind, fill};
@@ -204,6 +206,7 @@ impl<'a> Assessment<'a> {
             );
         }
         self.coverage(primary, &service);
+        self.guest(mirror, primary, &service);
         if let Some(audit) = &service.settings {
             self.settings(primary, audit, &service.additions);
         }
@@ -529,12 +532,16 @@ impl<'a> Assessment<'a> {
 /// Keeps the alerts that an earlier release lacks from opening while a server runs it: its console would announce their end again and again.
 pub(super) fn hold_back_new_alerts(input: &HealthInput<'_>, found: &mut Findings) {
     use Kind::*;
-    const WARNINGS_OF_0_4: [Kind; 16] = [
+    const WARNINGS_OF_0_4: [Kind; 20] = [
         BackupOrphaned,
         BackupOutdated,
         ChannelFailed,
         DataInMemory,
         FilesReplaced,
+        GuestHalted,
+        GuestTransient,
+        GuestUnprotected,
+        HostUnfit,
         HostNameLost,
         LeftBehind,
         LoginsDiffer,

@@ -44,6 +44,7 @@ impl FarmAgent {
             | Request::StopLast { .. }
             | Request::Session { .. }
             | Request::OpenCopy { .. }
+            | Request::ExpectGuest { .. }
             | Request::PackageUpdate { .. } => drop(refuse(request)),
         }
     }

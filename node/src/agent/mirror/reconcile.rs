@@ -2,6 +2,7 @@
 
 mod closing;
 mod events;
+mod guest_move;
 mod proposals;
 mod rule_actions;
 mod status;
@@ -67,6 +68,7 @@ pub(super) struct MirrorAgent {
     closing: closing::Closing,
     overlay: PackageOverlay,
     switchover: Switchover,
+    guest_move: guest_move::GuestMove,
     failback: AutoFailback,
     exclusive: ExclusiveGroup,
     last_primary: LastPrimary,
@@ -120,6 +122,7 @@ impl MirrorAgent {
             closing: closing::Closing::default(),
             overlay: PackageOverlay::default(),
             switchover: Switchover::default(),
+            guest_move: guest_move::GuestMove::default(),
             failback: AutoFailback::default(),
             exclusive: ExclusiveGroup::default(),
             last_primary: LastPrimary::load(&module_dir),
@@ -198,6 +201,7 @@ impl MirrorAgent {
             return Turn::PathChanged;
         }
         let has_acted = self.act(&view, goal).await
+            || self.restart_departed_guest(goal)
             || self.follow_rules(record, goal)
             || self.pass_on_failing(record, goal)
             || self.pass_on_refused(record, goal)
@@ -223,6 +227,7 @@ impl MirrorAgent {
         }
         self.health.follow(self.role.secondary(), record);
         self.report_slow_peer();
+        self.follow_guest_move(record);
 
         let (cx, is_primary) = (&self.cx, self.role.is_primary());
         if let Some(primary) = record.and_then(|it| it.primary) {
@@ -267,7 +272,10 @@ impl MirrorAgent {
             running: self.role.running(),
             scripts: application.scripts_under_way(),
             asked: AgentRequests {
-                swap_at: self.switchover.epoch(),
+                swap_at: self
+                    .switchover
+                    .epoch()
+                    .filter(|it| !self.guest_delays_switchover(*it)),
                 is_leaving: self.shutdown.is_asked() || supervisor.reboot.is_wanted(),
                 is_leave_overdue: self.shutdown.is_overdue(),
                 is_peer_draining: peer.is_some_and(|it| self.cx.member.consensus.is_draining(it)),

@@ -89,6 +89,14 @@ impl Switchover {
         }
     }
 
+    /// Ends the pending switchover before it has stopped anything.
+    pub(super) fn refuse(&mut self, why: SwapRefused) {
+        (self.asked, self.cause) = (None, None);
+        if let Some((_, done)) = self.pending.take() {
+            answer(done, Err(why));
+        }
+    }
+
     pub(super) fn set_cause(&mut self, epoch: Epoch, cause: Cause) {
         self.cause = Some((epoch, cause));
     }

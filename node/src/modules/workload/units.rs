@@ -122,7 +122,11 @@ impl Workload for Units {
         }
     }
 
-    async fn start(&self) -> Result<(), String> {
+    fn kill(&self, deadline: Duration) -> Result<(), CgroupError> {
+        Cgroup::kill_managed(|| self.discover(), deadline)
+    }
+
+    async fn start(&self) -> Result<Vec<String>, String> {
         match &self.fallback {
             Some(fallback) => self.start_with(fallback).await?,
             None => self.start_each().await?,
@@ -135,7 +139,7 @@ impl Workload for Units {
                 "a shutdown will stop the units before the switchover starts"
             );
         }
-        Ok(())
+        Ok(Vec::new())
     }
 
     fn note_failure(&self) {
@@ -161,9 +165,11 @@ impl Workload for Units {
             let _ = self.systemd.control(&["reset-failed"], &units).await;
         }
     }
+}
 
-    /// Includes the parts of a unit such as Debian's `postgresql`. If systemd fails, nothing excuses the failed check.
-    async fn probe(&self) -> Vec<UnitState> {
+impl Units {
+    /// What systemd is doing with each unit. Includes the parts of a unit such as Debian's `postgresql`. If systemd fails, nothing excuses the failed check.
+    pub(crate) async fn probe(&self) -> Vec<UnitState> {
         let systemd = &self.systemd;
         let mut units = systemd.show(&self.names).await.unwrap_or_default();
         let parts = Vec::from_iter(

@@ -3,6 +3,7 @@
 //! Somebody may type a verb on any server. [`at_primary`] and [`run_on`] run it here or ask the right server, where it arrives in
 //! [`once_here`].
 
+pub(in crate::services) mod arrival;
 pub(crate) mod boot_start;
 pub(crate) mod copy_check;
 pub(in crate::services) mod drill;

@@ -6,6 +6,7 @@ mod adding;
 mod adjustment;
 mod coverage;
 pub(in crate::services) mod following;
+mod guests;
 pub(in crate::services) mod logins;
 mod matching;
 mod proposal;
@@ -72,6 +73,7 @@ impl Protection for ProtectionService {
         Ok(Response::new(ServicesView {
             server: member.name().to_string(),
             services: services.collect(),
+            guests: guests::list(&member).await,
         }))
     }
 
@@ -81,6 +83,15 @@ impl Protection for ProtectionService {
     ) -> Result<Response<CoverageView>, Status> {
         Ok(Response::new(
             coverage::show(&self.daemon, &request.get_ref().module).await?,
+        ))
+    }
+
+    async fn cancel_move(
+        &self,
+        request: Request<ModuleRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        Ok(Response::new(
+            guests::cancel_move(&self.daemon, request.into_inner()).await?,
         ))
     }
 

@@ -6,6 +6,7 @@
 mod audit;
 mod balancer;
 mod changes;
+pub(in crate::services) mod guest;
 mod outside;
 mod ports;
 mod primary;
@@ -95,6 +96,7 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
                 running.spawn(watcher::start());
                 running.spawn(changes::forward(subject.clone(), changes));
                 running.spawn(primary::keep_probed(subject.clone()));
+                running.spawn(guest::keep_observed(subject.clone()));
                 running.spawn(drill::keep_scheduled(subject.clone()));
                 running.spawn(records::keep_recorded(subject));
                 running
@@ -103,6 +105,7 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
         }
         for ((module, _), mut ended) in before {
             ended.shutdown().await;
+            member.probes.guests.lock().remove(&module);
             member
                 .probes
                 .modules
@@ -167,6 +170,7 @@ pub(super) fn current(member: &Member, module: &ModuleName, report: &Report) -> 
             }
             (_, None) => Confirmed.with("it can write and sync on its data disk"),
         }),
+        guest: guest::evidence(member, module, report),
         is_polled: balancer::is_polled(member, module),
         is_secondary_slow: report.is_peer_slow,
         has_stop_failed: report.has_stop_failed,

@@ -5,7 +5,7 @@ use api::peer::v1::reporter_server::Reporter;
 use api::peer::v1::{
     ClientConnections, ClientConnectionsReply, ClockReply, ClockRequest, ModuleReport,
     ModuleSurvey, Needs, Reports, ServerSurvey, StandbyProbeReply, StandbyProbeRequest,
-    SurveyRequest, TaskMessage, WatchReportsRequest,
+    SurveyRequest, TaskMessage, TunnelMessage, WatchReportsRequest,
 };
 use api::v1::{LogLine, LogRequest};
 use futures_util::stream::{BoxStream, unfold};
@@ -17,6 +17,7 @@ use crate::core::troubles::Reported;
 use crate::daemon::log_buffer;
 use crate::member::unix_ms;
 use crate::services::cluster::upgrade::programs;
+use crate::services::module::control::arrival;
 use crate::services::module::status::log;
 use crate::services::rpc::caller::PeerCaller;
 use crate::services::rpc::task;
@@ -107,6 +108,20 @@ impl Reporter for PeerService {
         .await?
         .into();
         Ok(Response::new(TaskMessage { json }))
+    }
+
+    type TunnelStream = BoxStream<'static, Result<TunnelMessage, Status>>;
+
+    async fn tunnel(
+        &self,
+        request: Request<tonic::Streaming<TunnelMessage>>,
+    ) -> Result<Response<Self::TunnelStream>, Status> {
+        let caller = self.require_peer(PeerCaller::of(&request)).await?;
+        let accepted =
+            arrival::accept(&self.daemon, &self.member, caller, request.into_inner()).await;
+        Ok(Response::new(
+            accepted.map_err(Status::failed_precondition)?,
+        ))
     }
 
     async fn read_clock(

@@ -136,6 +136,7 @@ fn server(input: &HealthInput<'_>, record: &Outline, host: ServerId) -> ModuleSe
             .map_or("details not known", |shown| &shown.detail)
             .to_owned(),
         takes_clients: report.is_some_and(|report| report.takes_clients),
+        guest: shown.and_then(|it| it.guest.clone()),
         served_unix_ms: report.and_then(|it| it.probes.as_ref()?.served_unix_ms),
         unknown_since_unix_ms: shown
             .is_none()

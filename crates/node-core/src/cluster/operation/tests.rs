@@ -28,7 +28,7 @@ impl World {
         let view = &mut self.view;
         match step {
             Step::Prepare => view.installation = Some(7),
-            Step::Promote => {
+            Step::Promote | Step::Adopt => {
                 [
                     view.has_run,
                     view.is_primary,

@@ -91,10 +91,11 @@ impl Runner {
                 "starting the units; for their output, see: {command}"
             ));
         }
-        if started.0 == ScriptEnd::Started
-            && let Err(why) = self.workloads.start().await
-        {
-            return (ScriptEnd::StartFailed(why), None);
+        if started.0 == ScriptEnd::Started {
+            match self.workloads.start().await {
+                Ok(log) => log.iter().for_each(|it| self.note(it)),
+                Err(why) => return (ScriptEnd::StartFailed(why), None),
+            }
         }
         started
     }

@@ -80,10 +80,28 @@ impl Supervision<'_> {
 
     pub(super) fn due_rule(&mut self, now: Duration) -> Option<Failure> {
         let handled = self.take_handled();
-        if self.checks.is_off() {
+        let (member, module) = (&self.kept.member, &self.kept.module);
+        let started = member.start_times.of(module.as_str());
+        let guest = member.probes.with_guest(module, started, |it| {
+            (it.halt.is_some(), it.failure.clone())
+        });
+        let (is_halted, crash) = guest.unwrap_or_default();
+        // The checkers of a guest fail while an operator has shut it down or paused it.
+        if self.checks.is_off() || is_halted {
             return None;
         }
+        let crash = crash.map(|text| {
+            (
+                Action::Restart,
+                Reason {
+                    label: "the guest has failed".to_owned(),
+                    text,
+                    resources: Vec::new(),
+                },
+            )
+        });
         let (action, reason) = handled
+            .or(crash)
             .or_else(|| self.checks.take_due(now))
             .or_else(|| self.take_port_loss())?;
         Some(Failure::Rule(action, reason))

@@ -133,6 +133,7 @@ impl PrimaryRole {
         parts: PrimaryParts,
         epoch: Epoch,
         counts_peer: bool,
+        retained: Vec<fs_mirror::mount::RetainedMount>,
     ) -> anyhow::Result<PrimaryRole> {
         let gate = Arc::new(Gate::closed());
         let freezer = Freezer::new(parts.member.paths.root(), parts.module.clone())?;
@@ -152,7 +153,8 @@ impl PrimaryRole {
         };
         let primary = blocking(move || {
             let options = PrimaryOptions::default();
-            PrimaryGroup::start(
+            PrimaryGroup::start_on(
+                retained,
                 &copy,
                 fs_mirror::Epoch(epoch.0),
                 counts_peer,

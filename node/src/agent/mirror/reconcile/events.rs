@@ -123,6 +123,7 @@ impl MirrorAgent {
             end = self.installed.application.ended() => Ok(Event::ScriptEnded(end)),
             () = self.installed.checks.changed() => Ok(Event::ResourceChanged),
             () = self.other.changed() => Ok(Event::OtherServerChanged),
+            () = self.guest_move.ended() => Ok(Event::TimePassed),
             () = self.closing.released() => Ok(Event::TimePassed),
             () = tokio::time::sleep_until(wakeup.at) => Ok(Event::TimePassed),
         };
@@ -177,6 +178,7 @@ impl MirrorAgent {
                 is_done,
                 done: _done,
             } => self.overlay.request(cx, self.role.secondary(), is_done),
+            Request::ExpectGuest { done } => answer(done, self.expect_guest()),
             Request::Session { link, hello } => self.on_session(link, hello),
         }
     }

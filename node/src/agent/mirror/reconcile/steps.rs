@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use consensus::state::{Epoch, MirrorRecord, Wanted};
 use fs_mirror::SecondaryGroup;
+use fs_mirror::mount::RetainedMount;
 use tokio::time::Instant;
 
 use super::MirrorAgent;
@@ -36,6 +37,12 @@ impl MirrorAgent {
                 false
             }
             Next::Wait => self.tend_helpers(goal).await,
+            // The start of a guest ends by itself, and its memory is then kept.
+            Next::EndStart
+                if self.installed.configuration.guest.is_some() && self.role.is_primary() =>
+            {
+                false
+            }
             Next::EndStart => {
                 match self.role.is_primary() {
                     true => self.installed.application.stop(),
@@ -58,7 +65,7 @@ impl MirrorAgent {
                     self.directories.set_checked(false);
                 }
                 tracing::info!(module = %self.cx.module, ?goal, ?step, "next step, immediately");
-                self.perform(step).await
+                self.perform(step, goal).await
             }
             Next::InOrder(_) if self.run_state_scripts(view.record, goal) => true,
             Next::InOrder(Some(Step::StartApplication)) if self.installed.awaits_scripts() => {
@@ -79,9 +86,12 @@ impl MirrorAgent {
             {
                 false
             }
+            Next::InOrder(Some(Step::StopApplication)) if self.guest_delays_stop(view.record) => {
+                false
+            }
             Next::InOrder(Some(step)) => {
                 tracing::info!(module = %self.cx.module, ?goal, ?step, "next step");
-                self.perform(step).await
+                self.perform(step, goal).await
             }
             Next::InOrder(None) => {
                 // The step that failed before is not needed any more.
@@ -141,13 +151,13 @@ impl MirrorAgent {
         script_states::tend_helpers(application, directories, &self.role, goal, may_wait).await
     }
 
-    async fn perform(&mut self, step: Step) -> bool {
+    async fn perform(&mut self, step: Step, goal: Goal) -> bool {
         // Helpers and asked scripts stay away from the bare directories, from a step that changes the mount until one covers them again.
         if changes_mount(step) {
             end_asked_scripts(&self.cx.member, &self.cx.module).await;
             self.installed.application.hold_helpers().await;
         }
-        let outcome = self.take_step(step).await;
+        let outcome = self.take_step(step, goal).await;
         if changes_mount(step) && self.role.is_mounted() {
             // A script that was asked meanwhile may hold a bare directory.
             end_asked_scripts(&self.cx.member, &self.cx.module).await;
@@ -165,12 +175,19 @@ impl MirrorAgent {
         false
     }
 
-    async fn take_step(&mut self, step: Step) -> anyhow::Result<()> {
+    async fn take_step(&mut self, step: Step, goal: Goal) -> anyhow::Result<()> {
         match step {
             Step::StartFollowing => self.start_following().await?,
-            Step::StopFollowing => self.stop_following().await?,
+            Step::StopFollowing => match goal {
+                Goal::Lead { epoch, counts_peer }
+                    if self.has_arriving_guest() && self.directories.is_checked() =>
+                {
+                    self.promote_in_place(epoch, counts_peer).await?
+                }
+                _ => self.stop_following().await?,
+            },
             Step::MountPrimary { epoch, counts_peer } => {
-                self.mount_primary(epoch, counts_peer).await?
+                self.mount_primary(epoch, counts_peer, Vec::new()).await?
             }
             Step::AddAddresses => {
                 if let Role::Primary(primary) = &mut self.role {
@@ -217,6 +234,7 @@ impl MirrorAgent {
     }
 
     async fn stop_following(&mut self) -> anyhow::Result<()> {
+        self.kill_arriving_guest();
         if let Role::Secondary(secondary) = std::mem::replace(&mut self.role, Role::Nothing) {
             let was_covered = !secondary.has_lost_mount();
             let is_leaving = self.is_leaving_a_primary();
@@ -251,8 +269,29 @@ impl MirrorAgent {
         })
     }
 
-    async fn mount_primary(&mut self, epoch: Epoch, counts_peer: bool) -> anyhow::Result<()> {
-        if !self.directories.cover().await? {
+    /// Keeps the mounts on which the guest has its disks open. If that is impossible, the next step mounts as usual.
+    async fn promote_in_place(&mut self, epoch: Epoch, counts_peer: bool) -> anyhow::Result<()> {
+        let mut mounted = Ok(());
+        if let Role::Secondary(secondary) = std::mem::replace(&mut self.role, Role::Nothing) {
+            self.directories
+                .set_was_covered(!secondary.has_lost_mount());
+            if let Some(retained) = blocking(move || secondary.retain_mounts()).await {
+                mounted = self.mount_primary(epoch, counts_peer, retained).await;
+            }
+        }
+        if !self.role.is_primary() {
+            self.kill_arriving_guest();
+        }
+        mounted
+    }
+
+    async fn mount_primary(
+        &mut self,
+        epoch: Epoch,
+        counts_peer: bool,
+        retained: Vec<RetainedMount>,
+    ) -> anyhow::Result<()> {
+        if retained.is_empty() && !self.directories.cover().await? {
             return Ok(());
         }
         self.promotion_began.get_or_insert_with(Instant::now);
@@ -272,7 +311,7 @@ impl MirrorAgent {
             virtual_addresses: self.installed.configuration.virtual_addresses.clone(),
             address_wait: self.address_wait(),
         };
-        match PrimaryRole::mount(parts, epoch, counts_peer).await {
+        match PrimaryRole::mount(parts, epoch, counts_peer, retained).await {
             Ok(primary) => {
                 self.role = Role::Primary(primary);
                 Ok(())

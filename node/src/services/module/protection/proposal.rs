@@ -374,7 +374,7 @@ fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal> {
     })
 }
 
-fn choose_standby(member: &Member, name: &str) -> Result<ServerId, Refusal> {
+pub(super) fn choose_standby(member: &Member, name: &str) -> Result<ServerId, Refusal> {
     let state = member.state();
     let others = Vec::from_iter(
         state

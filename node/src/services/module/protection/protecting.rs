@@ -35,6 +35,9 @@ pub(super) async fn protect(
     mut request: ProtectRequest,
 ) -> Result<ProtectReply, Refusal> {
     let member = require_member(&daemon, WHAT)?;
+    if !request.vm.is_empty() {
+        return super::guests::protect(&daemon, &member, request).await;
+    }
     let Some(first) = request.units.first() else {
         return Err(Refusal::invalid(WHAT, "no unit is named").next("skcli protect"));
     };

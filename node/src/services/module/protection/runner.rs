@@ -34,6 +34,8 @@ pub(super) struct Runner {
 #[derive(Default)]
 pub(super) struct Memory {
     pub(super) proposal: Option<Proposal>,
+    /// The module of a guest.
+    pub(super) installation: Option<api::v1::InstallRequest>,
     pub(super) application: Option<Application>,
     pub(super) lines: api::plan::Plan,
     /// Why the application does not start without Sidekick.

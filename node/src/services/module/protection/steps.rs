@@ -9,6 +9,8 @@ use consensus::state::{MirrorRecord, ServerId};
 use protect::accounts::Renumber;
 use protect::discovery::AwaitStart;
 use protect::guard::Release;
+use protect::guest::Guest;
+use protect::guest::adoption::{AdoptGuest, ReleaseGuest};
 use protect::logins::Occasion;
 use protect::standby::Vacate;
 
@@ -37,13 +39,23 @@ impl Runner {
             self.memory.application = Some(proposal.application.clone());
             return self.prepare(proposal).await;
         }
+        if let Some(installation) = self.memory.installation.take_if(|_| step == Step::Prepare) {
+            return install::install(&self.daemon, installation).await.map(drop);
+        }
         let (daemon, member, server) = (&self.daemon, &self.member, self.plan.server);
         let (_, record) = newest_mirror(member, UNFINISHED, self.module.as_str()).await?;
         let package = config::read_package(member, UNFINISHED, &record.package).await?;
         let (units, module) = (&package.configuration().units, self.module.to_string());
+        let guest = Guest::of(&module, package.configuration());
         match (step, record.peer_of(server)) {
             (Step::Promote, _) => _ = prim::prim(daemon, self.on(server)).await?,
-            (Step::AwaitStart, _) => self.await_start().await?,
+            (Step::Adopt, _) => {
+                if let Some(guest) = guest.filter(|_| record.in_sync.is_empty()) {
+                    task::run(member, server, UNFINISHED, AdoptGuest { guest, is_resumed }).await?;
+                    prim::prim(daemon, self.on(server)).await?;
+                }
+            }
+            (Step::AwaitStart, _) => self.await_start(guest.is_some() && !is_resumed).await?,
             (Step::StartPeer, Some(peer)) => _ = prim::second(daemon, self.on(peer)).await?,
             (Step::BlockPeer, Some(peer)) => self.block(&record, peer, units.names.clone()).await,
             // It may be dead, so nothing waits for it.
@@ -52,7 +64,7 @@ impl Runner {
             (Step::Stop, _) if record.in_sync.is_empty() => {
                 _ = stop::stop(daemon, self.on(server)).await?
             }
-            (Step::Release, _) if record.in_sync.is_empty() => {}
+            (Step::Release, _) if record.in_sync.is_empty() && guest.is_none() => {}
             (Step::Stop, _) => {
                 let wait_s = STOP_WAIT_S + units.stop_timeout.as_secs();
                 stop::stop(
@@ -66,7 +78,8 @@ impl Runner {
             }
             (Step::Release, _) => {
                 // The server may have booted without its data disk.
-                if is_resumed {
+                let has_run = !record.in_sync.is_empty();
+                if is_resumed && has_run {
                     copy_check::require(daemon, member, &record, server, UNFINISHED).await?;
                 }
                 let release = Release {
@@ -75,6 +88,13 @@ impl Runner {
                     directories: record.directories.iter().map(Into::into).collect(),
                 };
                 self.memory.start_failure = task::run(member, server, UNFINISHED, release).await?;
+                if let Some(guest) = guest
+                    && let Some(why) =
+                        task::run(member, server, UNFINISHED, ReleaseGuest { guest, has_run })
+                            .await?
+                {
+                    self.memory.start_failure = Some(why);
+                }
             }
             (Step::Uninstall, _) => _ = uninstall::uninstall(daemon, self.on(server)).await?,
             (Step::Match, Some(peer)) => {
@@ -132,15 +152,18 @@ impl Runner {
     }
 
     /// Fails at the first problem, because the application is down meanwhile. After a boot, a problem may pass, so a resumed plan waits.
-    async fn await_start(&mut self) -> Result<(), Refusal> {
+    async fn await_start(&mut self, is_new_guest: bool) -> Result<(), Refusal> {
         let (daemon, member) = (&self.daemon, &self.member);
         let application = self.memory.application.take();
+        let is_strict = is_new_guest || application.is_some();
         let goal = WaitGoal {
             module: &self.module,
             servers: &[self.plan.server],
-            until: application
-                .as_ref()
-                .map_or(Until::TakesPart, |_| Until::Leads),
+            until: if is_strict {
+                Until::Leads
+            } else {
+                Until::TakesPart
+            },
         };
         let problem = async {
             let mut reports = daemon.agent(&self.module)?.report();
@@ -154,7 +177,7 @@ impl Runner {
         };
         tokio::select! {
             started = wait_until(daemon, member, goal, RESTART_DEADLINE) => started?,
-            Some(why) = problem, if application.is_some() => return Err(Refusal::failed(UNFINISHED, why)),
+            Some(why) = problem, if is_strict => return Err(Refusal::failed(UNFINISHED, why)),
         };
         if let Some(application) = application {
             let closed = task::run(

@@ -32,11 +32,15 @@ pub(super) async fn unprotect(
     let member = require_member(&daemon, WHAT)?;
     let state = newest_state(&member, WHAT).await?;
     let Some(record) = state.modules.get(&module) else {
+        if let Some(reply) = super::guests::unblock(&member, &request).await? {
+            return Ok(reply);
+        }
         return unblock(&member, request).await;
     };
     let package = config::read_package(&member, WHAT, &record.package).await?;
     let units = &package.configuration().units;
-    if units.is_empty() {
+    let guest = package.configuration().guest.as_ref();
+    if units.is_empty() && guest.is_none() {
         return Err(Refusal::not_now(
             WHAT,
             format!("{module} has no <systemd>, so its application cannot run without Sidekick"),
@@ -47,11 +51,17 @@ pub(super) async fn unprotect(
     if let Some(keeper) = keeper {
         copy_check::require(&daemon, &member, record, keeper, WHAT).await?;
     }
+    let released = match guest {
+        Some(guest) => format!(
+            "the guest {} runs without Sidekick, with its files where they are now",
+            guest.name
+        ),
+        None => format!("these units run without Sidekick: {}", joined(&units.names)),
+    };
     let steps = keeper.map(|it| {
         format!(
-            "on {}, which has the newest data, these units run without Sidekick: {}",
-            state.name_of(it),
-            joined(&units.names)
+            "on {}, which has the newest data, {released}",
+            state.name_of(it)
         )
     });
     let steps = steps
@@ -62,12 +72,17 @@ pub(super) async fn unprotect(
     } else {
         Line::info
     }));
-    lines.extend(remainder(&state, record, keeper));
+    lines.extend(remainder(&state, record, keeper, guest.is_some()));
     lines.extend(package.configuration().host_name_of_units().map(|name| Line::risk(format!("the application may find its data only on the host {name}; if it runs elsewhere, first run: skcli module swap {module}"))));
     if request.dry_run {
-        lines.push(Line::risk(
-            "the application restarts, and no longer survives the loss of its server",
-        ));
+        lines.push(Line::risk(format!(
+            "{}, and no longer survives the loss of its server",
+            if guest.is_some() {
+                "the guest pauses"
+            } else {
+                "the application restarts"
+            }
+        )));
         return Ok(ChangeReply::new(lines, record.epoch.0));
     }
     let server = keeper.or(record.hosts().next()).unwrap_or(member.id());
@@ -97,7 +112,17 @@ fn keeper(state: &ClusterState, record: &MirrorRecord) -> Result<Option<ServerId
     }
 }
 
-fn remainder(state: &ClusterState, record: &MirrorRecord, keeper: Option<ServerId>) -> Vec<Line> {
+fn remainder(
+    state: &ClusterState,
+    record: &MirrorRecord,
+    keeper: Option<ServerId>,
+    has_guest: bool,
+) -> Vec<Line> {
+    let guards = if has_guest {
+        "the hook that blocks its guest; to remove it"
+    } else {
+        "the drop-ins that block its units; to remove them"
+    };
     let (module, mut lines) = (&record.name, Vec::new());
     lines.extend(crate::services::module::maintenance::backup::risk_of_removal(state, record));
     if let Some(keeper) = keeper.filter(|_| !record.addresses.is_empty()) {
@@ -109,7 +134,9 @@ fn remainder(state: &ClusterState, record: &MirrorRecord, keeper: Option<ServerI
     }
     for server in record.outline().hosts().filter(|it| Some(*it) != keeper) {
         let name = state.name_of(server);
-        lines.push(Line::advice(format!("remains on {name}: the drop-ins that block its units; to remove them, run there: skcli unprotect {module} --force")));
+        lines.push(Line::advice(format!(
+            "remains on {name}: {guards}, run there: skcli unprotect {module} --force"
+        )));
         if keeper.is_some() && record.has_files() {
             lines.push(Line::info(format!(
                 "remains on {name}: a copy of {}, which is no longer updated",
@@ -117,7 +144,9 @@ fn remainder(state: &ClusterState, record: &MirrorRecord, keeper: Option<ServerI
             )));
         }
     }
-    lines.push(Line::info("remains: the accounts and configuration files that were matched, and what was saved as DIRECTORY.sidekick-saved-N or in /var/lib/sidekick/replaced"));
+    if !has_guest {
+        lines.push(Line::info("remains: the accounts and configuration files that were matched, and what was saved as DIRECTORY.sidekick-saved-N or in /var/lib/sidekick/replaced"));
+    }
     lines
 }
 

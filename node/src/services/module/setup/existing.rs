@@ -61,8 +61,9 @@ pub(super) async fn refuse_shared_units(
     servers: &[ServerId],
 ) -> Result<(), Refusal> {
     let (state, units) = (member.state(), &package.configuration().units.names);
+    let guest = package.configuration().guest.as_ref().map(|it| &it.name);
     for other in state.modules.values() {
-        if units.is_empty()
+        if units.is_empty() && guest.is_none()
             || other.name.as_str() == module
             || !other.servers.iter().any(|it| servers.contains(it))
         {
@@ -77,7 +78,14 @@ pub(super) async fn refuse_shared_units(
             theirs.configuration().units.names.contains(unit)
                 || theirs.configuration().watching.checkers.iter().any(watches)
         };
-        if let Some(unit) = units.iter().find(is_theirs) {
+        let guest = guest.filter(|name| {
+            theirs
+                .configuration()
+                .guest
+                .as_ref()
+                .is_some_and(|it| it.name == **name)
+        });
+        if let Some(unit) = units.iter().find(is_theirs).or(guest) {
             return Err(Refusal::not_now(
                 what,
                 format!("{unit} already belongs to module {}", other.name),

@@ -135,6 +135,13 @@ pub(super) fn needed_features(package: &Package) -> Vec<(Feature, String, &'stat
                 "the module works without that checker",
             )
         }))
+        .chain(configuration.guest.as_ref().map(|_| {
+            (
+                Feature::Guests,
+                "<guest>".to_owned(),
+                "it can run QEMU from scripts",
+            )
+        }))
         .chain(nested)
         .chain(host)
         .chain(word)

@@ -353,6 +353,7 @@ pub(crate) fn of_report(
                 crate::member::unix_ms(),
             )
             .is_some(),
+        guest: crate::services::observer::probes::guest::view(member, &record.name),
         is_retrying: report.is_retrying,
         failed_here: report.handover.as_ref().map(|it| it.why.clone()),
         has_failed_recently: report

@@ -14,6 +14,7 @@ use module::Configuration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::audit::{self, Auditor};
+use super::guest::{self, HostCheck};
 use super::served::{self, Served};
 use super::{
     Subject, application_result, balancer, outside, ports, run_of, scope_of, standby, unknown,
@@ -55,6 +56,7 @@ struct Prober {
     /// The last response of the watcher, and its time since `began`.
     watched: Option<(Duration, watcher::Activity)>,
     auditor: Auditor,
+    host_check: HostCheck,
     footprint: Footprint,
     /// Kept until the next start, because applications close their files in between.
     outside: BTreeSet<String>,
@@ -160,6 +162,7 @@ impl Prober {
             scan_at: now,
             watched: None,
             auditor: Auditor::default(),
+            host_check: HostCheck::default(),
             footprint: Footprint::default(),
             outside: BTreeSet::new(),
             on_standby: Vec::new(),
@@ -261,6 +264,16 @@ impl Prober {
         self.probed = found.clone();
         self.observe(subject, report, served, &mut found, is_urgent)
             .await;
+        if let Some(configuration) = &report.configuration {
+            found.is_guest_transient = guest::is_transient(subject, configuration).await;
+            if let Some((settings, standby)) = configuration.guest.as_ref().zip(self.run.standby) {
+                found.guest_host = Some(
+                    self.host_check
+                        .renew(subject, settings, standby, is_urgent)
+                        .await,
+                );
+            }
+        }
         self.last = found;
     }
 

@@ -99,6 +99,11 @@ impl Machine {
         let whole = async {
             let files = blocking(move || read_files(&asked, &roots, &mut walks, walk_max));
             let (mut survey, numbers, databases) = files.await?;
+            let numbers = if needs.has_guest {
+                BTreeSet::new()
+            } else {
+                numbers
+            };
             survey.owners = named(&numbers)
                 .await
                 .or_unknown("the owners", &mut survey.unknown);
