@@ -9,9 +9,10 @@ import { t } from "../lib/text.js";
 import { ask } from "../parts/change.js";
 import { Field, NameField, named, OneOf, SomeOf } from "../parts/fields.js";
 import { loaded, useAnswer } from "../parts/loading.js";
+import { guestFacts } from "../parts/roles.js";
 import { own } from "../screens/module/texts.js";
 
-/** @import { CoverageView, ModuleView, ServicesView, ServiceView } from "../api.js" */
+/** @import { CoverageView, GuestView, ModuleView, ServicesView, ServiceView } from "../api.js" */
 /** @import { Loaded } from "../parts/loading.js" */
 
 /** @param {string} text */
@@ -61,6 +62,21 @@ function protect({ server, services }, unit) {
   });
 }
 
+/** @param {string} server @param {string} vm */
+function protectGuest(server, vm) {
+  const others = members.value.filter((each) => !each.is_witness && each.name !== server);
+  ask({
+    title: own("protectGuestTitle", { name: vm }),
+    confirm: own("protect"),
+    initial: { name: vm.replace(/\W/g, "-"), standby: others[0]?.name ?? "" },
+    fields: ({ bind }) => html`
+      <${NameField} ...${bind("name")} />
+      ${others.length > 1 && html`<${OneOf} label=${own("standby")} options=${named(others)} ...${bind("standby")} />`}`,
+    order: (values) => ({ method: "POST", path: "/services/protect", json: { ...values, vm } }),
+    after: (_, values) => navigate(`#/modules/${values.name}`),
+  });
+}
+
 export function RunningServices() {
   /** @type {Loaded<ServicesView>} */
   const answer = useAnswer({ path: "/services" });
@@ -69,13 +85,18 @@ export function RunningServices() {
     <button class="card tile" onClick=${() => protect(view, unit)}>
       <b translate=${false}>${unit}</b> <small translate=${false}>${[description, ...ports].join(" · ")}</small>
     </button>`;
-  return loaded(
-    answer,
-    (view) => html`
+  /** @param {ServicesView} view @param {GuestView} guest */
+  const guestTile = (view, guest) => html`
+    <button class="card tile" onClick=${() => protectGuest(view.server, guest.name)}>
+      <b translate=${false}>${guest.name}</b> <small>${own("guest")} · ${guestFacts(guest)}</small>
+    </button>`;
+  return loaded(answer, (view) => {
+    const tiles = [...(view.guests ?? []).map((each) => guestTile(view, each)), ...view.services.map((each) => tile(view, each))];
+    return html`
       <h2>${own("runningOn", { server: view.server })}</h2>
-      <p class="muted">${own(view.services.length > 0 ? "aboutProtect" : "nothingRuns")}</p>
-      ${view.services.length > 0 && html`<div class="columns">${view.services.map((each) => tile(view, each))}</div>`}`,
-  );
+      <p class="muted">${own(tiles.length > 0 ? "aboutProtect" : "nothingRuns")}</p>
+      ${tiles.length > 0 && html`<div class="columns">${tiles}</div>`}`;
+  });
 }
 
 /** @param {ModuleView} module */

@@ -6,7 +6,7 @@ import { isLive, liveSign, members, modules } from "../lib/picture.js";
 import { t, word } from "../lib/text.js";
 import { Sign } from "./sign.js";
 
-/** @import { ModuleServer, ModuleView } from "../api.js" */
+/** @import { GuestView, ModuleServer, ModuleView } from "../api.js" */
 
 const BUCKETS = 1024;
 
@@ -17,6 +17,12 @@ export const isNeverStarted = (module) => module.mode === "mirror" && module.in_
 export const modulesServedBy = (name) =>
   modules.value.filter(({ servers }) => servers.some((server) => server.name === name && server.takes_clients));
 
+/** @param {GuestView} guest */
+export const guestState = ({ state }) => word("guest", state.replace(" ", "_")).replace("_", " ");
+
+/** @param {GuestView} guest */
+export const guestFacts = (guest) => [guestState(guest), `${guest.processors} vCPU`, size(guest.memory_bytes)].join(" · ");
+
 /** @param {ModuleServer} server */
 const isCatchingUp = (server) => server.reintegration != null && server.reintegration.phase !== "done";
 
@@ -25,6 +31,7 @@ function role(module, server) {
   const member = members.value.find((each) => each.name === server.name);
   const since = server.unknown_since_unix_ms;
   if (since != null) return t(member?.is_down ? "silentFor" : "unknownFor", { age: age(since) });
+  if (server.guest) return t("hostsGuest", { facts: guestFacts(server.guest) });
   if (server.takes_clients) {
     return server.buckets == null
       ? t("serves")
@@ -50,6 +57,9 @@ export const Role = ({ module, server }) => html`
  * @param {{server: ModuleServer}} props
  */
 export function Progress({ server }) {
+  const moved = server.guest?.move_percent;
+  if (moved != null)
+    return html`<label class="progress"><progress max="100" value=${moved} />${t("guestMoves", { share: percent(moved) })}</label>`;
   if (!server.reintegration || !isCatchingUp(server)) return null;
   const { phase, percent: done, time_left_ms: left, limited_by: limit } = server.reintegration;
   const figures = [

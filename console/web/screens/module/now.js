@@ -12,6 +12,7 @@ import { Fact } from "../../parts/plan.js";
 import { isNeverStarted, LastMove, Progress, Role } from "../../parts/roles.js";
 import { Connect } from "./connect.js";
 import { Copies } from "./copies.js";
+import { Guest } from "./guest.js";
 import { Readiness } from "./readiness.js";
 
 /** @import { ModuleServer, ModuleView, ResourceReply } from "../../api.js" */
@@ -105,6 +106,8 @@ const Facts = ({ module }) => html`
 export function NowTab({ module }) {
   const areRulesOff = module.servers.some((each) => each.checkers_off);
   const hasCopies = module.mode === "mirror" && module.directories.length > 0 && !isNeverStarted(module);
+  const host = module.servers.find((each) => each.guest);
+  const application = host ? html`<${Guest} module=${module} host=${host.name} guest=${host.guest} />` : html`<${Connect} key=${module.name} module=${module} />`;
   const running = html`
     ${may("Module/Stop", module.name) && html`<${Verbs} module=${module} />`}
     <div class="columns">${module.servers.map((server) => html`<${ServerCard} key=${server.name} module=${module} server=${server} />`)}</div>`;
@@ -112,7 +115,7 @@ export function NowTab({ module }) {
     <${MaintenanceBanner} subject=${module} />
     ${areRulesOff && html`<p class="box at_risk">${t("rulesAreOff")}</p>`}
     ${isNeverStarted(module) ? html`<${FirstStart} module=${module} />` : running}
-    <div class="columns"><${Connect} key=${module.name} module=${module} /><${Readiness} module=${module} /></div>
+    <div class="columns">${application}<${Readiness} module=${module} /></div>
     ${hasCopies && html`<${Copies} key=${module.name} module=${module} />`}
     <${Facts} module=${module} />
     ${may("Module/Uninstall") && html`<${Administration} module=${module} areRulesOff=${areRulesOff} />`}`;
