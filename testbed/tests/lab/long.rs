@@ -10,6 +10,7 @@ mod pair;
 mod protect;
 mod release_recovery;
 mod sabotage;
+mod vm;
 mod zones;
 
 use std::collections::BTreeSet;

@@ -1,0 +1,186 @@
+//! Guests of libvirt on booted servers.
+
+mod client;
+mod faults;
+mod moves;
+
+use testbed::guest::Image;
+
+use self::client::Client;
+use super::pair::Pair;
+
+const IMAGES: &str = "/var/lib/libvirt/images";
+const SWITCHOVER: &str = "skcli module switchover erp --wait 120";
+
+/// The account of swtpm has another number on s2.
+fn hosts(image: Image) -> Pair {
+    let prepare = format!(
+        "install /dev/stdin /usr/local/bin/vm <<'SCRIPT'\n{}\nSCRIPT\nvm prepare",
+        include_str!("../../../guest/vm").replace("\n\n", "\n")
+    );
+    let pair = Pair::prepared(
+        image,
+        [
+            &prepare,
+            &format!("adduser --system --group other; {prepare}"),
+        ],
+    );
+    pair.form_cluster();
+    pair
+}
+
+/// The protected guest `erp` on s1. `kind` is the format of its disk, optionally followed by `uefi`.
+fn protected<'a>(pair: &'a Pair, kind: &str) -> Client<'a> {
+    pair.run("s1", &format!("vm create erp 50 {IMAGES}/erp.{kind}"));
+    let client = Client::start(&pair.lab, 50);
+    pair.run("s1", "skcli protect --vm erp --yes");
+    pair.wait_healthy();
+    client
+}
+
+/// Edits the configuration of `erp` with `sed`.
+fn configure(pair: &Pair, expression: &str) {
+    pair.run("s1", &format!("rm -rf /root/erp; skcli module config erp --export /root/erp; sed -i '{expression}' /root/erp/conf/userconfig.xml; skcli module config erp /root/erp"));
+}
+
+/// Runs the command that the status suggests for the alert with `text`.
+fn follow_advice(pair: &Pair, server: &str, text: &str) {
+    pair.wait_reported(server, text);
+    pair.run(server, "sed -n 's/^  next: //p' /tmp/status | head -n 1 | sed '/^skcli/ s/ *#.*/ --yes/' | bash -ex");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn two_guests_that_share_a_pool_and_a_base_image_take_two_commands() {
+    let pair = hosts(Image::Vm);
+    pair.run("s1", &format!("cd {IMAGES}; vm disk base.raw; for name in erp web; do qemu-img create -f qcow2 -F raw -b base.raw $name.qcow2; done
+        virsh pool-define-as default dir --target $PWD; virsh pool-start default; virsh pool-autostart default
+        vm create erp 50 $PWD/erp.qcow2; vm xml web 51 $PWD/web.qcow2 | sed \"s/disk type='file'/disk type='volume'/; s/source file=[^>]*/source pool='default' volume='web.qcow2'\\//\" | virsh define /dev/stdin
+        virsh start web; stat -c %i erp.qcow2 >/root/inode"));
+    let [erp, web] = [50, 51].map(|it| Client::start(&pair.lab, it));
+    pair.run("s1", "virsh snapshot-create-as erp before --disk-only; virsh attach-disk erp /dev/sdz vdz --sourcetype block --config; skcli protect | grep -w web");
+    pair.fails(
+        "s1",
+        "skcli protect --vm erp --yes",
+        "disk vdz is the block device /dev/sdz",
+    );
+    pair.fails("s1", "skcli protect --vm nothing --yes", "no guest nothing");
+    pair.run("s1", &format!("virsh detach-disk erp vdz --config; skcli protect --vm erp --dry-run --json; test ! -e {IMAGES}/sidekick"));
+    pair.run("s1", "skcli protect --vm erp --yes; skcli protect --vm web --yes; skcli protect --vm erp --yes | grep already");
+    pair.wait_healthy();
+    pair.run("s1", &format!("stat -c %i {IMAGES}/sidekick/erp/erp.qcow2 | cmp - /root/inode; {SWITCHOVER}; skcli status"));
+    pair.fails("s1", "virsh start erp", "only on the primary");
+    web.assert_uninterrupted();
+
+    pair.wait_healthy();
+    pair.cut("s1");
+    assert_eq!(web.verify(), 2);
+    pair.power_on("s1");
+    pair.wait_healthy();
+    pair.run(
+        "s1",
+        "test -z $(virsh list --name); virsh pool-refresh default; skcli unprotect erp --yes",
+    );
+    pair.fails("s1", "virsh start erp", "only on the primary");
+    pair.fails("s1", "skcli protect --vm erp --yes", "may be stale");
+    pair.run(
+        "s2",
+        "virsh snapshot-list erp | grep before; skcli protect --vm erp --yes",
+    );
+    pair.wait_healthy();
+    pair.run("s2", SWITCHOVER);
+    erp.assert_uninterrupted();
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn edits_snapshots_and_disks_follow_a_switchover_and_a_failover() {
+    let pair = hosts(Image::Vm);
+    let client = protected(&pair, "qcow2");
+    pair.run("s1", &format!("virsh desc erp --config edited; virsh snapshot-create-as erp internal; virsh snapshot-create-as erp external --disk-only
+        qemu-img create -f qcow2 {IMAGES}/data.qcow2 8M; virsh attach-disk erp {IMAGES}/data.qcow2 vdb --subdriver qcow2 --persistent"));
+    pair.fails("s1", SWITCHOVER, "data.qcow2 is not replicated");
+    follow_advice(&pair, "s1", "data.qcow2 is not replicated");
+    pair.run("s1", "virsh attach-interface erp bridge br9 --config");
+    pair.wait_reported("s1", "the bridge br9 is missing");
+    pair.fails("s1", SWITCHOVER, "the bridge br9 is missing");
+    pair.run("s1", &format!("virsh detach-interface erp bridge --config --mac $(virsh domiflist erp --inactive | awk '/br9/ {{ print $5 }}'); {SWITCHOVER}"));
+    let has_all = "virsh desc erp --config | grep edited; virsh domblklist erp | grep sidekick/erp/data; virsh snapshot-list erp | grep internal";
+    pair.run(
+        "s2",
+        &format!("{has_all}; virsh snapshot-current erp --name | grep external"),
+    );
+    client.assert_uninterrupted();
+
+    // The lock keeps the last snapshot out of the record, as if the power had failed at that moment.
+    pair.wait_healthy();
+    pair.run("s2", "virsh snapshot-create-as erp recorded --disk-only");
+    pair.until(
+        "s1",
+        &format!("grep -q '<name>recorded' {IMAGES}/sidekick/erp/.guest/record.json"),
+    );
+    pair.run("s2", "systemd-run flock /run/sidekick/guests/erp sh -c 'virsh snapshot-create-as erp unrecorded --disk-only; sleep inf'");
+    pair.until("s2", "virsh snapshot-list erp | grep unrecorded");
+    client.verify();
+    pair.cut("s2");
+    assert_eq!(client.verify(), 2);
+    pair.run("s1", &format!("{has_all}; virsh snapshot-current erp --name | grep -x recorded; virsh domblklist erp | grep erp.unrecorded"));
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn only_a_crash_restarts_a_guest_and_old_memory_is_discarded() {
+    let pair = hosts(Image::Vm);
+    let client = protected(&pair, "raw");
+    pair.run("s1", "virsh shutdown erp");
+    pair.wait_reported("s1", "is shut off");
+    pair.run("s1", &format!("systemctl restart libvirtd; {SWITCHOVER}"));
+    follow_advice(&pair, "s2", "is shut off");
+    assert_eq!(client.verify(), 2);
+    pair.run("s2", "kill -KILL $(cat /run/libvirt/qemu/erp.pid)");
+    assert_eq!(client.verify(), 3);
+
+    let (stop, start) = (
+        "skcli module stop erp --all --wait 120",
+        "skcli module start erp --all --wait 120",
+    );
+    pair.run("s2", &format!("{stop}; {start}"));
+    assert_eq!(client.verify(), 3);
+    pair.run("s2", &format!("{stop}; qemu-img resize -f raw {IMAGES}/sidekick/erp/erp.raw 40M; skcli module prim erp --wait 120; {start}"));
+    assert_eq!(client.verify(), 4);
+
+    pair.wait_healthy();
+    pair.run("s2", "virsh managedsave erp");
+    pair.wait_reported("s1", "on this server only");
+    pair.cut("s2");
+    pair.until("s1", "virsh start erp");
+    pair.power_on("s2");
+    assert_eq!(client.verify(), 5);
+    pair.wait_healthy();
+    pair.cut("s1");
+    assert_eq!(client.verify(), 6);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_module_of_the_template_gets_an_alert_and_is_upgraded_while_it_runs() {
+    let pair = hosts(Image::Vm);
+    pair.on_both("mkdir /srv/erp");
+    pair.run("s1", "cd /root; skcli module new erp --template vm --set BRIDGE=none; vm disk /srv/erp/erp.qcow2
+        vm xml erp 50 /srv/erp/erp.qcow2 uefi | sed \"s,<driver,& cache='none',; s,<nvram \\([^>]*\\)/>,<nvram \\1>/srv/erp/nvram</nvram>,\" >/srv/erp/domain.xml
+        skcli module install erp; skcli module prim erp --wait 90; skcli module second erp --server s2 --wait 90");
+    let client = Client::start(&pair.lab, 50);
+    client.mark_firmware(1);
+    pair.run("s1", "virsh snapshot-create-as erp update --disk-only");
+    follow_advice(&pair, "s1", "starts its guest from domain.xml");
+    client.assert_uninterrupted();
+    follow_advice(&pair, "s1", "tpm2 is not replicated");
+    pair.wait_healthy();
+    pair.run("s1", SWITCHOVER);
+    client.assert_uninterrupted();
+    pair.run(
+        "s2",
+        "virsh snapshot-list erp | grep update; skcli module restart erp --wait 150",
+    );
+    assert_eq!((client.verify(), client.mark_firmware(1)), (2, [true; 2]));
+}

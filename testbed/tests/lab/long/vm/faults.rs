@@ -1,0 +1,146 @@
+//! Faults during a move and during the adoption.
+
+use testbed::guest::Image;
+
+use super::{Client, IMAGES, Pair, SWITCHOVER, hosts, protected};
+
+/// `hold STEP` waits while /mnt/nas/STEP exists. The daemon finds this `virsh` before the real one.
+const BREAKPOINTS: &str = r#"install /dev/stdin /usr/local/bin/hold <<'END'
+#!/bin/sh
+while [ -e "/mnt/nas/$1" ]; do : >"/mnt/nas/reached-$1"; sleep 0.1; done
+END
+install /dev/stdin /usr/sbin/virsh <<'END'
+#!/bin/sh
+case "$4" in migrate | resume | save | restore | managedsave | managedsave-define) ;; *) exec /usr/bin/virsh "$@" ;; esac
+/usr/local/bin/hold "before-$4"; /usr/bin/virsh "$@" && /usr/local/bin/hold "after-$4"
+END"#;
+const SCRIPTS: &str = r"cd /root; skcli module config erp --export held; mkdir -p held/bin; sed -i 's,</service>,<user/>&,' held/conf/userconfig.xml
+printf '#!/bin/sh\n[ $1 = force ] || hold ticket-written\n' | install /dev/stdin held/bin/stop_prim
+printf '#!/bin/sh\nhold promoted\n' | install /dev/stdin held/bin/start_prim; skcli module config erp held";
+const STEPS: [&str; 7] = [
+    "before-migrate",
+    "copying",
+    "after-migrate",
+    "ticket-written",
+    "promoted",
+    "before-resume",
+    "after-resume",
+];
+const KILL: &str = "systemctl kill --kill-whom=main -s KILL sidekick";
+
+/// Starts `command` on `server`, and returns when it has reached `step`.
+fn run_until(pair: &Pair, server: &str, command: &str, step: &str) {
+    if step == "copying" {
+        pair.run(
+            server,
+            &format!("virsh migrate-setspeed erp 1; systemd-run {command}"),
+        );
+        pair.until(server, "grep [1-9] /run/sidekick/guests/erp/progress");
+    } else {
+        pair.run(
+            server,
+            &format!("rm -f /mnt/nas/reached-*; touch /mnt/nas/{step}; systemd-run {command}"),
+        );
+        pair.until(server, &format!("test -e /mnt/nas/reached-{step}"));
+    }
+}
+
+fn interrupt_moves(steps: &[&str], is_power_cut: bool, method: &str) {
+    let pair = hosts(Image::Vm);
+    let client = protected(&pair, "qcow2");
+    pair.on_both(BREAKPOINTS);
+    super::configure(&pair, &format!("s/live/{method}/"));
+    pair.run("s1", SCRIPTS);
+    for (step, hits_source) in steps.iter().flat_map(|it| [(*it, true), (*it, false)]) {
+        let [source, destination] = if pair
+            .attempt("s1", "virsh domstate erp | grep running")
+            .is_ok()
+        {
+            ["s1", "s2"]
+        } else {
+            ["s2", "s1"]
+        };
+        let ([victim, survivor], boots) = (
+            if hits_source {
+                [source, destination]
+            } else {
+                [destination, source]
+            },
+            client.verify(),
+        );
+        pair.run(source, "virsh migrate-setspeed erp 10000");
+        run_until(&pair, source, SWITCHOVER, step);
+        if is_power_cut {
+            pair.cut(victim)
+        } else {
+            drop(pair.run(victim, KILL))
+        }
+        pair.run(survivor, &format!("rm -f /mnt/nas/{step}"));
+        let must_continue = match step {
+            "before-migrate" | "copying" | "after-save" => !hits_source,
+            "after-migrate" => false,
+            _ => hits_source && (is_power_cut || step != "ticket-written"),
+        };
+        let reboots = client.verify() - boots;
+        eprintln!("{step}, source hit: {hits_source}: {reboots} reboots");
+        assert!(reboots <= usize::from(!must_continue));
+        if is_power_cut {
+            pair.power_on(victim);
+        }
+        pair.wait_healthy();
+    }
+    client.verify();
+    pair.run("s1", "skcli module verify erp");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn release_vm_a_power_cut_at_each_step_of_a_migration() {
+    interrupt_moves(&STEPS, true, "live");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn release_vm_a_killed_daemon_at_each_step_of_a_migration() {
+    interrupt_moves(&STEPS, false, "live");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_power_cut_around_a_saved_guest() {
+    interrupt_moves(&["after-save", "after-restore"], true, "save");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn an_interrupted_adoption_is_undone_or_completed_and_fencing_needs_no_libvirt() {
+    let pair = hosts(Image::Vm);
+    pair.run(
+        "s1",
+        &format!("vm create erp 50 {IMAGES}/erp.qcow2\n{BREAKPOINTS}"),
+    );
+    let client = Client::start(&pair.lab, 50);
+    for (step, outcome) in [
+        ("after-managedsave", "undone"),
+        ("before-managedsave-define", "completed"),
+    ] {
+        run_until(&pair, "s1", "skcli protect --vm erp --yes", step);
+        pair.cut("s1");
+        pair.run("s2", &format!("rm /mnt/nas/{step}"));
+        pair.power_on("s1");
+        pair.until(
+            "s1",
+            &format!("skcli cluster events | grep 'was {outcome}'"),
+        );
+        assert_eq!(client.verify(), 1);
+        pair.run(
+            "s1",
+            &format!("find {IMAGES} -name '*.qcow2' | wc -l | grep -x 1"),
+        );
+        pair.wait_healthy();
+    }
+    // s1 loses its peer and the store, but not the client.
+    pair.run("s1", "systemctl kill --kill-whom=main -s STOP libvirtd; umount -l /mnt/nas; ip route add blackhole 10.77.1.2; ip route add blackhole 10.77.2.2");
+    pair.until("s1", "! pgrep -r R,S,T,D qemu-system");
+    assert_eq!(client.verify(), 2);
+}
