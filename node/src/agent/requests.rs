@@ -151,6 +151,9 @@ pub enum RestartRefused {
     /// Only the server that runs the application can restart it.
     #[error("the application does not run on this server")]
     NotServing,
+    /// A restart would interrupt the transfer of its memory.
+    #[error("its guest is moving to the other server")]
+    GuestMoves,
     /// The stop or start script failed; the module's log has its output.
     #[error("the application could not be restarted; see the log of the module")]
     Failed,

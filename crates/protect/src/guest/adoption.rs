@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::domain::Domain;
 use super::guard::Flag;
 use super::images::Backing;
-use super::layout::{Layout, Method, PlanGuest, Transfer, free_bytes};
+use super::layout::{Layout, Method, PlanGuest, Transfer, has_room_for_memory};
 use super::record::{Definition, Record};
 use super::{Guest, Locked, read_json, virsh, write_json};
 use crate::error::{Context as _, Error, Result};
@@ -21,8 +21,7 @@ use crate::{program, tree};
 
 const JOURNAL: &str = "adoption.json";
 const MANAGED_SAVE_DIRECTORY: &str = "/var/lib/libvirt/qemu/save";
-/// What a memory image must leave free, for the other guests.
-const SPARE_BYTES: u64 = 1 << 30;
+const ABORT_INTERVAL: Duration = Duration::from_millis(200);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Serialize, Deserialize)]
@@ -117,6 +116,11 @@ impl ReleaseGuest {
         match read_json::<Journal>(&guest.local.join(JOURNAL))? {
             Some(journal) if journal.commit.is_some() => guest.complete_adoption(journal)?,
             Some(journal) => {
+                // libvirt continues a save whose caller has died.
+                while guest.guard.blocked().is_some() && guest.virsh.has_job() {
+                    let _ = guest.virsh.run("domjobabort", &[]);
+                    std::thread::sleep(ABORT_INTERVAL);
+                }
                 journal
                     .transfers
                     .iter()
@@ -213,8 +217,7 @@ impl Locked {
 
     /// Saves its memory, or else shuts it down. It is never powered off.
     fn suspend(&self, memory_bytes: u64) -> Result<()> {
-        if self.has_process()
-            && free_bytes(MANAGED_SAVE_DIRECTORY.as_ref())? > memory_bytes + SPARE_BYTES
+        if self.has_process() && has_room_for_memory(MANAGED_SAVE_DIRECTORY.as_ref(), memory_bytes)?
         {
             // It keeps running after a failure.
             let _ = self.virsh.run("managedsave", &[]);

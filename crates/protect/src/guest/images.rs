@@ -21,6 +21,8 @@ pub(super) struct Backing {
     pub(super) image: PathBuf,
     pub(super) file: PathBuf,
     pub(super) format: String,
+    #[serde(skip)]
+    pub(super) is_encrypted: bool,
 }
 
 /// All files of a guest, each once.
@@ -34,7 +36,7 @@ impl Storage {
     /// The files that libvirt names. For a running guest, these include the backing chains.
     pub(super) fn named(current_xml: &str, definition: &Definition) -> Result<Storage> {
         let mut storage = Storage::default();
-        for xml in [current_xml, &virsh::with_paths(&definition.xml)?] {
+        for xml in [current_xml, &definition.xml] {
             Domain::parse(xml)?
                 .files()
                 .into_iter()
@@ -115,6 +117,7 @@ pub(super) fn backing_of(image: &Path) -> Result<Option<Backing>> {
     }
     Ok(info["full-backing-filename"].as_str().map(|file| Backing {
         image: resolved(image),
+        is_encrypted: info["encrypted"] == true,
         file: resolved(file.as_ref()),
         format: info["backing-filename-format"]
             .as_str()

@@ -88,6 +88,23 @@ impl PlanGuest {
                 "skcli protect",
             ));
         }
+        if crate::selinux::is_enforcing() {
+            return Err(Error::new(
+                "SELinux is enforcing, and libvirt cannot label the files of a guest in a mirror",
+                "skcli module new --list    # the template vm runs QEMU without libvirt",
+            ));
+        }
+        if virsh.has_job()
+            || Domain::parse(&virsh.current_xml()?)?
+                .all("mirror")
+                .next()
+                .is_some()
+        {
+            return Err(Error::new(
+                format!("libvirt is running a job for {name}"),
+                "repeat the command when that has ended",
+            ));
+        }
         if !virsh.is_listed("--persistent")? {
             return Err(Error::new(
                 format!("{name} is transient"),
@@ -253,6 +270,15 @@ impl Layout {
             })
             .filter(|it| tree::is_below(&it.image, &self.directories))
             .collect();
+        if let Some(backing) = self.backings.iter().find(|it| it.is_encrypted) {
+            return Err(Error::new(
+                format!(
+                    "{} is encrypted, so its backing file cannot be renamed",
+                    tree::name(&backing.image)
+                ),
+                "virsh blockpull --help    # merges them",
+            ));
+        }
         directories.iter().try_for_each(|it| self.require_space(it))
     }
 
@@ -293,7 +319,12 @@ fn existing(path: &Path) -> &Path {
     path.ancestors().find(|it| it.exists()).unwrap_or(path)
 }
 
-pub(super) fn free_bytes(directory: &Path) -> Result<u64> {
+/// A memory image must leave space for the disks of other guests to grow.
+pub(super) fn has_room_for_memory(directory: &Path, bytes: u64) -> Result<bool> {
+    Ok(free_bytes(directory)? > bytes + bytes / 4)
+}
+
+fn free_bytes(directory: &Path) -> Result<u64> {
     rustix::fs::statvfs(existing(directory))
         .map(|it| it.f_bavail * it.f_frsize)
         .at("inspect", directory)

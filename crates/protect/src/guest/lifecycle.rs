@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-use super::domain::Domain;
+use super::domain::{Domain, Use};
 use super::guard::Flag;
 use super::record::{Definition, Record};
 use super::ticket::{self, Available, Stamps, Step, Ticket};
@@ -85,6 +85,9 @@ impl Locked {
             }
             Some(Ticket::Migrated { .. }) | None => (Stamps::new(), None),
         };
+        if matches!(ticket, Some(Ticket::Saved { .. })) {
+            self.require_devices()?;
+        }
         let available = Available {
             arrived: self
                 .guard
@@ -111,10 +114,24 @@ impl Locked {
                     })
                 )),
                 Step::Restore => {
-                    self.take_over(false, &mut log)?;
-                    requirements::require_processor(processor).and_then(|()| {
-                        virsh::run(&["restore", &memory.to_string_lossy()]).map(drop)
-                    })
+                    let files =
+                        Domain::parse(&self.take_over(false, &mut log)?.definition.xml)?.files();
+                    match files.iter().find(|it| {
+                        it.kind == Use::Disk
+                            && it.path.exists()
+                            && !available.disks.contains_key(&it.path)
+                    }) {
+                        Some(new) => Err(Error::new(
+                            format!(
+                                "it has got the disk {} since it was saved",
+                                new.path.display()
+                            ),
+                            "",
+                        )),
+                        None => requirements::require_processor(processor).and_then(|()| {
+                            virsh::run(&["restore", &memory.to_string_lossy()]).map(drop)
+                        }),
+                    }
                 }
                 Step::Boot => {
                     log.extend(ticket.as_ref().map(|_| "warning: the memory of the guest is lost, or its disks have changed since it was saved".to_owned()));
@@ -143,6 +160,22 @@ impl Locked {
         Ok(log)
     }
 
+    /// Keeps saved memory while the guest could not boot either, as before a bridge is up.
+    fn require_devices(&self) -> Result<()> {
+        let (is_defined, record) = (
+            self.virsh.state()?.is_some(),
+            self.record()?.unwrap_or_default(),
+        );
+        let xml = if is_defined && self.has_written(&record) {
+            self.virsh.current_xml()?
+        } else {
+            record.definition.xml
+        };
+        requirements::missing_devices(&Domain::parse(&xml)?)?
+            .pop()
+            .map_or(Ok(()), |it| Err(Error::new(it, "")))
+    }
+
     fn boot(&self, may_have_crashed: bool, log: &mut Vec<String>) -> Result<()> {
         let record = self.take_over(may_have_crashed, log)?;
         if self.has_process() {
@@ -166,6 +199,9 @@ impl Locked {
             ));
         }
         let is_saved = self.virsh.is_listed("--with-managed-save")?;
+        if is_saved {
+            self.require_devices()?;
+        }
         if is_saved
             && self
                 .virsh
@@ -193,6 +229,7 @@ impl Locked {
                 return self.set(Flag::Ready, true).map(|()| record);
             }
             Some(mut record) if may_have_crashed && !record.is_off => {
+                log.extend(record.may_pivot.then(|| "warning: a block job of the guest was interrupted; if it had just pivoted, the last writes are only in its target".to_owned()));
                 let added = self.add_unrecorded_overlays(&mut record)?;
                 log.extend(added.iter().map(|it| {
                     format!(

@@ -11,13 +11,16 @@ use serde::{Deserialize, Serialize};
 
 use super::domain::{Domain, Use};
 use super::guard::{Flag, GuestGuard};
+use super::layout::has_room_for_memory;
 use super::lifecycle::{MEMORY, TICKET, stamps};
-use super::record::Record;
+use super::observation::definition_time;
+use super::record::{Definition, Record};
 use super::ticket::Ticket;
 use super::{Guest, Locked, requirements, resolved, write_json};
 use crate::error::{Context as _, Error, Result};
 use crate::tree;
 
+const DRAFT: &str = "ticket.draft";
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// On the primary. After an error the guest runs as before, if it still has its process.
@@ -29,7 +32,7 @@ pub struct SendGuest {
     pub ticket: Option<String>,
     /// After this time the move is cancelled.
     pub timeout: Duration,
-    /// It cannot stay. After `timeout` it is paused instead, so that the move ends.
+    /// It cannot stay. After half that time it is paused, so that a migration converges.
     pub is_forced: bool,
 }
 
@@ -53,21 +56,36 @@ pub struct CancelMove {
 impl SendGuest {
     pub(crate) fn run(self, root: &Path) -> Result<()> {
         let guest = self.guest.clone().lock(root)?;
-        let (record, state) = guest.export_with_state()?;
+        if guest.virsh.has_job() {
+            return Err(Error::new(
+                "libvirt is taking a snapshot or a backup of it",
+                "",
+            ));
+        }
+        let defined_at = definition_time(&self.guest.name);
+        let (mut record, state) = guest.export_with_state()?;
         guest.set(Flag::Ready, false)?;
         if !guest.has_process() {
             return Ok(());
         }
         let was_paused = state.is_some_and(|it| it.name == "paused");
-        let sent = match &self.ticket {
-            Some(id) => self.migrate(&guest, &record).map(|()| Ticket::Migrated {
-                id: id.clone(),
-                was_paused,
-            }),
-            None => self.save(&guest),
+        let (draft, ticket) = (guest.shared.join(DRAFT), guest.shared.join(TICKET));
+        let sent = match self.ticket.clone() {
+            // A full disk must fail the move while the guest is still here.
+            Some(id) => write_json(&draft, &Ticket::Migrated { id, was_paused })
+                .and_then(|()| self.migrate(&guest, &record)),
+            None => self
+                .save(&guest, &record)
+                .and_then(|it| write_json(&draft, &it)),
         };
+        if definition_time(&self.guest.name) != defined_at {
+            record.definition.xml = Definition::read_xml(&guest.virsh)?;
+            guest.write_shared_record(&mut record)?;
+        }
         if !guest.has_process() {
-            return write_json(&guest.shared.join(TICKET), &sent?);
+            sent?;
+            std::fs::rename(draft, &ticket).at("write", &ticket)?;
+            return tree::sync_parent(&ticket);
         }
         // libvirt leaves it paused if it cannot tell whether it has arrived. Without a ticket, that copy never runs.
         if !was_paused {
@@ -117,15 +135,28 @@ impl SendGuest {
         })
     }
 
-    fn save(&self, guest: &Locked) -> Result<Ticket> {
+    fn save(&self, guest: &Locked, record: &Record) -> Result<Ticket> {
         let (xml, memory) = (guest.virsh.current_xml()?, guest.shared.join(MEMORY));
         let domain = Domain::parse(&xml)?;
+        if !has_room_for_memory(&guest.shared, domain.memory_bytes())? {
+            return Err(Error::new(
+                format!(
+                    "{} has no room for its memory",
+                    tree::parent(&guest.shared).display()
+                ),
+                "",
+            ));
+        }
         let processor = requirements::processor_of(&domain)?;
         self.run_job(guest, "save", &["--file", &memory.to_string_lossy()])?;
         std::fs::File::open(&memory)
             .and_then(|it| it.sync_all())
             .at("sync", &memory)?;
-        let disks = domain.files().into_iter().filter(|it| it.kind == Use::Disk);
+        let disks = domain
+            .files()
+            .into_iter()
+            .chain(Domain::parse(&record.definition.xml)?.files())
+            .filter(|it| it.kind == Use::Disk);
         Ok(Ticket::Saved {
             disks: stamps(disks.map(|it| it.path)),
             processor,
@@ -135,18 +166,14 @@ impl SendGuest {
     /// Publishes the progress of the job, and aborts it when it is cancelled or late.
     fn run_job(&self, guest: &Locked, verb: &str, options: &[&str]) -> Result<()> {
         let began = Instant::now();
-        let why_abort = || match self.is_forced {
-            false if guest.guard.has(Flag::Cancel) => {
-                Some(Error::new("the move was cancelled", ""))
-            }
-            false if began.elapsed() >= self.timeout => Some(Error::new(
-                format!(
-                    "the move did not finish within {} s (movetimeout)",
-                    self.timeout.as_secs()
-                ),
-                "",
-            )),
-            _ => None,
+        let why_abort = || match guest.guard.has(Flag::Cancel) {
+            true => Some(Error::new("the move was cancelled", "")),
+            false => (began.elapsed() >= self.timeout).then(|| {
+                Error::new(
+                    "the move did not finish in time; see movetimeout of <guest>",
+                    "",
+                )
+            }),
         };
         why_abort().map_or(Ok(()), Err)?;
         std::thread::scope(|scope| {
@@ -159,7 +186,10 @@ impl SendGuest {
                 // These fail before and after the transfer.
                 if why_abort().is_some() {
                     let _ = guest.virsh.run("domjobabort", &[]);
-                } else if began.elapsed() >= self.timeout && self.ticket.is_some() {
+                } else if self.is_forced
+                    && began.elapsed() >= self.timeout / 2
+                    && self.ticket.is_some()
+                {
                     let _ = guest.virsh.run("suspend", &[]);
                 }
                 if !self.is_forced

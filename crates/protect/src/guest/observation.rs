@@ -43,6 +43,8 @@ pub struct Observation {
     pub halt: Option<Error>,
     /// What a failover would lose.
     pub unprotected: Vec<Error>,
+    /// The first of those that a planned move would lose too.
+    pub obstacle: Option<String>,
     /// What the standby must have.
     pub requirements: Requirements,
     /// It has memory that a live migration can move.
@@ -110,6 +112,11 @@ pub fn fingerprint(name: &str) -> (bool, [Option<SystemTime>; 5]) {
                 .ok()
         }),
     )
+}
+
+pub(super) fn definition_time(name: &str) -> Option<SystemTime> {
+    let (_, [definition, ..]) = fingerprint(name);
+    definition
 }
 
 impl ObserveGuest {
@@ -221,6 +228,23 @@ impl Locked {
                 .into_iter()
                 .map(|it| Error::new(it, self.command("edit"))),
         );
+        found.obstacle = found.unprotected.first().map(|it| it.why.clone());
+        let next_files = Domain::parse(&next_xml)?.files();
+        for disk in domain.files().iter().filter(|it| it.kind == Use::Disk) {
+            let other = next_files
+                .iter()
+                .find(|it| it.device == disk.device && it.path != disk.path);
+            found.unprotected.extend(other.map(|it| {
+                Error::new(
+                    format!(
+                        "it writes to {}, but would boot with {}",
+                        disk.path.display(),
+                        it.path.display()
+                    ),
+                    self.command("edit"),
+                )
+            }));
+        }
         found.unprotected.extend(record.refused.iter().map(|it| {
             Error::new(
                 format!("this server's libvirt has refused its snapshot {}", it.name),

@@ -1,6 +1,6 @@
 //! What libvirt keeps about a guest outside its disks, and the copy of that in the mirror.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -44,8 +44,14 @@ pub(super) struct Record {
     pub(super) refused: Vec<Point>,
     /// It was shut off on purpose.
     pub(super) is_off: bool,
-    /// The files beside its disks, just before `definition` was read.
-    known_files: BTreeSet<PathBuf>,
+    /// The sizes of the other files beside its disks, just before `definition` was read.
+    known_files: BTreeMap<PathBuf, u64>,
+    /// A block job was about to replace one of its disks.
+    pub(super) may_pivot: bool,
+}
+
+fn size_of(path: &Path) -> Option<u64> {
+    path.metadata().ok().map(|it| it.len())
 }
 
 fn verb(is_checkpoint: bool, action: &str) -> String {
@@ -61,7 +67,7 @@ fn verb(is_checkpoint: bool, action: &str) -> String {
 
 impl Definition {
     pub(super) fn read(virsh: &Virsh) -> Result<Definition> {
-        let xml = virsh.run("dumpxml", &["--inactive", "--security-info"])?;
+        let xml = Definition::read_xml(virsh)?;
         let mut history = Vec::new();
         for is_checkpoint in [false, true] {
             let names = virsh.run(&verb(is_checkpoint, "list"), &["--name", "--topological"])?;
@@ -87,6 +93,11 @@ impl Definition {
             history,
             is_autostarted: virsh.is_listed("--autostart")?,
         })
+    }
+
+    /// With paths instead of volumes, because the other server may lack the pool.
+    pub(super) fn read_xml(virsh: &Virsh) -> Result<String> {
+        virsh::with_paths(&virsh.run("dumpxml", &["--inactive", "--security-info"])?)
     }
 
     /// Removes only the metadata.
@@ -133,22 +144,51 @@ impl Locked {
         tree::remove(&self.local.join(WRITTEN))
     }
 
-    pub(super) fn write_record(&self, record: &mut Record) -> Result<()> {
+    /// The next start imports it, also on this server.
+    pub(super) fn write_shared_record(&self, record: &mut Record) -> Result<()> {
         (record.version, record.id) = (VERSION, rand::random());
-        write_json(&self.shared.join(RECORD), record)?;
+        write_json(&self.shared.join(RECORD), record)
+    }
+
+    pub(super) fn write_record(&self, record: &mut Record) -> Result<()> {
+        self.write_shared_record(record)?;
         // On a full disk, the next start uses the record.
         let _ = write_json(&self.local.join(WRITTEN), &record.id);
         Ok(())
     }
 
     /// Updates the record from libvirt.
-    pub(super) fn export(&self, before: Record, is_off: bool) -> Result<Record> {
-        let known_files = self.neighbours(&before.definition.xml);
-        let mut record = Record {
-            definition: Definition::read(&self.virsh)?,
-            is_off,
-            known_files,
-            ..before.clone()
+    pub(super) fn export(&self, mut record: Record, is_off: bool) -> Result<Record> {
+        let before = record.clone();
+        record.known_files = self
+            .neighbours(&before.definition.xml)
+            .into_iter()
+            .filter_map(|it| Some((it.clone(), size_of(&it)?)))
+            .collect();
+        (record.definition.xml, record.is_off) = (Definition::read_xml(&self.virsh)?, is_off);
+        for file in Domain::parse(&record.definition.xml)?.files() {
+            record.known_files.remove(&resolved(&file.path));
+        }
+        // The guest may already write to another file, and reading many snapshots takes seconds.
+        if record.definition.xml != before.definition.xml {
+            self.write_record(&mut record)?;
+        }
+        // The files of a running backup grow, and may name the disk as their backing file.
+        if let Ok(backup) = self.virsh.run("backup-dumpxml", &[]) {
+            record.known_files.extend(
+                Domain::parse(&backup)?
+                    .root()
+                    .descendants()
+                    .filter_map(|it| Some((resolved(it.attribute("file")?.as_ref()), u64::MAX))),
+            );
+        }
+        record.may_pivot = Domain::parse(&self.virsh.current_xml()?)?
+            .all("mirror")
+            .next()
+            .is_some();
+        record.definition = Definition {
+            xml: record.definition.xml,
+            ..Definition::read(&self.virsh)?
         };
         if record != before {
             self.write_record(&mut record)?;
@@ -239,9 +279,7 @@ impl Locked {
                 images::is_qcow2(path) && !files.iter().any(|it| resolved(&it.path) == *path)
             });
         let mut overlays = Vec::from_iter(others.filter_map(|it| images::backing_of(&it).ok()?));
-        overlays.retain(|it| {
-            !record.known_files.contains(&it.image) || modified(&it.image) > modified(&it.file)
-        });
+        overlays.retain(|it| size_of(&it.image) > record.known_files.get(&it.image).copied());
         overlays.sort_by_key(|it| modified(&it.image));
         let mut added = Vec::new();
         for mut top in files
@@ -264,7 +302,7 @@ impl Locked {
 #[test]
 fn a_stored_record_opens() {
     let sample = r#"{"version":1,"id":7,"definition":{"xml":"<domain/>","is_autostarted":true,
-        "history":[{"name":"a","xml":"<domainsnapshot/>","is_checkpoint":false,"is_current":true}]},"refused":[],"is_off":true,"known_files":["/a"]}"#;
+        "history":[{"name":"a","xml":"<domainsnapshot/>","is_checkpoint":false,"is_current":true}]},"refused":[],"is_off":true,"known_files":{"/a":1},"may_pivot":false}"#;
     let record: Record = serde_json::from_str(sample).unwrap();
     assert!(record.is_off && record.definition.history[0].is_current);
 }

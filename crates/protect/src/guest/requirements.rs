@@ -1,6 +1,7 @@
 //! What a guest needs from a host, and whether this one has it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use procfs_core::{FromRead as _, Meminfo};
@@ -115,31 +116,46 @@ fn machine_of<'a>(domain: &'a Domain<'_>) -> Vec<&'a str> {
         .collect()
 }
 
-fn missing_devices(domain: &Domain<'_>) -> Result<Vec<String>> {
+fn missing_interface(name: &str) -> Option<String> {
+    (!Path::new("/sys/class/net").join(name).exists())
+        .then(|| format!("the bridge or interface {name} is missing"))
+}
+
+pub(super) fn missing_devices(domain: &Domain<'_>) -> Result<Vec<String>> {
     let mut lacks = Vec::new();
     for source in domain.all("interface").filter_map(|it| child(it, "source")) {
-        if let Some(network) = source.attribute("network") {
-            if !virsh::list(&["net-list", "--name"])?
-                .iter()
-                .any(|it| it == network)
+        lacks.extend(match source.attribute("network") {
+            // libvirt starts a network without checking its bridge.
+            Some(network)
+                if virsh::list(&["net-list", "--name"])?
+                    .iter()
+                    .any(|it| it == network) =>
             {
-                lacks.push(format!("the libvirt network {network} is not active"));
+                child_attribute(
+                    Domain::parse(&virsh::run(&["net-dumpxml", "--network", network])?)?.root(),
+                    "bridge",
+                    "name",
+                )
+                .and_then(missing_interface)
             }
-        } else if let Some(name) = source
-            .attribute("bridge")
-            .or(source.attribute("dev"))
-            .filter(|it| !Path::new("/sys/class/net").join(it).exists())
-        {
-            lacks.push(format!(
-                "the {} {name} is missing",
-                if source.has_attribute("bridge") {
-                    "bridge"
-                } else {
-                    "interface"
-                }
-            ));
-        }
+            Some(network) => Some(format!("the libvirt network {network} is not active")),
+            None => source
+                .attribute("bridge")
+                .or(source.attribute("dev"))
+                .and_then(missing_interface),
+        });
     }
+    let screens = domain
+        .all("listen")
+        .filter(|it| it.attribute("type") == Some("address") && !it.has_attribute("fromConfig"))
+        .filter_map(|it| it.attribute("address")?.parse::<IpAddr>().ok());
+    lacks.extend(
+        screens
+            .filter(|it| UdpSocket::bind((*it, 0)).is_err())
+            .map(|it| {
+                format!("the screen of the guest listens on {it}, which belongs to another server")
+            }),
+    );
     let secrets = domain
         .all("secret")
         .filter_map(|it| it.attribute("uuid"))

@@ -152,6 +152,12 @@ impl Virsh {
         }
     }
 
+    /// Whether libvirt is saving it, or taking a snapshot or a backup.
+    pub(super) fn has_job(&self) -> bool {
+        self.run("domjobinfo", &["--rawstats"])
+            .is_ok_and(|it| it.contains("operation"))
+    }
+
     /// What it runs with, or would boot with. It has no passwords.
     pub(super) fn current_xml(&self) -> Result<String> {
         with_paths(&self.run("dumpxml", &[])?)

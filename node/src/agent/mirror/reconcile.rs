@@ -201,7 +201,7 @@ impl MirrorAgent {
             return Turn::PathChanged;
         }
         let has_acted = self.act(&view, goal).await
-            || self.restart_departed_guest(goal)
+            || self.keep_guest(goal)
             || self.follow_rules(record, goal)
             || self.pass_on_failing(record, goal)
             || self.pass_on_refused(record, goal)
@@ -250,7 +250,9 @@ impl MirrorAgent {
         self.failback.follow(cx, record);
         self.last_primary.follow(cx, service, record, is_primary);
 
-        self.overlay.follow(cx, self.role.secondary());
+        // An overlay would hide the mount on which a guest is arriving.
+        let secondary = self.role.secondary().filter(|_| !self.has_arriving_guest());
+        self.overlay.follow(cx, secondary);
         self.installed.supervision().follow_maintenance(cx.now());
         self.run_checks(record);
         self.follow_wait_rules(record);

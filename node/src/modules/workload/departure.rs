@@ -9,14 +9,14 @@ use consensus::state::{Epoch, ModuleName, ServerId};
 use module::MoveMethod;
 use protect::guest::Guest;
 use protect::guest::guard::{Flag, GuestGuard};
-use protect::guest::migration::SendGuest;
+use protect::guest::migration::{DiscardGuest, SendGuest};
 use protect::guest::observation::ObserveGuest;
 use protect::guest::requirements::{CheckHost, Requirements};
-use protect::task::Task as _;
+use protect::task::Task;
 use tokio::net::UnixListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
@@ -24,8 +24,6 @@ use super::tunnel;
 use crate::member::Member;
 use crate::shell::task;
 
-/// A daemon that stops waits 300 s for its modules.
-const FORCED_LIVE_MAX: Duration = Duration::from_secs(60);
 const CHECK_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) struct Departure {
@@ -38,6 +36,7 @@ pub(crate) struct Departure {
     pub(crate) successor: Option<ServerId>,
     /// The module or the daemon stops here, so the guest cannot stay.
     pub(crate) is_forced: bool,
+    pub(crate) deadline: Instant,
 }
 
 /// Shows a move for as long as it lives.
@@ -83,10 +82,12 @@ impl Departure {
         let mut destination = self
             .successor
             .filter(|_| found.can_migrate && self.settings.method == MoveMethod::Live);
-        if let Some(successor) = self.successor {
-            if let Some(first) = found.unprotected.first() {
-                return Err(first.why.clone());
-            }
+        // A guest that is shut off must stay so, wherever the module goes.
+        if let Some(successor) = self
+            .successor
+            .filter(|_| !self.is_forced || guard.process().is_some())
+        {
+            found.obstacle.map_or(Ok(()), Err)?;
             let name = self.member.name_of(successor);
             match check_host(
                 &self.member,
@@ -120,11 +121,7 @@ impl Departure {
     }
 
     async fn send(&self, ticket: Option<String>) -> Result<(), String> {
-        let timeout = self.settings.move_timeout.min(if self.is_forced {
-            FORCED_LIVE_MAX
-        } else {
-            Duration::MAX
-        });
+        let timeout = self.deadline.saturating_duration_since(Instant::now());
         task::run_attached(
             self.member.paths.root(),
             SendGuest {
@@ -179,7 +176,16 @@ impl Departure {
                 }
             }
         });
-        self.send(Some(ticket)).await
+        let sent = self.send(Some(ticket.clone())).await;
+        if sent.is_err() {
+            // It may have arrived all the same. An unreachable standby discards it by itself.
+            let (member, discard) = (
+                Arc::clone(&self.member),
+                DiscardGuest(self.guest.clone(), ticket),
+            );
+            tokio::spawn(async move { run_on(&member, destination, discard).await });
+        }
+        sent
     }
 }
 
@@ -210,13 +216,24 @@ pub(crate) async fn check_host(
     requirements
         .processor
         .take_if(|_| settings.method == MoveMethod::Restart);
-    let json = CheckHost {
-        requirements,
-        module: Some(module.to_string()),
-    }
-    .encode()
-    .map_err(|it| it.why)?
-    .into();
+    let checked = run_on(
+        member,
+        server,
+        CheckHost {
+            requirements,
+            module: Some(module.to_string()),
+        },
+    )
+    .await?;
+    Ok(checked.unwrap_or_else(|it| vec![it.why]))
+}
+
+async fn run_on<T: Task>(
+    member: &Member,
+    server: ServerId,
+    task: T,
+) -> Result<protect::Result<T::Output>, String> {
+    let json = task.encode().map_err(|it| it.why)?.into();
     match timeout(
         CHECK_MAX,
         connect(member, server)
@@ -225,11 +242,9 @@ pub(crate) async fn check_host(
     )
     .await
     {
-        Ok(Ok(reply)) => {
-            Ok(CheckHost::decode(&reply.into_inner().json).unwrap_or_else(|it| vec![it.why]))
-        }
+        Ok(Ok(reply)) => Ok(T::decode(&reply.into_inner().json)),
         _ => Err(format!(
-            "{} has not checked whether it can run the guest",
+            "{} or its libvirt does not respond",
             member.name_of(server)
         )),
     }

@@ -102,8 +102,8 @@ fn edits_snapshots_and_disks_follow_a_switchover_and_a_failover() {
     pair.fails("s1", SWITCHOVER, "data.qcow2 is not replicated");
     follow_advice(&pair, "s1", "data.qcow2 is not replicated");
     pair.run("s1", "virsh attach-interface erp bridge br9 --config");
-    pair.wait_reported("s1", "the bridge br9 is missing");
-    pair.fails("s1", SWITCHOVER, "the bridge br9 is missing");
+    pair.wait_reported("s1", "br9 is missing");
+    pair.fails("s1", SWITCHOVER, "br9 is missing");
     pair.run("s1", &format!("virsh detach-interface erp bridge --config --mac $(virsh domiflist erp --inactive | awk '/br9/ {{ print $5 }}'); {SWITCHOVER}"));
     let has_all = "virsh desc erp --config | grep edited; virsh domblklist erp | grep sidekick/erp/data; virsh snapshot-list erp | grep internal";
     pair.run(

@@ -177,13 +177,19 @@ impl MirrorAgent {
             Request::PackageUpdate {
                 is_done,
                 done: _done,
-            } => self.overlay.request(cx, self.role.secondary(), is_done),
+            } => {
+                let secondary = self.role.secondary().filter(|_| !self.has_arriving_guest());
+                self.overlay.request(cx, secondary, is_done);
+            }
             Request::ExpectGuest { done } => answer(done, self.expect_guest()),
             Request::Session { link, hello } => self.on_session(link, hello),
         }
     }
 
     fn on_restart(&mut self, done: oneshot::Sender<Result<(), RestartRefused>>, asker: &Asker) {
+        if self.is_guest_moving() {
+            return answer(done, Err(RestartRefused::GuestMoves));
+        }
         let record = self.cx.record();
         let is_stale = record.is_some_and(|record| asker.is_stale_at(record.epoch));
         let is_serving = self.role.running() == Running::Leading(Stage::Serving);

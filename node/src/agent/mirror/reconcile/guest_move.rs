@@ -3,12 +3,14 @@
 //! A switchover reaches the planner only once the guest has left, so the module serves meanwhile, and a failed move changes nothing.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use consensus::state::{Epoch, MirrorRecord, Wanted};
 use evidence::Cause;
 use protect::guest::Guest;
 use protect::guest::guard::{Flag, GuestGuard};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::MirrorAgent;
 use crate::agent::SwapRefused;
@@ -17,6 +19,9 @@ use crate::core::mirror::plan::{Running, Stage};
 use crate::core::mirror::planner::{MayLead, ScriptActivity};
 use crate::core::mirror::stop_order::StopLast;
 use crate::modules::workload::departure::Departure;
+
+/// A daemon that stops waits 300 s for its modules. A guest that has not left by this time can still shut down.
+const MOVE_AT_SHUTDOWN_MAX: Duration = Duration::from_secs(170);
 
 #[derive(Default)]
 pub(super) enum GuestMove {
@@ -80,16 +85,41 @@ impl MirrorAgent {
 
     /// Call it before an orderly stop of the application.
     pub(super) fn guest_delays_stop(&mut self, record: Option<&MirrorRecord>) -> bool {
-        if let (GuestMove::Idle, Some(record)) = (&self.guest_move, record)
-            && self.should_move_guest(record.epoch)
-            && self.is_guest_served()
-        {
-            self.begin_guest_move(record, true);
+        match (&self.guest_move, record) {
+            (GuestMove::Idle, Some(record))
+                if self.should_move_guest(record.epoch) && self.is_guest_served() =>
+            {
+                self.begin_guest_move(record, true)
+            }
+            // It begins again, with the deadline of a shutdown.
+            (
+                GuestMove::Running {
+                    is_forced: false, ..
+                },
+                _,
+            ) if self.shutdown.is_asked() => self.cancel_guest_move(),
+            (GuestMove::Failed { why, .. }, _) => self.installed.application.note(&format!(
+                "warning: the guest could not be moved, and shuts down: {why}"
+            )),
+            _ => {}
         }
+        self.is_guest_moving()
+    }
+
+    pub(super) fn is_guest_moving(&self) -> bool {
         matches!(self.guest_move, GuestMove::Running { .. })
     }
 
+    fn cancel_guest_move(&self) {
+        // Otherwise the move ends by its deadline.
+        let _ = self.guest_guard().set(Flag::Cancel, Some(""));
+    }
+
     pub(super) fn follow_guest_move(&mut self, record: Option<&MirrorRecord>) {
+        // The migration then fails, and the primary keeps the guest.
+        if self.role.secondary().is_some() && self.has_arriving_guest() && !self.would_run_guest() {
+            self.kill_arriving_guest();
+        }
         let Some(record) = record.filter(|_| self.is_guest_served()) else {
             self.guest_move = GuestMove::Idle;
             return;
@@ -105,17 +135,7 @@ impl MirrorAgent {
                 self.switchover.refuse(SwapRefused::GuestStays(
                     "the standby is no longer in sync".to_owned(),
                 ));
-                // Otherwise the move ends by its deadline.
-                let _ = self.guest_guard().set(Flag::Cancel, Some(""));
-            }
-            GuestMove::Failed {
-                why,
-                is_forced: true,
-            } => {
-                self.installed.application.note(&format!(
-                    "warning: the guest could not be moved, and shuts down: {why}"
-                ));
-                self.guest_move = GuestMove::Over;
+                self.cancel_guest_move();
             }
             GuestMove::Failed {
                 why,
@@ -128,7 +148,10 @@ impl MirrorAgent {
                 self.switchover.refuse(refusal);
                 self.guest_move = GuestMove::Idle;
             }
-            GuestMove::Idle | GuestMove::Running { .. } | GuestMove::Over => {}
+            GuestMove::Idle
+            | GuestMove::Running { .. }
+            | GuestMove::Failed { .. }
+            | GuestMove::Over => {}
         }
     }
 
@@ -150,6 +173,12 @@ impl MirrorAgent {
                     && record.wanted_on(*it) == Wanted::Started
                     && !member.consensus.is_draining(*it)
         });
+        let deadline = Instant::now()
+            + settings.move_timeout.min(if self.shutdown.is_asked() {
+                MOVE_AT_SHUTDOWN_MAX
+            } else {
+                Duration::MAX
+            });
         let mut task = JoinSet::new();
         task.spawn(
             Departure {
@@ -160,32 +189,47 @@ impl MirrorAgent {
                 epoch: record.epoch,
                 successor,
                 is_forced,
+                deadline,
             }
             .run(),
         );
         self.guest_move = GuestMove::Running { task, is_forced };
     }
 
-    /// Restarts the application if the role stays here although the guest has left. True if it has begun that.
-    pub(super) fn restart_departed_guest(&mut self, goal: Goal) -> bool {
-        let is_due = matches!(
-            (&self.guest_move, goal),
-            (GuestMove::Over, Goal::Lead { .. })
-        ) && self.is_guest_served();
-        if is_due {
-            self.installed.application.stop();
+    /// Reacts if the role stays here after all. True if it restarts the application, whose guest has left.
+    pub(super) fn keep_guest(&mut self, goal: Goal) -> bool {
+        match self.guest_move {
+            _ if !matches!(goal, Goal::Lead { .. }) || !self.is_guest_served() => {}
+            GuestMove::Running {
+                is_forced: true, ..
+            } => self.cancel_guest_move(),
+            GuestMove::Failed { .. } => self.guest_move = GuestMove::Idle,
+            GuestMove::Over => {
+                self.installed.application.stop();
+                return true;
+            }
+            GuestMove::Idle | GuestMove::Running { .. } => {}
         }
-        is_due
+        false
+    }
+
+    fn would_run_guest(&self) -> bool {
+        let record = self.cx.record();
+        !self.shutdown.is_asked()
+            && self.planner.stop_last() == StopLast::No
+            && self.may_lead() != MayLead::No
+            && self
+                .exclusive
+                .excluded_by(&self.cx, self.installed.service())
+                .is_none()
+            && !self.is_held(record.as_ref())
     }
 
     pub(super) fn expect_guest(&self) -> Result<(), String> {
-        let would_lead = !self.shutdown.is_asked()
-            && self.planner.stop_last() == StopLast::No
-            && self.may_lead() != MayLead::No;
         let secondary = self
             .role
             .secondary()
-            .filter(|it| would_lead && it.has_session())
+            .filter(|it| self.would_run_guest() && it.has_session())
             .ok_or("it is not ready to take over")?;
         tokio::task::block_in_place(|| secondary.expect_promotion()).map_err(|it| it.to_string())
     }

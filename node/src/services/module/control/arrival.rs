@@ -22,8 +22,8 @@ use crate::member::Member;
 use crate::modules::workload::tunnel;
 use crate::shell::task;
 
-/// How long a paused guest waits for the promotion. That covers a failover if the primary dies after the transfer.
-const PROMOTION_MAX: Duration = Duration::from_secs(120);
+/// How long a paused guest waits for the promotion. The scripts and units of its module stop and start meanwhile.
+const PROMOTION_MAX: Duration = Duration::from_secs(900);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Only the primary of a module with a guest reaches libvirt, and only on its in-sync standby.
@@ -59,6 +59,20 @@ pub(in crate::services) async fn accept(
     let ((outgoing, queued), (done, prepared)) =
         (mpsc::channel(tunnel::QUEUED_MAX), oneshot::channel());
     let (root, ticket) = (member.paths.root().to_owned(), first.ticket);
+    let (member, module, epoch) = (
+        Arc::clone(member),
+        record.map(|it| it.name.clone()),
+        first.epoch,
+    );
+    let has_stayed = move || {
+        module.as_ref().is_some_and(|name| {
+            member
+                .state()
+                .modules
+                .get(name)
+                .is_none_or(|it| it.epoch.0 != epoch && it.primary == Some(caller))
+        })
+    };
     // The cleanup must run even if the caller disconnects.
     tokio::spawn(async move {
         let socket =
@@ -72,7 +86,7 @@ pub(in crate::services) async fn accept(
         }
         let (guard, began) = (GuestGuard::new(&root, &guest.module), Instant::now());
         while guard.get(Flag::Arriving).as_ref() == Some(&ticket) {
-            if guard.process().is_none() || began.elapsed() >= PROMOTION_MAX {
+            if guard.process().is_none() || has_stayed() || began.elapsed() >= PROMOTION_MAX {
                 if let Err(why) =
                     task::run_attached(&root, DiscardGuest(guest.clone(), ticket)).await
                 {

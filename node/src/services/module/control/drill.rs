@@ -172,7 +172,11 @@ impl Drill<'_> {
             Line::step(format!(
                 "{module} switches back to {home}, also if it fails on {standby}"
             )),
-            Line::risk("clients are disconnected twice"),
+            Line::risk(if swap::keeps_guest(self.daemon, module) {
+                "the guest pauses twice"
+            } else {
+                "clients are disconnected twice"
+            }),
         ];
         Ok(ChangeReply::new(steps, record.epoch.0)
             .followed_by(switchover.into_iter().filter(Line::is_risk)))

@@ -107,7 +107,7 @@ pub(super) async fn here(
             );
             Ok(reply(format!("module {}: {text}", record.name)))
         }
-        Ok(Ok(Err(refused @ RestartRefused::NotServing))) => {
+        Ok(Ok(Err(refused @ (RestartRefused::NotServing | RestartRefused::GuestMoves)))) => {
             check_epoch(&member.state(), WHAT, &record.name, request.expected_epoch)?;
             Err(Refusal::not_now(WHAT, refused.to_string())
                 .next(format!("skcli module start -m {} --wait 60", record.name)))

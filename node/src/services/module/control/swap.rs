@@ -110,6 +110,9 @@ pub(super) async fn here(
             ))
         });
         return Ok(ChangeReply::new(change.lines(), record.epoch.0)
+            .followed_by(keeps_guest(daemon, &record.name).then(|| {
+                Line::notice("its guest keeps its memory and connections, and only pauses")
+            }))
             .followed_by(wait)
             .followed_by(risks));
     }
@@ -122,6 +125,22 @@ pub(super) async fn here(
     let mut risks = switchover_risks(daemon, &member, &record).await;
     risks.extend(risk_of_differences(&state, &record));
     Ok(reply.followed_by(risks.into_iter().map(Line::risk)))
+}
+
+/// Whether a switchover moves a guest without a reboot.
+pub(super) fn keeps_guest(daemon: &Daemon, module: &ModuleName) -> bool {
+    let method = daemon.agent(module).and_then(|it| {
+        Some(
+            it.report()
+                .borrow()
+                .configuration
+                .as_ref()?
+                .guest
+                .as_ref()?
+                .method,
+        )
+    });
+    method.is_some_and(|it| it != module::MoveMethod::Restart)
 }
 
 async fn updating_server(member: &Arc<Member>, record: &MirrorRecord) -> Option<ServerId> {

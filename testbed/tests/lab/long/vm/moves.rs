@@ -76,7 +76,7 @@ fn a_cancelled_or_late_move_changes_nothing_and_all_planned_moves_are_live() {
         "no switchover",
     );
     configure(&pair, r#"s/move="live"/movetimeout="3"/"#);
-    pair.fails("s2", SWITCHOVER, "did not finish within 3 s");
+    pair.fails("s2", SWITCHOVER, "did not finish in time");
     configure(&pair, r#"s/movetimeout="3"//"#);
     pair.until("s2", "test -z $(virsh list --name)");
     pair.run("s1", "virsh snapshot-list erp | grep kept; virsh migrate-setspeed erp 10000; skcli module drill erp");
