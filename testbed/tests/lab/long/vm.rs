@@ -15,7 +15,7 @@ const SWITCHOVER: &str = "skcli module switchover erp --wait 120";
 /// The account of swtpm has another number on s2.
 fn hosts(image: Image) -> Pair {
     let prepare = format!(
-        "install /dev/stdin /usr/local/bin/vm <<'SCRIPT'\n{}\nSCRIPT\nvm prepare",
+        "install /dev/stdin /usr/local/bin/vm <<'SCRIPT'\n{}SCRIPT\nvm prepare",
         include_str!("../../../guest/vm").replace("\n\n", "\n")
     );
     let pair = Pair::prepared(
