@@ -18,7 +18,7 @@ install_module() {
     truncate -s 510 disk.img
     printf '\x55\xaa' >>disk.img
     truncate -s 4M disk.img
-    cat >domain.xml <<XML
+    virsh define /dev/stdin <<XML
 <domain type='qemu'>
   <name>ledger</name>
   <memory unit='MiB'>16</memory>
@@ -31,17 +31,22 @@ install_module() {
       <target type='isa-debug'><model name='isa-debugcon'/></target>
       <address type='isa' iobase='0xe9'/>
     </serial>
+    <tpm model='tpm-tis'><backend type='emulator' version='2.0'/></tpm>
   </devices>
 </domain>
 XML
-    start_template vm BRIDGE=none GRACE=0
+    virsh start ledger
+    skcli protect --vm ledger --yes --no-wait
 }
 
 maintain() {
     systemctl restart libvirtd
+    skcli module switchover ledger --wait 170
+    virsh domstate ledger --reason | grep migrated
 }
 
 verify_primary() {
     has_label qemu-system-x86 'libvirt-.*enforce'
     pgrep -u libvirt-qemu
+    ! skcli module log ledger | grep -E 'could not continue|memory of the guest is lost|could not be moved'
 }
