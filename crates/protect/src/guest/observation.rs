@@ -19,6 +19,15 @@ use crate::tree;
 /// The reasons for `shut off` that mean a command, or a shutdown from inside.
 const DELIBERATE: [&str; 4] = ["shutdown", "destroyed", "saved", "from snapshot"];
 
+/// The reasons for `paused` that libvirt ends by itself.
+const PASSING: [&str; 5] = [
+    "saving",
+    "creating snapshot",
+    "dumping",
+    "starting up",
+    "shutting down",
+];
+
 /// A guest in a list.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GuestSummary {
@@ -181,6 +190,7 @@ impl Locked {
             | (name @ "paused", reason @ ("crashed" | "watchdog")) => {
                 found.failure = Some(format!("it is {name} ({reason})"))
             }
+            ("paused", reason) if PASSING.contains(&reason) => {}
             ("paused", reason) => {
                 found.halt = Some(Error::new(
                     format!("paused ({reason})"),

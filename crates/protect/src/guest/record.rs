@@ -67,7 +67,10 @@ fn verb(is_checkpoint: bool, action: &str) -> String {
 
 impl Definition {
     pub(super) fn read(virsh: &Virsh) -> Result<Definition> {
-        let xml = Definition::read_xml(virsh)?;
+        Definition::read_rest(virsh, Definition::read_xml(virsh)?)
+    }
+
+    fn read_rest(virsh: &Virsh, xml: String) -> Result<Definition> {
         let mut history = Vec::new();
         for is_checkpoint in [false, true] {
             let names = virsh.run(&verb(is_checkpoint, "list"), &["--name", "--topological"])?;
@@ -174,7 +177,10 @@ impl Locked {
             self.write_record(&mut record)?;
         }
         // The files of a running backup grow, and may name the disk as their backing file.
-        if let Ok(backup) = self.virsh.run("backup-dumpxml", &[]) {
+        if self.has_process()
+            && self.virsh.has_job()
+            && let Ok(backup) = self.virsh.run("backup-dumpxml", &[])
+        {
             record.known_files.extend(
                 Domain::parse(&backup)?
                     .root()
@@ -186,10 +192,7 @@ impl Locked {
             .all("mirror")
             .next()
             .is_some();
-        record.definition = Definition {
-            xml: record.definition.xml,
-            ..Definition::read(&self.virsh)?
-        };
+        record.definition = Definition::read_rest(&self.virsh, record.definition.xml)?;
         if record != before {
             self.write_record(&mut record)?;
         }

@@ -149,6 +149,10 @@ fn only_a_crash_restarts_a_guest_and_old_memory_is_discarded() {
     pair.run("s2", &format!("{stop}; qemu-img resize -f raw {IMAGES}/sidekick/erp/erp.raw 40M; skcli module prim erp --wait 120; {start}"));
     assert_eq!(client.verify(), 4);
 
+    pair.until(
+        "s2",
+        "skcli cluster accept files_replaced:erp:s1 --reason resized",
+    );
     pair.wait_healthy();
     pair.run("s2", "virsh managedsave erp");
     pair.wait_reported("s1", "on this server only");

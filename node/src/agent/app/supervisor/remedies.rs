@@ -83,10 +83,13 @@ impl Supervision<'_> {
         let (member, module) = (&self.kept.member, &self.kept.module);
         let started = member.start_times.of(module.as_str());
         let guest = member.probes.with_guest(module, started, |it| {
-            (it.halt.is_some(), it.failure.clone())
+            (
+                it.failure.is_none() && it.summary.state != "running",
+                it.failure.clone(),
+            )
         });
         let (is_halted, crash) = guest.unwrap_or_default();
-        // The checkers of a guest fail while an operator has shut it down or paused it.
+        // The checkers of a guest fail while it is shut off or paused on purpose.
         if self.checks.is_off() || is_halted {
             return None;
         }

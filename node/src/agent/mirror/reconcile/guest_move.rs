@@ -126,7 +126,12 @@ impl MirrorAgent {
         };
         let is_asked = self.switchover.epoch() == Some(record.epoch);
         match &self.guest_move {
-            GuestMove::Idle if is_asked && self.should_move_guest(record.epoch) => {
+            // A change of `move` or `movetimeout` applies to the switchover that follows it.
+            GuestMove::Idle
+                if is_asked
+                    && !self.installed.awaits_scripts()
+                    && self.should_move_guest(record.epoch) =>
+            {
                 self.begin_guest_move(record, false)
             }
             GuestMove::Running {

@@ -380,11 +380,11 @@ fn configuration(layout: &Layout) -> String {
 fn plan(layout: &Layout, module: &str, [here, there]: [&str; 2]) -> Plan {
     let guest = &layout.summary;
     let mut lines = Plan::from_iter([format!(
-        "guest: {}, {}, {} vCPU, {}",
+        "guest: {}, {}, {} vCPU, {} MiB",
         guest.name,
         guest.state,
         guest.processors,
-        size(guest.memory_bytes)
+        guest.memory_bytes >> 20
     )]);
     lines.extend(
         layout
