@@ -24,3 +24,24 @@ pub fn with_guest(configuration: &str, module: &str) -> Option<String> {
         "{before}  <guest name=\"{module}\" stoptimeout=\"%GRACE%\"/>\n  </service>{after}"
     ))
 }
+
+#[test]
+fn the_template_becomes_a_package_with_a_guest() {
+    let filling = super::Filling {
+        template: super::Template::named("vm").unwrap(),
+        module: "erp",
+        set: vec![("BRIDGE".to_owned(), "none".to_owned())],
+    };
+    let mut files = filling.files().unwrap();
+    files.retain(|it| !SCRIPTS.contains(&it.0));
+    let [(name, text)] = &files[..] else {
+        panic!("{files:?}")
+    };
+    let text = with_guest(text, "erp").unwrap();
+    let package = crate::Package::read(
+        &crate::Package::pack_files(&[(*name, text.as_bytes())].into()).unwrap(),
+    )
+    .unwrap();
+    assert_eq!(package.configuration().guest.as_ref().unwrap().name, "erp");
+    assert_eq!(with_guest(&text, "erp"), None);
+}

@@ -16,6 +16,13 @@ fn moves(image: Image, format: &str, count: u8) {
             configure(&pair, "s/live/save/");
         }
         pair.run("s1", SWITCHOVER);
+        pair.run(
+            if number % 2 == 1 { "s1" } else { "s2" },
+            &format!(
+                "virsh domstate erp --reason | grep {}",
+                if is_saved { "saved" } else { "migrated" }
+            ),
+        );
         if is_saved {
             configure(&pair, "s/save/live/");
         }
@@ -124,7 +131,7 @@ fn alone_four_guests_live_through_a_reboot_of_each_host() {
 /// The baseline is libvirt's own migration over TCP, with the disk on the lab's share.
 #[test]
 #[ignore = "needs a lab"]
-fn release_optimized_a_guest_pauses_little_longer_than_with_shared_storage() {
+fn release_vm_a_guest_pauses_little_longer_than_with_shared_storage() {
     const MOVES: usize = 9;
     let pair = hosts(Image::Vm);
     pair.on_both(r#"echo 'auth_tcp = "none"' >>/etc/libvirt/libvirtd.conf; systemctl stop libvirtd; systemctl start libvirtd-tcp.socket libvirtd"#);
