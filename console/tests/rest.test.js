@@ -128,6 +128,7 @@ const REFUSED_SAMPLES = {
   // All members are up, shop runs on both servers, and a witness breaks the ties, and there is no farm, provider or backup schedule.
   409: [
     "POST /modules/{module}/backup/run",
+    "POST /modules/{module}/cancel-move",
     "POST /modules/{module}/unprotect",
     "POST /cluster/members/{member}/drain",
     "POST /cluster/tiebreaker/seize",

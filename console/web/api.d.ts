@@ -327,6 +327,14 @@ export interface GroupGrant {
   group?: string;
 }
 
+export interface GuestView {
+  memory_bytes: number;
+  move_percent?: number | null;
+  name: string;
+  processors: number;
+  state: string;
+}
+
 export interface Headline {
   module: string;
   sentences: Array<Sentence>;
@@ -469,6 +477,7 @@ export interface ModuleServer {
   checkers_off: boolean;
   detail: string;
   figures?: MirrorFigures | null;
+  guest?: GuestView | null;
   name: string;
   outdated?: Event | null;
   reintegration?: ReintegrationReply | null;
@@ -638,6 +647,7 @@ export interface ProtectOptions {
   replace_standby?: boolean;
   standby?: string;
   units?: Array<string>;
+  vm?: string;
   without?: Array<string>;
 }
 
@@ -734,6 +744,7 @@ export interface ServiceView {
 }
 
 export interface ServicesView {
+  guests: Array<GuestView>;
   server: string;
   services: Array<ServiceView>;
 }

@@ -179,6 +179,7 @@ fn signed(right: &Right, message: Bytes, author: String) -> Result<Bytes, Proble
         | "Module/Resync"
         | "Module/Drill"
         | "Module/Uninstall"
+        | "Protection/CancelMove"
         | "Maintenance/RunBackup"
         | "Maintenance/CancelBackup" => {
             let mut request = sign!(ModuleRequest);

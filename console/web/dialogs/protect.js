@@ -91,7 +91,10 @@ export function RunningServices() {
       <b translate=${false}>${guest.name}</b> <small>${own("guest")} · ${guestFacts(guest)}</small>
     </button>`;
   return loaded(answer, (view) => {
-    const tiles = [...(view.guests ?? []).map((each) => guestTile(view, each)), ...view.services.map((each) => tile(view, each))];
+    const tiles = [
+      ...(view.guests ?? []).map((each) => guestTile(view, each)),
+      ...view.services.map((each) => tile(view, each)),
+    ];
     return html`
       <h2>${own("runningOn", { server: view.server })}</h2>
       <p class="muted">${own(tiles.length > 0 ? "aboutProtect" : "nothingRuns")}</p>

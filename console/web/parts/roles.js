@@ -21,7 +21,8 @@ export const modulesServedBy = (name) =>
 export const guestState = ({ state }) => word("guest", state.replace(" ", "_")).replace("_", " ");
 
 /** @param {GuestView} guest */
-export const guestFacts = (guest) => [guestState(guest), `${guest.processors} vCPU`, size(guest.memory_bytes)].join(" · ");
+export const guestFacts = (guest) =>
+  [guestState(guest), `${guest.processors} vCPU`, size(guest.memory_bytes)].join(" · ");
 
 /** @param {ModuleServer} server */
 const isCatchingUp = (server) => server.reintegration != null && server.reintegration.phase !== "done";

@@ -14,7 +14,11 @@ import { own } from "./texts.js";
 
 /** @param {ModuleView} module */
 const cancelMove = ({ name }) =>
-  ask({ title: own("cancelMove"), confirm: own("cancelMove"), order: () => ({ method: "POST", path: `/modules/${name}/cancel-move` }) });
+  ask({
+    title: own("cancelMove"),
+    confirm: own("cancelMove"),
+    order: () => ({ method: "POST", path: `/modules/${name}/cancel-move` }),
+  });
 
 /** @param {{module: ModuleView, host: string, guest: GuestView}} props */
 export const Guest = ({ module, host, guest }) => html`

@@ -107,7 +107,9 @@ export function NowTab({ module }) {
   const areRulesOff = module.servers.some((each) => each.checkers_off);
   const hasCopies = module.mode === "mirror" && module.directories.length > 0 && !isNeverStarted(module);
   const host = module.servers.find((each) => each.guest);
-  const application = host ? html`<${Guest} module=${module} host=${host.name} guest=${host.guest} />` : html`<${Connect} key=${module.name} module=${module} />`;
+  const application = host
+    ? html`<${Guest} module=${module} host=${host.name} guest=${host.guest} />`
+    : html`<${Connect} key=${module.name} module=${module} />`;
   const running = html`
     ${may("Module/Stop", module.name) && html`<${Verbs} module=${module} />`}
     <div class="columns">${module.servers.map((server) => html`<${ServerCard} key=${server.name} module=${module} server=${server} />`)}</div>`;

@@ -209,6 +209,10 @@ mod tests {
             "Protection/Protect Protection/Unprotect Protection/MatchServers Module/DisableUnits",
         ),
         (
+            "it needs a guest of libvirt; see tests/lab/long/vm",
+            "Protection/CancelMove",
+        ),
+        (
             "it changes the copies through Module/Configure, which is drawn",
             "Protection/AddPaths",
         ),
