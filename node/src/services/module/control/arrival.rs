@@ -64,6 +64,7 @@ pub(in crate::services) async fn accept(
         record.map(|it| it.name.clone()),
         first.epoch,
     );
+    let (mut applied, name) = (member.consensus.watch(), module.clone());
     let has_stayed = move || {
         module.as_ref().is_some_and(|name| {
             member
@@ -82,7 +83,15 @@ pub(in crate::services) async fn accept(
             };
         let _ = done.send(socket.as_ref().map(drop).map_err(String::clone));
         if let Ok(socket) = socket {
-            tunnel::relay(socket, incoming, outgoing).await;
+            let is_over = applied.wait_for(|it| {
+                let record = name.as_ref().and_then(|name| it.state.modules.get(name));
+                record.is_none_or(|it| it.epoch.0 != epoch)
+            });
+            // A deposed primary may not know it yet, and must not keep its access to libvirt.
+            tokio::select! {
+                () = tunnel::relay(socket, incoming, outgoing) => {}
+                _ = is_over => {}
+            }
         }
         let (guard, began) = (GuestGuard::new(&root, &guest.module), Instant::now());
         while guard.get(Flag::Arriving).as_ref() == Some(&ticket) {
