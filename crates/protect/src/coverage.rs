@@ -62,6 +62,20 @@ const FORMERLY_LOCAL: &str =
     "/etc/rancher /var/lib/cni /var/lib/kubelet /var/lib/php/sessions /var/lib/rancher";
 const SCRATCH_NAMES: &str = ".cache cache caches lock locks log logs run temp tmp";
 
+/// A word elsewhere in a name proves nothing: `check-out-17.pdf` and `run.csv` are data.
+fn is_scratch_file(name: &str) -> bool {
+    const KINDS: [&str; 5] = ["cache", "lock", "log", "pid", "tmp"];
+    const FURTHER_EXTENSIONS: [&str; 5] = ["err", "lck", "out", "sock", "temp"];
+    let name = name.to_lowercase();
+    // Rotation appends numbers and dates.
+    let mut parts = name
+        .split('.')
+        .map(|it| it.trim_end_matches(|it: char| !it.is_alphabetic()));
+    let stem = parts.next().and_then(|it| it.rsplit(['-', '_']).next());
+    stem.is_some_and(|it| KINDS.contains(&it))
+        || parts.any(|it| KINDS.contains(&it) || FURTHER_EXTENSIONS.contains(&it))
+}
+
 pub(crate) fn is_outgoing_mail(path: &Path) -> bool {
     OUTGOING_MAIL.split(' ').any(|it| path.starts_with(it))
 }
@@ -217,11 +231,12 @@ impl Coverage {
         };
         let is_expendable = match file.strip_prefix("/var/cache") {
             _ if !is_strict => {
-                paths::is_expendable(&name)
+                paths::is_expendable(tree::parent(&name))
+                    || is_scratch_file(tree::name(file))
                     || FORMERLY_LOCAL.split(' ').any(|it| file.starts_with(it))
             }
             Ok(rest) => is_scratch(rest),
-            Err(_) => is_scratch(&name) || paths::is_expendable(Path::new(tree::name(file))),
+            Err(_) => is_scratch(&name) || is_scratch_file(tree::name(file)),
         };
         if is_expendable
             || tree::is_below(file, &self.matching.ignored)
@@ -300,6 +315,12 @@ fn a_write_outside_the_mirror_names_the_option_that_protects_it() {
         ("/data/shop/a/b", "--dir /data/shop"),
         ("/mnt/disk/shop/a", "--dir /mnt/disk/shop"),
         ("/srv/orders/out/1.xml", "--dir /srv/orders"),
+        ("/srv/exports/check-out-17.pdf", "--dir /srv/exports"),
+        ("/srv/exports/run-42.csv", "--dir /srv/exports"),
+        ("/srv/exports/log-cabin.jpg", "--dir /srv/exports"),
+        ("/srv/exports/access_log.2027-01-03.txt", ""),
+        ("/srv/exports/a.LOG-20270103.gz", ""),
+        ("/srv/exports/nohup.out", ""),
         ("/root/.flows/a", "--dir /root/.flows"),
         ("/home/scanner/a", "--dir /home/scanner"),
         ("/var/lib/misc/leases", "--file /var/lib/misc/leases"),

@@ -8,7 +8,7 @@ use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use fanotify::FileHandle;
 use mountinfo::Mount;
@@ -16,8 +16,8 @@ use protect::coverage::{is_of_server, is_transient};
 use protect::paths::{is_local_disk, is_on_local_disk};
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
-use crate::State;
-use crate::table::{Kind, Pending};
+use crate::table::{Kind, Names, Pending, WRITTEN_NAMES_MAX};
+use crate::{State, sample};
 
 /// `FAN_MODIFY` would cost an event for each write, and `FAN_CREATE` a second one for each file. The daemon finds the files that stay open in `/proc`.
 const WRITES: u64 = libc::FAN_CLOSE_WRITE | libc::FAN_MOVED_TO;
@@ -25,6 +25,8 @@ pub(crate) const SETTING_CHANGES: u64 =
     WRITES | libc::FAN_CREATE | libc::FAN_DELETE | libc::FAN_MOVED_FROM | libc::FAN_ATTRIB;
 /// Repeated accesses within this time cost one lookup.
 const BATCH: Duration = Duration::from_secs(1);
+/// Covers the events of a batch.
+const RECENT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct Disks {
@@ -149,29 +151,50 @@ impl Disks {
                 }
                 continue;
             }
-            let is_write = access.kind == Kind::Write;
-            let paths = names.iter().filter_map(|(name, file)| {
-                let path = directory.join(name);
-                // A mail server links a finished message into its folder, and removes the first name.
-                match is_write && regular_file(&path, &self.mounts).is_none() {
-                    true => self.path_of(access.file_system, file.as_ref()?),
-                    false => Some(path),
-                }
-            });
             // JSON and module files need UTF-8.
-            for path in paths.filter(|it| it.to_str().is_some()) {
-                if !is_write {
+            let is_text = |path: &PathBuf| path.to_str().is_some();
+            if access.kind == Kind::Setting {
+                for path in names.iter().map(|it| directory.join(&it.0)).filter(is_text) {
                     state.table.lock().add_opened(&access.owner, path, now);
-                } else if !is_transient(&path)
-                    && let Some(file) = regular_file(&path, &self.mounts)
-                {
-                    state
-                        .table
-                        .lock()
-                        .add_written(&access.owner, path, file.uid(), now);
                 }
+                continue;
+            }
+            let written = self.written_files(access.file_system, &directory, &names);
+            for (path, file) in written.into_iter().filter(|it| is_text(&it.0)) {
+                state
+                    .table
+                    .lock()
+                    .add_written(&access.owner, path, file.uid(), now);
             }
         }
+    }
+
+    /// The files that remain of the writes and renames of `names` in `directory`.
+    fn written_files(
+        &self,
+        file_system: u64,
+        directory: &Path,
+        names: &Names,
+    ) -> Vec<(PathBuf, Metadata)> {
+        let existing = |path: PathBuf| regular_file(&path, &self.mounts).map(|it| (path, it));
+        let mut files = Vec::new();
+        for (name, handle) in names {
+            let path = directory.join(name);
+            // A mail server links a finished message into its folder, and removes the first name.
+            let linked = || existing(self.path_of(file_system, handle.as_ref()?)?);
+            match existing(path.clone()).or_else(linked) {
+                Some(file) => files.push(file),
+                // A directory may have been filled elsewhere, and then renamed.
+                None => files.extend(sample::below(path, SystemTime::UNIX_EPOCH, &self.mounts)),
+            }
+        }
+        // Temporary names may have displaced one that lasts.
+        if files.is_empty() && names.len() >= WRITTEN_NAMES_MAX {
+            let since = SystemTime::now() - RECENT;
+            files = sample::below(directory.to_owned(), since, &self.mounts);
+        }
+        files.retain(|it| !is_transient(&it.0));
+        files
     }
 
     /// `None` for an object that was removed, or that no mount of this namespace shows.
@@ -216,7 +239,9 @@ fn mark(state: &State, mount: &Mount) -> io::Result<[u64; 2]> {
     if mount.kind == "btrfs" && mount.root != Path::new("/") {
         directory = open_top_subvolume(&mount.source)?;
     }
-    state.writes.watch_file_system(&directory, WRITES)?;
+    state
+        .writes
+        .watch_file_system(&directory, WRITES | libc::FAN_ONDIR)?;
     state
         .reads
         .watch_file_system(&directory, libc::FAN_CLOSE_NOWRITE)?;
@@ -249,7 +274,7 @@ fn is_no_directory(error: &io::Error) -> bool {
 }
 
 /// Follows no link, which could lead into a mirror or a share that hangs.
-fn open(path: &Path, flags: OFlags) -> io::Result<File> {
+pub(crate) fn open(path: &Path, flags: OFlags) -> io::Result<File> {
     Ok(openat2(
         CWD,
         path,
@@ -260,7 +285,7 @@ fn open(path: &Path, flags: OFlags) -> io::Result<File> {
     .into())
 }
 
-fn regular_file(path: &Path, mounts: &[Mount]) -> Option<Metadata> {
+pub(crate) fn regular_file(path: &Path, mounts: &[Mount]) -> Option<Metadata> {
     let file = is_on_local_disk(path, mounts)
         .then(|| open(path, OFlags::PATH))?
         .ok()?;

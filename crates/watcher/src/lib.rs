@@ -7,6 +7,7 @@
 mod disks;
 mod owner;
 mod reader;
+mod sample;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet};

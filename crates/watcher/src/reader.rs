@@ -135,8 +135,7 @@ fn record(state: &State, owners: &mut Owners, events: Vec<Event<'_>>, kind: Kind
         if let Some(owner) = of_batch
             .entry(process)
             .or_insert_with(|| owners.of(process, now))
-            && (kind == Kind::Write || *owner != Owner::Unknown)
-            && !event.has(libc::FAN_ONDIR)
+            && (kind == Kind::Write || *owner != Owner::Unknown && !event.has(libc::FAN_ONDIR))
             && let Some((directory, name)) = event.directory().zip(event.name())
         {
             let access = Access {

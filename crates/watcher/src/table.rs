@@ -21,6 +21,8 @@ const APPLICATIONS_MAX: usize = 128;
 const USERS_MAX: usize = 8;
 /// Directories whose paths have not been looked up yet.
 const PENDING_MAX: usize = 4096;
+/// The latest written names that each of them keeps.
+pub(crate) const WRITTEN_NAMES_MAX: usize = 8;
 /// The names in all of them. Beyond this, each directory keeps only its latest one.
 const PENDING_NAMES_MAX: usize = 16_384;
 
@@ -40,7 +42,8 @@ pub(crate) struct Access {
     pub(crate) directory: FileHandle,
 }
 
-pub(crate) type Pending = HashMap<Access, VecDeque<(OsString, Option<FileHandle>)>>;
+pub(crate) type Names = VecDeque<(OsString, Option<FileHandle>)>;
+pub(crate) type Pending = HashMap<Access, Names>;
 
 pub(crate) struct Table {
     pending: Pending,
@@ -107,7 +110,7 @@ impl Table {
             return;
         }
         let limit = match access.kind {
-            Kind::Write => 8,
+            Kind::Write => WRITTEN_NAMES_MAX,
             Kind::Read => 32,
             Kind::Setting => OPENED_MAX,
         };
