@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use api::peer::v1::{ServedRecord, ServiceProbes};
+use api::peer::v1::{ProbeResult, ServedRecord, ServiceProbes};
 use bytes::Bytes;
 use consensus::state::{ModuleName, PackageHash, ServerId};
 use parking_lot::Mutex;
@@ -49,6 +49,8 @@ pub(crate) struct GuestEntry {
 pub(crate) struct Portless {
     /// The start of the application that was probed.
     pub(crate) started_unix_ms: u64,
+    /// Names the closed ports.
+    pub(crate) listening: ProbeResult,
     /// Why it must be restarted. Its agent takes this.
     pub(crate) failure: Option<String>,
 }

@@ -55,7 +55,7 @@ impl Site {
             <virtual_interface type="vmac_directed"><virtual_addr addr="10.77.1.100"/></virtual_interface></interface></interface_list>
             <loadbalancing_list><group name="all"><rule port="8000" proto="tcp" filter="on_port"/></group></loadbalancing_list></vip></service></safe>' >conf/userconfig.xml
             echo '#!/bin/sh' | tee bin/start_both bin/stop_both; echo "cd $data; echo >>attempts" >>bin/start_both
-            echo '(/usr/bin/python3 -m http.server 8000 & while sleep 1; [ -e back-end ]; do :; done; kill $!) >/dev/null 2>&1 &' >>bin/start_both; chmod +x bin/*"#,
+            echo '(/usr/bin/python3 -m http.server 8000 & echo $! >pid; while sleep 1; [ -e back-end ]; do :; done; kill $!) >/dev/null 2>&1 &' >>bin/start_both; chmod +x bin/*"#,
             package.display()
         ));
         site.run(&format!(
@@ -165,6 +165,26 @@ fn regression_a_farm_outlasts_its_back_end_and_keeps_a_failing_server_out() {
     )
     .unwrap();
     site.shell("s2", "touch back-end");
+    site.wait_responders("s1 s2");
+    site.wait_for(&[]);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_a_server_of_a_farm_that_has_lost_its_ports_is_restarted() {
+    let site = Site::with_farm();
+    let health = "curl -s --noproxy '*' http://127.0.0.1:9010/var/modules/web/ready.txt";
+    site.wait_responders("s1 s2");
+    // Only a port that has lasted counts.
+    site.until("s1", "[ $(ps -o etimes= -p $(cat pid)) -ge 17 ]");
+    site.shell("s1", "kill $(cat pid)");
+    site.until("s1", &format!("{health} | grep 'not ready'"));
+    site.until(
+        "s2",
+        "! skcli status >status && grep 'does not listen for clients on s1: port 8000' status",
+    );
+    site.wait_attempts("s1", 2);
+    site.until("s1", &format!("{health} | grep -x ready"));
     site.wait_responders("s1 s2");
     site.wait_for(&[]);
 }

@@ -48,6 +48,8 @@ pub(super) fn judge(input: &HealthInput<'_>, record: &Outline, found: &mut Findi
         module.standby(mirror);
         module.replacements(mirror);
         module.quorum(mirror);
+    } else {
+        module.farm_ports();
     }
     module.checkers();
     module.polls();
@@ -132,6 +134,9 @@ impl<'a> Assessment<'a> {
         {
             next = format!("skcli module stop {module} --server {member} --wait 60 && {next}");
         }
+        if kind == Kind::PortClosed && !state.modules.contains_key(&self.record.name) {
+            next = format!("skcli module restart {module}    # on {member}");
+        }
         let mut finding =
             Finding::new(kind, &subject, &fields, &next).after(rule.delay_s * 1000, None);
         match kind {
@@ -165,6 +170,15 @@ impl<'a> Assessment<'a> {
         for server in serving {
             let result = self.probes(server).and_then(|it| it.application.as_ref());
             self.add(server, result, Kind::Unresponsive, server);
+        }
+    }
+
+    /// A server of a farm or light module has a result only while all its ports are closed.
+    fn farm_ports(&mut self) {
+        for server in Vec::from_iter(self.record.hosts().filter(|it| self.serves(*it))) {
+            if let Some(service) = self.probes(server).and_then(|it| it.service.as_ref()) {
+                self.add(server, service.listening.as_ref(), Kind::PortClosed, server);
+            }
         }
     }
 

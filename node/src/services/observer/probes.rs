@@ -1,11 +1,12 @@
 //! Gathers the evidence for the health of the modules on this server, also while nobody watches.
 //!
 //! Each mirror has a task that follows the report of its agent. [`primary`] probes the service with the help of [`standby`], and [`records`]
-//! keeps the results that must outlast this server. No agent waits for any of this.
+//! keeps the results that must outlast this server. Other modules have only the probe in [`farm`]. No agent waits for any of this.
 
 mod audit;
 mod balancer;
 mod changes;
+mod farm;
 pub(in crate::services) mod guest;
 mod outside;
 mod ports;
@@ -40,7 +41,7 @@ use crate::shell::open_files::watcher;
 /// How long a check waits for new probes.
 const RENEW_MAX: Duration = Duration::from_secs(15);
 
-/// One mirror on this server.
+/// One module on this server.
 #[derive(Clone)]
 pub(in crate::services) struct Subject {
     pub(in crate::services) daemon: Arc<Daemon>,
@@ -77,9 +78,8 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
         let state = Arc::clone(&applied.borrow_and_update().state);
         balancer::follow_modules(&member, &state);
         let here = state
-            .modules
-            .values()
-            .filter(|it| it.servers.contains(&member.id()));
+            .outlines()
+            .filter(|it| it.hosts().any(|it| it == member.id()));
         let mut before = std::mem::take(&mut tasks);
         for record in here {
             let key = (record.name.clone(), record.installation);
@@ -93,8 +93,12 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
                     known_since: Instant::now(),
                 };
                 let mut running = JoinSet::new();
-                running.spawn(watcher::start());
                 running.spawn(changes::forward(subject.clone(), changes));
+                if !state.modules.contains_key(&record.name) {
+                    running.spawn(farm::keep_probed(subject));
+                    return running;
+                }
+                running.spawn(watcher::start());
                 running.spawn(primary::keep_probed(subject.clone()));
                 running.spawn(guest::keep_observed(subject.clone()));
                 running.spawn(drill::keep_scheduled(subject.clone()));
@@ -106,6 +110,7 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
         for ((module, _), mut ended) in before {
             ended.shutdown().await;
             member.probes.guests.lock().remove(&module);
+            member.probes.portless.lock().remove(&module);
             member
                 .probes
                 .modules
@@ -155,13 +160,11 @@ pub(super) fn current(member: &Member, module: &ModuleName, report: &Report) -> 
         .is_some_and(|it| !it.rfs.directories.is_empty());
     ModuleProbes {
         application: application_result(report),
-        service: service.map(|(_, it)| {
-            if is_fresh {
-                it
-            } else {
-                unknown("the probes do not finish")
-            }
-        }),
+        service: match service {
+            Some((_, probes)) if is_fresh => Some(probes),
+            Some(_) => Some(unknown("the probes do not finish")),
+            None => farm::evidence(member, module, report),
+        },
         disk: report.disk_probe.as_ref().map(|probe| match probe {
             _ if !has_files => NotChecked.with("nothing is replicated"),
             (_, Some(error)) => Failed.with(error),

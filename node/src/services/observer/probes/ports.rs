@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api::alerts::Kind;
+use api::peer::v1::ProbeResult;
 
 use super::Subject;
 use crate::agent::Report;
@@ -18,15 +19,16 @@ pub(super) struct Sample<'a> {
     pub(super) footprint: &'a Footprint,
     /// The ports on which it has served, on either server.
     pub(super) known: &'a [u32],
-    /// The detail of `port_closed`.
-    pub(super) closed: Option<&'a str>,
+    /// The result that has missed a port.
+    pub(super) closed: Option<&'a ProbeResult>,
 }
 
 impl Sample<'_> {
     pub(super) fn publish(&self, subject: &Subject, report: &Report, loss: &mut PortLoss) {
         // Without `retry`, a mistake would stop the module permanently.
-        let is_enabled =
-            !report.are_checkers_off && report.service.as_ref().is_some_and(|it| it.retries);
+        let configured = report.configuration.as_ref().map(|it| &it.service);
+        let service = report.service.as_ref().or(configured);
+        let is_enabled = !report.are_checkers_off && service.is_some_and(|it| it.retries);
         let ports = if is_enabled {
             self.ports(subject)
         } else {
@@ -40,12 +42,13 @@ impl Sample<'_> {
         let mut all = subject.member.probes.portless.lock();
         match ports {
             Ports::Closed(_) => {
-                let failure = self.closed.filter(|_| has_failed).map(str::to_owned);
+                let listening = self.closed.cloned().unwrap_or_default();
                 all.insert(
                     subject.module.clone(),
                     Portless {
                         started_unix_ms: self.started_unix_ms,
-                        failure,
+                        failure: has_failed.then(|| listening.detail.clone()),
+                        listening,
                     },
                 )
             }

@@ -30,10 +30,10 @@ use crate::services::observer::dial;
 use crate::shell::blocking::blocking;
 use crate::shell::open_files::footprint::{Footprint, PLACES_MAX};
 
-const INTERVAL: Duration = Duration::from_secs(10);
-const CLOSED_INTERVAL: Duration = Duration::from_secs(3);
+pub(super) const INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const CLOSED_INTERVAL: Duration = Duration::from_secs(3);
 /// An application gets this time to open its ports, as it does from `<tcp>`.
-const START_GRACE: Duration = Duration::from_secs(10);
+pub(super) const START_GRACE: Duration = Duration::from_secs(10);
 /// A new failure counts only if a second probe after this pause finds it too.
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);
 /// One late response of the watcher changes nothing.
@@ -44,8 +44,8 @@ const REUSE_WITHIN: Duration = Duration::from_millis(1500);
 const TICK: Duration = Duration::from_secs(1);
 const STANDBY_DEADLINE: Duration = Duration::from_secs(6);
 /// The pause after a scan of the processes is this many times its duration for each module of the server, up to `SCAN_PAUSE_MAX`.
-const SCAN_PAUSE_FACTOR: u32 = 200;
-const SCAN_PAUSE_MAX: Duration = Duration::from_secs(50);
+pub(super) const SCAN_PAUSE_FACTOR: u32 = 200;
+pub(super) const SCAN_PAUSE_MAX: Duration = Duration::from_secs(50);
 
 /// The probes of one start of the application.
 struct Prober {
@@ -186,7 +186,7 @@ impl Prober {
             running_for: self.began.elapsed(),
             footprint: &self.footprint,
             known: &self.known_ports,
-            closed: closed.map(|it| it.detail.as_str()),
+            closed,
         }
     }
 
