@@ -37,6 +37,7 @@ async function typed(code, words, environment = "") {
 test("a reader's token reads and changes nothing, and an operator's swaps under its own name", async () => {
   for (const verb of ["status", "cluster state", "cluster events", "module list", "module log shop"])
     await typed(0, `${to("wall")} ${verb}`);
+  assert.match(await typed(0, `${to("wall")} status --nagios`), /^SIDEKICK OK - [^\n]*\n$/);
   assert.match(await typed(4, `${to("wall")} module swap shop`), /role operator/);
   assert.match(await typed(4, `${to("night")} module uninstall shop`), /role administrator/);
   assert.match(await typed(4, `${to("boss")} console open`), /no token may do this/);
@@ -68,6 +69,7 @@ test("a wrong certificate and an unknown token are refused", { skip: lab.lacks("
   await typed(2, `${to("boss", "")} status`);
   fs.writeFileSync(file("unknown"), "skt_unknown");
   assert.match(await typed(4, `${to("unknown")} status`), /does not know the token/);
+  assert.match(await typed(3, `${to("unknown")} status --nagios`), /^SIDEKICK UNKNOWN - /);
 });
 
 test("a current context leads no script of a module away", async () => {
