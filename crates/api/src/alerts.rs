@@ -229,6 +229,10 @@ kinds! {
         each module, after 60 s, next "{command}    # on {member}"
         en "the guest of {module} is {detail}"
         fr "la machine virtuelle de {module} ne tourne pas : {detail:en}"
+    GuestJobInterrupted "guest_job_interrupted" Warning, disproves Data:
+        each module, after 0 s, next "{command}    # on {member}, after checking the data in the guest"
+        en "a crash has interrupted a block job of the guest of {module}: {detail}"
+        fr "une panne a interrompu une opération sur un disque de la machine virtuelle de {module} : {detail:en}"
     GuestTransient "guest_transient" Warning, disproves Data:
         each module, after 0 s, next "skcli protect --vm {module}    # on {member}; the guest keeps running"
         en "{module} starts its guest from domain.xml, so a restart or switchover loses its TPM state, its edits and all writes since an external snapshot"

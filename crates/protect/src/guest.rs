@@ -9,6 +9,7 @@ pub mod lifecycle;
 pub mod migration;
 pub mod observation;
 mod record;
+mod recovery;
 pub mod requirements;
 mod ticket;
 mod virsh;

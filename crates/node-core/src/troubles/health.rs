@@ -546,13 +546,14 @@ impl<'a> Assessment<'a> {
 /// Keeps the alerts that an earlier release lacks from opening while a server runs it: its console would announce their end again and again.
 pub(super) fn hold_back_new_alerts(input: &HealthInput<'_>, found: &mut Findings) {
     use Kind::*;
-    const WARNINGS_OF_0_4: [Kind; 20] = [
+    const WARNINGS_OF_0_4: [Kind; 21] = [
         BackupOrphaned,
         BackupOutdated,
         ChannelFailed,
         DataInMemory,
         FilesReplaced,
         GuestHalted,
+        GuestJobInterrupted,
         GuestTransient,
         GuestUnprotected,
         HostUnfit,

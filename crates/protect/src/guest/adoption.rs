@@ -14,13 +14,13 @@ use super::domain::Domain;
 use super::guard::Flag;
 use super::images::Backing;
 use super::layout::{Layout, Method, PlanGuest, Transfer, has_room_for_memory};
+use super::lifecycle::MANAGED_SAVE_DIRECTORY;
 use super::record::{Definition, Record};
 use super::{Guest, Locked, read_json, virsh, write_json};
 use crate::error::{Context as _, Error, Result};
 use crate::{program, tree};
 
 const JOURNAL: &str = "adoption.json";
-const MANAGED_SAVE_DIRECTORY: &str = "/var/lib/libvirt/qemu/save";
 const ABORT_INTERVAL: Duration = Duration::from_millis(200);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -127,9 +127,13 @@ impl ReleaseGuest {
                     .filter(|it| it.from.exists())
                     .try_for_each(|it| remove_all(&it.to))?;
                 tree::remove(&guest.guard.hook())?;
-                failure = (journal.was_running && !guest.has_process())
-                    .then(|| guest.virsh.run("start", &[]).err())
-                    .flatten();
+                // Without an image, it boots.
+                if journal.was_running
+                    && !guest.has_process()
+                    && guest.restore_managed_save().is_err()
+                {
+                    failure = guest.virsh.run("start", &[]).err();
+                }
             }
             None => {}
         }

@@ -1,11 +1,12 @@
 //! Reads and edits the XML of a domain or of its snapshots. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use module::template::escaped;
 use roxmltree::{Document, Node};
+use serde::{Deserialize, Serialize};
 
 use crate::error::{Context as _, Result};
 
@@ -34,6 +35,17 @@ pub(super) struct UsedFile {
     pub(super) format: Option<String>,
     /// Such as `vda`, for the top of a chain.
     pub(super) device: Option<String>,
+}
+
+/// A `blockcopy` or an active `blockcommit`. At its pivot, `target` replaces `source` as the disk.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct BlockJob {
+    pub(super) device: String,
+    pub(super) source: PathBuf,
+    pub(super) target: PathBuf,
+    /// Of the target.
+    pub(super) format: String,
+    pub(super) is_commit: bool,
 }
 
 type Edit = (Range<usize>, String);
@@ -218,8 +230,44 @@ impl<'a> Domain<'a> {
         self.edited(edits.flatten())
     }
 
-    /// Makes the qcow2 file `overlay` the disk in place of `top`. libvirt then reads the chain from the images.
-    pub(super) fn with_overlay(&self, top: &Path, overlay: &Path) -> String {
+    pub(super) fn block_jobs(&self) -> Vec<BlockJob> {
+        let job = |mirror: Node<'_, '_>| {
+            let disk = mirror.parent()?;
+            Some(BlockJob {
+                device: child_attribute(disk, "target", "dev")?.to_owned(),
+                source: child_attribute(disk, "source", "file")?.into(),
+                target: child_attribute(mirror, "source", "file")?.into(),
+                format: child_attribute(mirror, "format", "type")?.to_owned(),
+                is_commit: mirror.attribute("job") == Some("active-commit"),
+            })
+        };
+        self.all("mirror").filter_map(job).collect()
+    }
+
+    /// The MAC addresses of its network cards.
+    pub(super) fn cards(&self) -> Vec<&str> {
+        self.all("interface")
+            .filter_map(|it| child_attribute(it, "mac", "address"))
+            .collect()
+    }
+
+    /// The processors and NUMA nodes of the host that it is bound to, as paths below `/sys/devices/system`. A range counts by its ends.
+    pub(super) fn pinnings(&self) -> BTreeSet<String> {
+        let processors = self.0.descendants().filter_map(|it| it.attribute("cpuset"));
+        let nodes = self.all("numatune").flat_map(|it| it.children());
+        let nodes = nodes.filter_map(|it| it.attribute("nodeset"));
+        processors
+            .map(|it| ("cpu", it))
+            .chain(nodes.map(|it| ("node", it)))
+            .flat_map(|(kind, list)| {
+                list.split([',', '-'])
+                    .filter_map(move |it| Some(format!("{kind}/{kind}{}", it.parse::<u32>().ok()?)))
+            })
+            .collect()
+    }
+
+    /// Makes `image` the disk in place of `top`. libvirt then reads the chain from the images.
+    pub(super) fn with_disk(&self, top: &Path, image: &Path, image_format: &str) -> String {
         let edits = self.all("disk").filter_map(|disk| {
             let file = child(disk, "source")?
                 .attribute_node("file")
@@ -228,9 +276,12 @@ impl<'a> Domain<'a> {
             let edits = [
                 (
                     file.range(),
-                    format!("file=\"{}\"", escaped(&overlay.to_string_lossy())),
+                    format!("file=\"{}\"", escaped(&image.to_string_lossy())),
                 ),
-                (format.range(), "type='qcow2'".to_owned()),
+                (
+                    format.range(),
+                    format!("type=\"{}\"", escaped(image_format)),
+                ),
             ];
             Some(
                 edits
@@ -338,7 +389,7 @@ mod tests {
 
     const XML: &str = "<domain><uuid>u</uuid><os><nvram>/n/a&amp;b</nvram></os><devices>
         <disk type='file'><driver type='qcow2'/><source file='/i/top'/><backingStore type='file'><source file='/i/base'/></backingStore>
-          <mirror type='file'><source file='/backup'/></mirror><target dev='vda'/></disk>
+          <mirror type='file' job='copy'><format type='raw'/><source file='/backup'/></mirror><target dev='vda'/></disk>
         <disk type='volume'><driver type='raw'/><source pool='p' volume='v'/><target dev='vdb'/></disk>
         <disk type='file' device='cdrom'><source file='/i/cd'/><readonly/></disk><disk type='block' device='cdrom'/>
         <tpm><backend type='emulator'/></tpm></devices></domain>";
@@ -368,8 +419,27 @@ mod tests {
             "Disk /i/top, Layer /m/'\"<, Disk /p/v, Medium /i/cd, State /m/&, State /var/lib/libvirt/swtpm/u/tpm2"
         );
         assert!(
-            files(&domain.with_overlay("/i/top".as_ref(), "/i/new".as_ref()))
+            files(&domain.with_disk("/i/top".as_ref(), "/i/new".as_ref(), "qcow2"))
                 .starts_with("Disk /i/new, Disk /p/v")
+        );
+    }
+
+    #[test]
+    fn block_jobs_and_pinnings_are_found() {
+        let job = BlockJob {
+            device: "vda".to_owned(),
+            source: "/i/top".into(),
+            target: "/backup".into(),
+            format: "raw".to_owned(),
+            is_commit: false,
+        };
+        assert_eq!(Domain::parse(XML).unwrap().block_jobs(), [job]);
+        let pinned =
+            "<domain><vcpu cpuset='0-5,^3,8'>2</vcpu><numatune><memory nodeset='1'/></numatune>
+            <memoryBacking><hugepages><page nodeset='7'/></hugepages></memoryBacking></domain>";
+        assert_eq!(
+            Vec::from_iter(Domain::parse(pinned).unwrap().pinnings()),
+            ["cpu/cpu0", "cpu/cpu5", "cpu/cpu8", "node/node1"]
         );
     }
 

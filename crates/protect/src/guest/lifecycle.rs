@@ -18,6 +18,7 @@ use crate::tree;
 
 pub(super) const TICKET: &str = "ticket.json";
 pub(super) const MEMORY: &str = "memory";
+pub(super) const MANAGED_SAVE_DIRECTORY: &str = "/var/lib/libvirt/qemu/save";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A guest that is booting, or whose screen is asleep, misses the power button.
 const BUTTON_INTERVAL: Duration = Duration::from_secs(5);
@@ -204,8 +205,7 @@ impl Locked {
         }
         if is_saved
             && self
-                .virsh
-                .run("start", &[])
+                .restore_managed_save()
                 .inspect_err(|it| log.push(format!("warning: the guest could not continue: {it}")))
                 .is_ok()
         {
@@ -217,6 +217,22 @@ impl Locked {
         Ok(())
     }
 
+    /// `virsh start` removes the image only after the guest has resumed, and not durably, so a power cut could bring it back (R25).
+    pub(super) fn restore_managed_save(&self) -> Result<()> {
+        let image = Path::new(MANAGED_SAVE_DIRECTORY).join(format!("{}.save", self.guest.name));
+        let spent = image.with_extension("spent");
+        tree::remove(&spent)?;
+        fs::hard_link(&image, &spent).at("create", &spent)?;
+        let restored = self
+            .virsh
+            .run("managedsave-remove", &[])
+            .and_then(|_| tree::sync_parent(&image))
+            .and_then(|()| virsh::run(&["restore", &spent.to_string_lossy()]));
+        // The guest may be running. The next adoption replaces the file.
+        let _ = tree::remove(&spent);
+        restored.map(drop)
+    }
+
     /// Makes this server's libvirt the reference for the guest, and lets it start there.
     pub(super) fn take_over(
         &self,
@@ -225,18 +241,24 @@ impl Locked {
     ) -> Result<Record> {
         let initial = self.shared.with_file_name(module::template::vm::DEFINITION);
         let mut record = match self.record()? {
-            Some(record) if self.has_written(&record) && self.virsh.state()?.is_some() => {
-                return self.set(Flag::Ready, true).map(|()| record);
+            Some(mut record) if self.has_written(&record) && self.virsh.state()?.is_some() => {
+                if !may_have_crashed
+                    || !record.may_lag
+                    || self.has_process()
+                    || self.is_definition_newer()
+                {
+                    return self.set(Flag::Ready, true).map(|()| record);
+                }
+                // libvirt does not sync its definition, so a power cut can restore an earlier one.
+                record.definition = Definition {
+                    xml: record.definition.xml,
+                    ..Definition::read(&self.virsh)?
+                };
+                log.extend(self.recover_disks(&mut record)?);
+                record
             }
-            Some(mut record) if may_have_crashed && !record.is_off => {
-                log.extend(record.may_pivot.then(|| "warning: a block job of the guest was interrupted; if it had just pivoted, the last writes are only in its target".to_owned()));
-                let added = self.add_unrecorded_overlays(&mut record)?;
-                log.extend(added.iter().map(|it| {
-                    format!(
-                        "warning: the guest continues on {}, whose snapshot is not listed",
-                        it.display()
-                    )
-                }));
+            Some(mut record) if may_have_crashed && record.may_lag => {
+                log.extend(self.recover_disks(&mut record)?);
                 record
             }
             Some(record) => record,

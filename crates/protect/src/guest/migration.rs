@@ -16,6 +16,7 @@ use super::lifecycle::{MEMORY, TICKET, stamps};
 use super::observation::definition_time;
 use super::record::{Definition, Record};
 use super::ticket::Ticket;
+use super::virsh::State;
 use super::{Guest, Locked, requirements, resolved, write_json};
 use crate::error::{Context as _, Error, Result};
 use crate::tree;
@@ -83,6 +84,11 @@ impl SendGuest {
             guest.write_shared_record(&mut record)?;
         }
         if !guest.has_process() {
+            let is_shut_down = |it: State| ["shutdown", "destroyed"].contains(&it.reason.as_str());
+            if sent.is_err() && guest.virsh.state().ok().flatten().is_some_and(is_shut_down) {
+                record.is_off = true;
+                return guest.write_shared_record(&mut record);
+            }
             sent?;
             std::fs::rename(draft, &ticket).at("write", &ticket)?;
             return tree::sync_parent(&ticket);

@@ -54,6 +54,8 @@ pub struct Observation {
     pub unprotected: Vec<Error>,
     /// The first of those that a planned move would lose too.
     pub obstacle: Option<String>,
+    /// A block job that a crash has interrupted.
+    pub interrupted: Option<Error>,
     /// What the standby must have.
     pub requirements: Requirements,
     /// It has memory that a live migration can move.
@@ -141,6 +143,23 @@ impl ObserveGuest {
         if !guest.guard.has(Flag::Ready) {
             guest.take_over(false, &mut Vec::new())?;
         }
+        // QEMU waits for libvirt after a shutdown, so one that has vanished without libvirt has crashed.
+        if !guest.has_process()
+            && let Err(error) = guest.virsh.state()
+        {
+            if guest.record()?.is_some_and(|it| it.is_off) {
+                return Err(error);
+            }
+            return Ok(Some(Observation {
+                summary: GuestSummary {
+                    name: guest.guest.name,
+                    state: "crashed".to_owned(),
+                    ..GuestSummary::default()
+                },
+                failure: Some(format!("its process has exited; {}", error.why)),
+                ..Observation::default()
+            }));
+        }
         guest.observe().map(Some)
     }
 }
@@ -180,6 +199,10 @@ impl Locked {
         let is_active = state.as_ref().is_some_and(State::is_active);
         let mut found = Observation {
             summary: GuestSummary::of(&domain, state.as_ref()),
+            interrupted: record
+                .interrupted
+                .first()
+                .map(|it| it.finding(&self.guest.name)),
             ..Observation::default()
         };
         match state.as_ref().map_or(("undefined", ""), |it| {
@@ -239,22 +262,9 @@ impl Locked {
                 .map(|it| Error::new(it, self.command("edit"))),
         );
         found.obstacle = found.unprotected.first().map(|it| it.why.clone());
-        let next_files = Domain::parse(&next_xml)?.files();
-        for disk in domain.files().iter().filter(|it| it.kind == Use::Disk) {
-            let other = next_files
-                .iter()
-                .find(|it| it.device == disk.device && it.path != disk.path);
-            found.unprotected.extend(other.map(|it| {
-                Error::new(
-                    format!(
-                        "it writes to {}, but would boot with {}",
-                        disk.path.display(),
-                        it.path.display()
-                    ),
-                    self.command("edit"),
-                )
-            }));
-        }
+        found
+            .unprotected
+            .extend(self.lost_at_boot(&domain, &Domain::parse(&next_xml)?));
         found.unprotected.extend(record.refused.iter().map(|it| {
             Error::new(
                 format!("this server's libvirt has refused its snapshot {}", it.name),
@@ -281,6 +291,46 @@ impl Locked {
         };
         found.requirements.domains = vec![xml.clone(), next_xml];
         Ok(found)
+    }
+
+    /// The disks and network cards of the running guest that it would not have after a failover.
+    fn lost_at_boot(&self, running: &Domain<'_>, next: &Domain<'_>) -> Vec<Error> {
+        let (mut lost, next_files) = (Vec::new(), next.files());
+        for disk in running.files().iter().filter(|it| it.kind == Use::Disk) {
+            let path = disk.path.to_string_lossy();
+            match next_files.iter().find(|it| it.device == disk.device) {
+                Some(same) if same.path == disk.path => {}
+                Some(other) => lost.push(Error::new(
+                    format!(
+                        "it writes to {path}, but would boot with {}",
+                        other.path.display()
+                    ),
+                    self.command("edit"),
+                )),
+                None => lost.push(Error::new(
+                    format!("it writes to {path}, but would boot without it"),
+                    shell_words(&[
+                        "virsh",
+                        "attach-disk",
+                        &self.guest.name,
+                        &path,
+                        disk.device.as_deref().unwrap_or_default(),
+                        "--subdriver",
+                        disk.format.as_deref().unwrap_or("raw"),
+                        "--config",
+                    ]),
+                )),
+            }
+        }
+        let next_cards = next.cards();
+        let cards = running.cards().into_iter();
+        lost.extend(cards.filter(|it| !next_cards.contains(it)).map(|it| {
+            Error::new(
+                format!("it would boot without its network card {it}"),
+                self.command("edit"),
+            )
+        }));
+        lost
     }
 
     fn command(&self, verb: &str) -> String {

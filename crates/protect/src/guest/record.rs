@@ -1,13 +1,15 @@
 //! What libvirt keeps about a guest outside its disks, and the copy of that in the mirror.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::domain::{Domain, Use};
+use super::domain::{BlockJob, Domain, Use};
+use super::guard::Flag;
+use super::observation::definition_time;
 use super::virsh::{self, Virsh};
-use super::{Locked, images, read_json, resolved, write_json, write_private};
+use super::{Locked, read_json, resolved, write_json, write_private};
 use crate::error::{Error, Result};
 use crate::tree;
 
@@ -45,12 +47,16 @@ pub(super) struct Record {
     /// It was shut off on purpose.
     pub(super) is_off: bool,
     /// The sizes of the other files beside its disks, just before `definition` was read.
-    known_files: BTreeMap<PathBuf, u64>,
-    /// A block job was about to replace one of its disks.
-    pub(super) may_pivot: bool,
+    pub(super) known_files: BTreeMap<PathBuf, u64>,
+    /// It was running and was not being stopped, so libvirt may have replaced a disk since.
+    pub(super) may_lag: bool,
+    /// The block jobs that were running.
+    pub(super) jobs: Vec<BlockJob>,
+    /// Those that a crash has interrupted, until they are repeated or their target is removed.
+    pub(super) interrupted: Vec<BlockJob>,
 }
 
-fn size_of(path: &Path) -> Option<u64> {
+pub(super) fn size_of(path: &Path) -> Option<u64> {
     path.metadata().ok().map(|it| it.len())
 }
 
@@ -142,6 +148,12 @@ impl Locked {
         read_json(&self.local.join(WRITTEN)) == Ok(Some(record.id))
     }
 
+    /// True if libvirt has changed the definition since this server wrote the record.
+    pub(super) fn is_definition_newer(&self) -> bool {
+        let written = self.local.join(WRITTEN).metadata();
+        definition_time(&self.guest.name) > written.and_then(|it| it.modified()).ok()
+    }
+
     /// Call it before libvirt loses anything that the record must keep.
     pub(super) fn disown_record(&self) -> Result<()> {
         tree::remove(&self.local.join(WRITTEN))
@@ -188,10 +200,17 @@ impl Locked {
                     .filter_map(|it| Some((resolved(it.attribute("file")?.as_ref()), u64::MAX))),
             );
         }
-        record.may_pivot = Domain::parse(&self.virsh.current_xml()?)?
-            .all("mirror")
-            .next()
-            .is_some();
+        let current_xml = self.virsh.current_xml()?;
+        let current = Domain::parse(&current_xml)?;
+        let disks = current.files();
+        record.interrupted.retain(|job| {
+            job.target.exists()
+                && disks
+                    .iter()
+                    .any(|it| it.kind == Use::Disk && it.path == job.source)
+        });
+        record.jobs = current.block_jobs();
+        record.may_lag = self.has_process() && self.guard.has(Flag::Ready);
         record.definition = Definition::read_rest(&self.virsh, record.definition.xml)?;
         if record != before {
             self.write_record(&mut record)?;
@@ -256,56 +275,13 @@ impl Locked {
         }
         Ok(())
     }
-
-    fn neighbours(&self, xml: &str) -> BTreeSet<PathBuf> {
-        let files = Domain::parse(xml).map(|it| it.files()).unwrap_or_default();
-        let mirrored = self.real_directories();
-        let beside = files
-            .iter()
-            .filter(|it| it.kind == Use::Disk)
-            .map(|it| resolved(tree::parent(&it.path)))
-            .filter(|it| tree::is_below(it, &mirrored));
-        beside
-            .chain(mirrored.clone())
-            .flat_map(|it| tree::children(&it))
-            .collect()
-    }
-
-    /// A guest writes to the overlay of a new snapshot before the record names it. Returns the overlays that were added to the record.
-    pub(super) fn add_unrecorded_overlays(&self, record: &mut Record) -> Result<Vec<PathBuf>> {
-        let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
-        let files = Domain::parse(&record.definition.xml)?.files();
-        let others = self
-            .neighbours(&record.definition.xml)
-            .into_iter()
-            .filter(|path| {
-                images::is_qcow2(path) && !files.iter().any(|it| resolved(&it.path) == *path)
-            });
-        let mut overlays = Vec::from_iter(others.filter_map(|it| images::backing_of(&it).ok()?));
-        overlays.retain(|it| size_of(&it.image) > record.known_files.get(&it.image).copied());
-        overlays.sort_by_key(|it| modified(&it.image));
-        let mut added = Vec::new();
-        for mut top in files
-            .into_iter()
-            .filter(|it| it.kind == Use::Disk)
-            .map(|it| it.path)
-        {
-            while let Some(index) = overlays.iter().rposition(|it| it.file == resolved(&top)) {
-                let overlay = overlays.remove(index).image;
-                record.definition.xml =
-                    Domain::parse(&record.definition.xml)?.with_overlay(&top, &overlay);
-                top.clone_from(&overlay);
-                added.push(overlay);
-            }
-        }
-        Ok(added)
-    }
 }
 
 #[test]
 fn a_stored_record_opens() {
     let sample = r#"{"version":1,"id":7,"definition":{"xml":"<domain/>","is_autostarted":true,
-        "history":[{"name":"a","xml":"<domainsnapshot/>","is_checkpoint":false,"is_current":true}]},"refused":[],"is_off":true,"known_files":{"/a":1},"may_pivot":false}"#;
+        "history":[{"name":"a","xml":"<domainsnapshot/>","is_checkpoint":false,"is_current":true}]},"refused":[],"is_off":true,"known_files":{"/a":1},
+        "may_lag":true,"jobs":[],"interrupted":[{"device":"vda","source":"/a","target":"/b","format":"raw","is_commit":true}]}"#;
     let record: Record = serde_json::from_str(sample).unwrap();
     assert!(record.is_off && record.definition.history[0].is_current);
 }

@@ -11,6 +11,7 @@ use super::domain::{Domain, child, child_attribute};
 use super::guard::{Flag, GuestGuard, process_of};
 use super::virsh::{self, Virsh};
 use crate::error::{Context as _, Result};
+use crate::tree;
 
 /// What a guest needs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -121,6 +122,19 @@ fn missing_interface(name: &str) -> Option<String> {
         .then(|| format!("the bridge or interface {name} is missing"))
 }
 
+/// libvirt does not reveal a private value, but stores it in a file beside the definition.
+fn has_secret(uuid: &str) -> bool {
+    let is_value = |path: &PathBuf| {
+        tree::name(path)
+            .strip_prefix(uuid)
+            .is_some_and(|it| it != ".xml")
+    };
+    tree::children("/etc/libvirt/secrets".as_ref())
+        .iter()
+        .any(is_value)
+        || virsh::run(&["secret-get-value", "--", uuid]).is_ok()
+}
+
 pub(super) fn missing_devices(domain: &Domain<'_>) -> Result<Vec<String>> {
     let mut lacks = Vec::new();
     for source in domain.all("interface").filter_map(|it| child(it, "source")) {
@@ -164,19 +178,31 @@ pub(super) fn missing_devices(domain: &Domain<'_>) -> Result<Vec<String>> {
                 .all("encryption")
                 .filter_map(|it| it.attribute("secret")),
         );
+    lacks.extend(
+        secrets
+            .filter(|it| !has_secret(it))
+            .map(|it| format!("the secret {it} is missing or has no value")),
+    );
     let filters = domain
         .all("filterref")
         .filter_map(|it| it.attribute("filter"));
-    for (kind, name) in secrets
-        .map(|it| ("secret", it))
-        .chain(filters.map(|it| ("nwfilter", it)))
-    {
-        lacks.extend(
-            virsh::run(&[&format!("{kind}-dumpxml"), "--", name])
-                .err()
-                .map(|_| format!("the {kind} {name} is missing")),
-        );
-    }
+    lacks.extend(
+        filters
+            .filter(|it| virsh::run(&["nwfilter-dumpxml", "--", it]).is_err())
+            .map(|it| format!("the nwfilter {it} is missing")),
+    );
+    let pinnings = domain.pinnings().into_iter();
+    lacks.extend(
+        pinnings
+            .map(|it| Path::new("/sys/devices/system").join(it))
+            .filter(|it| !it.exists())
+            .map(|it| {
+                format!(
+                    "the guest is bound to {}, which is missing",
+                    tree::name(&it)
+                )
+            }),
+    );
     let programs = domain
         .tpm_state()
         .into_iter()

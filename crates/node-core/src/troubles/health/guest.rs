@@ -23,7 +23,13 @@ impl Assessment<'_> {
         for (kind, result, command) in [
             (Kind::GuestHalted, &guest.running, &guest.running_next),
             (Kind::GuestUnprotected, &guest.storage, &guest.storage_next),
-        ] {
+        ]
+        .into_iter()
+        .chain(guest.block_job.is_some().then_some((
+            Kind::GuestJobInterrupted,
+            &guest.block_job,
+            &guest.block_job_next,
+        ))) {
             match result
                 .as_ref()
                 .filter(|it| it.outcome() == ProbeOutcome::Failed)

@@ -1,7 +1,7 @@
 //! Health needs evidence.
 
 use api::peer::v1::ProbeOutcome::{Confirmed, Failed, NotChecked, Unknown};
-use api::peer::v1::{ModuleProbes, ServiceProbes};
+use api::peer::v1::{GuestProbes, ModuleProbes, ServiceProbes};
 
 use super::*;
 
@@ -53,6 +53,51 @@ fn missing_or_old_evidence_is_never_green() {
         let mut scene = probed();
         change(&mut scene);
         assert_eq!(scene.look(0), expected);
+    }
+}
+
+#[test]
+fn each_finding_about_a_guest_raises_its_alert() {
+    fn guest(scene: &mut Scene) -> &mut GuestProbes {
+        probes(scene, S1).guest.as_mut().unwrap()
+    }
+    fn service(scene: &mut Scene) -> &mut ServiceProbes {
+        probes(scene, S1).service.as_mut().unwrap()
+    }
+    let cases: [(Change, &str); 6] = [
+        (|_| {}, "all is well"),
+        (
+            |it| guest(it).running = Some(Failed.with("")),
+            "guest_halted:db",
+        ),
+        (
+            |it| guest(it).storage = Some(Failed.with("")),
+            "guest_unprotected:db",
+        ),
+        (
+            |it| guest(it).block_job = Some(Failed.with("")),
+            "guest_job_interrupted:db",
+        ),
+        (
+            |it| service(it).guest_host = Some(Failed.with("")),
+            "host_unfit:db:s2",
+        ),
+        (
+            |it| service(it).is_guest_transient = true,
+            "guest_transient:db",
+        ),
+    ];
+    for (change, expected) in cases {
+        let (mut scene, fine) = (probed(), || Some(Confirmed.with("")));
+        service(&mut scene).guest_host = fine();
+        probes(&mut scene, S1).guest = Some(GuestProbes {
+            running: fine(),
+            storage: fine(),
+            ..GuestProbes::default()
+        });
+        change(&mut scene);
+        let seen = scene.look(0);
+        assert!(seen.contains(expected), "{seen}");
     }
 }
 

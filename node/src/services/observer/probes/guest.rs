@@ -23,6 +23,7 @@ use crate::shell::task;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// An observation runs `virsh` a dozen times.
 const UNCHANGED_MAX: Duration = Duration::from_secs(300);
+/// Also while a finding can end without a change in libvirt.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 const HOST_INTERVAL: Duration = Duration::from_secs(45);
 
@@ -56,7 +57,7 @@ pub(super) async fn keep_observed(mut subject: Subject) {
             (seen, due_at) = (
                 now,
                 Instant::now()
-                    + if found.is_ok() {
+                    + if found.as_ref().is_ok_and(|it| it.interrupted.is_none()) {
                         UNCHANGED_MAX
                     } else {
                         RETRY_AFTER
@@ -126,6 +127,8 @@ pub(super) fn evidence(
             all => Failed.with(Vec::from_iter(all.iter().map(|it| it.why.as_str())).join("; ")),
         }),
         storage_next: next(found.unprotected.first()),
+        block_job: found.interrupted.as_ref().map(|it| Failed.with(&it.why)),
+        block_job_next: next(found.interrupted.as_ref()),
     })
 }
 

@@ -113,6 +113,33 @@ fn a_power_cut_around_a_saved_guest() {
 
 #[test]
 #[ignore = "needs a lab"]
+fn release_vm_a_killed_daemon_around_a_saved_guest() {
+    interrupt_moves(&["after-save", "after-restore"], false, "save");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_a_shutdown_during_a_move_lasts_and_a_crash_without_libvirt_fails_over() {
+    let pair = hosts(Image::Vm);
+    let client = protected(&pair, "raw");
+    run_until(&pair, "s1", SWITCHOVER, "copying");
+    pair.run("s1", "virsh destroy erp");
+    pair.wait_reported("s2", "virsh start erp    # on s2");
+    pair.run("s2", "virsh start erp");
+    assert_eq!(client.verify(), 2);
+
+    super::configure(&pair, "s/live/restart/");
+    pair.run("s2", SWITCHOVER);
+    assert_eq!(client.verify(), 3);
+
+    pair.wait_healthy();
+    pair.run("s1", "systemctl mask --runtime libvirtd; systemctl kill --kill-whom=main -s KILL libvirtd; systemctl stop libvirtd*.socket; kill -KILL $(cat /run/libvirt/qemu/erp.pid)");
+    assert_eq!(client.verify(), 4);
+    pair.run("s2", "virsh domstate erp | grep running");
+}
+
+#[test]
+#[ignore = "needs a lab"]
 fn an_interrupted_adoption_is_undone_or_completed_and_fencing_needs_no_libvirt() {
     let pair = hosts(Image::Vm);
     pair.run(

@@ -93,7 +93,7 @@ fn a_cancelled_or_late_move_changes_nothing_and_all_planned_moves_are_live() {
     pair.run("s1", "skcli node maintenance off");
     pair.wait_healthy();
     pair.run("s1", "skcli cluster upgrade --all --back --settle 1s");
-    pair.run("s1", runs);
+    pair.run("s2", runs);
     configure(&pair, r#"s/<service/& defaultprim="s2"/"#);
     pair.run("s2", "systemctl restart sidekick");
     pair.until("s2", runs);
