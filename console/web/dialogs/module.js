@@ -2,14 +2,14 @@
 
 import { moment, seconds } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { members } from "../lib/picture.js";
+import { members, modules } from "../lib/picture.js";
 import { navigate } from "../lib/place.js";
 import { call } from "../lib/rest.js";
 import { t } from "../lib/text.js";
 import { ask, dryRun } from "../parts/change.js";
 import { Field, named, OneOf } from "../parts/fields.js";
 import { Fact } from "../parts/plan.js";
-import { isNeverStarted } from "../parts/roles.js";
+import { isNeverStarted, Progress } from "../parts/roles.js";
 
 /** @import { MemberView, ModuleServer, ModuleView, Plan } from "../api.js" */
 /** @import { Order } from "../lib/rest.js" */
@@ -37,6 +37,12 @@ function pause({ name, pauses_ms: earlier }, { pause_ms: expected }) {
     </p>`;
 }
 
+/** The dialog of a switchover covers the page while the guest moves. @param {{name: string}} props */
+function Move({ name }) {
+  const host = modules.value.find((each) => each.name === name)?.servers.find((each) => each.guest);
+  return host && html`<${Progress} server=${host} />`;
+}
+
 /** @param {ModuleView} module */
 export function swap(module) {
   const { name } = module;
@@ -45,7 +51,9 @@ export function swap(module) {
     title: t("swapTitle", { name, server }),
     confirm: t("swapNamed", { name }),
     order: () => verbOrder(module, "swap"),
-    summary: (plan) => html`${pause(module, plan)}<${Fact} sign="ready">${t("hasEveryWrite", { server })}<//>`,
+    summary: (plan) => html`
+      ${module.servers.some((each) => each.guest) ? html`<${Move} name=${name} />` : pause(module, plan)}
+      <${Fact} sign="ready">${t("hasEveryWrite", { server })}<//>`,
   });
 }
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use testbed::guest::{self, Fault, Guest, Guests, Image};
-use testbed::lab::Lab;
+use testbed::lab::{CLIENT, Lab};
 use testbed::topology::Topology;
 use testbed::wait;
 
@@ -107,6 +107,31 @@ impl Pair {
         self.until(
             server,
             &format!("! skcli cluster check >/tmp/status && grep -F -e '{text}' /tmp/status"),
+        );
+    }
+
+    /// Runs this file of `console/tests` on the client, with a link to the console of s1.
+    pub(super) fn browse(&self, file: &str) {
+        let link = self.until(
+            "s1",
+            "skcli console open | grep -om 1 'https://[^ ]*#enter=[^ ]*'",
+        );
+        let script = format!("{}/../console/tests/{file}", env!("CARGO_MANIFEST_DIR"));
+        let directory = format!("SIDEKICK_LAB={}", self.lab.site().directory().display());
+        let command = [
+            "env",
+            &directory,
+            "SIDEKICK_LAB_ADDRESSES={}",
+            "node",
+            &script,
+            &link,
+        ];
+        let finished = self.lab.exec(CLIENT, &command, 3 * DEADLINE).unwrap();
+        assert!(
+            finished.is_success(),
+            "{}{}",
+            finished.stdout,
+            finished.stderr
         );
     }
 

@@ -13,7 +13,6 @@ mod services;
 mod upgrade;
 
 use testbed::guest::Image;
-use testbed::lab::CLIENT;
 
 use super::pair::{DEADLINE, Pair};
 
@@ -30,33 +29,7 @@ fn in_the_console() {
     );
     // Once the standby has a copy, the configuration changes on the primary.
     pair.run("s1", "echo hello >/etc/motto; systemd-run sh -c 'until skcli module state shop | grep -q SECOND..Ready; do sleep 1; done; echo THEME=dark >>/etc/shop/shop.env; skcli cluster check'");
-    let link = pair.until(
-        "s1",
-        "skcli console open | grep -om 1 'https://[^ ]*#enter=[^ ]*'",
-    );
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../console/tests/protect.js");
-    let directory = format!("SIDEKICK_LAB={}", pair.lab.site().directory().display());
-    let finished = pair
-        .lab
-        .exec(
-            CLIENT,
-            &[
-                "env",
-                &directory,
-                "SIDEKICK_LAB_ADDRESSES={}",
-                "node",
-                script,
-                &link,
-            ],
-            3 * DEADLINE,
-        )
-        .unwrap();
-    assert!(
-        finished.is_success(),
-        "{}{}",
-        finished.stdout,
-        finished.stderr
-    );
+    pair.browse("protect.js");
     pair.run(
         "s2",
         "grep THEME=dark /etc/shop/shop.env; grep hello /etc/motto",

@@ -125,6 +125,69 @@ fn edits_snapshots_and_disks_follow_a_switchover_and_a_failover() {
     pair.cut("s2");
     assert_eq!(client.verify(), 2);
     pair.run("s1", &format!("{has_all}; virsh snapshot-current erp --name | grep -x recorded; virsh domblklist erp | grep erp.unrecorded"));
+
+    // libvirt does not sync its definition, so a power cut can restore the previous one.
+    pair.run("s1", "cp -p /etc/libvirt/qemu/erp.xml /root; virsh snapshot-create-as erp unsynced --disk-only; cp -p /root/erp.xml /etc/libvirt/qemu");
+    client.verify();
+    pair.cut("s1");
+    pair.power_on("s1");
+    assert_eq!(client.verify(), 3);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_what_a_failover_would_lose_or_has_interrupted_is_reported() {
+    let pair = hosts(Image::Vm);
+    let client = protected(&pair, "qcow2");
+    let directory = format!("{IMAGES}/sidekick/erp");
+    pair.run("s1", &format!("truncate -s 8M {directory}/data.raw; virsh attach-disk erp {directory}/data.raw vdb --live"));
+    follow_advice(&pair, "s1", "data.raw, but would boot without it");
+
+    let uuid = "7c2e5a0e-3f0b-4c57-9d0a-0a4c5e6f7a81";
+    pair.on_both(&format!(r#"echo "<secret private='yes'><uuid>{uuid}</uuid></secret>" | virsh secret-define /dev/stdin"#));
+    let set_value = format!("virsh secret-set-value {uuid} --plain --file <(printf word)");
+    pair.run("s1", &format!(r#"{set_value}; qemu-img create -f luks --object secret,id=key,data=word -o key-secret=key,iter-time=10 {directory}/vault.luks 8M
+        echo "<disk type='file'><source file='{directory}/vault.luks'><encryption format='luks'><secret type='passphrase' uuid='{uuid}'/></encryption></source><target dev='vdc'/></disk>" | virsh attach-device erp /dev/stdin --config"#));
+    pair.wait_reported("s1", "is missing or has no value");
+    pair.run("s2", &set_value);
+    pair.wait_healthy();
+
+    let start_commit = |server| {
+        pair.run(server, "virsh snapshot-create-as erp --disk-only --no-metadata --diskspec vdb,snapshot=no --diskspec vdc,snapshot=no; virsh blockcommit erp vda --active --wait");
+        pair.until(
+            server,
+            &format!(r#"grep -q '"jobs":.{{' {directory}/.guest/record.json"#),
+        );
+    };
+    pair.run("s1", "skcli module restart erp --wait 120");
+    assert_eq!(client.verify(), 2);
+    start_commit("s1");
+    pair.cut("s1");
+    assert_eq!(client.verify(), 3);
+    pair.power_on("s1");
+    pair.until("s2", "skcli module state erp | grep 's1.*SECOND.*Ready'");
+    follow_advice(&pair, "s2", "has interrupted a block job");
+    pair.wait_healthy();
+
+    // The lock keeps the pivot out of the record. Deleting a snapshot removes its overlay like this.
+    start_commit("s2");
+    pair.run("s2", r#"systemd-run flock /run/sidekick/guests/erp sh -c 'top=$(virsh domblklist erp | grep -o "/.*/erp\.[0-9].*"); virsh blockjob erp vda --pivot; rm $top; touch /run/pivoted; sleep inf'"#.replace('$', "$$").as_str());
+    pair.until("s2", "test -e /run/pivoted");
+    client.verify();
+    pair.cut("s2");
+    assert_eq!(client.verify(), 4);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn in_the_console() {
+    needs::programs(&["node", "chromium"]);
+    let pair = hosts(Image::Vm);
+    pair.run("s1", &format!("vm create erp 50 {IMAGES}/erp.raw; systemd-run sh -c 'until skcli module state erp | grep SECOND; do sleep 0.2; done; virsh migrate-setspeed erp 1'"));
+    let client = Client::start(&pair.lab, 50);
+    pair.browse("guest.js");
+    pair.run("s1", "virsh domstate erp | grep running");
+    client.assert_uninterrupted();
 }
 
 #[test]
