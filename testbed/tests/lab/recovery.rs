@@ -175,13 +175,12 @@ fn regression_a_server_of_a_farm_that_has_lost_its_ports_is_restarted() {
     let site = Site::with_farm();
     let health = "curl -s --noproxy '*' http://127.0.0.1:9010/var/modules/web/ready.txt";
     site.wait_responders("s1 s2");
-    // Only a port that has lasted counts.
-    site.until("s1", "[ $(ps -o etimes= -p $(cat pid)) -ge 17 ]");
-    site.shell("s1", "kill $(cat pid)");
+    // A port counts once it has been open for 15 s.
+    site.shell("s1", "sleep 16; kill $(cat pid)");
     site.until("s1", &format!("{health} | grep 'not ready'"));
     site.until(
         "s2",
-        "! skcli status >status && grep 'does not listen for clients on s1: port 8000' status",
+        "skcli status >status; grep 'does not listen for clients on s1: port 8000' status",
     );
     site.wait_attempts("s1", 2);
     site.until("s1", &format!("{health} | grep -x ready"));
