@@ -1,6 +1,6 @@
 //! The status as the result of a monitoring plugin.
 
-use api::alerts::Severity;
+use api::alerts::{Kind, Severity};
 use api::console::v1::Overview;
 
 use crate::failure::Failure;
@@ -20,10 +20,15 @@ pub(crate) fn of(overview: &Overview) -> (State, String) {
     let [critical, warnings] = [Severity::Critical, Severity::Warning]
         .map(|severity| listed().filter(|it| it.weight == severity.name()).count());
     let open = |severity: Severity| listed().find(|it| it.is_open && it.weight == severity.name());
+    // No other server takes the clients of a mirror.
+    let closed = listed().find(|it| {
+        let mut mirrors = overview.modules.iter().filter(|it| it.mode == "mirror");
+        it.kind == Kind::PortClosed.name() && mirrors.any(|mirror| mirror.name == it.module)
+    });
     // The headline may understate an open alert, such as that of a long resync.
     let (state, alert) = match (
         headline.sign.as_str(),
-        open(Severity::Critical),
+        open(Severity::Critical).or(closed),
         open(Severity::Warning),
     ) {
         ("down", ..) => (State::Critical, None),
@@ -60,6 +65,32 @@ fn line(state: State, text: &str) -> String {
         format!("{state:?}").to_uppercase(),
         text.replace(['\n', '|'], " ")
     )
+}
+
+#[test]
+fn regression_a_closed_port_is_critical_unless_other_servers_have_it() {
+    use api::console::v1::{Headline, ModuleView, Trouble};
+    for (mode, expected) in [("mirror", State::Critical), ("farm", State::Warning)] {
+        let overview = Overview {
+            headline: Some(Headline {
+                sign: "at_risk".to_owned(),
+                ..Headline::default()
+            }),
+            modules: vec![ModuleView {
+                name: "shop".to_owned(),
+                mode: mode.to_owned(),
+                ..ModuleView::default()
+            }],
+            troubles: vec![Trouble {
+                kind: "port_closed".to_owned(),
+                weight: "warning".to_owned(),
+                module: "shop".to_owned(),
+                ..Trouble::default()
+            }],
+            ..Overview::default()
+        };
+        assert_eq!(of(&overview).0, expected, "{mode}");
+    }
 }
 
 #[test]
