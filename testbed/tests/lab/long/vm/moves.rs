@@ -70,6 +70,16 @@ fn release_vm_50_moves_with_raw_on_debian_12() {
 fn a_cancelled_or_late_move_changes_nothing_and_all_planned_moves_are_live() {
     let pair = hosts(Image::Vm);
     let client = protected(&pair, "qcow2");
+    // First, because no failback happens within ten minutes of a switchover.
+    let runs = "virsh domstate erp | grep running";
+    configure(&pair, r#"s/<service/& defaultprim="s2"/"#);
+    pair.until("s2", runs);
+    configure(&pair, r#"s/defaultprim="s2"//"#);
+    pair.wait_healthy();
+    pair.run("s2", "systemctl restart sidekick");
+    pair.until("s1", runs);
+    pair.wait_healthy();
+
     pair.run("s1", &format!("virsh snapshot-create-as erp kept --disk-only; virsh migrate-setspeed erp 1; systemd-run sh -c '{SWITCHOVER} >/tmp/move 2>&1'"));
     pair.until("s1", "grep 'moving the guest: [1-9]' /tmp/move");
     pair.run(
@@ -87,16 +97,12 @@ fn a_cancelled_or_late_move_changes_nothing_and_all_planned_moves_are_live() {
     configure(&pair, r#"s/movetimeout="3"//"#);
     pair.until("s2", "test -z $(virsh list --name)");
     pair.run("s1", "virsh snapshot-list erp | grep kept; virsh migrate-setspeed erp 10000; skcli module drill erp");
-    let runs = "virsh domstate erp | grep running";
     pair.run("s1", "skcli node maintenance on");
     pair.run("s2", runs);
     pair.run("s1", "skcli node maintenance off");
     pair.wait_healthy();
     pair.run("s1", "skcli cluster upgrade --all --back --settle 1s");
     pair.run("s2", runs);
-    configure(&pair, r#"s/<service/& defaultprim="s2"/"#);
-    pair.run("s2", "systemctl restart sidekick");
-    pair.until("s2", runs);
     client.assert_uninterrupted();
 }
 
