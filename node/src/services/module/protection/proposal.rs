@@ -189,26 +189,17 @@ impl Proposal {
         lines
     }
 
-    /// Identifies what an operator approves: the units, the paths, and the services that are stopped.
+    /// Identifies what an operator approves: the units, the replicated directories, and the services that are stopped.
+    ///
+    /// The compared files may grow, because any client or the plan's own probe can make the application read another. The standby saves its own.
     pub(super) fn digest(&self) -> String {
         let (found, accounts) = (&self.application, &self.adjustment.accounts);
         let stopped = (
             accounts.on_primary.len(),
             restarts(accounts.on_standby.iter().flatten(), ""),
         );
-        blake3::hash(
-            format!(
-                "{:?}",
-                (
-                    &found.units,
-                    found.replicated.keys(),
-                    &found.matching.files,
-                    stopped
-                )
-            )
-            .as_bytes(),
-        )
-        .to_string()
+        let approved = (&found.units, found.replicated.keys(), stopped);
+        blake3::hash(format!("{approved:?}").as_bytes()).to_string()
     }
 
     fn findings(&self) -> Vec<String> {
