@@ -68,7 +68,7 @@ function protectGuest(server, vm) {
   ask({
     title: own("protectGuestTitle", { name: vm }),
     confirm: own("protect"),
-    initial: { name: vm.replace(/\W/g, "-"), standby: others[0]?.name ?? "" },
+    initial: { name: vm.toLowerCase().replace(/\W/g, "-"), standby: others[0]?.name ?? "" },
     fields: ({ bind }) => html`
       <${NameField} ...${bind("name")} />
       ${others.length > 1 && html`<${OneOf} label=${own("standby")} options=${named(others)} ...${bind("standby")} />`}`,

@@ -21,7 +21,7 @@ use crate::error::{Context as _, Error, Result};
 use crate::{program, tree};
 
 const JOURNAL: &str = "adoption.json";
-const ABORT_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const ABORT_INTERVAL: Duration = Duration::from_millis(200);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Serialize, Deserialize)]

@@ -177,7 +177,7 @@ impl PlanGuest {
                 _ if !path.is_file() => Some("is missing, or not a regular file"),
                 Some("raw" | "qcow2") | None if !foreign.contains(&path) => {
                     (!tree::mount_of(&path, &mounts).is_some_and(tree::is_local))
-                        .then_some("is not on a local file system")
+                        .then_some("is on a network share or in the mirror of another module; move it out while the guest is shut off")
                 }
                 Some("raw" | "qcow2") | None => {
                     (file.kind == Use::Disk).then_some("is also used by another guest")

@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use module::shell_words;
 use mountinfo::SCRATCH_SOURCE;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use serde::{Deserialize, Serialize};
 
+use super::adoption::ABORT_INTERVAL;
 use super::domain::{Domain, Use};
 use super::guard::{Flag, GuestGuard};
 use super::layout::has_room_for_memory;
@@ -22,6 +24,7 @@ use crate::error::{Context as _, Error, Result};
 use crate::tree;
 
 const DRAFT: &str = "ticket.draft";
+const ABORT_MAX: Duration = Duration::from_secs(20);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// On the primary. After an error the guest runs as before, if it still has its process.
@@ -57,11 +60,20 @@ pub struct CancelMove {
 impl SendGuest {
     pub(crate) fn run(self, root: &Path) -> Result<()> {
         let guest = self.guest.clone().lock(root)?;
-        if guest.virsh.has_job() {
-            return Err(Error::new(
-                "libvirt is taking a snapshot or a backup of it",
-                "",
-            ));
+        let began = Instant::now();
+        while guest.virsh.has_job() {
+            if !self.is_forced || began.elapsed() >= ABORT_MAX {
+                let abort = shell_words(&["virsh", "domjobabort", &self.guest.name]);
+                return Err(Error::new(
+                    format!(
+                        "libvirt is taking a snapshot or a backup of it; wait for that, or run: {abort}"
+                    ),
+                    "",
+                ));
+            }
+            // A shutdown would end the job too.
+            let _ = guest.virsh.run("domjobabort", &[]);
+            std::thread::sleep(ABORT_INTERVAL);
         }
         let defined_at = definition_time(&self.guest.name);
         let (mut record, state) = guest.export_with_state()?;

@@ -16,6 +16,10 @@ use super::{Guest, Locked, resolved};
 use crate::error::{Error, Result};
 use crate::tree;
 
+const DEFINITIONS: &str = "/etc/libvirt/qemu";
+const RUNNING_DEFINITIONS: &str = "/run/libvirt/qemu";
+const IMAGES: &str = "/var/lib/libvirt/images";
+
 /// The reasons for `shut off` that mean a command, or a shutdown from inside.
 const DELIBERATE: [&str; 4] = ["shutdown", "destroyed", "saved", "from snapshot"];
 
@@ -54,6 +58,8 @@ pub struct Observation {
     pub unprotected: Vec<Error>,
     /// The first of those that a planned move would lose too.
     pub obstacle: Option<String>,
+    /// Another guest uses the mirror, and would lose its disk in a move.
+    pub intruder: Option<String>,
     /// A block job that a crash has interrupted.
     pub interrupted: Option<Error>,
     /// What the standby must have.
@@ -107,13 +113,15 @@ impl ListGuests {
 }
 
 /// Changes whenever libvirt changes the guest, or its process ends. It accesses no replicated directory.
-pub fn fingerprint(name: &str) -> (bool, [Option<SystemTime>; 5]) {
+pub fn fingerprint(name: &str) -> (bool, [Option<SystemTime>; 6]) {
     let files = [
         format!("/etc/libvirt/qemu/{name}.xml"),
         format!("/etc/libvirt/qemu/autostart/{name}.xml"),
         format!("/run/libvirt/qemu/{name}.xml"),
         format!("/var/lib/libvirt/qemu/snapshot/{name}"),
         format!("/var/lib/libvirt/qemu/checkpoint/{name}"),
+        // A new guest may be a clone with its disk in the mirror.
+        DEFINITIONS.to_owned(),
     ];
     (
         guard::process_of(name).is_some(),
@@ -262,6 +270,9 @@ impl Locked {
                 .map(|it| Error::new(it, self.command("edit"))),
         );
         found.obstacle = found.unprotected.first().map(|it| it.why.clone());
+        let intruder = self.intruder(&mirrored);
+        found.intruder = intruder.as_ref().map(|it| it.why.clone());
+        found.unprotected.extend(intruder);
         found
             .unprotected
             .extend(self.lost_at_boot(&domain, &Domain::parse(&next_xml)?));
@@ -291,6 +302,36 @@ impl Locked {
         };
         found.requirements.domains = vec![xml.clone(), next_xml];
         Ok(found)
+    }
+
+    /// Another guest with a file in the mirror, where `virt-clone` puts it. Reading libvirt's files saves a `virsh` for each guest.
+    fn intruder(&self, mirrored: &[PathBuf]) -> Option<Error> {
+        let definitions = [DEFINITIONS, RUNNING_DEFINITIONS].map(|it| tree::children(it.as_ref()));
+        definitions.iter().flatten().find_map(|path| {
+            let name = tree::name(path)
+                .strip_suffix(".xml")
+                .filter(|it| *it != self.guest.name)?;
+            let files = Domain::parse(&std::fs::read_to_string(path).ok()?)
+                .ok()?
+                .files();
+            // Only by name: the path of another guest may lead to a share that hangs.
+            let file = files.into_iter().find(|it| {
+                it.kind != Use::Medium
+                    && tree::is_below(&it.path, mirrored.iter().chain(&self.guest.directories))
+            })?;
+            let (from, edit) = (
+                file.path.to_string_lossy(),
+                shell_words(&["virsh", "edit", name]),
+            );
+            let verb = if file.kind == Use::Layer { "cp" } else { "mv" };
+            Some(Error::new(
+                format!("the guest {name} uses {from}, which only the primary can write"),
+                format!(
+                    "{} && {edit}    # while it is shut off; enter the new path",
+                    shell_words(&[verb, "-n", &from, IMAGES])
+                ),
+            ))
+        })
     }
 
     /// The disks and network cards of the running guest that it would not have after a failover.

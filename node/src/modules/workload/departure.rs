@@ -87,7 +87,8 @@ impl Departure {
             .successor
             .filter(|_| !self.is_forced || guard.process().is_some())
         {
-            found.obstacle.map_or(Ok(()), Err)?;
+            let intruder = found.intruder.filter(|_| !self.is_forced);
+            found.obstacle.or(intruder).map_or(Ok(()), Err)?;
             let name = self.member.name_of(successor);
             match check_host(
                 &self.member,

@@ -88,6 +88,7 @@ pub(super) async fn protect(
     if request.module.is_empty() {
         request.module = request
             .vm
+            .to_ascii_lowercase()
             .replace(|it: char| !it.is_ascii_alphanumeric() && it != '_', "-");
     }
     let module: ModuleName = parse(WHAT, "module name", &request.module)

@@ -108,6 +108,24 @@ fn a_cancelled_or_late_move_changes_nothing_and_all_planned_moves_are_live() {
 
 #[test]
 #[ignore = "needs a lab"]
+fn regression_a_clone_or_a_backup_prevents_a_switchover_but_not_the_move_at_a_shutdown() {
+    let pair = hosts(Image::Vm);
+    let client = protected(&pair, "qcow2");
+    pair.run("s1", &format!("cd {IMAGES}/sidekick/erp; vm disk copy.raw; vm xml copy 51 $PWD/copy.raw | virsh define /dev/stdin"));
+    pair.wait_reported("s1", "the guest copy uses");
+    pair.fails("s1", SWITCHOVER, "the guest copy uses");
+    pair.run("s1", r#"EDITOR="sed -i s,sidekick/erp/,," script -qec "$(sed -n 's/^  next: //p' /tmp/status | head -n 1)" /dev/null"#);
+    pair.wait_healthy();
+
+    pair.run("s1", r#"echo "<domainbackup mode='pull'><server transport='unix' socket='/tmp/backup'/></domainbackup>" | virsh backup-begin erp /dev/stdin"#);
+    pair.fails("s1", SWITCHOVER, "virsh domjobabort erp");
+    pair.run("s1", "systemctl stop sidekick");
+    pair.until("s2", "virsh domstate erp --reason | grep running");
+    client.assert_uninterrupted();
+}
+
+#[test]
+#[ignore = "needs a lab"]
 fn alone_four_guests_live_through_a_reboot_of_each_host() {
     let pair = hosts(Image::Vm);
     let guests = [("s1", 50), ("s1", 51), ("s2", 52), ("s2", 53)];
