@@ -54,7 +54,7 @@ test-templates:
 	$(BIN)/testbed scenario run farm_of_apache
 	$(BIN)/testbed scenario run virtual_machine_with_uefi
 
-# Two hours of random faults under PostgreSQL. A debug build would exceed the memory limit of the audit.
+# Two hours of random faults under PostgreSQL.
 soak:
 	@tools/setup test
 	$(CARGO) build --locked --release --workspace --bin sknode --bin skcli --bin testbed

@@ -11,7 +11,7 @@ const TOOL_DEADLINE: Duration = Duration::from_secs(10);
 /// File descriptors a daemon may have gained over a run; the kernel and the runtime keep a few.
 const DESCRIPTORS_GROWTH_MAX: usize = 64;
 /// Limit for a daemon with one module, after any faults.
-const RESIDENT_KIB_MAX: u64 = 100 << 10;
+const RESIDENT_KIB_MAX: u64 = 64 << 10;
 
 /// The resources of a server at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Holdings {
     pub descriptors: usize,
     /// The replicated file of each descriptor that has one.
     pub replicated: Vec<PathBuf>,
-    /// Resident memory of its daemon in KiB; 0 when it does not run.
+    /// Anonymous memory of its daemon in KiB; 0 when it does not run. The pages of its program depend on the build, and are no leak.
     pub resident_kib: u64,
 }
 
@@ -79,7 +79,7 @@ pub fn holdings(lab: &Lab, name: &str) -> anyhow::Result<Holdings> {
             .collect(),
         descriptors,
         replicated: open,
-        resident_kib: pid.map_or(0, resident_kib),
+        resident_kib: pid.map_or(0, |pid| status_kib(pid, "RssAnon:")),
     })
 }
 
