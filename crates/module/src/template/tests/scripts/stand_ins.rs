@@ -151,11 +151,44 @@ esac"#;
     was_called(&server, "SHUTDOWN IMMEDIATE");
 }
 
+/// The stand-in of `timeout` expires at once, and that of `skcli` ends the checker at its first `down`.
+#[test]
+fn regression_a_hung_oracle_instance_is_down_and_one_with_errors_is_not() {
+    let timeout = r#"case "$(grep -c ^timeout "$SAFEUSERVAR/calls")" in 1 | 2) exit 124 ;; 3) exit 1 ;; *) exit 124 ;; esac"#;
+    let skcli = r#"[[ "$*" != *down ]] || kill "$PPID""#;
+    let programs = [
+        ("timeout", timeout),
+        ("skcli", skcli),
+        ("pgrep", ""),
+        ("id", "echo 1"),
+        ("sleep", ""),
+    ];
+    let server = Server::with("oracle", &programs);
+    let script = server.read("package/bin/check_instance");
+    server.write(
+        "package/bin/check_instance",
+        &script
+            .replace("query_interval_s=60", "query_interval_s=0")
+            .replace("\"$2\"", "instance"),
+    );
+    server.run(
+        "check_instance",
+        &[("ORACLE_HOME", "/oracle"), ("ORACLE_SID", "ORCL")],
+    );
+    let calls = server.read("state/calls");
+    assert_eq!(
+        calls.lines().filter(|it| it.starts_with("timeout")).count(),
+        6,
+        "{calls}"
+    );
+    assert!(calls.ends_with("-v down\n"), "{calls}");
+}
+
 #[test]
 fn k3s_keeps_its_state_in_the_directory_and_leaves_no_pod() {
     let k3s = r#"[[ "$1" = server ]] || exec test -e "$SAFEUSERVAR/up"
 trap 'rm "$SAFEUSERVAR/up"; exit' TERM
-touch "$SAFEUSERVAR/up"
+echo "$HTTP_PROXY" >"$SAFEUSERVAR/up"
 for _ in {1..600}; do sleep 0.1; done"#;
     let server = Server::with(
         "k3s",
@@ -174,8 +207,22 @@ for _ in {1..600}; do sleep 0.1; done"#;
     refuses(&server, "start_prim", &[], "ran without the module");
     fs::rename(server.path("local/server"), server.path("data/server")).unwrap();
 
-    run(&server, "start_prim", &[("ADDRESS", "10.0.0.100")]);
-    was_called(&server, "--node-name app --https-listen-port 5555");
+    server.write("local/storage/pvc-1/rows", "kept");
+    refuses(&server, "start_prim", &[], "set NODE");
+    fs::rename(server.path("local/storage"), server.path("data/storage")).unwrap();
+    redirect(&server, "/etc/systemd/system/k3s.service", "k3s.service");
+    server.write("k3s.service", "[Service]\nExecStart=/usr/local/bin/k3s \\\n    server \\\n\t'--disable' \\\n\t'$(traefik)' \\\n\nExecStop=/bin/true\n");
+    server.write("k3s.service.env", "HTTP_PROXY='http://proxy:3128 $(x)'\n");
+
+    run(
+        &server,
+        "start_prim",
+        &[("ADDRESS", "10.0.0.100"), ("NODE", "old_host")],
+    );
+    assert_eq!(server.read("local/storage/pvc-1/rows"), "kept");
+    assert_eq!(server.read("state/up"), "http://proxy:3128 $(x)\n");
+    was_called(&server, "k3s server --disable $(traefik) --data-dir");
+    was_called(&server, "--node-name old-host --https-listen-port 5555");
     was_called(&server, "--tls-san 10.0.0.100");
     was_called(&server, "--node-ip 10.0.0.100");
     assert_eq!(server.read("local/server/token"), "of another cluster");
