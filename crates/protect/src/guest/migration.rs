@@ -26,6 +26,11 @@ use crate::tree;
 const DRAFT: &str = "ticket.draft";
 const ABORT_MAX: Duration = Duration::from_secs(20);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// QEMU pauses the guest once the rest of its memory takes this long to send. The change of roles adds to that pause, so the first
+/// passes aim lower than QEMU's default. A busy guest then gets the default, and is throttled no more than without Sidekick.
+const SHORT_DOWNTIME_MS: &str = "50";
+const DEFAULT_DOWNTIME_MS: &str = "300";
+const SHORT_DOWNTIME_PASSES: u64 = 2;
 
 /// On the primary. After an error the guest runs as before, if it still has its process.
 #[derive(Serialize, Deserialize)]
@@ -132,21 +137,35 @@ impl SendGuest {
             "qemu+unix:///system?socket={}",
             guest.guard.path(Flag::Tunnel).display()
         );
+        let set_downtime = |ms| guest.virsh.run("migrate-setmaxdowntime", &[ms]).is_ok();
+        // An operator's own limit stays.
+        let mut is_short = !self.is_forced
+            && guest
+                .virsh
+                .run("migrate-getmaxdowntime", &[])
+                .is_ok_and(|it| it == DEFAULT_DOWNTIME_MS)
+            && set_downtime(SHORT_DOWNTIME_MS);
         // libvirt cannot know that both servers have the same disks, hence `--unsafe`.
-        self.run_job(
-            guest,
-            "migrate",
-            &[
-                "--live",
-                "--suspend",
-                "--unsafe",
-                "--auto-converge",
-                "--p2p",
-                "--tunnelled",
-                "--desturi",
-                &uri,
-            ],
-        )?;
+        let options = [
+            "--live",
+            "--suspend",
+            "--unsafe",
+            "--auto-converge",
+            "--p2p",
+            "--tunnelled",
+            "--desturi",
+            &uri,
+        ];
+        let migrated = self.run_job(guest, "migrate", &options, |statistics| {
+            if is_short && statistic(statistics, "memory_iteration:") > Some(SHORT_DOWNTIME_PASSES)
+            {
+                is_short = !set_downtime(DEFAULT_DOWNTIME_MS);
+            }
+        });
+        if migrated.is_err() && is_short {
+            set_downtime(DEFAULT_DOWNTIME_MS);
+        }
+        migrated?;
         // For the same reason it has returned the files to root, and the other QEMU could not reopen them.
         owners.iter().try_for_each(|(owner, path)| {
             chown(path, Some(owner.uid()), Some(owner.gid())).at("change the owner of", path)
@@ -166,7 +185,12 @@ impl SendGuest {
             ));
         }
         let processor = requirements::processor_of(&domain)?;
-        self.run_job(guest, "save", &["--file", &memory.to_string_lossy()])?;
+        self.run_job(
+            guest,
+            "save",
+            &["--file", &memory.to_string_lossy()],
+            |_| {},
+        )?;
         std::fs::File::open(&memory)
             .and_then(|it| it.sync_all())
             .at("sync", &memory)?;
@@ -182,7 +206,13 @@ impl SendGuest {
     }
 
     /// Publishes the progress of the job, and aborts it when it is cancelled or late.
-    fn run_job(&self, guest: &Locked, verb: &str, options: &[&str]) -> Result<()> {
+    fn run_job(
+        &self,
+        guest: &Locked,
+        verb: &str,
+        options: &[&str],
+        mut on_statistics: impl FnMut(&str),
+    ) -> Result<()> {
         let began = Instant::now();
         let why_abort = || match guest.guard.has(Flag::Cancel) {
             true => Some(Error::new("the move was cancelled", "")),
@@ -211,12 +241,10 @@ impl SendGuest {
                     let _ = guest.virsh.run("suspend", &[]);
                 }
                 if !self.is_forced
-                    && let Some(percent) = guest
-                        .virsh
-                        .run("domjobinfo", &["--rawstats"])
-                        .ok()
-                        .and_then(|it| percent_of(&it))
+                    && let Ok(statistics) = guest.virsh.run("domjobinfo", &["--rawstats"])
+                    && let Some(percent) = percent_of(&statistics)
                 {
+                    on_statistics(&statistics);
                     let _ = guest.guard.set(Flag::Progress, Some(&percent.to_string()));
                 }
             }
@@ -224,14 +252,15 @@ impl SendGuest {
     }
 }
 
+fn statistic(statistics: &str, key: &str) -> Option<u64> {
+    statistics
+        .lines()
+        .find_map(|it| it.strip_prefix(key)?.trim().parse().ok())
+}
+
 fn percent_of(statistics: &str) -> Option<u64> {
-    let value = |key| {
-        statistics
-            .lines()
-            .find_map(|it| it.strip_prefix(key)?.trim().parse::<u64>().ok())
-    };
-    let total = value("data_total:")?;
-    (total.saturating_sub(value("data_remaining:")?) * 100).checked_div(total)
+    let total = statistic(statistics, "data_total:")?;
+    (total.saturating_sub(statistic(statistics, "data_remaining:")?) * 100).checked_div(total)
 }
 
 impl ExpectGuest {

@@ -87,6 +87,7 @@ fn a_cancelled_or_late_move_changes_nothing_and_all_planned_moves_are_live() {
         "skcli status | grep moving; skcli cluster check; skcli module switchover erp --cancel",
     );
     pair.until("s1", "grep 'the move was cancelled' /tmp/move");
+    pair.run("s1", "virsh migrate-getmaxdowntime erp | grep -x 300");
     pair.fails(
         "s2",
         "skcli module switchover erp --cancel",
