@@ -2,6 +2,7 @@
 # Read before each other script here, which redefines what differs. testbed/src/guest/system.rs calls these functions:
 #
 #   prepare            on both servers, once; prepare_witness on the witness
+#   create_application on s1: what exists before Sidekick protects it
 #   install_module     on s1: starts the module `ledger`, with its data below /srv/ledger
 #   maintain           on the primary: what an administrator or a package upgrade does to this system
 #   verify_primary     after each fault: the system is active, and the application runs under it
@@ -10,6 +11,8 @@
 address=10.77.1.100
 
 prepare_witness() { :; }
+
+create_application() { :; }
 
 edit_module() { :; }
 

@@ -12,12 +12,12 @@ prepare_witness() {
     systemd-run systemd-socket-activate --inetd --accept --listen 7001 sh -c 'cat >>/run/reports'
 }
 
-install_module() {
-    cd /srv/ledger || return
-    cp /run/boot-sector disk.img
-    truncate -s 510 disk.img
-    printf '\x55\xaa' >>disk.img
-    truncate -s 4M disk.img
+create_application() {
+    local disk=/srv/ledger/disk.img
+    cp /run/boot-sector "$disk"
+    truncate -s 510 "$disk"
+    printf '\x55\xaa' >>"$disk"
+    truncate -s 4M "$disk"
     virsh define /dev/stdin <<XML
 <domain type='qemu'>
   <name>ledger</name>
@@ -25,7 +25,7 @@ install_module() {
   <os><type arch='x86_64'>hvm</type></os>
   <features><tcg><tb-cache unit='MiB'>16</tb-cache></tcg></features>
   <devices>
-    <disk type='file'><driver name='qemu' type='raw' cache='none'/><source file='$PWD/disk.img'/><target dev='vda' bus='virtio'/></disk>
+    <disk type='file'><driver name='qemu' type='raw' cache='none'/><source file='$disk'/><target dev='vda' bus='virtio'/></disk>
     <serial type='tcp'>
       <source mode='connect' host='10.77.1.3' service='7001'/>
       <target type='isa-debug'><model name='isa-debugcon'/></target>
@@ -36,6 +36,9 @@ install_module() {
 </domain>
 XML
     virsh start ledger
+}
+
+install_module() {
     skcli protect --vm ledger --yes --no-wait
 }
 

@@ -52,6 +52,7 @@ impl System {
                     },
                 )
             })?;
+            self.call(first, "create_application")?;
             self.call(first, "install_module")?;
             if self.workload == Workload::DatabaseAndFarm {
                 provision::start(guests, &kernel::farm()?)?;

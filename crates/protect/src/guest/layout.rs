@@ -153,6 +153,19 @@ impl PlanGuest {
                 .or(domain.default_tpm_directory())
                 .map(|it| resolved(&it)),
         );
+        // Otherwise the mirror would refuse the directory after the guest has been suspended.
+        let mut others = crate::processes::all();
+        others.retain(|it| {
+            !["qemu", "swtpm", "libvirtd", "virt"]
+                .iter()
+                .any(|own| it.name.starts_with(own))
+        });
+        crate::processes::require_unused(&others, &[], &layout.directories).map_err(|it| {
+            Error::new(
+                it.why,
+                "stop that process, or make it leave the directory; then repeat the command",
+            )
+        })?;
         layout.requirements = Requirements {
             processor: processor_of(&domain)?,
             memory_bytes: domain.memory_bytes(),

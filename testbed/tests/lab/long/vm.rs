@@ -251,3 +251,16 @@ fn a_module_of_the_template_gets_an_alert_and_is_upgraded_while_it_runs() {
     );
     assert_eq!((client.verify(), client.mark_firmware(1)), (2, [true; 2]));
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_a_directory_in_use_is_refused_before_the_guest_is_paused() {
+    let pair = hosts(Image::Vm);
+    pair.run("s1", "mkdir /srv/erp; vm create erp 50 /srv/erp/erp.raw");
+    pair.fails(
+        "s1",
+        "(cd /srv/erp; skcli protect --vm erp --dry-run)",
+        "make it leave the directory",
+    );
+    pair.run("s1", "skcli protect --vm erp --dry-run");
+}
