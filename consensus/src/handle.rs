@@ -200,6 +200,7 @@ impl Consensus {
             admission: admission.clone(),
             liveness: liveness.clone(),
             candidacy: self.inner.candidacy.clone(),
+            trust: self.inner.proposer.trust,
         })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);

@@ -32,6 +32,7 @@ pub use raft::guard::Peer;
 pub use raft::leadership::better_leader;
 pub use raft::machine::Applied;
 pub use raft::proposals::{ProposeError, ReadError};
+pub use raft::trust::{Restricted, Trust};
 pub use store::{BindError, OpenError, StoreHistory};
 
 /// The messages of a forwarded proposal, for the tests of this package.

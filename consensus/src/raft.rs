@@ -19,6 +19,7 @@ pub(crate) mod proposals;
 pub(crate) mod recent;
 pub(crate) mod service;
 pub(crate) mod third_voter;
+pub(crate) mod trust;
 pub(crate) mod types;
 
 #[cfg(test)]

@@ -118,6 +118,7 @@ pub fn wrap(kind: MessageKind, from: u64, to: u64, body: Vec<u8>) -> Vec<u8> {
                 to,
                 body,
                 stance: None,
+                signatures: Vec::new(),
             }
             .encode_to_vec()
         }
@@ -131,6 +132,7 @@ pub fn wrap(kind: MessageKind, from: u64, to: u64, body: Vec<u8>) -> Vec<u8> {
             origin: 0,
             repeated: false,
             stance: None,
+            signature: bytes::Bytes::new(),
         }
         .encode_to_vec(),
         MessageKind::ReadIndex | MessageKind::Heartbeat | MessageKind::HeartbeatAnswer => body,
@@ -172,7 +174,10 @@ pub fn samples() -> Vec<(MessageKind, Vec<u8>)> {
             vote,
             prev_log_id: Some(last),
             entries: vec![
-                Entry::new_normal(LogId::new_term_index(7, 42), Record(proposal.clone())),
+                Entry::new_normal(
+                    LogId::new_term_index(7, 42),
+                    Record::unsigned(proposal.clone()),
+                ),
                 Entry::new_blank(LogId::new_term_index(7, 43)),
             ],
             leader_commit: Some(last),

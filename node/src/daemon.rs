@@ -422,6 +422,7 @@ impl Daemon {
             unchanged: activity.unchanged(),
             // A new member has no history that it could have forgotten.
             is_admitted: is_new,
+            trust: security.trust(),
         })
         .await?;
         let mut member = Member::new(

@@ -10,6 +10,7 @@ mod health;
 mod module;
 mod observer;
 mod peer;
+mod restriction;
 mod rpc;
 #[cfg(test)]
 #[path = "../../crates/node-core/src/story.rs"]

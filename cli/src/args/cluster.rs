@@ -65,6 +65,9 @@ pub(crate) struct Token {
     /// The token is for a witness: a voter without modules
     #[arg(long)]
     pub(crate) witness: bool,
+    /// That witness can only vote: it cannot install modules or change the cluster
+    #[arg(long, requires = "witness")]
+    pub(crate) restricted: bool,
     /// Lifetime of the token, such as 15m
     #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "15m")]
     pub(crate) valid: u64,

@@ -122,7 +122,9 @@ fn version(member: &MemberReply) -> String {
 
 /// One row per LAN. Only the first one has the columns about the member itself.
 fn member_rows(member: &MemberReply, me: u64) -> Vec<Vec<String>> {
-    let kind = if member.is_witness {
+    let kind = if member.is_restricted {
+        "restricted witness"
+    } else if member.is_witness {
         "witness"
     } else {
         "server"

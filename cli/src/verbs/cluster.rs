@@ -72,12 +72,16 @@ async fn init(args: &Init, daemon: &DaemonClient, output: &Output) -> Result<u8,
 async fn token(args: &Token, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
     let request = CreateTokenRequest {
         witness: args.witness,
+        restricted: args.restricted,
         valid_for_s: args.valid,
         author: author(),
         dry_run: args.dry_run,
         ..CreateTokenRequest::default()
     };
     let mut reply = answer(0, daemon.cluster().await?.create_token(request)).await?;
+    if args.restricted && !reply.is_restricted {
+        return Err(Failure::ignored("--restricted"));
+    }
     if args.dry_run {
         reply.plan.insert(0, text::good_until(&reply));
         return output.planned(&reply.plan);

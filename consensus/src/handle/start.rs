@@ -37,6 +37,7 @@ use crate::raft::network::Network;
 use crate::raft::proposals::{ProposeError, Proposer};
 use crate::raft::recent::Recent;
 use crate::raft::third_voter::ThirdVoter;
+use crate::raft::trust::Trust;
 use crate::raft::types::Raft;
 use crate::state::{Incarnation, ModuleName, Proposal, ServerId};
 
@@ -74,6 +75,8 @@ pub struct Options {
     /// True when this member may take part at once. Otherwise it does not vote, append, grant leases or send heartbeats before
     /// [`Consensus::admit`].
     pub is_admitted: bool,
+    /// What the servers accept from this member.
+    pub trust: Trust,
 }
 
 /// Why consensus did not start.
@@ -150,6 +153,7 @@ impl Consensus {
             stances,
             unchanged,
             is_admitted,
+            trust,
         } = options;
         let store = open_store(
             dir,
@@ -182,7 +186,7 @@ impl Consensus {
             known,
         };
         let links = Links::new(dialer.clone(), book, heard.clone(), timing);
-        let config = raft_config(timing, is_rejoining);
+        let config = raft_config(timing, is_rejoining, trust);
         let config = Arc::new(config.map_err(|error| StartError::Raft(Box::new(error)))?);
         let (liveness, lease) = Liveness::new(
             timing,
@@ -197,6 +201,7 @@ impl Consensus {
         let candidacy = Arc::new(Candidacy::new(&config));
         let network = Network {
             me,
+            trust,
             candidacy: candidacy.clone(),
             links: links.clone(),
             admission: admission.clone(),
@@ -210,6 +215,7 @@ impl Consensus {
 
         let proposer = Proposer {
             me,
+            trust,
             raft: raft.clone(),
             links,
             applied: applied.clone(),
@@ -251,7 +257,7 @@ impl Consensus {
         );
         let tasks = vec![
             spawn(maintain(raft.clone(), applied.clone())),
-            spawn(hand_over(me, raft.clone(), heard.clone(), silence)),
+            spawn(hand_over(me, raft.clone(), heard.clone(), silence, trust)),
             spawn(replacing),
             spawn(keeping.run()),
             spawn(declare(me, proposer.clone(), actions)),

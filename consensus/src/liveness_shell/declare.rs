@@ -58,6 +58,7 @@ pub(super) async fn propose(proposer: Proposer, (command, evidence): (Command, S
             error @ (ProposeError::NoLeader { .. }
             | ProposeError::TimedOut { .. }
             | ProposeError::Removed { .. }
+            | ProposeError::Restricted
             | ProposeError::Stopped),
         ) => debug!(%error, "liveness proposal not committed, will be repeated"),
     }

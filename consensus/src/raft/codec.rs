@@ -2,11 +2,13 @@
 
 use std::io;
 
+use openraft::EntryPayload;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use store::{Batch, Tree, VALUE_BYTES_MAX};
 use thiserror::Error;
 
+use super::types::Entry;
 use crate::state::{ClusterState, Facts, ThirdVote};
 
 /// Version of the encoding. History: 1 = first; 2 = a module may ask for shorter leases.
@@ -55,6 +57,27 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
         Some((&VERSION, body)) => Ok(postcard::from_bytes(body)?),
         Some((&found, _)) => Err(DecodeError::Version { found }),
     }
+}
+
+/// The signature follows the entry. Earlier releases ignore trailing bytes.
+pub(crate) fn encode_entry(entry: &Entry) -> Result<Vec<u8>, postcard::Error> {
+    let mut bytes = encode(entry)?;
+    if let EntryPayload::Normal(record) = &entry.payload {
+        bytes.extend_from_slice(&record.1);
+    }
+    Ok(bytes)
+}
+
+pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
+    let (&version, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
+    if version != VERSION {
+        return Err(DecodeError::Version { found: version });
+    }
+    let (mut entry, signature): (Entry, _) = postcard::take_from_bytes(body)?;
+    if let EntryPayload::Normal(record) = &mut entry.payload {
+        record.1 = signature.to_vec().into();
+    }
+    Ok(entry)
 }
 
 /// Encodes a state in the oldest version that can hold it, so that members of earlier releases can read the snapshot.
@@ -226,6 +249,19 @@ mod tests {
             (change.source.0, change.configuration.directories),
             (3, vec!["/a".to_owned()])
         );
+    }
+
+    #[test]
+    fn the_stored_entry_of_a_restricted_witness_opens() {
+        // Term 7, index 42, `RemoveMember` 3 by "a", then the signature.
+        let stored = [&[2, 7, 42, 1, 4, 3, 1, b'a', 0, 9][..], &[5; 32]].concat();
+        let entry = decode_entry(&stored).unwrap();
+        let EntryPayload::Normal(record) = &entry.payload else {
+            panic!("{entry:?}")
+        };
+        assert_eq!((&record.0.author[..], &record.1[..]), ("a", &[5; 32][..]));
+        assert_eq!(encode_entry(&entry).unwrap(), stored);
+        assert_eq!(decode::<Entry>(&stored).unwrap().log_id, entry.log_id);
     }
 
     #[test]

@@ -55,7 +55,12 @@ async fn large_entries_go_to_a_member_in_small_batches() {
         at_unix_ms: 0,
     };
     let entries: Vec<_> = (0..5)
-        .map(|index| Entry::new_normal(LogId::new_term_index(1, index), Record(proposal.clone())))
+        .map(|index| {
+            Entry::new_normal(
+                LogId::new_term_index(1, index),
+                Record::unsigned(proposal.clone()),
+            )
+        })
         .collect();
     log.blocking_append(entries).await.unwrap();
     assert_eq!(log.limited_get_log_entries(0, 5).await.unwrap().len(), 2);

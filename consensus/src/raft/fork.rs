@@ -31,7 +31,7 @@ pub(crate) async fn lead_alone(
     let first = prev_log_id.map_or(0, |last| last.index + 1);
     let payloads = [
         EntryPayload::Membership(alone),
-        EntryPayload::Normal(Record(proposal)),
+        EntryPayload::Normal(Record::unsigned(proposal)),
     ];
     let entries = (first..).zip(payloads).map(|(index, payload)| Entry {
         log_id: LogId::new_term_index(vote.leader_id.term, index),
@@ -96,7 +96,7 @@ fn replay(log: &RaftLog, snapshots: &SnapshotStore) -> io::Result<ClusterState> 
 /// Applies the entries from `first` on, committed or not.
 pub(crate) fn apply_rest(state: &mut ClusterState, log: &RaftLog, first: u64) -> io::Result<()> {
     for entry in log.entries_since(first)? {
-        if let EntryPayload::Normal(Record(proposal)) = entry.payload {
+        if let EntryPayload::Normal(Record(proposal, _)) = entry.payload {
             // A refused entry changes nothing.
             let _ = state.apply(entry.log_id.index, &proposal);
         }

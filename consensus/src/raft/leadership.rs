@@ -14,6 +14,7 @@ use tracing::info;
 
 use super::machine::Applied;
 use super::membership::{RaftMembership, configured};
+use super::trust::Trust;
 use super::types::Raft;
 use crate::heard::Heard;
 use crate::liveness::Timing;
@@ -93,6 +94,18 @@ impl Outlook {
             .filter(|successor| self.is_electable(*successor))
     }
 
+    /// A voter that can lead and reaches one of `lagging`. A restricted witness may not send those a snapshot.
+    fn helper(&self, lagging: &BTreeSet<ServerId>) -> Option<ServerId> {
+        self.hears.iter().copied().find(|voter| {
+            self.configured.complete.contains(&voter.0)
+                && self
+                    .reports
+                    .get(voter)
+                    .is_some_and(|it| !it.is_disjoint(lagging))
+                && self.is_electable(*voter)
+        })
+    }
+
     fn is_electable(&self, successor: ServerId) -> bool {
         let heard = self.reports.get(&successor);
         let is_reached = |id: &&u64| {
@@ -136,7 +149,13 @@ fn next_successor(
 }
 
 /// Runs until Raft stops. Leadership moves only after this member has not heard a voter for `silence`.
-pub(crate) async fn hand_over(me: ServerId, raft: Raft, heard: Arc<Heard>, silence: Duration) {
+pub(crate) async fn hand_over(
+    me: ServerId,
+    raft: Raft,
+    heard: Arc<Heard>,
+    silence: Duration,
+    trust: Trust,
+) {
     let mut last: Option<LeadershipTransfer> = None;
     loop {
         sleep(LOOK_INTERVAL.max(silence / 10)).await;
@@ -148,7 +167,14 @@ pub(crate) async fn hand_over(me: ServerId, raft: Raft, heard: Arc<Heard>, silen
             continue;
         }
         let outlook = Outlook::of(me, configured(&metrics), &heard, silence);
-        let better = outlook.successor(me);
+        let mut better = outlook.successor(me);
+        if better.is_none() && trust.is_restricted() {
+            let RaftMembership {
+                members, caught_up, ..
+            } = &outlook.configured;
+            let lagging = members.difference(caught_up).copied().map(ServerId);
+            better = outlook.helper(&lagging.filter(|it| *it != me).collect());
+        }
         let (term, now) = (metrics.current_term, Instant::now());
         if let Some(successor) = next_successor(last, term, now, better, &outlook.hears) {
             info!(%successor, term, "hand leadership to a voter that reaches more voters");

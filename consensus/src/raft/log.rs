@@ -16,7 +16,9 @@ use serde::de::DeserializeOwned;
 use store::{Batch, Store, Tree};
 use tokio::sync::watch;
 
-use super::codec::{decode, delete_chunks, encode, get_chunks, put_chunks};
+use super::codec::{
+    decode, decode_entry, delete_chunks, encode, encode_entry, get_chunks, put_chunks,
+};
 use super::flusher::Flusher;
 use super::types::{Entry, LogId, TypeConfig, Vote, position_of};
 use crate::liveness::VoteNote;
@@ -202,7 +204,7 @@ impl RaftLog {
                 Some((of, bytes)) if *of == index => bytes.extend_from_slice(&chunk),
                 Some(_) | None => {
                     if let Some((_, bytes)) = current.replace((index, chunk)) {
-                        entries.push(decode(&bytes)?);
+                        entries.push(decode_entry(&bytes)?);
                         bytes_left = bytes_left.saturating_sub(bytes.len());
                         if bytes_left == 0 {
                             return Ok(entries);
@@ -212,7 +214,7 @@ impl RaftLog {
             }
         }
         if let Some((_, bytes)) = current {
-            entries.push(decode(&bytes)?);
+            entries.push(decode_entry(&bytes)?);
         }
         Ok(entries)
     }
@@ -323,7 +325,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         for entry in entries {
             last = position_of(Some(entry.log_id));
             self.shared.note_entry(&entry);
-            let bytes = encode(&entry).map_err(io::Error::other)?;
+            let bytes = encode_entry(&entry).map_err(io::Error::other)?;
             put_chunks(
                 &mut batch,
                 &self.entries,

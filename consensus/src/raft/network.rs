@@ -24,6 +24,7 @@ use super::candidacy::{Candidacy, Candidate};
 use super::codec::{decode, encode};
 use super::dial::{Links, Purpose};
 use super::third_voter::ThirdVoter;
+use super::trust::Trust;
 use super::types::{LogId, Snapshot, SnapshotData, SnapshotMeta, TypeConfig, Vote, position_of};
 use crate::admission::Admission;
 use crate::position::LogPosition;
@@ -48,6 +49,7 @@ pub(crate) struct Network {
     pub(crate) admission: Arc<Admission>,
     pub(crate) third: ThirdVoter,
     pub(crate) candidacy: Arc<Candidacy>,
+    pub(crate) trust: Trust,
 }
 
 impl Network {
@@ -60,6 +62,7 @@ impl Network {
             admission: self.admission.clone(),
             third: self.third.clone(),
             candidacy: self.candidacy.clone(),
+            trust: self.trust,
         }
     }
 }
@@ -85,6 +88,7 @@ pub(crate) struct PeerClient {
     admission: Arc<Admission>,
     third: ThirdVoter,
     candidacy: Arc<Candidacy>,
+    trust: Trust,
 }
 
 /// The content of a snapshot message.
@@ -131,6 +135,7 @@ impl PeerClient {
             to: self.peer.0,
             body,
             stance: Some(self.third.liveness.stance()),
+            signatures: Vec::new(),
         };
         let exchange = async {
             let channel = self
@@ -214,9 +219,16 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             Purpose::Replication => APPEND_TIMEOUT.max(option.soft_ttl()),
             Purpose::Leadership | Purpose::Proposals => option.hard_ttl(),
         };
-        self.call(self.purpose, limit, &rpc, async |mut client, request| {
-            client.append_entries(request).await
-        })
+        let signatures = self.trust.sign_entries(&rpc.entries);
+        self.call(
+            self.purpose,
+            limit,
+            &rpc,
+            async |mut client, mut request| {
+                request.get_mut().signatures = signatures;
+                client.append_entries(request).await
+            },
+        )
         .await
     }
 
@@ -278,6 +290,10 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
                 closed = cancel => Err(StreamingError::Closed(closed)),
                 () = agreed => Ok(SnapshotResponse::new(vote)),
             };
+        }
+        if self.trust.is_restricted() {
+            tracing::warn!(server = %self.peer, "that server is too far behind for a restricted witness, and waits for another server");
+            return Err(StreamingError::Closed(cancel.await));
         }
         let message = SnapshotMessage {
             vote,

@@ -19,6 +19,7 @@ use super::dial::{Links, Purpose};
 use super::guard::Guard;
 use super::machine::Applied;
 use super::recent::{Recent, RememberedProposal};
+use super::trust::{Sender, Trust, is_vote_of};
 use super::types::{Outcome, Raft, Record};
 use crate::heard::Heard;
 use crate::liveness_shell::Liveness;
@@ -57,6 +58,9 @@ pub enum ProposeError {
     /// Raft has stopped on this member: its store failed, or it is shutting down.
     #[error("consensus has stopped on this server")]
     Stopped,
+    /// The servers would not accept it from this member.
+    #[error("a restricted witness can only vote")]
+    Restricted,
     /// This member was removed from the cluster, and no member took its proposal.
     #[error("server {by} reports that this server was permanently removed from the cluster")]
     Removed {
@@ -151,6 +155,7 @@ pub(crate) struct Proposer {
     pub(crate) heard: Arc<Heard>,
     pub(crate) recent: Recent,
     pub(crate) liveness: Arc<Liveness>,
+    pub(crate) trust: Trust,
 }
 
 /// The reason to stop waiting for an answer.
@@ -165,6 +170,8 @@ enum Hopeless {
 #[derive(Clone, Copy)]
 struct ProposalAttempt<'a> {
     proposal: &'a Proposal,
+    /// Empty, unless this is a restricted witness that has received the proposal from a server.
+    signature: &'a Bytes,
     since: Option<u64>,
     is_repeated: bool,
     /// The member that proposes; `None`: this one.
@@ -196,6 +203,9 @@ impl Proposer {
         proposal: Proposal,
         deadline: Duration,
     ) -> Result<Accepted, ProposeError> {
+        if self.trust.is_restricted() && !is_vote_of(self.me, &proposal.command) {
+            return Err(ProposeError::Restricted);
+        }
         let started = Instant::now();
         let until = started + deadline;
         let begun_at = self.applied.borrow().position.index;
@@ -206,6 +216,7 @@ impl Proposer {
             let leader = self.leader();
             let asked = ProposalAttempt {
                 proposal: &proposal,
+                signature: &Bytes::new(),
                 since: Some(begun_at),
                 is_repeated: may_be_in_a_log,
                 origin: None,
@@ -301,7 +312,9 @@ impl Proposer {
             RememberedProposal::Forgotten if asked.is_repeated => return Attempt::Forgotten,
             RememberedProposal::NotAccepted | RememberedProposal::Forgotten => {}
         }
-        let written = self.write_here(asked.proposal).await;
+        let written = self
+            .write_here(Record(asked.proposal.clone(), asked.signature.clone()))
+            .await;
         match (&written, known()) {
             // Another attempt was applied meanwhile, which is why this one was refused.
             (Attempt::Decided(Outcome(Err(_))), RememberedProposal::Accepted(accepted)) => {
@@ -321,8 +334,8 @@ impl Proposer {
         }
     }
 
-    async fn write_here(&self, proposal: &Proposal) -> Attempt {
-        match self.raft.client_write(Record(proposal.clone())).await {
+    async fn write_here(&self, record: Record) -> Attempt {
+        match self.raft.client_write(record).await {
             Ok(response) => Attempt::Decided(response.data),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Attempt::NotLeader,
             Err(RaftError::APIError(
@@ -383,6 +396,7 @@ impl Proposer {
             origin: asked.origin.map_or(0, |origin| origin.0),
             repeated: asked.is_repeated,
             stance: Some(self.liveness.stance()),
+            signature: self.trust.sign(None, asked.proposal, asked.signature),
         };
         let mut client = ProposalsClient::new(channel);
         let answer = tokio::select! {
@@ -563,6 +577,7 @@ impl proposals_server::Proposals for ProposalService {
             }
             Err(status) => return Err(status),
         }
+        let sender = Sender::new(ServerId(request.get_ref().from), request.extensions());
         let request = request.into_inner();
         if !self
             .proposer
@@ -573,10 +588,15 @@ impl proposals_server::Proposals for ProposalService {
         }
         let proposal: Proposal = decode(&request.proposal)
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
+        let signature = self
+            .proposer
+            .trust
+            .admit(sender, None, &proposal, request.signature)?;
         let deadline = Self::deadline(request.deadline_ms);
         let until = Instant::now() + deadline;
         let asked = ProposalAttempt {
             proposal: &proposal,
+            signature: &signature,
             since: request.asked_since,
             is_repeated: request.repeated,
             origin: Some(ServerId(request.from)),

@@ -12,11 +12,13 @@ use super::candidacy::{Candidacy, Candidate};
 use super::codec::{decode, encode};
 use super::guard::Guard;
 use super::network::SnapshotMessage;
+use super::trust::{Sender, Trust};
 use super::types::{Raft, Snapshot, TypeConfig};
 use crate::admission::Admission;
 use crate::liveness_shell::Liveness;
 use crate::proto::raft_server;
 use crate::proto::{Envelope, Reply};
+use crate::state::ServerId;
 
 /// Answers for the local Raft.
 pub(crate) struct RaftService {
@@ -25,6 +27,7 @@ pub(crate) struct RaftService {
     pub(crate) admission: Arc<Admission>,
     pub(crate) liveness: Arc<Liveness>,
     pub(crate) candidacy: Arc<Candidacy>,
+    pub(crate) trust: Trust,
 }
 
 impl RaftService {
@@ -60,8 +63,15 @@ fn stopped(error: impl std::error::Error) -> Status {
 
 #[tonic::async_trait]
 impl raft_server::Raft for RaftService {
-    async fn append_entries(&self, request: Request<Envelope>) -> Result<Response<Reply>, Status> {
-        let message: AppendEntriesRequest<TypeConfig> = self.open(request)?;
+    async fn append_entries(
+        &self,
+        mut request: Request<Envelope>,
+    ) -> Result<Response<Reply>, Status> {
+        let sender = Sender::new(ServerId(request.get_ref().from), request.extensions());
+        let signatures = std::mem::take(&mut request.get_mut().signatures);
+        let mut message: AppendEntriesRequest<TypeConfig> = self.open(request)?;
+        self.trust
+            .admit_entries(sender, &mut message.entries, signatures)?;
         seal(&self.raft.append_entries(message).await.map_err(stopped)?)
     }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use bytes::Bytes;
 use openraft::EmptyNode;
 use openraft::impls::leader_id_std;
 use serde::{Deserialize, Serialize};
@@ -39,9 +40,15 @@ pub(crate) fn position_of(log_id: Option<LogId>) -> LogPosition {
     })
 }
 
-/// The content of a log entry.
+/// The content of a log entry. A restricted witness also keeps its signature, which is stored and sent apart from it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Record(pub(crate) Proposal);
+pub(crate) struct Record(pub(crate) Proposal, #[serde(skip)] pub(crate) Bytes);
+
+impl Record {
+    pub(crate) fn unsigned(proposal: Proposal) -> Record {
+        Record(proposal, Bytes::new())
+    }
+}
 
 impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

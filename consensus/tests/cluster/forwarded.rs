@@ -83,6 +83,7 @@ async fn lone_voter() -> (Consensus, TempDir) {
         stances: Vec::new(),
         unchanged: [].into(),
         is_admitted: true,
+        trust: super::harness::SERVER,
     };
     let consensus = Consensus::start(options).await.unwrap();
     let info = ClusterInfo {
@@ -123,6 +124,7 @@ fn passed_on(command: Command, origin: u64, since: u64) -> Request<ProposeReques
         origin,
         repeated: false,
         stance: None,
+        signature: Bytes::new(),
     });
     request.extensions_mut().insert(Peer(ServerId(3)));
     request

@@ -20,7 +20,8 @@ use consensus::state::{
     NewMember, PackageHash, Proposal, ServerId, Wanted,
 };
 use consensus::{
-    BoxStream, Consensus, Dialer, LogPosition, OpenError, Options, Peer, StartError, StoreHistory,
+    BoxStream, Consensus, Dialer, LogPosition, OpenError, Options, Peer, Restricted, StartError,
+    StoreHistory, Trust,
 };
 use parking_lot::Mutex;
 use tempfile::TempDir;
@@ -43,6 +44,7 @@ pub(crate) const LANS: usize = 2;
 /// The longest wait for an event that must happen at all; tests measure events that must happen in time.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 const LEASE_MS: u64 = 1500;
+pub(crate) const SERVER: Trust = Trust::Server([4; 32]);
 
 /// An open connection: from, to, LAN, and its fault.
 type Open = (u64, u64, usize, Arc<Trouble>);
@@ -263,6 +265,8 @@ pub(crate) struct Cluster {
     lease_ms: u64,
     /// Members that start from now on have to be admitted first.
     pub(crate) asks_first: bool,
+    /// If the servers restrict member 3: how its own program behaves.
+    restricted: Option<Trust>,
 }
 
 impl Cluster {
@@ -275,6 +279,20 @@ impl Cluster {
         servers: u64,
         has_witness: bool,
         lease_ms: u64,
+    ) -> Cluster {
+        Cluster::create(servers, has_witness, lease_ms, None).await
+    }
+
+    /// Two servers and a restricted witness, whose program acts as `program`.
+    pub(crate) async fn start_restricted(program: Trust) -> Cluster {
+        Cluster::create(2, true, LEASE_MS, Some(program)).await
+    }
+
+    async fn create(
+        servers: u64,
+        has_witness: bool,
+        lease_ms: u64,
+        restricted: Option<Trust>,
     ) -> Cluster {
         // The log for failed tests, when RUST_LOG is set. Only the first test of a process can install it.
         let wanted = std::env::var("RUST_LOG").unwrap_or_default();
@@ -290,6 +308,7 @@ impl Cluster {
             directory,
             lease_ms,
             asks_first: false,
+            restricted,
         };
         cluster.add(1, StoreHistory::New, &BTreeMap::new()).await;
         let info = ClusterInfo {
@@ -429,12 +448,16 @@ impl Cluster {
             remembered,
             stances,
             is_admitted: !self.asks_first,
+            trust: self.restricted.filter(|_| id == 3).unwrap_or(SERVER),
         };
         let consensus = start_when_closed(options).await?;
         for address in &node.addresses {
             let listener = TcpListener::bind(address).await.unwrap();
-            node.listeners
-                .push(spawn(serve(listener, consensus.clone())));
+            node.listeners.push(spawn(serve(
+                listener,
+                consensus.clone(),
+                self.restricted.is_some(),
+            )));
         }
         node.consensus = Some(consensus);
         Ok(())
@@ -528,6 +551,7 @@ impl Cluster {
             stances: Vec::new(),
             unchanged: [].into(),
             is_admitted: true,
+            trust: SERVER,
         };
         start_when_closed(options).await
     }
@@ -567,6 +591,27 @@ impl Cluster {
             .propose(proposal(command), PATIENCE)
             .await
             .unwrap()
+    }
+
+    /// Adds `count` entries to the log.
+    pub(crate) async fn toggle(&self, module: &ModuleName, count: u32) {
+        for round in 0..count {
+            let wanted = if round % 2 == 0 {
+                Wanted::Stopped
+            } else {
+                Wanted::Started
+            };
+            let server = ServerId(2);
+            self.propose(
+                1,
+                Command::SetWanted(SetWanted {
+                    module: module.clone(),
+                    server,
+                    wanted,
+                }),
+            )
+            .await;
+        }
     }
 
     /// Installs module `name` on servers 1 and 2, both started, with `primary` leading.
@@ -633,14 +678,21 @@ fn own_address() -> std::net::Ipv4Addr {
     std::net::Ipv4Addr::from(0x7f40_0000 | std::process::id())
 }
 
-async fn serve(listener: TcpListener, consensus: Consensus) {
+async fn serve(listener: TcpListener, consensus: Consensus, restricts_third: bool) {
     let incoming = TcpListenerStream::new(listener).then(async |stream: io::Result<TcpStream>| {
         let mut stream = stream?;
         stream.set_nodelay(true)?;
         let peer = Peer(ServerId(stream.read_u64().await?));
         io::Result::Ok(Incoming { stream, peer })
     });
+    let mark = move |mut request: tonic::Request<()>| {
+        if restricts_third && request.extensions().get() == Some(&Peer(ServerId(3))) {
+            request.extensions_mut().insert(Restricted);
+        }
+        Ok(request)
+    };
     Server::builder()
+        .layer(tonic::service::InterceptorLayer::new(mark))
         .add_routes(consensus.routes())
         .serve_with_incoming(incoming)
         .await

@@ -6,11 +6,10 @@
 mod forwarded;
 mod harness;
 mod pair;
+mod restricted;
 mod stores;
 
-use consensus::state::command::{
-    CreateToken, DropSecondary, InstallModule, RemoveMember, SetWanted,
-};
+use consensus::state::command::{CreateToken, DropSecondary, InstallModule, RemoveMember};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -365,24 +364,7 @@ async fn member_that_missed_what_is_purged_gets_a_snapshot() {
     let module = cluster.install("db", 1).await;
     cluster.power_off(3).await;
     // More entries than between two snapshots, plus those kept after it.
-    for round in 0..900 {
-        let wanted = if round % 2 == 0 {
-            Wanted::Stopped
-        } else {
-            Wanted::Started
-        };
-        let server = ServerId(2);
-        cluster
-            .propose(
-                1,
-                Command::SetWanted(SetWanted {
-                    module: module.clone(),
-                    server,
-                    wanted,
-                }),
-            )
-            .await;
-    }
+    cluster.toggle(&module, 900).await;
     for _ in 0..2 {
         cluster.power_back(3).await;
         let expected = cluster.node(1).on().status().applied_index;

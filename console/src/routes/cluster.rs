@@ -29,6 +29,8 @@ pub(super) fn routes() -> Routes {
 #[serde(default, deny_unknown_fields)]
 struct Invitation {
     witness: bool,
+    /// The witness can only vote. The replacement of a restricted witness is always restricted.
+    restricted: bool,
     /// At most 30 days. The default is 15 minutes.
     valid_s: Option<u64>,
     /// A member that is permanently lost. The command in the response gives its copies to the new one.
@@ -58,14 +60,20 @@ async fn invite(change: Change, JsonBody(body): JsonBody<Invitation>) -> Result<
         .next("skcli cluster state"));
     }
     let witness = body.witness || replaced.is_some_and(|member| member.is_witness);
+    let restricted = body.restricted || replaced.is_some_and(|member| member.is_restricted);
     let request = change.person.request(CreateTokenRequest {
         witness,
+        restricted,
         valid_for_s,
         author: change.person.author(),
         dry_run: change.is_dry_run,
         ..CreateTokenRequest::default()
     });
     let reply = answer(change.app.daemon.cluster().create_token(request)).await?;
+    if restricted && !reply.is_restricted {
+        let why = "the daemon runs an earlier release, which cannot restrict a witness";
+        return Err(Problem::invalid(WHAT, why).next("systemctl restart sidekick"));
+    }
     if change.is_dry_run {
         let valid = body
             .valid_s
@@ -73,6 +81,7 @@ async fn invite(change: Change, JsonBody(body): JsonBody<Invitation>) -> Result<
             .unwrap_or_default();
         let mut command = [vec!["cluster", "token"], option("--valid", &valid)].concat();
         command.extend(witness.then_some("--witness"));
+        command.extend(restricted.then_some("--restricted"));
         let plan = Plan::received(reply.typed, &reply.plan);
         return Ok(Outcome::of_lines(plan, true, &command));
     }

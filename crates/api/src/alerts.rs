@@ -281,6 +281,14 @@ kinds! {
         each server, after 0 s, next "skcli module restart {module}    # after fixing all those files and copying them back; to keep the present ones: skcli module match {module} --from {member}"
         en "{module} did not start with its newer settings, and runs with earlier ones; {member} has saved the newer ones in {names}"
         fr "{module} n'a pas démarré avec sa nouvelle configuration et tourne avec une précédente ; {member} a sauvegardé la nouvelle dans {names}"
+    RolloutStopped "rollout_stopped" Warning, disproves Data:
+        each module, after 10 s, next "{command}"
+        en "the servers of {module} do not all have the same files: {detail}"
+        fr "les serveurs de {module} n'ont pas tous les mêmes fichiers : {detail:en}"
+    NeedsMirror "needs_mirror" Warning, disproves Data:
+        each server, after 0 s, next "skcli module add {module} {options}    # if each server may keep its own; otherwise: skcli unprotect {module}, and protect it without --farm"
+        en "{module} writes data that only {member} has, so it may need a mirror: {names}"
+        fr "{module} écrit des données que seul {member} possède, et a peut-être besoin d'un miroir : {names}"
     LoginsDiffer "logins_differ" Warning, disproves Standby:
         each module, after 60 s, next "skcli module match {module} --from SERVER    # the one with the right logins; to replace an own account of the standby, run userdel there"
         en "logins that {module} may need differ on its standby: {names}"
@@ -365,6 +373,9 @@ kinds! {
     SelinuxDiffers "selinux_differs" Warning, disproves Standby:
         en "SELinux is enforcing on {first} but not on {second}, so it may deny {module} what works on {second}"
         fr "SELinux est en mode enforcing sur {first} mais pas sur {second} ; il peut refuser à {module} ce qui fonctionne sur {second}"
+    UpdatesFail "updates_fail" Warning, disproves Standby:
+        en "automatic updates can fail on {member} while it is the standby of {module}, because rpm cannot relabel a read-only copy: {names}"
+        fr "les mises à jour automatiques peuvent échouer sur {member} tant qu'il est le secours de {module}, car rpm ne peut pas réétiqueter une copie en lecture seule : {names}"
     VersionsDiffer "versions_differ" Warning, disproves Standby:
         en "programs of {module} have different versions on {first} and {second}, so one may not read the files of the other: {names}"
         fr "des programmes de {module} n'ont pas la même version sur {first} et {second} ; l'un peut ne pas lire les fichiers de l'autre : {names:en}"

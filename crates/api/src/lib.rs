@@ -47,6 +47,7 @@ impl v1::ProtectRequest {
             ("--address", from_ref(&self.address)),
             ("--name", from_ref(&self.module)),
             ("--standby", from_ref(&self.standby)),
+            ("--servers", &self.servers),
             ("--dir", &self.directories),
             ("--file", &self.files),
             ("--local", &self.local),
@@ -59,6 +60,7 @@ impl v1::ProtectRequest {
                 .flat_map(move |it| [name, it])
         });
         let flags = [
+            self.farm.then_some("--farm"),
             self.no_data.then_some("--no-data"),
             self.replace_standby.then_some("--replace-standby"),
             self.host_name.map(|it| {

@@ -1,5 +1,7 @@
 //! Who may make which call through the console. The daemon refuses by this table, and the page hides its buttons by it.
 
+pub mod witness;
+
 use crate::console::v1::caller::Who;
 use crate::console::v1::{Grant, People};
 

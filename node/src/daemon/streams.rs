@@ -41,7 +41,7 @@ impl Daemon {
             }
             Some(agent) => {
                 if !agent.ask(Request::Session { link, hello }) {
-                    tracing::info!("the agent was too busy to take a stream");
+                    tracing::debug!("the agent was too busy to take a stream");
                 }
                 Ok(())
             }

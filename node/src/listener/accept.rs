@@ -247,7 +247,7 @@ impl<F: Fn(MirrorConnection)> Guest<F> {
         let peer = shown.and_then(PeerIdentity::of);
         let protocol = tls.alpn_protocol().map(<[u8]>::to_vec);
         match (protocol.as_deref(), peer) {
-            (Some(ALPN_MIRROR), Some(peer)) => {
+            (Some(ALPN_MIRROR), Some(peer)) if !peer.is_restricted => {
                 match MirrorConnection::new(stream, from, peer.server) {
                     Ok(connection) => (self.on_mirror)(connection),
                     Err(error) => debug!(%from, %error, "mirror stream closed during setup"),

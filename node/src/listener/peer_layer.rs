@@ -1,8 +1,11 @@
-//! Tells every service behind the common port which member calls.
+//! Tells every service behind the common port which member calls, and refuses the calls that are closed to a restricted witness.
 
 use std::task::{Context, Poll};
 
-use consensus::Peer;
+use api::rights::witness::TO_SERVERS;
+use consensus::{Peer, Restricted};
+use futures_util::future::{Either, Ready, ok};
+use tonic::Status;
 use tower::{Layer, Service};
 
 use super::connection::ConnectionInfo;
@@ -28,21 +31,28 @@ pub struct PeerLayerService<S> {
 
 impl<S, B> Service<http::Request<B>> for PeerLayerService<S>
 where
-    S: Service<http::Request<B>>,
+    S: Service<http::Request<B>, Response = http::Response<tonic::body::Body>>,
 {
     type Response = S::Response;
     type Error = S::Error;
-    type Future = S::Future;
+    type Future = Either<S::Future, Ready<Result<S::Response, S::Error>>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, mut request: http::Request<B>) -> S::Future {
+    fn call(&mut self, mut request: http::Request<B>) -> Self::Future {
         let info = request.extensions().get::<ConnectionInfo>();
         if let Some(peer) = info.and_then(|info| info.peer) {
             request.extensions_mut().insert(Peer(peer.server));
+            if peer.is_restricted {
+                if !TO_SERVERS.contains(&request.uri().path()) {
+                    let refusal = Status::permission_denied("a restricted witness can only vote");
+                    return Either::Right(ok(refusal.into_http()));
+                }
+                request.extensions_mut().insert(Restricted);
+            }
         }
-        self.inner.call(request)
+        Either::Left(self.inner.call(request))
     }
 }

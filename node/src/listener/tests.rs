@@ -127,6 +127,81 @@ async fn member_is_known_to_the_services_it_calls() {
     assert_eq!(who_am_i(&mut channel).await, "7");
 }
 
+/// The path of every call in the protocol files.
+fn all_calls() -> Vec<String> {
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("");
+    let mut pending = vec![root.join("crates/api/proto"), root.join("consensus/proto")];
+    let mut calls = Vec::new();
+    while let Some(path) = pending.pop() {
+        if let Ok(entries) = std::fs::read_dir(&path) {
+            pending.extend(entries.map(|it| it.unwrap().path()));
+            continue;
+        }
+        let (text, mut package, mut service) = (std::fs::read_to_string(path).unwrap(), "", "");
+        for line in text.lines() {
+            match Vec::from_iter(line.trim().split([' ', '(', ';']))[..] {
+                ["package", name, ..] => package = name,
+                ["service", name, ..] => service = name,
+                ["rpc", name, ..] => calls.push(format!("/{package}.{service}/{name}")),
+                _ => {}
+            }
+        }
+    }
+    calls
+}
+
+/// This port has none of the services, so a call that gets through is unimplemented.
+#[tokio::test]
+async fn a_restricted_witness_gets_only_the_calls_of_a_voter() {
+    use api::rights::witness::{FROM_OPERATORS, TO_SERVERS};
+    let founder = TestMember::founder();
+    let port = Port::of(&founder).await;
+    let witness = TestMember::joined(&founder, 7, crate::security::Role::RestrictedWitness);
+    let mut channel = dialer(&witness)
+        .channel(ServerId(1), &[port.address])
+        .await
+        .unwrap();
+    let (calls, mut open) = (all_calls(), Vec::new());
+    for call in calls.iter().map(String::as_str).chain(["/a.Future/Call"]) {
+        let request = http::Request::post(call).body(Body::empty()).unwrap();
+        let response = channel.ready().await.unwrap().call(request).await.unwrap();
+        match tonic::Status::from_header_map(response.headers())
+            .unwrap()
+            .code()
+        {
+            tonic::Code::PermissionDenied => {}
+            _ => open.push(call.rsplit_once('.').unwrap().1),
+        }
+    }
+    open.sort_unstable();
+    assert_eq!(
+        open.join(" "),
+        "Heartbeats/Exchange Peer/PermitRejoin Peer/Recall Peer/Renew Proposals/Propose Proposals/ReadIndex Raft/AppendEntries \
+         Raft/PreVote Raft/TransferLeader Raft/Vote Reporter/ReadClock"
+    );
+    for listed in TO_SERVERS.iter().chain(FROM_OPERATORS) {
+        assert!(
+            calls.iter().any(|it| it == listed),
+            "{listed} does not exist"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_joiner_does_not_send_its_token_to_a_restricted_witness() {
+    use crate::security::Role;
+    let founder = TestMember::founder();
+    for (role, is_trusted) in [(Role::Witness, true), (Role::RestrictedWitness, false)] {
+        let port = Port::of(&TestMember::joined(&founder, 7, role)).await;
+        assert_eq!(
+            super::join_channel(port.address, &token_of(&founder))
+                .await
+                .is_ok(),
+            is_trusted
+        );
+    }
+}
+
 #[tokio::test]
 async fn regression_abandoned_connections_get_no_handshake_and_displace_no_client() {
     let founder = TestMember::founder();

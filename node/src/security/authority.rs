@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use consensus::state::{MemberKind, ServerId};
+use consensus::state::ServerId;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SerialNumber,
@@ -13,7 +13,7 @@ use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::enrolment::{Signed, SigningRequest};
-use super::peer::{dns_name, role};
+use super::peer::{Role, dns_name};
 use super::{SecurityError, random, sha256};
 
 /// A certificate of a member is good for this long.
@@ -97,9 +97,9 @@ impl Authority {
         &self,
         request: &SigningRequest,
         server: ServerId,
-        kind: MemberKind,
+        role: impl Into<Role>,
     ) -> Result<Signed, SecurityError> {
-        self.sign_at(request, server, kind, SystemTime::now())
+        self.sign_at(request, server, role, SystemTime::now())
     }
 
     /// `sign`, with the time given.
@@ -107,7 +107,7 @@ impl Authority {
         &self,
         request: &SigningRequest,
         server: ServerId,
-        kind: MemberKind,
+        role: impl Into<Role>,
         now: SystemTime,
     ) -> Result<Signed, SecurityError> {
         let making = SecurityError::making;
@@ -121,7 +121,7 @@ impl Authority {
             .push(DnType::CommonName, format!("server-{server}"));
         params
             .distinguished_name
-            .push(DnType::OrganizationalUnitName, role(kind));
+            .push(DnType::OrganizationalUnitName, role.into().word());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,

@@ -24,7 +24,7 @@ mod token;
 pub use enrolment::{Enrolment, Signed, SigningRequest};
 pub use error::SecurityError;
 pub use identity::{Founding, Identity, Known};
-pub use peer::PeerIdentity;
+pub use peer::{PeerIdentity, Role};
 pub(crate) use pinned::is_other_authority;
 pub(crate) use sealing::ServerSecret;
 pub use shown::Validity;

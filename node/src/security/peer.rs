@@ -18,6 +18,8 @@ pub struct PeerIdentity {
     pub cluster_id: [u8; 16],
     /// Server or witness.
     pub kind: MemberKind,
+    /// A witness that can only vote.
+    pub is_restricted: bool,
     /// SHA-256 of the certificate.
     pub certificate: [u8; 32],
 }
@@ -37,11 +39,12 @@ impl PeerIdentity {
             }
         })?;
         let role = parsed.subject().iter_organizational_unit().next()?;
-        let kind = kind_of(role.as_str().ok()?)?;
+        let role = Role::named(role.as_str().ok()?)?;
         Some(PeerIdentity {
             server,
             cluster_id,
-            kind,
+            kind: role.kind(),
+            is_restricted: role == Role::RestrictedWitness,
             certificate: sha256(certificate),
         })
     }
@@ -58,18 +61,48 @@ pub(super) fn server_name(cluster_id: [u8; 16], server: ServerId) -> ServerName<
         .expect("digits, hexadecimals and fixed words make a DNS name")
 }
 
-/// The role as it is written into a certificate.
-pub(super) fn role(kind: MemberKind) -> &'static str {
-    match kind {
-        MemberKind::Server => "server",
-        MemberKind::Witness => "witness",
+/// The role in a certificate. Releases before 0.4 give a restricted witness no access at all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// See [`MemberKind::Server`].
+    Server,
+    /// A witness with the rights of a server.
+    Witness,
+    /// A witness that can only vote.
+    RestrictedWitness,
+}
+
+impl From<MemberKind> for Role {
+    fn from(kind: MemberKind) -> Role {
+        match kind {
+            MemberKind::Server => Role::Server,
+            MemberKind::Witness => Role::Witness,
+        }
     }
 }
 
-fn kind_of(text: &str) -> Option<MemberKind> {
-    [MemberKind::Server, MemberKind::Witness]
-        .into_iter()
-        .find(|kind| role(*kind) == text)
+impl Role {
+    /// The kind of its member in the cluster state.
+    pub fn kind(self) -> MemberKind {
+        match self {
+            Role::Server => MemberKind::Server,
+            Role::Witness | Role::RestrictedWitness => MemberKind::Witness,
+        }
+    }
+
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Role::Server => "server",
+            Role::Witness => "witness",
+            Role::RestrictedWitness => "restricted witness",
+        }
+    }
+
+    fn named(word: &str) -> Option<Role> {
+        [Role::Server, Role::Witness, Role::RestrictedWitness]
+            .into_iter()
+            .find(|role| role.word() == word)
+    }
 }
 
 fn parse_name(name: &str) -> Option<(ServerId, [u8; 16])> {

@@ -32,6 +32,12 @@ pub(super) fn verifier(
             .find(|it| token.as_ref().is_none_or(|token| token.names_authority(it)))
             .ok_or_else(|| CertificateError::Other(OtherError(Arc::new(OtherAuthority))))?;
         let peer = PeerIdentity::of(end_entity).ok_or(CertificateError::BadEncoding)?;
+        // It could use the token itself, or respond in the name of another cluster.
+        if peer.is_restricted && token.is_some() {
+            return Err(Error::General(
+                "a restricted witness admits no member: name a server".to_owned(),
+            ));
+        }
         let name = server_name(peer.cluster_id, peer.server);
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone().into_owned())?;

@@ -30,6 +30,11 @@ impl ServerSecret {
         self.key(b"settings")
     }
 
+    /// The key with which servers sign the entries of the log.
+    pub(crate) fn entry_key(&self) -> [u8; 32] {
+        self.key(b"entries")
+    }
+
     fn key(&self, purpose: &[u8]) -> [u8; 32] {
         let mut key = [0; 32];
         self.0

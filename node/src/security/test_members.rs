@@ -38,7 +38,11 @@ impl TestMember {
     }
 
     /// A further member.
-    pub(crate) fn joined(founder: &TestMember, id: u64, kind: MemberKind) -> TestMember {
+    pub(crate) fn joined(
+        founder: &TestMember,
+        id: u64,
+        kind: impl Into<super::Role>,
+    ) -> TestMember {
         let folder = tempfile::tempdir().unwrap();
         let enrolment = Enrolment::prepare().unwrap();
         let reply = answer(founder, &enrolment, id, kind);
@@ -83,11 +87,12 @@ pub(super) fn answer(
     founder: &TestMember,
     enrolment: &Enrolment,
     id: u64,
-    kind: MemberKind,
+    kind: impl Into<super::Role>,
 ) -> EnrolReply {
+    let kind = kind.into();
     let security = &founder.security;
     let request = security.check_request(enrolment.request_pem()).unwrap();
-    let is_witness = kind == MemberKind::Witness;
+    let is_witness = kind.kind() == MemberKind::Witness;
     let key = security.ca_key_pem().unwrap();
     EnrolReply {
         server_id: id,

@@ -51,6 +51,7 @@ fn certificate_says_who_in_which_cluster_and_in_which_role() {
     for kind in [MemberKind::Server, MemberKind::Witness] {
         let signed = founder.security.sign(&request, 9, kind).unwrap();
         let expected = PeerIdentity {
+            is_restricted: false,
             server: ServerId(9),
             cluster_id: founder.identity.cluster_id,
             kind,

@@ -32,6 +32,7 @@ pub struct Security {
     folder: PathBuf,
     server: ServerId,
     kind: MemberKind,
+    is_restricted: bool,
     cluster_id: [u8; 16],
     ca_certificate_pem: String,
     authority: Option<Authority>,
@@ -74,7 +75,9 @@ impl Security {
             key_pem: &key_pem,
         };
         let shown = ShownCertificate::new(&provider, &roots, material)?;
+        let own = shown.certified.cert.first().and_then(PeerIdentity::of);
         Ok(Security {
+            is_restricted: own.is_some_and(|it| it.is_restricted),
             folder: folder.to_owned(),
             server: ServerId(identity.server_id),
             kind: identity.kind,
@@ -174,6 +177,22 @@ impl Security {
         server_name(self.cluster_id, server)
     }
 
+    /// Whether this member is a restricted witness.
+    #[must_use]
+    pub fn is_restricted(&self) -> bool {
+        self.is_restricted
+    }
+
+    /// What the servers accept from this member.
+    #[must_use]
+    pub fn trust(&self) -> consensus::Trust {
+        match super::ServerSecret::of(self) {
+            Some(secret) => consensus::Trust::Server(secret.entry_key()),
+            None if self.is_restricted => consensus::Trust::RestrictedWitness,
+            None => consensus::Trust::Witness,
+        }
+    }
+
     /// True when this member can let others in.
     #[must_use]
     pub fn can_sign(&self) -> bool {
@@ -196,10 +215,10 @@ impl Security {
         &self,
         request: &SigningRequest,
         server: u64,
-        kind: MemberKind,
+        role: impl Into<super::Role>,
     ) -> Result<Signed, SecurityError> {
         let authority = self.authority.as_ref().ok_or(SecurityError::CannotSign)?;
-        authority.sign(request, ServerId(server), kind)
+        authority.sign(request, ServerId(server), role)
     }
 
     /// The authority's certificate.

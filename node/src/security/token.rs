@@ -93,9 +93,21 @@ impl JoinToken {
         sha256(&self.secret)
     }
 
+    /// What the cluster keeps of the token of a restricted witness. The joiner cannot choose which of the hashes is known.
+    #[must_use]
+    pub fn restricted_hash(&self) -> [u8; 32] {
+        sha256(&[self.secret.as_slice(), b" restricted"].concat())
+    }
+
     /// True when this is the certificate (DER) of the token's authority.
     pub(super) fn names_authority(&self, certificate: &[u8]) -> bool {
-        sha256(certificate)[..FINGERPRINT_BYTES] == self.fingerprint
+        self.is_of(sha256(certificate))
+    }
+
+    /// The same for the fingerprint of an authority.
+    #[must_use]
+    pub fn is_of(&self, ca_fingerprint: [u8; 32]) -> bool {
+        ca_fingerprint[..FINGERPRINT_BYTES] == self.fingerprint
     }
 }
 

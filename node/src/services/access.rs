@@ -67,6 +67,7 @@ pub(super) fn with_console(daemon: &Arc<Daemon>, routes: Routes) -> LocalRoutes 
     daemon.spawn_for_server(Arc::clone(&console).keep_remembered());
     daemon.spawn_for_server(Arc::clone(&console).keep_certificate());
     let control = routes.add_service(AccessServer::new(AccessService(Arc::clone(&console))));
+    let control = super::restriction::before(control, Arc::clone(daemon));
     LocalRoutes {
         console: gate::before(control.clone(), console),
         control,

@@ -11,7 +11,7 @@ pub(super) mod rejoin;
 mod renumbering;
 mod state;
 pub(super) mod tiebreaker;
-mod token;
+pub(super) mod token;
 pub(super) mod upgrade;
 
 use std::sync::Arc;

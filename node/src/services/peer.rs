@@ -16,8 +16,8 @@ use api::v1::{
     ChangeReply, DiscardDivergedRequest, DivergedRequest, DivergedServer, ServerModuleReply,
 };
 use consensus::state::{
-    Accepted, ClusterState, Command, LANS_MAX, MemberKind, MemberName, NewMember, PackageHash,
-    Rejection, ServerId,
+    ClusterState, Command, LANS_MAX, MemberKind, MemberName, NewMember, PackageHash, Rejection,
+    ServerId,
 };
 use tonic::{Request, Response, Status};
 
@@ -33,12 +33,12 @@ use super::rpc::lookup::{
     require_outline,
 };
 use super::rpc::refusal::{Refusal, chain, not_proposed};
-use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance};
+use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance, restricted_witness};
 use crate::core::cluster::tiebreaker::partner;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::modules::packages;
-use crate::security::{JoinToken, Security};
+use crate::security::{JoinToken, Role, Security};
 
 /// Characters that the author of a join may have.
 const AUTHOR_MAX: usize = 200;
@@ -136,12 +136,24 @@ impl PeerService {
             let why = "a shared secret cannot replace a member";
             return Err(Refusal::forbidden(WHAT, why).next("skcli cluster token    # on a member"));
         }
-        let token = if request.is_invited {
-            token.hash_for(&request.server)
+        let restricted = token.restricted_hash();
+        let hashes = if request.is_invited {
+            vec![token.hash_for(&request.server)]
         } else {
-            token.hash()
+            vec![token.hash(), restricted]
         };
-        self.require_token(WHAT, token).await?;
+        let token = self.require_token(WHAT, &hashes).await?;
+        let is_restricted = token == restricted;
+        if is_restricted && !request.supports(Feature::RestrictedWitness) {
+            return Err(preflight::too_old(
+                WHAT,
+                "the new member",
+                "be a restricted witness",
+            ));
+        }
+        if is_restricted {
+            super::cluster::token::require_signatures(&self.member, WHAT).await?;
+        }
         let name: MemberName = parse(WHAT, "server name", &request.server)?;
         require_features(&self.member, WHAT, request).await?;
         let addresses = request
@@ -171,6 +183,10 @@ impl PeerService {
             } else {
                 None
             };
+        let (key, used) = (
+            member.certificate,
+            unfinished.as_ref().map_or(token, |it| it.token),
+        );
         let command = match (request.replaces.as_str(), unfinished) {
             (_, Some(unfinished)) => Command::ReplaceMember(ReplaceMember {
                 token: unfinished.token,
@@ -196,26 +212,34 @@ impl PeerService {
         let proposal = self
             .member
             .proposal_by(command, author, "joined with a token");
-        let id = match self
+        let proposed = self
             .member
             .consensus
-            .propose(proposal, CHANGE_DEADLINE)
-            .await
-        {
-            Ok(Accepted::MemberAdded(id)) => id,
-            Ok(Accepted::Done | Accepted::Unchanged) => {
-                return Err(Refusal::failed(
-                    WHAT,
-                    "the cluster did not assign it a number",
-                ));
-            }
-            Err(error) => {
-                return Err(not_proposed(WHAT, &error).next("skcli cluster token    # on a member"));
-            }
+            .propose_and_apply(proposal, CHANGE_DEADLINE, CATCH_UP_MAX)
+            .await;
+        let (_, applied) = proposed.map_err(|error| {
+            not_proposed(WHAT, &error).next("skcli cluster token    # on a member")
+        })?;
+        let Some(id) = admitted(
+            &applied.unwrap_or_else(|| self.member.state()),
+            used,
+            kind,
+            key,
+        ) else {
+            return Err(Refusal::failed(
+                WHAT,
+                "this server cannot confirm that the cluster has accepted it",
+            )
+            .next("skcli cluster state    # on a member"));
         };
+        let mut role = Role::from(kind);
+        if is_restricted {
+            super::restriction::record(&self.member, WHAT, author, id).await?;
+            role = Role::RestrictedWitness;
+        }
         let signed = self
             .security
-            .sign(&signing_request, id.0, kind)
+            .sign(&signing_request, id.0, role)
             .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
         let certificate = Command::SetCertificate(SetCertificate {
             server: id,
@@ -244,14 +268,19 @@ impl PeerService {
         })
     }
 
-    /// Refuses an unknown token. Asks the majority first, because the token may be new and not applied here yet.
-    async fn require_token(&self, what: &str, hash: [u8; 32]) -> Result<(), Refusal> {
-        if self.member.state().tokens.contains_key(&hash) {
-            return Ok(());
+    /// Returns the one of `hashes` that is a known token. Asks the majority before it refuses, because the token may be new.
+    async fn require_token(&self, what: &str, hashes: &[[u8; 32]]) -> Result<[u8; 32], Refusal> {
+        let known = |state: &ClusterState| {
+            hashes
+                .iter()
+                .copied()
+                .find(|it| state.tokens.contains_key(it))
+        };
+        if let Some(hash) = known(&self.member.state()) {
+            return Ok(hash);
         }
-        let newest = newest_state(&self.member, what).await?;
-        if newest.tokens.contains_key(&hash) {
-            return Ok(());
+        if let Some(hash) = known(&*newest_state(&self.member, what).await?) {
+            return Ok(hash);
         }
         Err(Refusal::rejected(what, &Rejection::TokenUnknown)
             .next("skcli cluster token    # on a member"))
@@ -285,6 +314,18 @@ impl PeerService {
             typed: None,
         }
     }
+}
+
+/// The member of this `kind` and `key` that has joined with `token`. The leader's response proves nothing, because it may be a restricted
+/// witness that asks for a certificate itself (R26).
+fn admitted(
+    state: &ClusterState,
+    token: [u8; 32],
+    kind: MemberKind,
+    key: [u8; 32],
+) -> Option<ServerId> {
+    let member = state.members.get(&state.tokens.get(&token)?.used_by?)?;
+    (member.kind == kind && member.certificate == key).then_some(member.id)
 }
 
 /// Commits a command in the name of `author`.
@@ -346,6 +387,11 @@ async fn require_features(
             "a change of directories or a nested directory",
             Maintenance::of(&state).needs_directories_feature,
         ),
+        (
+            Feature::RestrictedWitness,
+            "a restricted witness",
+            restricted_witness(&state).is_some(),
+        ),
     ];
     for (feature, name, is_used) in in_use {
         if is_used && !request.supports(feature) {
@@ -402,9 +448,11 @@ impl Peer for PeerService {
         &self,
         request: Request<RejoinRequest>,
     ) -> Result<Response<RejoinPermit>, Status> {
-        let caller = self.require_peer(PeerCaller::of(&request)).await?;
+        let shown = PeerCaller::of(&request);
+        let caller = self.require_peer(shown).await?;
         Ok(Response::new(
-            super::cluster::rejoin::permit(&self.daemon, &self.member, caller).await?,
+            super::cluster::rejoin::permit(&self.daemon, &self.member, caller, shown.is_restricted)
+                .await?,
         ))
     }
 
@@ -452,9 +500,13 @@ impl Peer for PeerService {
             .security
             .check_request(&request.get_ref().certificate_request_pem)
             .map_err(|error| Refusal::invalid(WHAT, chain(error)))?;
+        let role = match PeerCaller::of(&request).is_restricted {
+            true => Role::RestrictedWitness,
+            false => record.kind.into(),
+        };
         let signed = self
             .security
-            .sign(&signing_request, peer.0, record.kind)
+            .sign(&signing_request, peer.0, role)
             .map_err(|error| Refusal::not_now(WHAT, chain(error)))?;
         Ok(Response::new(RenewReply {
             certificate_pem: signed.pem,

@@ -44,6 +44,7 @@ impl Cluster for Calls {
             expires_at_unix_s: 1000,
             plan: vec![format!("token dry {}", request.dry_run)],
             typed: None,
+            is_restricted: request.restricted,
         }))
     }
 

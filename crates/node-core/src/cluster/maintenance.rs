@@ -43,6 +43,18 @@ pub struct Maintenance {
     pub conversions: BTreeMap<u64, BTreeMap<String, Conversions>>,
     /// A release before 0.4 drops these, and an interrupted command must then be repeated.
     pub operations: BTreeMap<ModuleName, super::operation::Operation>,
+    /// By installation.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub farm_sources: BTreeMap<u64, super::farm_source::FarmSource>,
+    /// The last witness that joined with a restricted token. It may have left.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restricted_witness: Option<ServerId>,
+}
+
+/// The member that is a restricted witness.
+pub fn restricted_witness(state: &ClusterState) -> Option<ServerId> {
+    let last = Maintenance::of(state).restricted_witness;
+    last.filter(|it| state.members.contains_key(it))
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -140,6 +152,7 @@ impl JsonDocument for Maintenance {
         self.operations
             .retain(|_, it| state.members.contains_key(&it.server));
         self.restarts.retain(|it, _| installed.contains(it));
+        self.farm_sources.retain(|it, _| installed.contains(it));
         self.servers
             .retain(|it, _| state.members.contains_key(&ServerId(*it)));
     }

@@ -84,6 +84,7 @@ pub(super) async fn create(
     change.make(command).await?;
     Ok(CreateTokenReply {
         token: String::new(),
+        is_restricted: false,
         expires_at_unix_s,
         plan: change.lines().printed(),
         typed: Some(change.lines()),

@@ -47,6 +47,9 @@ impl Resolved {
         if self.names.is_empty() && member_names(&member.state()).is_empty() {
             return None;
         }
+        if member.security.is_restricted() {
+            return (!self.names.is_empty()).then(|| "a restricted witness records no host name, so a later change of its address in DNS is not reported".to_owned());
+        }
         let status = tonic::Status::from(self.write(member, author).await.err()?);
         let why = status.message();
         tracing::warn!("{why}");

@@ -19,7 +19,7 @@ use crate::daemon::Daemon;
 use crate::daemon::reverted::Obstacle;
 use crate::listener::{MemberDialer, is_here};
 use crate::member::{Member, unix_ms};
-use crate::security::{Identity, Security};
+use crate::security::{Identity, JoinToken, Security};
 use crate::services::rpc::lookup::CATCH_UP_MAX;
 use crate::services::rpc::refusal::{Refusal, chain};
 
@@ -46,11 +46,12 @@ struct Ticket {
     until_unix_s: u64,
 }
 
-/// The server's side. Any member may create tokens, so the caller gains no right.
+/// The server's side. The token has the role of the caller, which therefore gains no right.
 pub(in crate::services) async fn permit(
     daemon: &Arc<Daemon>,
     member: &Member,
     caller: ServerId,
+    is_restricted: bool,
 ) -> Result<RejoinPermit, Refusal> {
     let (me, name) = (member.name(), member.name_of(caller));
     if daemon.is_witness() {
@@ -90,10 +91,12 @@ pub(in crate::services) async fn permit(
         Err(rejection) => return Err(Refusal::rejected(WHAT, &rejection)),
     }
     let request = CreateTokenRequest {
-        witness: state
-            .members
-            .get(&caller)
-            .is_some_and(|it| it.kind == MemberKind::Witness),
+        restricted: is_restricted,
+        witness: is_restricted
+            || state
+                .members
+                .get(&caller)
+                .is_some_and(|it| it.kind == MemberKind::Witness),
         valid_for_s: TOKEN_VALID_FOR.as_secs(),
         author: AUTHOR.to_owned(),
         ..CreateTokenRequest::default()
@@ -185,6 +188,13 @@ async fn request_ticket(identity: &Identity, dialer: &MemberDialer) -> Result<Ti
             match timeout(RESPONSE_MAX, call).await {
                 Ok(Some(Ok(reply))) => {
                     let RejoinPermit { token, name } = reply.into_inner();
+                    // Another cluster could run its scripts here (R26).
+                    if !token
+                        .parse::<JoinToken>()
+                        .is_ok_and(|it| it.is_of(identity.ca_fingerprint))
+                    {
+                        break;
+                    }
                     return Ok(Ticket {
                         contact: address.to_string(),
                         token,

@@ -54,7 +54,9 @@ pub(super) fn cluster_state(member: &Member) -> ClusterStateReply {
     let lease_left = member.lease_remaining();
     let status = member.consensus.status();
     let names = member_names(&status.state);
+    let restricted = crate::core::cluster::maintenance::restricted_witness(&status.state);
     let members = status.state.members.values().map(|each| MemberReply {
+        is_restricted: restricted == Some(each.id),
         id: each.id.0,
         name: each.name.to_string(),
         is_witness: each.kind == MemberKind::Witness,

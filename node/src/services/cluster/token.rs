@@ -7,12 +7,17 @@ use api::v1::{CreateTokenReply, CreateTokenRequest};
 use consensus::state::Command;
 use consensus::state::command::CreateToken;
 
+use crate::core::cluster::maintenance::restricted_witness;
 use crate::daemon::Daemon;
+use crate::member::Member;
 use crate::member::unix_ms;
 use crate::security::JoinToken;
+use crate::services::module::setup::preflight::{ask_release, too_old};
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::require_member;
 use crate::services::rpc::refusal::{Refusal, chain};
+use api::features::Feature;
+use consensus::state::MemberKind;
 
 /// How long a token is valid when the caller does not say.
 const TOKEN_VALID_FOR: Duration = Duration::from_secs(15 * 60);
@@ -23,6 +28,10 @@ pub(super) async fn create(
     request: CreateTokenRequest,
 ) -> Result<CreateTokenReply, Refusal> {
     const WHAT: &str = "no token was created";
+    if request.restricted && !(request.witness && request.shared_secret.is_empty()) {
+        let why = "only a witness that joins with a token can be restricted";
+        return Err(Refusal::invalid(WHAT, why).next("skcli cluster token --witness --restricted"));
+    }
     if !request.shared_secret.is_empty() {
         return super::invitation::create(daemon, &request).await;
     }
@@ -37,11 +46,18 @@ pub(super) async fn create(
             "a token is valid for at most 24 hours",
         ));
     }
+    if request.restricted {
+        require_signatures(&member, WHAT).await?;
+    }
     let token = JoinToken::generate(member.identity.ca_fingerprint)
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
     let expires_at_unix_s = unix_ms() / 1000 + valid_for.as_secs();
     let command = Command::CreateToken(CreateToken {
-        token: token.hash(),
+        token: if request.restricted {
+            token.restricted_hash()
+        } else {
+            token.hash()
+        },
         witness: request.witness,
         expires_at_unix_s,
     });
@@ -56,8 +72,31 @@ pub(super) async fn create(
     };
     Ok(CreateTokenReply {
         token: text,
+        is_restricted: request.restricted,
         expires_at_unix_s,
         plan: change.lines().printed(),
         typed: Some(change.lines()),
     })
+}
+
+/// Every server must sign its entries. That is known once a restricted witness has joined, so it can be replaced while a server is down.
+pub(in crate::services) async fn require_signatures(
+    member: &Arc<Member>,
+    what: &str,
+) -> Result<(), Refusal> {
+    let state = member.state();
+    if restricted_witness(&state).is_some() {
+        return Ok(());
+    }
+    for other in state.members.values() {
+        if other.kind == MemberKind::Server
+            && other.id != member.id()
+            && !ask_release(member, what, other.id)
+                .await?
+                .supports(Feature::RestrictedWitness)
+        {
+            return Err(too_old(what, other.name.as_str(), "restrict a witness"));
+        }
+    }
+    Ok(())
 }

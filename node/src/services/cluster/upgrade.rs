@@ -67,7 +67,23 @@ async fn begin(
         return Err(Refusal::not_now(NOT_BEGUN, why).next("skcli cluster state"));
     }
     let (mut versions, mut lines) = (BTreeMap::<ServerId, String>::new(), BTreeMap::new());
-    for id in state.members.keys().copied() {
+    // It could not record its progress, and may belong to somebody else.
+    let restricted = crate::core::cluster::maintenance::restricted_witness(&state);
+    if let Some(name) = restricted
+        .filter(|_| lease_ms.is_some())
+        .map(|it| state.name_of(it))
+    {
+        let why = format!("the restricted witness {name} keeps the lease with which it joined");
+        return Err(Refusal::not_now(NOT_BEGUN, why).next(format!(
+            "skcli cluster leave    # on {name}; let it join again after the change"
+        )));
+    }
+    for id in state
+        .members
+        .keys()
+        .copied()
+        .filter(|it| Some(*it) != restricted)
+    {
         let program = programs::fit(daemon, &member, id, request.reboot, NOT_BEGUN).await?;
         if program.on_disk.is_some() || request.all || request.reboot {
             let version = program.on_disk.unwrap_or_else(|| program.version.clone());

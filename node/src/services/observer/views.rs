@@ -48,6 +48,9 @@ pub(super) fn members(
             name: each.name.to_string(),
             sign: sign_of_member(input, each, troubles).word().to_owned(),
             is_witness: each.kind == MemberKind::Witness,
+            is_restricted: each.kind == MemberKind::Witness
+                && crate::core::cluster::maintenance::restricted_witness(input.state)
+                    == Some(each.id),
             is_voter: status.voters.contains(&each.id),
             is_leader: input.has_majority && status.leader == Some(each.id),
             is_down: each.is_down,

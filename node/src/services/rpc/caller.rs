@@ -13,6 +13,8 @@ const ORIGIN: &str = "sidekick-origin";
 pub(crate) struct PeerCaller {
     shown: Option<ServerId>,
     origin: Option<ServerId>,
+    /// The certificate is that of a restricted witness.
+    pub(crate) is_restricted: bool,
 }
 
 /// The server that calls, as the cluster state knows it.
@@ -30,6 +32,10 @@ impl PeerCaller {
         let origin = request.metadata().get(ORIGIN);
         PeerCaller {
             shown: peer.map(|peer| peer.0),
+            is_restricted: request
+                .extensions()
+                .get::<consensus::Restricted>()
+                .is_some(),
             // A header that is no number becomes server 0, which is never a member.
             origin: origin.map(|origin| ServerId(number(origin).unwrap_or(0))),
         }

@@ -1,7 +1,7 @@
 //! Calls to another member, directly or over a third one.
 //!
-//! The member that must act may be out of reach of the server on which the operator types. So every member, a witness too,
-//! passes calls on. A relay sends a call only to its final target, which answers it itself. So calls cannot loop.
+//! The member that must act may be out of reach of the server on which the operator types. So every member but a restricted
+//! witness passes calls on. A relay sends a call only to its final target, which answers it itself. So calls cannot loop.
 
 use std::sync::Arc;
 
@@ -18,6 +18,7 @@ use tonic::{Code, Response, Status};
 
 use super::caller;
 use super::refusal::{Refusal, chain};
+use crate::core::cluster::maintenance::restricted_witness;
 use crate::member::Member;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,7 +106,8 @@ fn ways_to(member: &Member, to: ServerId) -> Vec<Way> {
         })
     };
     let others = state.members.keys().copied();
-    let others = others.filter(|other| *other != to && *other != member.id());
+    let skipped = [Some(to), Some(member.id()), restricted_witness(&state)];
+    let others = others.filter(|other| !skipped.contains(&Some(*other)));
     ways(hears(to), others.map(|other| (other, hears(other))))
 }
 

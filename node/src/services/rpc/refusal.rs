@@ -216,6 +216,7 @@ pub(crate) fn not_proposed(what: &str, error: &ProposeError) -> Refusal {
         ProposeError::Stopped => {
             Refusal::failed(what, error.to_string()).next("journalctl -u sidekick")
         }
+        ProposeError::Restricted => crate::services::restriction::refusal(what),
         ProposeError::TimedOut { .. } => {
             Refusal::unavailable(what, format!("{error}; it may still be done"))
                 .next("skcli cluster events")

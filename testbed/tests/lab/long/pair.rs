@@ -27,9 +27,14 @@ pub(super) struct Pair {
 impl Pair {
     /// Two servers without Sidekick, on which `preparation` has run.
     pub(super) fn prepared(image: Image, preparation: [&str; 2]) -> Pair {
+        Pair::in_topology("pair", image, &preparation)
+    }
+
+    /// The same with a third member, or others. `preparation` has a script for each.
+    pub(super) fn in_topology(topology: &str, image: Image, preparation: &[&str]) -> Pair {
         needs::skip_if(guest::missing_for_containers());
-        let topology = Topology::load("pair").unwrap();
-        let (lab, guests) = Guests::boot_prepared(topology, image, &preparation).unwrap();
+        let topology = Topology::load(topology).unwrap();
+        let (lab, guests) = Guests::boot_prepared(topology, image, preparation).unwrap();
         Pair {
             guests,
             lab,

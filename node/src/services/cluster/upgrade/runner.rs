@@ -39,6 +39,9 @@ struct Attempt {
 /// Runs as long as the daemon does.
 pub(in crate::services) async fn take_part(daemon: Arc<Daemon>) {
     let member = daemon.until_member().await;
+    if member.security.is_restricted() {
+        return;
+    }
     let mut applied = member.consensus.watch();
     let mut attempt = None;
     loop {

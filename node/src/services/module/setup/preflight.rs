@@ -121,6 +121,15 @@ pub(super) fn needed_features(package: &Package) -> Vec<(Feature, String, &'stat
     units
         .into_iter()
         .chain(following)
+        .chain(
+            (matching.follows && configuration.mode != module::Mode::Mirror).then(|| {
+                (
+                    Feature::FarmSources,
+                    "follow of <match> in a farm".to_owned(),
+                    "the template nginx-farm works without it",
+                )
+            }),
+        )
         .chain(configuration.service.has_retry.then(|| {
             (
                 Feature::Retry,
