@@ -334,6 +334,14 @@ fn compare(module: &str, surveys: &[Surveyed<'_>]) -> Vec<Finding> {
                 ),
             ),
             (
+                Kind::UpdatesFail,
+                &survey.rpm_updaters,
+                format!(
+                    "systemctl disable --now {}    # on {server}, and update it during `skcli node maintenance`; or exclude the application's packages, and accept this finding",
+                    survey.rpm_updaters.join(" ")
+                ),
+            ),
+            (
                 Kind::ScriptsForbidden,
                 &Vec::from_iter(survey.noexec_directory.clone()),
                 allow_scripts(server, survey),

@@ -68,7 +68,11 @@ fn console_certificate(scene: &mut Scene, days: u64) {
 
 #[test]
 fn what_would_spoil_a_takeover_is_a_trouble() {
-    let table: [(Change, &str); 17] = [
+    let table: [(Change, &str); 18] = [
+        (
+            |scene| survey(scene, S2).rpm_updaters = vec!["dnf-automatic.timer".to_owned()],
+            "updates_fail:db:s2",
+        ),
         (
             |scene| {
                 survey(scene, S1).enforces_selinux = Some(false);

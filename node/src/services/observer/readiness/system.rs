@@ -20,6 +20,12 @@ use crate::services::rpc::disk_threads;
 /// In a protected data directory, and in the directory of the template.
 const CATALOGS: [&str; 2] = ["global/1262", "data/global/1262"];
 const CATALOG_BYTES_MAX: u64 = 1 << 20;
+/// rpm relabels the directories of a package, which fails on the read-only copy of a standby.
+const RPM_UPDATERS: [&str; 3] = [
+    "dnf-automatic.timer",
+    "dnf-automatic-install.timer",
+    "dnf5-automatic.timer",
+];
 const UNIT: &str = "sidekick.service";
 const DEADLINE: Duration = Duration::from_secs(10);
 
@@ -55,6 +61,10 @@ pub(super) async fn add_to(survey: &mut ModuleSurvey, paths: &Paths, needs: &Nee
             Ok(is_noexec.then(|| state.display().to_string()))
         });
         survey.noexec_directory = noexec.await.or_unknown("the mount options", unknown);
+    }
+    if !needs.directories.is_empty() && survey.enforces_selinux == Some(true) {
+        let enabled = systemd.select(&RPM_UPDATERS, Unit::is_enabled).await;
+        survey.rpm_updaters = enabled.or_unknown("the automatic updates", unknown);
     }
     if !needs.directories.is_empty() {
         let listed =
