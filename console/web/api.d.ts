@@ -354,6 +354,7 @@ export interface HistoryReply {
 
 export interface Invitation {
   replaces?: string;
+  restricted?: boolean;
   valid_s?: number | null;
   witness?: boolean;
 }
@@ -435,6 +436,7 @@ export interface MemberView {
   is_down: boolean;
   is_drained: boolean;
   is_leader: boolean;
+  is_restricted: boolean;
   is_voter: boolean;
   is_witness: boolean;
   lease_ms: number;
@@ -638,6 +640,7 @@ export interface Problem {
 export interface ProtectOptions {
   address?: string;
   directories?: Array<string>;
+  farm?: boolean;
   files?: Array<string>;
   host_name?: boolean | null;
   local?: Array<string>;
@@ -645,6 +648,7 @@ export interface ProtectOptions {
   name?: string;
   no_data?: boolean;
   replace_standby?: boolean;
+  servers?: Array<string>;
   standby?: string;
   units?: Array<string>;
   vm?: string;

@@ -9,7 +9,7 @@ use super::values::module_name;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples, on the server where the application runs:\n  skcli protect shop.service postgresql --address 10.0.1.100\n  skcli protect --vm erp"
+    after_help = "Examples, on the server where the application runs:\n  skcli protect shop.service postgresql --address 10.0.1.100\n  skcli protect nginx --farm --address 10.0.1.101\n  skcli protect --vm erp"
 )]
 pub(crate) struct Protect {
     /// The systemd units of the application. Without any, list the services and guests of this server
@@ -22,13 +22,24 @@ pub(crate) struct Protect {
     /// A free IP address that follows the application, or `none`
     #[arg(long, value_name = "IP", requires = "units")]
     pub(crate) address: Option<String>,
+    /// Run the application on all servers, with the settings and content of this one
+    #[arg(long, requires = "units", conflicts_with_all = ["standby", "no_data", "logins", "host_name", "replace_standby"])]
+    pub(crate) farm: bool,
+    /// The servers of the farm, including this one [default: all]
+    #[arg(
+        long,
+        value_name = "SERVER,...",
+        value_delimiter = ',',
+        requires = "farm"
+    )]
+    pub(crate) servers: Vec<String>,
     /// Name of the module [default: that of the first unit, or of the guest]
     #[arg(long, value_parser = module_name)]
     pub(crate) name: Option<String>,
     /// The second server, in a cluster of more than two
     #[arg(long, value_name = "SERVER")]
     pub(crate) standby: Option<String>,
-    /// Replicate this directory too; may be repeated
+    /// Replicate this directory too, or copy it as the content of a farm; may be repeated
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Vec<String>,
     /// Copy and compare this configuration file or directory too; may be repeated
@@ -74,7 +85,7 @@ pub(crate) struct Unprotect {
 pub(crate) struct Match {
     #[command(flatten)]
     pub(crate) name: Named,
-    /// The server whose files are copied [default: the primary]
+    /// The server whose files are copied [default: the primary, or the source of a farm]
     #[arg(long, value_name = "SERVER")]
     pub(crate) from: Option<String>,
     #[command(flatten)]
@@ -85,7 +96,7 @@ pub(crate) struct Match {
 pub(crate) struct Add {
     #[command(flatten)]
     pub(crate) name: Named,
-    /// Replicate this directory, which restarts the application; may be repeated
+    /// Replicate this directory, which restarts the application, or copy it as the content of a farm; may be repeated
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Vec<String>,
     /// Copy and compare this configuration file or directory; may be repeated

@@ -80,6 +80,9 @@ pub(crate) fn state(reply: &ModuleStateReply) -> String {
         );
         text.extend(super::writes::line(reply));
     }
+    if !reply.source.is_empty() {
+        text += &format!("settings and content follow {}\n", reply.source);
+    }
     if !reply.last_cause.is_empty() {
         text.push_str(&format!(
             "last change: {}\n",

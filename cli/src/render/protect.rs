@@ -88,7 +88,7 @@ pub(crate) fn sync_progress(server: &ServerModuleReply) -> Option<String> {
         .map(|it| format!(", about {} left", duration(it)))
         .unwrap_or_default();
     Some(format!(
-        "the application is running; sync to {}: {} %{left}",
+        "sync to {}: {} %{left}",
         server.server,
         progress.percent.unwrap_or(0)
     ))

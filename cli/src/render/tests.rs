@@ -16,6 +16,7 @@ fn member(id: u64, name: &str, is_witness: bool, heard_age_ms: u64) -> MemberRep
         id,
         name: name.into(),
         is_witness,
+        is_restricted: false,
         is_voter: true,
         is_down: heard_age_ms == u64::MAX,
         version: None,
@@ -108,6 +109,7 @@ fn module_reply() -> ModuleStateReply {
     };
     ModuleStateReply {
         has_maintenance: false,
+        source: String::new(),
         module: "pg".into(),
         epoch: 7,
         primary: "s1".into(),
@@ -331,6 +333,7 @@ fn json_names_are_stable() {
         "primary",
         "primary_id",
         "servers",
+        "source",
         "window",
     ];
     assert_eq!(names(json::module(&reply)).unwrap(), expected);

@@ -17,7 +17,7 @@ use crate::output::Output;
 use crate::{confirm, render};
 
 /// Each step of the daemon has a shorter deadline.
-const WAIT_S: u64 = 4 * 3600;
+pub(super) const WAIT_S: u64 = 4 * 3600;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// A standby that shows no sync for this long needs an operator.
@@ -42,6 +42,8 @@ pub(crate) async fn protect(
         local: args.local.clone(),
         without: args.without.clone(),
         no_data: args.no_data,
+        farm: args.farm,
+        servers: args.servers.clone(),
         replace_standby: args.replace_standby,
         host_name: args.host_name,
         logins: args.logins,
@@ -51,6 +53,9 @@ pub(crate) async fn protect(
     };
     let mut client = daemon.protection().await?;
     let planned = answer(WAIT_S, client.protect(request.clone())).await?;
+    if args.farm && !planned.is_farm {
+        return Err(Failure::ignored("--farm"));
+    }
     let (module, plan) = (planned.module, planned.change.unwrap_or_default());
     if args.sure.dry_run {
         return output.module_change(&module, true, &plan);
@@ -58,6 +63,8 @@ pub(crate) async fn protect(
     if show_and_ask(plan, &args.sure, output)? {
         let work = if args.vm.is_some() {
             "adopting the guest"
+        } else if args.farm {
+            "copying the files, and starting the application on one server after another"
         } else {
             "preparing the standby and restarting the application"
         };
@@ -74,7 +81,7 @@ pub(crate) async fn protect(
     .await?
     .change
     .unwrap_or_default();
-    if !args.no_wait {
+    if !args.no_wait && !args.farm {
         wait_for_sync(&module, daemon, output).await?;
         if !args.sure.yes
             && confirm::offer(&format!(

@@ -56,6 +56,9 @@ struct ProtectOptions {
     local: Vec<String>,
     without: Vec<String>,
     no_data: bool,
+    /// Runs the units on all servers, or on `servers`.
+    farm: bool,
+    servers: Vec<String>,
     replace_standby: bool,
     host_name: Option<bool>,
     logins: Option<bool>,
@@ -79,6 +82,8 @@ async fn protect(
         local: options.local,
         without: options.without,
         no_data: options.no_data,
+        farm: options.farm,
+        servers: options.servers,
         replace_standby: options.replace_standby,
         host_name: options.host_name,
         logins: options.logins,

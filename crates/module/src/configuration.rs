@@ -40,7 +40,7 @@ pub use probe_protocol::ProbeProtocol;
 pub use rfs::{AckMode, DIRECTORIES_MAX, NotReplicated, Replication, ReplicationTuning, Schedule};
 pub use routes::Routes;
 pub use service::{Boot, Mode, Service};
-pub use systemd::{Units, is_system_unit, unit_name};
+pub use systemd::{Units, is_system_unit, unit_name, unit_stem};
 pub use user::User;
 pub use vhost::VirtualHost;
 pub use vip::{Announcements, VirtualAddress};
@@ -213,7 +213,7 @@ impl Configuration {
             None => Default::default(),
         };
         let matching = match reading.optional(element, "match")? {
-            Some(matching) => Matching::read(matching, reading)?,
+            Some(matching) => Matching::read(matching, mode, reading)?,
             None => Matching::default(),
         };
         let mut watching = gathering::read(

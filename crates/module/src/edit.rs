@@ -38,6 +38,71 @@ pub fn append(text: &str, section: &str, element: &str) -> Option<String> {
     }
 }
 
+/// The place of `drillat` in `<service>` with the space before it, and its value. Without one, the place is the end of that tag.
+fn find_drill(text: &str) -> Option<(std::ops::Range<usize>, Option<&str>)> {
+    let mut reader = Reader::from_str(text);
+    let (start, tag) = loop {
+        let start = usize::try_from(reader.buffer_position()).ok()?;
+        match reader.read_event().ok()? {
+            Event::Start(_) | Event::Empty(_)
+                if text
+                    .get(start + 1..)?
+                    .get(..7)?
+                    .eq_ignore_ascii_case("service") =>
+            {
+                break (
+                    start,
+                    text.get(start..usize::try_from(reader.buffer_position()).ok()?)?,
+                );
+            }
+            Event::Eof => return None,
+            _ => {}
+        }
+    };
+    let mut at = tag.find(|it: char| it.is_whitespace() || "/>".contains(it))?;
+    while let Some((name, rest)) = tag[at..].split_once('=') {
+        let rest = rest.trim_start();
+        let (value, rest) = rest.get(1..)?.split_once(rest.chars().next()?)?;
+        let end = tag.len() - rest.len();
+        if name.trim().eq_ignore_ascii_case("drillat") {
+            return Some((start + at..start + end, Some(value)));
+        }
+        at = end;
+    }
+    Some((start + at..start + at, None))
+}
+
+/// The value of `drillat`, as it is written.
+#[must_use]
+pub fn drill_of(text: &str) -> Option<&str> {
+    find_drill(text)?.1
+}
+
+/// Sets or removes `drillat`. `None` if `text` is not a configuration.
+#[must_use]
+pub fn with_drill(text: &str, schedule: Option<&str>) -> Option<String> {
+    let attribute = schedule.map(|it| format!(" drillat=\"{}\"", quick_xml::escape::escape(it)));
+    let mut edited = text.to_owned();
+    edited.replace_range(find_drill(text)?.0, &attribute.unwrap_or_default());
+    Some(edited)
+}
+
+#[test]
+fn a_drill_is_added_replaced_and_removed_without_a_trace() {
+    for plain in [
+        "<!-- <service drillat='x'> --><safe><service mode='mirror' defaultprim=\"a=b\" ></service></safe>",
+        "<safe><SERVICE\nmode = \"mirror\"/></safe>",
+    ] {
+        let weekly = with_drill(plain, Some("0 3 * * 0")).unwrap();
+        let monthly = with_drill(&weekly, Some("0 3 1 * *")).unwrap();
+        assert_eq!(
+            [drill_of(plain), drill_of(&monthly)],
+            [None, Some("0 3 1 * *")]
+        );
+        assert_eq!(with_drill(&monthly, None).unwrap(), plain);
+    }
+}
+
 #[test]
 fn a_section_is_extended_or_created() {
     for section in [

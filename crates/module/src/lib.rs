@@ -35,11 +35,11 @@ pub use configuration::{
     Service, Spread, User, VirtualAddress, VirtualHost, Watching, When, Which, is_program_name,
 };
 pub use configuration::{BuiltIn, MirrorFact, OwnFact};
-pub use configuration::{Guest, Matching, MoveMethod, Units, is_system_unit, unit_name};
+pub use configuration::{Guest, Matching, MoveMethod, Units, is_system_unit, unit_name, unit_stem};
 pub use configuration::{NameUse, Names, ProbeProtocol};
 pub use configuration::{NotReplicated, ReplicationTuning, Schedule};
 pub use connection::{Connection, macro_value};
-pub use edit::append;
+pub use edit::{append, drill_of, with_drill};
 pub use error::{ConfigError, ConfigErrors, ERRORS_MAX, Malformed, Problem, RuleProblem};
 pub use expression::compile_expression;
 pub use fstab::missing_disk;

@@ -8,6 +8,7 @@
 
 pub mod activity;
 pub mod backups;
+pub mod farm_source;
 pub mod forecast;
 pub mod maintenance;
 pub mod operation;

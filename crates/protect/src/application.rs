@@ -23,7 +23,9 @@ pub struct Application {
     pub guarded: Vec<String>,
     /// The units that start at boot.
     pub enabled: Vec<String>,
-    /// The data directories.
+    /// It is to run on all servers.
+    pub is_farm: bool,
+    /// The data directories, or the content of a farm.
     pub replicated: Places,
     /// The bytes in each of them.
     pub sizes: BTreeMap<PathBuf, u64>,
@@ -126,11 +128,47 @@ impl Application {
             .collect()
     }
 
+    /// Moves the directories of a farm into `matching`. The logs among them stay on each server.
+    pub(crate) fn keep_content(&mut self) {
+        let content = BTreeSet::from_iter(self.replicated.keys().cloned());
+        let inside = self
+            .local
+            .keys()
+            .filter(|it| crate::tree::is_below(it, &content));
+        self.matching.ignored.extend(inside.cloned());
+        (self.matching.content, self.matching.follows) = (content, true);
+    }
+
+    /// The servers of a farm check each other's firewalls at the ports of such checkers. Rules would close every later port.
+    fn port_checkers(&self, address: Option<IpAddr>) -> Vec<String> {
+        let ports = self.ports(address);
+        let open = BTreeSet::from_iter(
+            self.listeners
+                .iter()
+                .filter(|it| it.1)
+                .map(|it| it.0.port()),
+        );
+        let open = open
+            .into_iter()
+            .filter(|it| module::is_fixed_port(*it) && ports[it] == Reach::Everywhere);
+        let checker = |port| {
+            let ip = address.filter(|_| self.is_farm)?;
+            Some(format!(
+                r#"<tcp ident="port_{port}" when="both" action="noaction"><to addr="{ip}" port="{port}"/></tcp>"#
+            ))
+        };
+        open.filter_map(checker).collect()
+    }
+
     /// The text of `conf/userconfig.xml`.
     pub fn configuration(&self, address: Option<IpAddr>) -> String {
+        let (mode, interface, kind) = match self.is_farm {
+            true => ("farm", "virtual_interface", r#" type="vmac_directed""#),
+            false => ("mirror", "real_interface", ""),
+        };
         let address_line = |it| {
             format!(
-                r#"<interface_list><interface><real_interface><virtual_addr addr="{it}"/></real_interface></interface></interface_list>"#
+                r#"<interface_list><interface><{interface}{kind}><virtual_addr addr="{it}"/></{interface}></interface></interface_list>"#
             )
         };
         let directory_line = |directory: &PathBuf| {
@@ -165,10 +203,12 @@ impl Application {
             accounts,
             packages,
             follows,
+            content,
             has_logins,
         } = &self.matching;
         let matching = [
             paths("file path", files),
+            paths("content path", content),
             paths("ignore path", ignored),
             paths("require path", required),
             elements("account name", accounts),
@@ -185,7 +225,10 @@ impl Application {
             section(
                 "rfs",
                 &format!(r#"{cache} verifyat="0 3 1 * *""#),
-                self.replicated.keys().map(directory_line),
+                self.replicated
+                    .keys()
+                    .filter(|_| !self.is_farm)
+                    .map(directory_line),
             ),
             section("systemd", "", elements("unit name", &self.units)),
             section(
@@ -204,11 +247,14 @@ impl Application {
             section(
                 "check",
                 "",
-                self.probes(address).into_iter().map(probe_line),
+                self.probes(address)
+                    .into_iter()
+                    .map(probe_line)
+                    .chain(self.port_checkers(address)),
             ),
         ];
         format!(
-            "<!-- Created by skcli protect. -->\n<safe>\n  <service mode=\"mirror\">\n{}  </service>\n</safe>\n",
+            "<!-- Created by skcli protect. -->\n<safe>\n  <service mode=\"{mode}\">\n{}  </service>\n</safe>\n",
             sections.concat()
         )
     }
@@ -256,6 +302,35 @@ mod tests {
             (read.rfs.directories, read.matching),
             (vec![odd], application.matching)
         );
+    }
+
+    #[test]
+    fn a_farm_has_content_and_checks_its_ports_without_closing_others() {
+        let mut application = Application {
+            is_farm: true,
+            units: vec!["nginx.service".to_owned()],
+            replicated: [("/srv/site".into(), String::new())].into(),
+            local: [("/srv/site/logs".into(), String::new())].into(),
+            listeners: ["0.0.0.0:443", "127.0.0.1:81"]
+                .map(|it| (it.parse().unwrap(), true))
+                .into(),
+            ..Application::default()
+        };
+        application.keep_content();
+        let text = application.configuration("10.0.0.9".parse().ok());
+        let (read, notices) = module::Configuration::parse(&text).unwrap();
+        assert!(notices.is_empty(), "{notices:?}");
+        assert_eq!(
+            (read.mode, &read.matching),
+            (module::Mode::Farm, &application.matching)
+        );
+        assert!(
+            read.matching
+                .ignored
+                .contains(std::path::Path::new("/srv/site/logs"))
+        );
+        assert!(text.contains("port_443") && !text.contains("port_81") && !text.contains("<rule"));
+        assert!(module::Configuration::parse(&application.configuration(None)).is_ok());
     }
 
     #[test]

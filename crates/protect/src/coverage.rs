@@ -180,7 +180,12 @@ impl Coverage {
             configuration.rfs.directories.clone(),
             configuration.matching.clone(),
         );
-        matching.ignored.extend(replicated.iter().cloned());
+        matching.ignored.extend(
+            replicated
+                .iter()
+                .chain(&configuration.matching.content)
+                .cloned(),
+        );
         for unit in &configuration.units.names {
             // With the service of the same name, which a timer or socket starts.
             let file = Path::new("/etc/systemd/system").join(unit);

@@ -41,6 +41,8 @@ pub struct Discover {
     pub local: Vec<PathBuf>,
     /// The application has no data.
     pub has_no_data: bool,
+    /// It is to run on all servers.
+    pub is_farm: bool,
     /// Whether logins follow; `None` to find out.
     pub has_logins: Option<bool>,
     /// Whether the host name follows; `None` to find out.
@@ -76,6 +78,7 @@ impl Discover {
     pub(crate) fn run(self, root: &Path) -> Result<Application> {
         let (systemd, processes) = (Systemd::of(root), processes::all());
         let mut found = units::resolve(root, &self, &processes)?;
+        found.is_farm = self.is_farm;
         // Only an instance of a template has properties.
         let instances = Vec::from_iter(found.guarded.iter().map(|it| it.replace("@.", "@0.")));
         let mut subject = Subject::new(&self, systemd.show(&instances)?, &processes)?;
@@ -102,8 +105,19 @@ impl Discover {
             .filter_map(|it| tree::age_s(it))
             .max();
         let directories = Vec::from_iter(found.replicated.keys().cloned());
-        processes::require_unused(&processes, &found.guarded, &directories)?;
         subject.find_ports(&mut found)?;
+        if self.is_farm {
+            hang_probes::add(&subject, &mut found);
+            found.risks.extend(left_behind::services(
+                root,
+                &found.guarded,
+                &found.matching,
+                true,
+            )?);
+            found.keep_content();
+            return Ok(found);
+        }
+        processes::require_unused(&processes, &found.guarded, &directories)?;
         found.host_name = subject.find_host_name(&found)?;
         hang_probes::add(&subject, &mut found);
         let mut risks = left_behind::services(root, &found.guarded, &found.matching, true)?;

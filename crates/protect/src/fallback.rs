@@ -37,7 +37,7 @@ struct Reversal {
     changed_unix_ms: BTreeMap<PathBuf, Option<i64>>,
 }
 
-fn file(root: &Path, module: &str, name: &str) -> StateFile {
+pub(crate) fn file(root: &Path, module: &str, name: &str) -> StateFile {
     StateFile::new(
         root.join("var/lib/sidekick/modules")
             .join(module)

@@ -1,5 +1,6 @@
 //! Configuration files and small programs, which stay plain files on both servers. Their content may be secret, so nothing here is `Debug`.
 
+pub mod content;
 mod logs;
 mod references;
 mod update;
@@ -44,6 +45,11 @@ enum Content {
     File(String),
     Link(PathBuf),
     Directory,
+    /// A file of [`content`], without its data.
+    Listed {
+        bytes: u64,
+        modified: std::time::Duration,
+    },
 }
 
 /// The files of `<match>` on one server.
@@ -68,12 +74,16 @@ impl Entry {
                 .at("read", path)?;
             Content::File(BASE64_STANDARD.encode(bytes))
         };
+        Ok(Entry::with(content, path, metadata, accounts))
+    }
+
+    fn with(content: Content, path: &Path, metadata: &Metadata, accounts: &Accounts) -> Entry {
         let name = |kind, id| {
             accounts
                 .numbered(kind, id)
                 .map_or_else(|| id.to_string(), |it| it.name.clone())
         };
-        Ok(Entry {
+        Entry {
             content,
             user: name(Kind::User, metadata.uid()),
             group: name(Kind::Group, metadata.gid()),
@@ -82,7 +92,7 @@ impl Entry {
             modified_unix_s: metadata.mtime(),
             changed_unix_ms: metadata.ctime().saturating_mul(1000)
                 + metadata.ctime_nsec() / 1_000_000,
-        })
+        }
     }
 
     /// The content of a file, or the target of a link.
@@ -91,6 +101,9 @@ impl Entry {
             Content::File(text) => BASE64_STANDARD.decode(text).unwrap_or_default(),
             Content::Link(target) => format!("link to {}", target.display()).into_bytes(),
             Content::Directory => Vec::new(),
+            Content::Listed { bytes, modified } => {
+                format!("{bytes} {}", modified.as_nanos()).into_bytes()
+            }
         }
     }
 

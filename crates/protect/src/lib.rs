@@ -12,6 +12,7 @@ pub mod databases;
 pub mod discovery;
 mod error;
 pub mod fallback;
+pub mod farm;
 pub mod files;
 pub mod guard;
 pub mod guest;

@@ -15,7 +15,9 @@ use crate::comparison::{Groups, ListGroups};
 use crate::databases::{Existing, FindExisting};
 use crate::discovery::{AwaitStart, Discover, ListServices, ListUnits, Measure, Service};
 use crate::fallback::{EndReversal, Fallback, FindFallback, Revert, StoreFallback};
-use crate::files::Update;
+use crate::farm::{FarmFiles, MarkLoaded, ObserveFarm, Reload};
+use crate::files::content::{BeginCopy, CopyPlan, ListContent, Part, ReadContent, WriteContent};
+use crate::files::{Snapshot, Update};
 use crate::guard::Release;
 use crate::guest::adoption::{AdoptGuest, ConvertGuest, ReleaseGuest};
 use crate::guest::layout::{Layout, PlanGuest};
@@ -94,6 +96,13 @@ tasks! {
     Adjust -> (),
     Renumber -> (),
     Release -> Option<String>,
+    ObserveFarm -> FarmFiles,
+    Reload -> bool,
+    MarkLoaded -> (),
+    ListContent -> Snapshot,
+    BeginCopy -> CopyPlan,
+    ReadContent -> Vec<Part>,
+    WriteContent -> (),
     ListGuests -> Vec<GuestSummary>,
     PlanGuest -> Layout,
     CheckHost -> Vec<String>,

@@ -170,7 +170,10 @@ impl FarmAgent {
             let step = self.plan.next(&view);
             let start_waits = step
                 .filter(|it| *it == FarmStep::StartApplication)
-                .and_then(|_| self.supervisor.why_start_waits());
+                .and_then(|_| {
+                    self.why_held()
+                        .or_else(|| self.supervisor.why_start_waits())
+                });
             let step = step.filter(|_| start_waits.is_none());
             self.report.send_modify(|it| {
                 (it.in_maintenance, it.start_waits) =
@@ -238,6 +241,16 @@ impl FarmAgent {
                 && !self.traffic.is_deaf()
                 && record.and_then(|farm| self.why_blocked(farm)).is_none(),
         }
+    }
+
+    fn why_held(&self) -> Option<String> {
+        let is_held = self.configuration.matching.follows
+            && crate::core::cluster::farm_source::is_held(
+                &self.member.state(),
+                &self.module,
+                self.member.id(),
+            );
+        is_held.then(|| format!("waits for the files of the source; if that is down: skcli module match {} --from SERVER", self.module))
     }
 
     fn follow_probing(&mut self) {

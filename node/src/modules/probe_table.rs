@@ -28,6 +28,8 @@ pub(crate) struct ProbeTable {
     pub(crate) channels: Mutex<BTreeMap<ServerId, (Instant, tonic::transport::Channel)>>,
     /// The applications that have no port for their clients.
     pub(crate) portless: Mutex<BTreeMap<ModuleName, Portless>>,
+    /// The farms with a source that this server serves.
+    pub(crate) farms: Mutex<BTreeMap<ModuleName, api::peer::v1::FarmProbes>>,
     /// The guests that this server serves.
     pub(crate) guests: Mutex<BTreeMap<ModuleName, GuestEntry>>,
     /// The requests for the health URL of each installed module.

@@ -34,6 +34,9 @@ pub struct Matching {
     /// Changes of the files are copied to the standby automatically.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub follows: bool,
+    /// The directories that the source of a farm copies to its other servers.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub content: BTreeSet<PathBuf>,
     /// The logins of people are copied too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_logins: bool,
@@ -54,11 +57,17 @@ impl Matching {
             .any(|own| path.starts_with(own) || Path::new(own).starts_with(path))
     }
 
-    pub(super) fn read(element: &Element, reading: &Reading) -> Result<Matching, ConfigError> {
+    pub(super) fn read(
+        element: &Element,
+        mode: super::Mode,
+        reading: &Reading,
+    ) -> Result<Matching, ConfigError> {
         reading.attributes(element, &["follow"])?;
         reading.children(
             element,
-            &["file", "ignore", "require", "account", "package", "logins"],
+            &[
+                "file", "content", "ignore", "require", "account", "package", "logins",
+            ],
             &[],
         )?;
         let mut found = Matching {
@@ -87,10 +96,14 @@ impl Matching {
                 _ if count >= ENTRIES_MAX => {
                     return Err(value.wrong(format!("at most {ENTRIES_MAX} entries in <match>")));
                 }
-                "file" if !Matching::may_copy(&path(&value)?) => {
+                "content" if mode != super::Mode::Farm || !found.follows => {
+                    return Err(value.wrong("<content> only in a farm with <match follow=\"on\">"));
+                }
+                "file" | "content" if !Matching::may_copy(&path(&value)?) => {
                     return Err(value.wrong("a path of the application, not of the server itself"));
                 }
                 "file" => found.files.insert(path(&value)?),
+                "content" => found.content.insert(path(&value)?),
                 "ignore" => found.ignored.insert(path(&value)?),
                 "require" => found.required.insert(path(&value)?),
                 "account" => found.accounts.insert(name(value)?),

@@ -49,6 +49,15 @@ impl Units {
         self.names.is_empty()
     }
 
+    /// Whether it has the unit that an operator has `typed`. A name without an instance stands for any instance.
+    #[must_use]
+    pub fn has(&self, typed: &str) -> bool {
+        self.names.iter().any(|it| {
+            unit_name(typed).as_ref() == Some(it)
+                || !typed.contains('@') && unit_stem(it) == unit_stem(typed)
+        })
+    }
+
     pub(super) fn read(
         element: &Element,
         reading: &Reading,
@@ -128,6 +137,16 @@ pub fn unit_name(text: &str) -> Option<String> {
             .chars()
             .all(|it| it.is_ascii_alphanumeric() || ":-_.\\@".contains(it));
     is_valid.then(|| format!("{stem}.{suffix}"))
+}
+
+/// The name of a unit without instance and suffix.
+#[must_use]
+pub fn unit_stem(unit: &str) -> String {
+    let full = unit_name(unit).unwrap_or_else(|| unit.to_owned());
+    full.split_once('@')
+        .or(full.rsplit_once('.'))
+        .map_or(unit, |it| it.0)
+        .to_owned()
 }
 
 /// Whether the unit with this full name belongs to the server, and so must never be blocked.

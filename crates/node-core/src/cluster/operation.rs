@@ -27,6 +27,8 @@ pub enum Step {
     Stop,
     /// Starts the application without Sidekick.
     Release,
+    /// Stops a farm on one server after another, and starts the application there without Sidekick.
+    ReleaseFarm,
     /// Last, because the module knows which server has the newest data.
     Uninstall,
     /// Copies the accounts and configuration files of the peer.
@@ -102,7 +104,11 @@ impl View {
                 .peer_of(server)
                 .is_some_and(|it| record.wanted_on(it) == Wanted::Started),
         };
-        state.modules.get(module).map(view).unwrap_or_default()
+        let of_farm = || View {
+            installation: state.farm(module).map(|it| it.installation),
+            ..View::default()
+        };
+        state.modules.get(module).map_or_else(of_farm, view)
     }
 }
 
@@ -119,6 +125,7 @@ impl Step {
         Step::AwaitStart,
         Step::StartPeer,
     ];
+    pub const UNPROTECT_FARM: &[Step] = &[Step::ReleaseFarm, Step::Uninstall];
     pub const UNPROTECT: &[Step] = &[
         Step::BlockPeer,
         Step::StopPeer,
@@ -199,7 +206,7 @@ impl Operation {
             }
             Match if view.is_primary => Action::Cancel("the new server is the primary by now"),
             Prepare | Promote | Adopt | AwaitStart | StartPeer | BlockPeer | StopPeer | Stop
-            | Release | Uninstall | Match => Action::Perform(step),
+            | Release | ReleaseFarm | Uninstall | Match => Action::Perform(step),
         }
     }
 
@@ -207,7 +214,7 @@ impl Operation {
     pub fn holds_application(&self, view: &View) -> bool {
         matches!(
             self.next(view, true),
-            Action::Perform(Step::Adopt | Step::Stop | Step::Release)
+            Action::Perform(Step::Adopt | Step::Stop | Step::Release | Step::ReleaseFarm)
         )
     }
 

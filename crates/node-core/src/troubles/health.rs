@@ -2,6 +2,7 @@
 //!
 //! A failed probe raises an alert, and every alert about a condition fails it, whichever file has raised it. So alerts and evidence agree.
 
+mod farm;
 mod guest;
 
 use std::collections::BTreeMap;
@@ -50,6 +51,7 @@ pub(super) fn judge(input: &HealthInput<'_>, record: &Outline, found: &mut Findi
         module.quorum(mirror);
     } else {
         module.farm_ports();
+        module.farm_files();
     }
     module.checkers();
     module.polls();
@@ -546,7 +548,7 @@ impl<'a> Assessment<'a> {
 /// Keeps the alerts that an earlier release lacks from opening while a server runs it: its console would announce their end again and again.
 pub(super) fn hold_back_new_alerts(input: &HealthInput<'_>, found: &mut Findings) {
     use Kind::*;
-    const WARNINGS_OF_0_4: [Kind; 21] = [
+    const WARNINGS_OF_0_4: [Kind; 24] = [
         BackupOrphaned,
         BackupOutdated,
         ChannelFailed,
@@ -561,13 +563,16 @@ pub(super) fn hold_back_new_alerts(input: &HealthInput<'_>, found: &mut Findings
         LeftBehind,
         LoginsDiffer,
         MountInside,
+        NeedsMirror,
         PathsUnprotected,
+        RolloutStopped,
         SettingsReverted,
         StandbyBlocked,
         StandbyFailed,
         Unmatched,
         Unpolled,
         UpdateIncomplete,
+        UpdatesFail,
     ];
     let servers = input
         .state

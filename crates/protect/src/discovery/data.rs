@@ -1,5 +1,6 @@
 //! Finds the directories in which an application keeps its data.
 
+mod farm;
 mod idle;
 mod likely;
 
@@ -40,7 +41,9 @@ pub(super) fn find(
     let request = subject.request;
     let mut search = Search::start(subject, found)?;
     let mut homes = None;
-    if !request.has_no_data {
+    if request.is_farm {
+        search.find_content(hints)?;
+    } else if !request.has_no_data {
         search.add_declared();
         search.add_written()?;
         search.add_likely(hints);
@@ -52,7 +55,7 @@ pub(super) fn find(
     let Search {
         excluded, synced, ..
     } = search;
-    if found.replicated.is_empty() && !request.has_no_data {
+    if found.replicated.is_empty() && !request.has_no_data && !request.is_farm {
         let logs = found
             .local
             .keys()
@@ -85,7 +88,7 @@ pub(super) fn find(
         && found.replicated.keys().all(|it| synced.contains(it));
     let local = Vec::from_iter(found.local.keys().cloned());
     found.local.retain(|path, _| {
-        !tree::is_below(path, found.replicated.keys())
+        (request.is_farm || !tree::is_below(path, found.replicated.keys()))
             && !tree::is_below(tree::parent(path), &local)
     });
     found.local.extend(
@@ -99,7 +102,7 @@ pub(super) fn find(
         .map(|it| if it.is_dir() { it } else { tree::parent(it) });
     let mounts = tree::mounts()?;
     let is_needed = |it: &&Path| {
-        !tree::is_below(it, found.replicated.keys())
+        (request.is_farm || !tree::is_below(it, found.replicated.keys()))
             && tree::mount_of(it, &mounts).is_some_and(tree::is_local)
     };
     found.local_directories = directories.filter(is_needed).map(Path::to_owned).collect();

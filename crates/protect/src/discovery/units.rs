@@ -152,6 +152,9 @@ fn require_supported(unit: &Unit, processes: &[Process]) -> Result<()> {
         it.unit == name
             && ["docker", "docker-compose", "podman", "conmon"].contains(&it.name.as_str())
     });
+    let runs_pods = processes
+        .iter()
+        .any(|it| it.unit == name && it.name.starts_with("containerd"));
     let (why, next) = if unit.get("DynamicUser") == "yes" && !unit.get("StateDirectory").is_empty()
     {
         (
@@ -172,6 +175,11 @@ fn require_supported(unit: &Unit, processes: &[Process]) -> Result<()> {
             "has an encrypted credential, which only this server can decrypt",
             shell_words(&["systemctl", "edit", "--full", name])
                 + "    # use LoadCredential= with the output of `systemd-creds decrypt`, in a file of mode 0600",
+        )
+    } else if runs_pods {
+        (
+            "runs containerd, whose pods and overlays can be neither fenced nor replicated as a part of the unit",
+            "skcli module new --list    # see the template k3s".to_owned(),
         )
     } else if runs_containers {
         (

@@ -35,23 +35,16 @@ impl Update {
     pub(crate) fn apply(&self, backup: &Path, accounts: &Accounts) -> Result<()> {
         for path in self.paths() {
             if let Some(old) = tree::unless_missing(fs::symlink_metadata(path)).at("read", path)? {
-                let saved = backup.join(path.strip_prefix("/").unwrap_or(path));
-                fs::DirBuilder::new()
-                    .recursive(true)
-                    .mode(0o700)
-                    .create(tree::parent(&saved))
-                    .at("create", backup)?;
-                let saved = tree::parent(&saved)
-                    .canonicalize()
-                    .at("resolve", backup)?
-                    .join(tree::name(path));
+                let saved = place_for_saving(backup, path)?;
                 write(&saved, &Entry::read(path, &old, accounts)?, accounts).at("write", &saved)?;
             }
         }
         for path in &self.removed {
-            let parent = tree::open(tree::parent(path), OFlags::DIRECTORY).at("remove", path)?;
-            rustix::fs::unlinkat(&parent, tree::name(path), AtFlags::empty()).at("remove", path)?;
-            parent.sync_all().at("remove", path)?;
+            let removed = tree::open(tree::parent(path), OFlags::DIRECTORY).and_then(|parent| {
+                rustix::fs::unlinkat(&parent, tree::name(path), AtFlags::empty())?;
+                parent.sync_all()
+            });
+            tree::unless_missing(removed).at("remove", path)?;
         }
         let missing = self
             .written
@@ -64,7 +57,19 @@ impl Update {
     }
 }
 
-fn write(path: &Path, entry: &Entry, accounts: &Accounts) -> io::Result<()> {
+/// The name of `path` below `backup`, whose directory exists.
+pub(super) fn place_for_saving(backup: &Path, path: &Path) -> Result<PathBuf> {
+    let saved = backup.join(path.strip_prefix("/").unwrap_or(path));
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(tree::parent(&saved))
+        .at("create", backup)?;
+    let parent = tree::parent(&saved).canonicalize().at("resolve", backup)?;
+    Ok(parent.join(tree::name(path)))
+}
+
+fn owners(entry: &Entry, accounts: &Accounts) -> io::Result<(u32, u32)> {
     let id = |kind, name: &str| {
         let id = accounts
             .named(kind, name)
@@ -72,7 +77,22 @@ fn write(path: &Path, entry: &Entry, accounts: &Accounts) -> io::Result<()> {
             .or_else(|| name.parse().ok());
         id.ok_or_else(|| io::Error::other(format!("{kind} {name} does not exist")))
     };
-    let (user, group) = (id(Kind::User, &entry.user)?, id(Kind::Group, &entry.group)?);
+    Ok((id(Kind::User, &entry.user)?, id(Kind::Group, &entry.group)?))
+}
+
+/// Sets owners, mode and label.
+pub(super) fn set_attributes(file: &File, entry: &Entry, accounts: &Accounts) -> io::Result<()> {
+    let (user, group) = owners(entry, accounts)?;
+    fchown(file, Some(user), Some(group))?;
+    file.set_permissions(fs::Permissions::from_mode(entry.mode))?;
+    if let Some(label) = &entry.label {
+        crate::selinux::try_set(file, label);
+    }
+    Ok(())
+}
+
+pub(super) fn write(path: &Path, entry: &Entry, accounts: &Accounts) -> io::Result<()> {
+    let (user, group) = owners(entry, accounts)?;
     let parent = tree::open(tree::parent(path), OFlags::DIRECTORY)?;
     // An interrupted run may have left it. If it cannot be removed, creating it fails.
     let _ = rustix::fs::unlinkat(&parent, TEMPORARY, AtFlags::empty())
@@ -87,11 +107,7 @@ fn write(path: &Path, entry: &Entry, accounts: &Accounts) -> io::Result<()> {
         .map(File::from)
     };
     let finish = |file: File| {
-        fchown(&file, Some(user), Some(group))?;
-        file.set_permissions(fs::Permissions::from_mode(entry.mode))?;
-        if let Some(label) = &entry.label {
-            crate::selinux::try_set(&file, label);
-        }
+        set_attributes(&file, entry, accounts)?;
         file.set_modified(
             UNIX_EPOCH + Duration::from_secs(entry.modified_unix_s.try_into().unwrap_or(0)),
         )?;
@@ -112,6 +128,7 @@ fn write(path: &Path, entry: &Entry, accounts: &Accounts) -> io::Result<()> {
             rustix::fs::mkdirat(&parent, TEMPORARY, Mode::RWXU)?;
             finish(open(OFlags::DIRECTORY)?)?;
         }
+        Content::Listed { .. } => return Err(io::Error::other("its data is missing")),
         Content::File(_) => {
             let mut file = open(OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY)?;
             file.write_all(&entry.bytes())?;

@@ -219,7 +219,10 @@ impl Application {
             ..next.runner
         };
         let (runner, state) = (self.runner.clone(), self.state);
-        if matches!(state, ScriptState::Alone | ScriptState::Prim) {
+        if matches!(
+            state,
+            ScriptState::Alone | ScriptState::Prim | ScriptState::Up
+        ) {
             runner.workloads.fence(Fence::Permit);
         }
         if runner.workloads.is_used() {

@@ -5,6 +5,7 @@
 mod adding;
 mod adjustment;
 mod coverage;
+mod farms;
 pub(in crate::services) mod following;
 mod guests;
 pub(in crate::services) mod logins;
@@ -12,6 +13,7 @@ mod matching;
 mod proposal;
 mod protecting;
 pub(in crate::services) mod replacement;
+pub(in crate::services) mod rollout;
 mod runner;
 mod steps;
 mod unprotecting;
@@ -136,6 +138,14 @@ impl Protection for ProtectionService {
         ))
         .await
     }
+}
+
+/// For automatic changes: `None` while a command is changing the servers. Other modules may be copying their settings, which is brief.
+pub(in crate::services) async fn try_turn() -> Option<tokio::sync::MutexGuard<'static, ()>> {
+    const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(10);
+    tokio::time::timeout(WAIT_MAX, runner::TURN.lock())
+        .await
+        .ok()
 }
 
 pub(super) fn module_request(module: &str, author: &str, server: &str) -> ModuleRequest {

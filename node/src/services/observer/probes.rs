@@ -1,12 +1,13 @@
 //! Gathers the evidence for the health of the modules on this server, also while nobody watches.
 //!
 //! Each mirror has a task that follows the report of its agent. [`primary`] probes the service with the help of [`standby`], and [`records`]
-//! keeps the results that must outlast this server. Other modules have only the probe in [`farm`]. No agent waits for any of this.
+//! keeps the results that must outlast this server. Other modules have only the probes in [`farm`] and [`farm_files`]. No agent waits for any of this.
 
 mod audit;
 mod balancer;
 mod changes;
 mod farm;
+mod farm_files;
 pub(in crate::services) mod guest;
 mod outside;
 mod ports;
@@ -95,6 +96,7 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
                 let mut running = JoinSet::new();
                 running.spawn(changes::forward(subject.clone(), changes));
                 if !state.modules.contains_key(&record.name) {
+                    running.spawn(farm_files::keep_following(subject.clone()));
                     running.spawn(farm::keep_probed(subject));
                     return running;
                 }
@@ -110,6 +112,7 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
         for ((module, _), mut ended) in before {
             ended.shutdown().await;
             member.probes.guests.lock().remove(&module);
+            member.probes.farms.lock().remove(&module);
             member.probes.portless.lock().remove(&module);
             member
                 .probes
@@ -174,6 +177,7 @@ pub(super) fn current(member: &Member, module: &ModuleName, report: &Report) -> 
             (_, None) => Confirmed.with("it can write and sync on its data disk"),
         }),
         guest: guest::evidence(member, module, report),
+        farm: member.probes.farms.lock().get(module).cloned(),
         is_polled: balancer::is_polled(member, module),
         is_secondary_slow: report.is_peer_slow,
         has_stop_failed: report.has_stop_failed,

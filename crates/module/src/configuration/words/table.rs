@@ -290,6 +290,11 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
     ),
     ("service/match", Works, &[("follow", "on", Works)]),
     ("service/match/logins", Works, &[]),
+    (
+        "service/match/content",
+        Works,
+        &[("path", "/var/www", Works)],
+    ),
     ("service/match/file", Works, &[("path", "/etc/shop", Works)]),
     (
         "service/match/ignore",

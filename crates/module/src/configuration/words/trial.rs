@@ -43,6 +43,7 @@ const NEEDS: &[(&str, &str, &str)] = &[
 /// The same for the words of farms.
 const FARM: &str = r#"<safe><service mode="farm">
   <farm><lan name="lan"/></farm>
+  <match follow="on"><content path="/a"/></match>
   <vip>
     <interface_list><interface><virtual_interface><virtual_addr addr="10.0.0.9"/></virtual_interface></interface></interface_list>
     <loadbalancing_list><group name="a">
@@ -76,6 +77,7 @@ pub(super) fn read(path: &str, change: impl FnOnce(&mut Element)) -> Read {
         "farm",
         "virtual_interface",
         "loadbalancing_list",
+        "content",
         "scriptcontrol=on",
     ];
     let text = match path {

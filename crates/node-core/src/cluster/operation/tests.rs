@@ -50,7 +50,7 @@ impl World {
             }
             Step::Uninstall => *view = View::default(),
             Step::Match => self.is_matched = true,
-            Step::BlockPeer | Step::Unknown => {}
+            Step::BlockPeer | Step::ReleaseFarm | Step::Unknown => {}
         }
         true
     }

@@ -415,6 +415,7 @@ async fn lone_voter(paths: Paths, ports: &[TcpListener; 2]) -> Arc<Member> {
         stances: Vec::new(),
         unchanged: [].into(),
         is_admitted: true,
+        trust: security.trust(),
     };
     let consensus = Consensus::start(options).await.unwrap();
     let founding = identity.founding(incarnation).unwrap();

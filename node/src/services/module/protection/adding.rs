@@ -18,17 +18,23 @@ use super::adjustment::{Adjustment, Numbers};
 use super::logins;
 use super::matching::{primary_and_standby, require_numbers};
 use super::proposal::{WHAT, absolute};
+use crate::core::cluster::farm_source::FarmSource;
 use crate::daemon::Daemon;
 use crate::services::module::setup::config::{self, Missing};
-use crate::services::rpc::lookup::{newest_mirror, require_member};
+use crate::services::rpc::lookup::{newest_mirror, newest_outline, require_member};
 use crate::services::rpc::refusal::{Refusal, chain};
 use crate::services::rpc::task;
+use consensus::state::{Outline, ServerId};
 
 pub(super) async fn add(
     daemon: Arc<Daemon>,
     request: AddPathsRequest,
 ) -> Result<ChangeReply, Refusal> {
     let (member, module) = (require_member(&daemon, WHAT)?, &request.module);
+    let (state, outline) = newest_outline(&member, WHAT, module).await?;
+    if let Some(source) = FarmSource::of(&state, &outline.name) {
+        return Box::pin(add_to_farm(&daemon, &outline, source.server, &request)).await;
+    }
     let (state, record) = newest_mirror(&member, WHAT, module).await?;
     let old = config::read_package(&member, WHAT, &record.package).await?;
     let [directories, files, local] = new_paths(&request, old.configuration())?;
@@ -126,6 +132,56 @@ pub(super) async fn add(
     Ok(reply.followed_by(lines))
 }
 
+/// The source then copies the new paths by itself.
+async fn add_to_farm(
+    daemon: &Arc<Daemon>,
+    record: &Outline,
+    source: ServerId,
+    request: &AddPathsRequest,
+) -> Result<ChangeReply, Refusal> {
+    let (member, module) = (require_member(daemon, WHAT)?, &record.name);
+    if request.logins {
+        return Err(Refusal::invalid(WHAT, "logins follow only in a mirror")
+            .next("repeat the command without --logins"));
+    }
+    let old = config::read_package(&member, WHAT, &record.package).await?;
+    let [mut directories, files, local] = new_paths(request, old.configuration())?;
+    directories.retain(|path| {
+        !old.configuration()
+            .matching
+            .content
+            .iter()
+            .any(|it| path.starts_with(it))
+    });
+    if directories.is_empty() && files.is_empty() && local.is_empty() {
+        return Ok(ChangeReply::new(
+            [format!("nothing to do: {module} already has that")],
+            record.epoch.0,
+        ));
+    }
+    let named = Discover {
+        directories,
+        files,
+        ..Discover::default()
+    };
+    let found = task::run(&member, source, WHAT, Measure(named)).await?;
+    let change = ConfigureRequest {
+        module: module.to_string(),
+        package: extended(&old, &found, &local, false)?.into(),
+        version: 0,
+        dry_run: request.dry_run,
+        author: request.author.clone(),
+        replaces_hash: record.package.to_string(),
+    };
+    let reply = config::change(daemon, change, Missing::Create).await?;
+    let follows = format!(
+        "the other servers get those files from {}, and save their own",
+        member.name_of(source)
+    );
+    let has_files = !found.replicated.is_empty() || !found.compared.is_empty();
+    Ok(reply.followed_by(has_files.then_some(follows)))
+}
+
 /// The paths of `--dir`, `--file` and `--local` that the module does not have yet.
 fn new_paths(request: &AddPathsRequest, old: &Configuration) -> Result<[Vec<PathBuf>; 3], Refusal> {
     let lists = absolute([&request.directories, &request.files, &request.local])?;
@@ -188,13 +244,14 @@ fn extended(
     if !found.replicated.is_empty() && old.configuration().matching.follows {
         text = text.replace(r#"<rfs cache="writebehind""#, "<rfs");
     }
+    let (section, element) = match old.configuration().mode {
+        module::Mode::Farm => ("match", "content path"),
+        module::Mode::Mirror | module::Mode::Light => ("rfs", "replicated dir"),
+    };
     for (section, added) in [
         (
-            "rfs",
-            elements(
-                "replicated dir",
-                found.replicated.keys().map(|it| it.display()),
-            ),
+            section,
+            elements(element, found.replicated.keys().map(|it| it.display())),
         ),
         (
             "match",

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use api::v1::MatchRequest;
 use consensus::state::{ModuleName, Note, ServerId};
@@ -13,7 +12,6 @@ use protect::inventory::Inspect;
 
 use super::adjustment::{Adjustment, Numbers};
 use super::matching::require_safe;
-use super::runner::TURN;
 use crate::core::cluster::replacement::joined_late;
 use crate::member::Member;
 use crate::services::observer::probes::records;
@@ -23,8 +21,6 @@ use crate::services::rpc::task;
 
 const WHAT: &str = "the settings were not copied";
 const NOTE_CHARACTERS_MAX: usize = 300;
-/// Other modules may be copying their settings.
-const TURN_WAIT_MAX: Duration = Duration::from_secs(10);
 
 pub(in crate::services) struct Follower<'a> {
     pub(in crate::services) member: &'a Arc<Member>,
@@ -183,7 +179,7 @@ impl Follower<'_> {
 }
 
 async fn turn() -> Result<tokio::sync::MutexGuard<'static, ()>, Refusal> {
-    tokio::time::timeout(TURN_WAIT_MAX, TURN.lock())
+    super::try_turn()
         .await
-        .map_err(|_| Refusal::not_now(WHAT, "a command is changing the servers"))
+        .ok_or_else(|| Refusal::not_now(WHAT, "a command is changing the servers"))
 }

@@ -112,6 +112,7 @@ pub(super) async fn protect(
         None => run.create(false).await?,
     };
     Ok(ProtectReply {
+        is_farm: false,
         module: run.request.module,
         plan_digest: run.request.plan_digest,
         change: Some(ChangeReply::new(lines, 0)),

@@ -22,7 +22,7 @@ use crate::member::Member;
 use crate::services::module::setup::config;
 use crate::services::observer::probes::records;
 use crate::services::observer::readiness::{matching, renewed_everywhere};
-use crate::services::rpc::lookup::{newest_mirror, require_member};
+use crate::services::rpc::lookup::{newest_mirror, newest_outline, require_member};
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
 
@@ -41,6 +41,16 @@ pub(super) async fn run(
     caller: Caller,
 ) -> Result<ChangeReply, Refusal> {
     let (member, module) = (require_member(&daemon, WHAT)?, &request.module);
+    let (state, outline) = newest_outline(&member, WHAT, module).await?;
+    if state.farm(&outline.name).is_some() {
+        let farm = super::farms::Farm {
+            daemon: &daemon,
+            member: &member,
+            module: &outline.name,
+            author: &request.author,
+        };
+        return Box::pin(farm.match_servers(&outline, &request)).await;
+    }
     let (state, record) = newest_mirror(&member, WHAT, module).await?;
     let primary = record.primary.or_else(|| last_primary(&state, &record));
     let servers @ [source, target] = direction(&state, &record, primary, &request.from)?;

@@ -65,17 +65,7 @@ impl Proposal {
             }
             application.risks.push(format!("{} runs an earlier release, so later changes of the settings need `skcli module match`", member.name_of(standby)));
         }
-        let text = application.configuration(address);
-        let invalid = |error| {
-            Refusal::invalid(
-                WHAT,
-                format!("this application does not fit a module: {}", chain(error)),
-            )
-            .next("skcli protect --help")
-        };
-        let bytes = Package::pack_files(&[(module::CONFIGURATION, text.as_bytes())].into())
-            .map_err(invalid)?;
-        let package = Package::read(&bytes).map_err(invalid)?;
+        let (bytes, package) = pack(&application, address)?;
         require_free(member, &package).await?;
         let wanted = Inspect {
             matching: matching::of(package.configuration()).unwrap_or_default(),
@@ -153,7 +143,7 @@ impl Proposal {
             &self.adjustment.source.name,
             &self.adjustment.target.name,
         );
-        let mut lines = Plan::from_iter(self.findings());
+        let mut lines = Plan::from_iter(findings(&self.application, self.address, module));
         lines.extend(self.comparison.clone());
         lines.extend(self.standby_steps().into_iter().map(Line::step));
         lines.extend(
@@ -200,67 +190,6 @@ impl Proposal {
         );
         let approved = (&found.units, found.replicated.keys(), stopped);
         blake3::hash(format!("{approved:?}").as_bytes()).to_string()
-    }
-
-    fn findings(&self) -> Vec<String> {
-        let found = &self.application;
-        let mut lines = vec![format!("units, in start order: {}", joined(&found.units))];
-        lines.extend(
-            found
-                .replicated
-                .iter()
-                .map(|(path, why)| format!("replicated: {} ({why})", path.display())),
-        );
-        for (label, places) in [("compared", &found.compared), ("local", &found.local)] {
-            let mut by_reason = BTreeMap::<_, Vec<_>>::new();
-            for (path, why) in places {
-                by_reason.entry(why).or_default().push(path.display());
-            }
-            lines.extend(
-                by_reason
-                    .iter()
-                    .map(|(why, paths)| format!("{label}: {} ({why})", joined(paths))),
-            );
-        }
-        lines.extend(found.matching.required.iter().map(|it| {
-            format!(
-                "local: {} (a program that is too large to compare; update it on both servers)",
-                it.display()
-            )
-        }));
-        let open = found
-            .ports(self.address)
-            .into_iter()
-            .filter(|it| it.1 == Reach::Everywhere)
-            .map(|it| it.0);
-        let probes = found
-            .probes(self.address)
-            .into_iter()
-            .map(|(protocol, at)| format!("{protocol} at {at}"));
-        let lists = [
-            ("accounts", joined(&found.matching.accounts)),
-            (
-                "packages",
-                abridged(&found.matching.packages, PACKAGES_SHOWN_MAX),
-            ),
-            ("virtual IP", joined(self.address)),
-            ("ports", joined(open)),
-            ("probes", joined(probes)),
-        ];
-        lines.extend(
-            lists
-                .iter()
-                .filter(|it| !it.1.is_empty())
-                .map(|(label, list)| format!("{label}: {list}")),
-        );
-        lines.extend(found.host_name.iter().map(|(name, why)| format!("host name: {name} on both servers ({why}); run its tools with: skcli module exec {} -- COMMAND", self.installation.module)));
-        lines.extend(found.matching.has_logins.then(|| "logins: those of Unix users follow, and work for all services of the standby; to prevent that, add --logins off".to_owned()));
-        lines.extend(
-            found
-                .is_write_behind
-                .then(|| "cache: writebehind (the database syncs each commit)".to_owned()),
-        );
-        lines
     }
 
     pub(super) fn standby_steps(&self) -> Vec<String> {
@@ -315,7 +244,108 @@ impl Proposal {
     }
 }
 
-async fn discover(member: &Member, mut request: Discover) -> Result<Application, Refusal> {
+pub(super) fn findings(found: &Application, address: Option<IpAddr>, module: &str) -> Vec<String> {
+    let kind = if found.is_farm {
+        "content"
+    } else {
+        "replicated"
+    };
+    let mut lines = vec![format!("units, in start order: {}", joined(&found.units))];
+    lines.extend(
+        found
+            .replicated
+            .iter()
+            .map(|(path, why)| format!("{kind}: {} ({why})", path.display())),
+    );
+    for (label, places) in [("compared", &found.compared), ("local", &found.local)] {
+        let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+        for (path, why) in places {
+            by_reason.entry(why).or_default().push(path.display());
+        }
+        lines.extend(
+            by_reason
+                .iter()
+                .map(|(why, paths)| format!("{label}: {} ({why})", joined(paths))),
+        );
+    }
+    lines.extend(found.matching.required.iter().map(|it| {
+        format!(
+            "local: {} (a program that is too large to compare; update it on both servers)",
+            it.display()
+        )
+    }));
+    let open = found
+        .ports(address)
+        .into_iter()
+        .filter(|it| it.1 == Reach::Everywhere)
+        .map(|it| it.0);
+    let probes = found
+        .probes(address)
+        .into_iter()
+        .map(|(protocol, at)| format!("{protocol} at {at}"));
+    let lists = [
+        ("accounts", joined(&found.matching.accounts)),
+        (
+            "packages",
+            abridged(&found.matching.packages, PACKAGES_SHOWN_MAX),
+        ),
+        ("virtual IP", joined(address)),
+        ("ports", joined(open)),
+        ("probes", joined(probes)),
+    ];
+    lines.extend(
+        lists
+            .iter()
+            .filter(|it| !it.1.is_empty())
+            .map(|(label, list)| format!("{label}: {list}")),
+    );
+    lines.extend(found.host_name.iter().map(|(name, why)| format!("host name: {name} on both servers ({why}); run its tools with: skcli module exec {module} -- COMMAND")));
+    lines.extend(found.matching.has_logins.then(|| "logins: those of Unix users follow, and work for all services of the standby; to prevent that, add --logins off".to_owned()));
+    lines.extend(
+        found
+            .is_write_behind
+            .then(|| "cache: writebehind (the database syncs each commit)".to_owned()),
+    );
+    lines
+}
+
+pub(super) fn pack(
+    application: &Application,
+    address: Option<IpAddr>,
+) -> Result<(Vec<u8>, Package), Refusal> {
+    let text = application.configuration(address);
+    let invalid = |error| {
+        Refusal::invalid(
+            WHAT,
+            format!("this application does not fit a module: {}", chain(error)),
+        )
+        .next("skcli protect --help")
+    };
+    let bytes =
+        Package::pack_files(&[(module::CONFIGURATION, text.as_bytes())].into()).map_err(invalid)?;
+    let package = Package::read(&bytes).map_err(invalid)?;
+    Ok((bytes, package))
+}
+
+/// Puts `digest` into the request, unless that has approved another plan.
+pub(super) fn require_approved(
+    request: &mut ProtectRequest,
+    digest: String,
+) -> Result<(), Refusal> {
+    let approved = std::mem::replace(&mut request.plan_digest, digest);
+    if approved.is_empty() || approved == request.plan_digest {
+        return Ok(());
+    }
+    Err(
+        Refusal::not_now(WHAT, "the servers have changed since the plan was shown")
+            .next("repeat the command; name a directory that is missing from the plan with --dir"),
+    )
+}
+
+pub(super) async fn discover(
+    member: &Member,
+    mut request: Discover,
+) -> Result<Application, Refusal> {
     let owners = task::run(member, member.id(), WHAT, ListUnits(request.clone())).await?;
     let activity = crate::shell::open_files::watcher::activity(Query {
         owners,
@@ -345,11 +375,21 @@ pub(super) fn absolute(lists: [&Vec<String>; 3]) -> Result<[Vec<PathBuf>; 3], Re
     Ok(lists.map(|it| it.iter().map(PathBuf::from).collect()))
 }
 
-fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal> {
+pub(super) fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal> {
     let lists = [&request.directories, &request.files, &request.local];
     if request.no_data && !request.directories.is_empty() {
         return Err(Refusal::invalid(WHAT, "--no-data contradicts --dir")
             .next("repeat the command with one of them"));
+    }
+    let is_for_mirror = request.no_data
+        || request.replace_standby
+        || !request.standby.is_empty()
+        || request.logins.or(request.host_name).is_some();
+    if request.farm && is_for_mirror || !request.farm && !request.servers.is_empty() {
+        return Err(
+            Refusal::invalid(WHAT, "the options of a farm and of a mirror are mixed")
+                .next("skcli protect --help"),
+        );
     }
     let [directories, files, local] = absolute(lists)?;
     Ok(Discover {
@@ -359,7 +399,12 @@ fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal> {
         files,
         local,
         has_no_data: request.no_data,
-        has_logins: request.logins,
+        is_farm: request.farm,
+        has_logins: if request.farm {
+            Some(false)
+        } else {
+            request.logins
+        },
         keeps_host_name: request.host_name,
         ..Discover::default()
     })
@@ -404,7 +449,7 @@ pub(super) fn choose_standby(member: &Member, name: &str) -> Result<ServerId, Re
 }
 
 /// An installation only warns of an address that is in use.
-async fn require_free(member: &Arc<Member>, package: &Package) -> Result<(), Refusal> {
+pub(super) async fn require_free(member: &Arc<Member>, package: &Package) -> Result<(), Refusal> {
     let mut needs = preflight::request_of(package.configuration());
     needs.directories.clear();
     for address in package.configuration().addresses() {

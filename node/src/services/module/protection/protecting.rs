@@ -9,9 +9,11 @@ use std::sync::Arc;
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, InstallRequest, ModuleRequest, ProtectReply, ProtectRequest};
 use consensus::state::{MirrorRecord, ModuleName, Wanted};
+use module::unit_stem as stem;
 
+use super::farms::Farm;
 use super::module_request;
-use super::proposal::{Proposal, WHAT};
+use super::proposal::{Proposal, WHAT, require_approved};
 use super::runner::Runner;
 use crate::core::cluster::operation::{Operation, Step};
 use crate::daemon::Daemon;
@@ -54,6 +56,22 @@ pub(super) async fn protect(
     let address = (request.address != "none")
         .then(|| request.address.parse().map_err(invalid))
         .transpose()?;
+    if request.farm {
+        let author = request.author.clone();
+        let farm = Farm {
+            daemon: &daemon,
+            member: &member,
+            module: &module,
+            author: &author,
+        };
+        let lines = Box::pin(farm.protect(&mut request, address)).await?;
+        return Ok(ProtectReply {
+            module: request.module,
+            plan_digest: request.plan_digest,
+            change: Some(ChangeReply::new(lines, 0)),
+            is_farm: true,
+        });
+    }
     let existing = newest_state(&member, WHAT)
         .await?
         .modules
@@ -71,16 +89,8 @@ pub(super) async fn protect(
         module: run.request.module,
         plan_digest: run.request.plan_digest,
         change: Some(ChangeReply::new(lines, 0)),
+        is_farm: false,
     })
-}
-
-/// The name of a unit without instance and suffix.
-fn stem(unit: &str) -> String {
-    let full = module::unit_name(unit).unwrap_or_else(|| unit.to_owned());
-    full.split_once('@')
-        .or(full.rsplit_once('.'))
-        .map_or(unit, |it| it.0)
-        .to_owned()
 }
 
 impl Run {
@@ -96,16 +106,7 @@ impl Run {
             }
         }
         let proposal = Proposal::create(&self.member, &self.request, self.address).await?;
-        let approved = std::mem::replace(&mut self.request.plan_digest, proposal.digest());
-        if !approved.is_empty() && approved != self.request.plan_digest {
-            return Err(Refusal::not_now(
-                WHAT,
-                "the servers have changed since the plan was shown",
-            )
-            .next(
-                "repeat the command; name a directory that is missing from the plan with --dir",
-            ));
-        }
+        require_approved(&mut self.request, proposal.digest())?;
         let mut plan = proposal.plan();
         if existing.is_none() {
             install::install(
@@ -134,12 +135,6 @@ impl Run {
     async fn require_same(&self, record: &MirrorRecord) -> Result<(), Refusal> {
         let package = config::read_package(&self.member, WHAT, &record.package).await?;
         let (request, module, known) = (&self.request, &self.module, package.configuration());
-        let is_part = |typed: &String| {
-            known.units.names.iter().any(|it| {
-                module::unit_name(typed).as_ref() == Some(it)
-                    || !typed.contains('@') && stem(it) == stem(typed)
-            })
-        };
         let has_paths = request.directories.iter().all(|it| {
             known
                 .rfs
@@ -166,7 +161,7 @@ impl Run {
                 .without
                 .iter()
                 .any(|it| known.units.names.contains(it));
-        if request.units.iter().all(is_part)
+        if request.units.iter().all(|it| known.units.has(it))
             && (record.in_sync.is_empty()
                 || has_paths && !has_excluded && record.addresses == Vec::from_iter(self.address))
         {

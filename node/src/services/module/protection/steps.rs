@@ -43,6 +43,21 @@ impl Runner {
             return install::install(&self.daemon, installation).await.map(drop);
         }
         let (daemon, member, server) = (&self.daemon, &self.member, self.plan.server);
+        if step == Step::ReleaseFarm {
+            let farm = super::farms::Farm {
+                daemon,
+                member,
+                module: &self.module,
+                author: &self.plan.author,
+            };
+            self.memory.start_failure = Box::pin(farm.release()).await?;
+            return Ok(());
+        }
+        if step == Step::Uninstall {
+            return uninstall::uninstall(daemon, self.on(server))
+                .await
+                .map(drop);
+        }
         let (_, record) = newest_mirror(member, UNFINISHED, self.module.as_str()).await?;
         let package = config::read_package(member, UNFINISHED, &record.package).await?;
         let (units, module) = (&package.configuration().units, self.module.to_string());
@@ -96,7 +111,6 @@ impl Runner {
                     self.memory.start_failure = Some(why);
                 }
             }
-            (Step::Uninstall, _) => _ = uninstall::uninstall(daemon, self.on(server)).await?,
             (Step::Match, Some(peer)) => {
                 let request = MatchRequest {
                     module,
@@ -109,7 +123,7 @@ impl Runner {
                     .into_plan();
             }
             (Step::StartPeer | Step::BlockPeer | Step::StopPeer | Step::Match, None)
-            | (Step::Prepare | Step::Unknown, _) => {}
+            | (Step::Prepare | Step::ReleaseFarm | Step::Uninstall | Step::Unknown, _) => {}
         }
         Ok(())
     }

@@ -31,6 +31,15 @@ pub(super) async fn unprotect(
     let module: ModuleName = parse(WHAT, "module name", &request.module)?;
     let member = require_member(&daemon, WHAT)?;
     let state = newest_state(&member, WHAT).await?;
+    if let Some(record) = state.farm(&module) {
+        let farm = super::farms::Farm {
+            daemon: &daemon,
+            member: &member,
+            module: &module,
+            author: &request.author,
+        };
+        return Box::pin(farm.unprotect(&record.outline(), &request)).await;
+    }
     let Some(record) = state.modules.get(&module) else {
         if let Some(reply) = super::guests::unblock(&member, &request).await? {
             return Ok(reply);
@@ -41,11 +50,7 @@ pub(super) async fn unprotect(
     let units = &package.configuration().units;
     let guest = package.configuration().guest.as_ref();
     if units.is_empty() && guest.is_none() {
-        return Err(Refusal::not_now(
-            WHAT,
-            format!("{module} has no <systemd>, so its application cannot run without Sidekick"),
-        )
-        .next(format!("skcli module uninstall {module} --dry-run")));
+        return Err(no_units(&module));
     }
     let keeper = keeper(&state, record)?;
     if let Some(keeper) = keeper {
@@ -97,6 +102,14 @@ pub(super) async fn unprotect(
         .run(false)
         .await?;
     Ok(ChangeReply::new(lines, 0))
+}
+
+pub(super) fn no_units(module: &ModuleName) -> Refusal {
+    Refusal::not_now(
+        WHAT,
+        format!("{module} has no <systemd>, so its application cannot run without Sidekick"),
+    )
+    .next(format!("skcli module uninstall {module} --dry-run"))
 }
 
 /// The server with the newest data; `None` if the module has never run.
@@ -164,7 +177,7 @@ async fn unblock(member: &Member, request: UnprotectRequest) -> Result<ChangeRep
     else {
         return Err(Refusal::unknown(
             WHAT,
-            format!("there is no mirror module {module}, and it blocks no unit on {name}"),
+            format!("there is no module {module}, and it blocks no unit on {name}"),
         )
         .next("skcli module list"));
     };

@@ -62,10 +62,10 @@ pub(super) async fn refuse_shared_units(
 ) -> Result<(), Refusal> {
     let (state, units) = (member.state(), &package.configuration().units.names);
     let guest = package.configuration().guest.as_ref().map(|it| &it.name);
-    for other in state.modules.values() {
+    for other in Vec::from_iter(state.outlines()) {
         if units.is_empty() && guest.is_none()
             || other.name.as_str() == module
-            || !other.servers.iter().any(|it| servers.contains(it))
+            || !other.hosts().any(|it| servers.contains(&it))
         {
             continue;
         }

@@ -76,6 +76,9 @@ fn of_record(state: &ClusterState, record: &Outline) -> ModuleStateReply {
         .find(|event| event.id == record.last_cause);
     let common = ModuleStateReply {
         has_maintenance: crate::core::cluster::maintenance::affects(state, record),
+        source: crate::core::cluster::farm_source::FarmSource::of(state, &record.name)
+            .map(|source| state.name_of(source.server))
+            .unwrap_or_default(),
         module: record.name.to_string(),
         epoch: record.epoch.0,
         mode: state

@@ -49,9 +49,7 @@ pub(super) async fn add_to(
         }
     };
     let software = summary.software;
-    survey.settings = summary.digests.into_iter().collect();
     survey.unguarded = summary.unguarded;
-    survey.left_behind = summary.left_behind;
     survey.install_command = software.install_command;
     survey.versions.extend(software.versions);
     survey.missing_packages = software.missing_packages;
@@ -64,6 +62,12 @@ pub(super) async fn add_to(
     survey
         .missing
         .extend(summary.missing_users.iter().map(|it| format!("user {it}")));
+    // The source of a farm compares the settings, and its files are copied with the names of their owners.
+    if survey.settings_follow && member.state().farm(module).is_some() {
+        return;
+    }
+    survey.settings = summary.digests.into_iter().collect();
+    survey.left_behind = summary.left_behind;
     survey
         .owners
         .extend(summary.accounts.into_iter().map(|it| Owner {
