@@ -55,6 +55,22 @@ impl Output {
         self.answer(|| json::planned(plan), || cluster::planned(plan))
     }
 
+    /// The same for a plan whose `changes` a program counts.
+    pub(crate) fn planned_changes(
+        &self,
+        plan: &[String],
+        changes: usize,
+        pending: &[String],
+    ) -> Result<u8, Failure> {
+        let document = || {
+            let mut document = json::planned(plan);
+            document["changes"] = changes.into();
+            document["pending"] = pending.into();
+            document
+        };
+        self.answer(document, || cluster::planned(plan))
+    }
+
     /// Prints the result of a change.
     pub(crate) fn changed(&self, lines: &[String]) -> Result<u8, Failure> {
         self.answer(|| json::changed(lines), || cluster::changed(lines))

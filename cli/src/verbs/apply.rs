@@ -3,12 +3,15 @@
 //! `plan` derives the steps from the file and from what `observe` has seen, and `perform` takes one. Nothing is remembered between two
 //! runs, so a run that was cut off is simply repeated. Every step is a call that an operator could make by hand, and the daemon checks it.
 
+mod access;
 pub(crate) mod export;
 mod file;
 mod machine;
 mod observe;
 mod perform;
+mod perform_site;
 mod plan;
+mod protection;
 mod secret;
 mod wish;
 
@@ -51,11 +54,25 @@ pub(crate) async fn apply(
                 .to_owned(),
         });
     }
-    let description = file::read(&args.file)?;
+    let mut description = file::read(&args.file)?;
+    for protect in description
+        .modules
+        .iter_mut()
+        .filter_map(|it| it.protect.as_mut())
+    {
+        let paths = [&protect.directories, &protect.files, &protect.local]
+            .into_iter()
+            .flatten();
+        protect.targets = paths
+            .filter_map(|it| Some((it.clone(), std::fs::canonicalize(it).ok()?)))
+            .collect();
+    }
     let wishes = wish::all_of(&description, &args.file)?;
     let me = machine::identify(&description, args.server.as_deref())?;
     let run = Run {
+        verified: Default::default(),
         goal: Goal {
+            secrets: access::Secrets::read(&description, &args.file)?,
             description,
             wishes,
             me,
@@ -102,7 +119,9 @@ pub(super) async fn install(
         wish.directories.clear();
     }
     let run = Run {
+        verified: Default::default(),
         goal: Goal {
+            secrets: access::Secrets::default(),
             description,
             wishes: vec![wish],
             me,
@@ -122,6 +141,8 @@ pub(super) async fn install(
 struct Run<'a> {
     goal: Goal,
     secret: Secret,
+    /// See [`access::Access::verified`].
+    verified: std::cell::RefCell<std::collections::BTreeSet<String>>,
     /// The daemon is the one of this machine, and systemd runs here.
     has_units: bool,
     daemon: &'a DaemonClient,
@@ -200,7 +221,12 @@ impl Run<'_> {
             }
         }
         lines.extend(plan.remarks());
-        self.output.planned(&lines)
+        let changes = plan
+            .steps
+            .iter()
+            .filter(|it| !matches!(it, Step::Wait(_) | Step::LeaveTo(_)));
+        self.output
+            .planned_changes(&lines, changes.count(), &plan.pending)
     }
 
     async fn converge(&self, wait: Duration) -> Result<u8, Failure> {
@@ -321,7 +347,15 @@ impl Run<'_> {
     async fn check(&self, step: &Step, progress: &mut Progress) -> Result<(), Failure> {
         let is_setup = matches!(
             step,
-            Step::SetTiebreaker | Step::Install(_) | Step::Configure { .. }
+            Step::SetTiebreaker
+                | Step::Install(_)
+                | Step::Configure { .. }
+                | Step::Protect(_)
+                | Step::AddPaths(_)
+                | Step::ScheduleDrill(_)
+                | Step::ScheduleBackup(_)
+                | Step::PutUser(_)
+                | Step::PutChannel(_)
         );
         if is_setup && !progress.checked.contains(step) {
             self.perform(step, Mode::Check).await?;
@@ -340,7 +374,8 @@ impl Run<'_> {
     async fn finish(&self, progress: &Progress, plan: &Plan) -> Result<u8, Failure> {
         plan.remarks()
             .try_for_each(|line| say(self.output, &line))?;
-        let problems = match progress.is_left_to_others {
+        let is_restricted = self.goal.description.is_restricted(&self.goal.me);
+        let problems = match progress.is_left_to_others || is_restricted {
             true => Vec::new(),
             false => self.problems().await,
         };

@@ -59,10 +59,7 @@ async fn certificate(
     };
     let reply = answer(0, daemon.access().await?.certificate(request)).await?;
     if !args.names.is_empty() && !reply.has_set_names() {
-        return Err(Failure::Usage {
-            what: "the daemon runs an earlier release, which has ignored --names".to_owned(),
-            next: "systemctl restart sidekick".to_owned(),
-        });
+        return Err(Failure::ignored("--names"));
     }
     output.answer(
         || console::certificate_json(args.dry_run, &reply),

@@ -37,6 +37,10 @@ pub(super) fn complete(channel: &mut Channel, root: &Path) -> anyhow::Result<()>
 /// The answer is one short line without the secrets of the channel, even if the other side repeats them.
 pub(super) async fn deliver(channel: &Channel, letter: &Letter, root: &Path) -> Answer {
     let delivery = async {
+        // `skcli apply` stores a channel without these defaults and checks.
+        let mut channel = channel.clone();
+        complete(&mut channel, root)?;
+        let channel = &channel;
         match channel.kind.as_str() {
             "mail" => mail::send(channel, letter).await,
             "webhook" => webhook::send(channel, letter).await,

@@ -1,26 +1,56 @@
 //! `skcli export`: the file that describes the running cluster. Applied to that cluster, it changes nothing.
 
+use super::file::site::{Channel, Protect, User};
 use super::file::{Addresses, Description, Lease, Machine, Module, Tiebreaker, Value};
-use super::observe::files_in_force;
-use super::wish::{Files, word_in};
+use super::observe::{backup_of, package_in_force, setup};
+use super::plan::has_never_run;
+use super::wish::{Files, drill_of, files_of, with_drill, word_in};
 use crate::connection::{DaemonClient, answer};
 use crate::failure::Failure;
 use crate::output::Output;
 use api::v1::{ClusterStateRequest, LanReply, MemberReply, ModuleListRequest};
+use module::Package;
 use module::template::{ALL, Filling, Template};
+use tonic::Code;
 
 pub(crate) async fn export(daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let (mut description, _) = members(daemon).await?;
+    let (mut description, me) = members(daemon).await?;
     let mut head = String::new();
     let mut client = daemon.module().await?;
     for state in answer(0, client.list(ModuleListRequest {})).await?.modules {
         let name = &state.module;
-        let files = files_in_force(daemon, name).await?;
+        let package = package_in_force(daemon, name).await?;
+        let drill = drill_of(&files_of(&package));
+        // `apply` must arrive at the same files again.
+        let edited = |from: &Package, drill| Package::read(&with_drill(from, drill).ok()?).ok();
+        let plain = edited(&package, None).filter(|it| {
+            drill.as_ref().is_some_and(|it| !it.contains('%'))
+                && edited(it, drill.as_deref())
+                    .is_some_and(|it| files_of(&it) == files_of(&package))
+        });
+        let (drill, package) = (drill.filter(|_| plain.is_some()), plain.unwrap_or(package));
+        let (files, protect) = (
+            files_of(&package),
+            Protect::of(&package).filter(|_| !has_never_run(&state)),
+        );
+        let backup = match backup_of(daemon, &state).await {
+            Err(Failure::Refused {
+                code: Code::PermissionDenied,
+                ..
+            }) => {
+                head +=
+                    &format!("# only an administrator sees whether {name} has a backup schedule\n");
+                None
+            }
+            backup => backup?,
+        };
         let is_started = state.servers.iter().all(|it| it.wanted == "started");
         let mut module = Module {
             name: name.clone(),
             servers: state.servers.iter().map(|it| it.server.clone()).collect(),
             start: (!is_started).then_some(false),
+            drill,
+            backup,
             ..Module::default()
         };
         match ALL
@@ -32,6 +62,15 @@ pub(crate) async fn export(daemon: &DaemonClient, output: &Output) -> Result<u8,
                 let set = filling.set.into_iter();
                 module.set = set.map(|(word, text)| (word, Value::Text(text))).collect();
             }
+            None if protect.is_some() => {
+                module
+                    .servers
+                    .sort_by_key(|it| *it != state.primary && *it != state.source);
+                module.protect = protect;
+                head += &format!(
+                    "# if you have edited the checkers or <rfs> of {name}, name it as a package instead: skcli module config {name} --export {name}\n"
+                );
+            }
             None => {
                 module.package = Some(name.into());
                 head += &format!(
@@ -40,6 +79,32 @@ pub(crate) async fn export(daemon: &DaemonClient, output: &Output) -> Result<u8,
             }
         }
         description.modules.push(module);
+    }
+    // A console gives no secrets away, and a witness has none.
+    if daemon.console().is_none() && description.servers.iter().any(|it| it.name == me) {
+        let setup = setup(daemon).await?;
+        description.users = setup
+            .people
+            .iter()
+            .flat_map(|it| &it.users)
+            .map(User::of)
+            .collect();
+        description.channels = setup
+            .notifications
+            .iter()
+            .flat_map(|it| &it.channels)
+            .map(Channel::of)
+            .collect();
+    } else {
+        head += "# run the command on a server to include the users and channels\n";
+    }
+    if !description.users.is_empty()
+        || description
+            .channels
+            .iter()
+            .any(|it| it.files().next().is_some())
+    {
+        head += "# the files in secrets/ are not exported; this cluster keeps a secret whose file is missing\n";
     }
     let yaml = serde_norway::to_string(&description).expect("texts and lists are always YAML");
     output.answer(|| serde_json::json!(description), || head + &yaml)
@@ -57,6 +122,8 @@ pub(super) async fn members(daemon: &DaemonClient) -> Result<(Description, Strin
         witness: members().find(|it| it.is_witness).map(machine),
         tiebreaker: state.tiebreaker_settings.as_ref().map(Tiebreaker::of),
         modules: Vec::new(),
+        users: Vec::new(),
+        channels: Vec::new(),
     };
     Ok((
         description,
@@ -67,6 +134,7 @@ pub(super) async fn members(daemon: &DaemonClient) -> Result<(Description, Strin
 fn machine(member: &MemberReply) -> Machine {
     Machine {
         name: member.name.clone(),
+        restricted: member.is_restricted,
         address: match member.lans.as_slice() {
             [lan] => Addresses::One(as_given(lan)),
             lans => Addresses::Several(lans.iter().map(as_given).collect()),

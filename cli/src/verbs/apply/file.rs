@@ -1,6 +1,7 @@
 //! The file that describes a cluster. `docs/cluster.schema.json` is its schema, and a test holds the two together.
 
 mod limits;
+pub(super) mod site;
 
 use crate::args::values::{member_name, module_name};
 use crate::failure::Failure;
@@ -22,6 +23,10 @@ pub(super) struct Description {
     pub(super) tiebreaker: Option<Tiebreaker>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) modules: Vec<Module>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) users: Vec<site::User>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) channels: Vec<site::Channel>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -37,6 +42,9 @@ pub(super) enum Lease {
 pub(super) struct Machine {
     pub(super) name: String,
     pub(super) address: Addresses,
+    /// A witness that can only vote. It joins with a token, because the shared secret would let it join as a server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) restricted: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -84,12 +92,19 @@ pub(super) struct Module {
     /// Relative to the file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) package: Option<PathBuf>,
-    /// Empty: all servers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) protect: Option<site::Protect>,
+    /// Empty: all servers. With `protect`, the first runs the application now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) servers: Vec<String>,
     /// With `false` the module is neither started nor stopped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) start: Option<bool>,
+    /// A cron expression.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) drill: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) backup: Option<site::Backup>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -186,6 +201,12 @@ impl Description {
         self.servers.iter().chain(&self.witness)
     }
 
+    pub(super) fn is_restricted(&self, name: &str) -> bool {
+        self.witness
+            .as_ref()
+            .is_some_and(|it| it.restricted && it.name == name)
+    }
+
     /// The servers of a module that has `named` these.
     pub(super) fn servers_of(&self, named: &[String]) -> Vec<String> {
         if named.is_empty() {
@@ -236,18 +257,145 @@ impl Description {
             let name = &module.name;
             module_name(name).map_err(|it| bad_name(name, it))?;
             require(modules.insert(name), name, "is the name of two modules")?;
-            let has_one = module.template.is_some() != module.package.is_some();
-            require(has_one, name, "needs either a template or a package")?;
+            let kinds = [
+                module.template.is_some(),
+                module.package.is_some(),
+                module.protect.is_some(),
+            ];
+            let has_one = kinds.into_iter().filter(|it| *it).count() == 1;
+            require(
+                has_one,
+                name,
+                "needs either a template, a package or protect",
+            )?;
+            self.check_protection(module)?;
             let is_set_used = module.set.is_empty() || module.template.is_some();
             require(
                 is_set_used,
                 name,
-                "has a package, but set applies only to a template",
+                "has set, which applies only to a template",
             )?;
             for server in &module.servers {
                 let is_known = self.servers.iter().any(|it| it.name == *server);
                 require(is_known, server, "is not one of the servers")?;
             }
+        }
+        require(
+            self.servers.iter().all(|it| !it.restricted),
+            "restricted",
+            "applies only to the witness",
+        )?;
+        self.check_access()
+    }
+
+    fn check_protection(&self, module: &Module) -> Result<(), Mistake> {
+        let name = &module.name;
+        for schedule in module
+            .drill
+            .iter()
+            .chain(module.backup.iter().map(|it| &it.schedule))
+        {
+            let text =
+                module::with_drill(r#"<safe><service mode="mirror"/></safe>"#, Some(schedule));
+            let is_valid = text.is_some_and(|it| module::Configuration::parse(&it).is_ok());
+            require(
+                is_valid,
+                name,
+                &format!(
+                    "has the schedule {schedule:?}, which is not a cron expression such as \"0 2 * * *\""
+                ),
+            )?;
+        }
+        require(
+            module
+                .backup
+                .as_ref()
+                .is_none_or(|it| !it.command.is_empty()),
+            name,
+            "has a backup without a command",
+        )?;
+        let Some(protect) = &module.protect else {
+            return Ok(());
+        };
+        let guest = site::Protect {
+            vm: protect.vm.clone(),
+            ..site::Protect::default()
+        };
+        let has_address =
+            protect.address == "none" || protect.address.parse::<std::net::IpAddr>().is_ok();
+        let is_whole = if protect.vm.is_empty() {
+            !protect.units.is_empty() && has_address
+        } else {
+            *protect == guest
+        };
+        require(
+            is_whole,
+            name,
+            "needs units with an IP address or none, or else only vm",
+        )?;
+        let count = self.servers_of(&module.servers).len();
+        require(
+            protect.farm || count == 2,
+            name,
+            "needs exactly two servers: name them, the one that runs it first",
+        )?;
+        require(
+            !protect.farm || module.drill.is_none() && module.backup.is_none(),
+            name,
+            "is a farm, which has no drill and no backup",
+        )
+    }
+
+    fn check_access(&self) -> Result<(), Mistake> {
+        let (mut users, mut channels) = (BTreeSet::new(), BTreeSet::new());
+        for site::User {
+            name,
+            role,
+            modules,
+            ..
+        } in &self.users
+        {
+            require(users.insert(name), name, "is the name of two users")?;
+            let known = api::rights::Role::named(role);
+            require(
+                known.is_some(),
+                role,
+                "is not a role: reader, operator or administrator",
+            )?;
+            require(
+                known != Some(api::rights::Role::Operator) || !modules.is_empty(),
+                name,
+                "is an operator without modules: name them, or \"*\"",
+            )?;
+        }
+        for channel in &self.channels {
+            let name = &channel.name;
+            require(channels.insert(name), name, "is the name of two channels")?;
+            require(
+                ["mail", "webhook", "command"].contains(&channel.kind.as_str()),
+                &channel.kind,
+                "is not a kind: mail, webhook or command",
+            )?;
+            let has_one = channel.to.is_empty() != channel.to_file.is_none();
+            require(has_one, name, "needs either to or to_file")?;
+            // Otherwise the mistake would show only with the first message.
+            for (value, allowed) in [
+                (
+                    &channel.format,
+                    "json slack teams discord mattermost pagerduty ntfy",
+                ),
+                (&channel.security, "starttls tls none"),
+            ] {
+                let is_known = value.is_empty() || allowed.split(' ').any(|it| it == value);
+                require(is_known, value, &format!("is not one of: {allowed}"))?;
+            }
+            let is_chat =
+                ["slack", "teams", "discord", "mattermost"].contains(&channel.format.as_str());
+            require(
+                !is_chat || channel.secret_file.is_none(),
+                name,
+                "has its secret in its URL: use to_file",
+            )?;
         }
         Ok(())
     }

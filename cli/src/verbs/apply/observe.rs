@@ -1,13 +1,16 @@
 //! Collects what `plan` needs. It changes nothing.
 
+use super::access::Access;
+use super::file::site::Backup;
 use super::plan::{Installed, Seen};
-use super::wish::{Files, files_of};
+use super::wish::{drill_of, files_of};
 use super::{Run, machine};
 use crate::connection::{DaemonClient, PACKAGE_WAIT_S, answer};
 use crate::failure::Failure;
+use api::console::v1::{Setup, SetupRequest};
 use api::v1::{
     ClusterStateReply, ClusterStateRequest, ConfigurationRequest, CopyPlace, ModuleListRequest,
-    ModuleStateReply,
+    ModuleRequest, ModuleStateReply,
 };
 use std::path::Path;
 
@@ -43,7 +46,11 @@ impl Run<'_> {
         if !is_current || goal.is_witness() {
             return Ok(seen);
         }
-        for name in seen.absent.keys().filter(|_| self.secret.text().is_ok()) {
+        for name in seen
+            .absent
+            .keys()
+            .filter(|it| self.secret.text().is_ok() && !goal.description.is_restricted(it))
+        {
             if !self.invite(name, true).await? {
                 seen.invited.insert(name.clone());
             }
@@ -53,7 +60,16 @@ impl Run<'_> {
             seen.modules
                 .insert(state.module.clone(), self.installed(state).await?);
         }
+        if !goal.description.users.is_empty() || !goal.description.channels.is_empty() {
+            seen.access = self.access().await?;
+        }
         Ok(seen)
+    }
+
+    pub(super) async fn access(&self) -> Result<Access, Failure> {
+        let access = Access::of(setup(self.daemon).await?, &self.goal, self.verified.take());
+        self.verified.replace(access.verified.clone());
+        Ok(access)
     }
 
     /// `None`: this machine is in no cluster.
@@ -71,6 +87,20 @@ impl Run<'_> {
             ..Installed::default()
         };
         let (state, me) = (&installed.state, &self.goal.me);
+        if let Some(module) = self
+            .goal
+            .description
+            .modules
+            .iter()
+            .find(|it| it.name == state.module)
+        {
+            installed.backup = backup_of(self.daemon, state).await?;
+            if module.protect.is_some() {
+                let package = package_in_force(self.daemon, &module.name).await?;
+                installed.drill = drill_of(&files_of(&package));
+                installed.configuration = Some(package.configuration().clone());
+            }
+        }
         if let Some(wish) = self.goal.wishes.iter().find(|it| it.name == state.module) {
             let package = package_in_force(self.daemon, &wish.name).await?;
             installed.ips = package.configuration().addresses();
@@ -93,11 +123,44 @@ impl Run<'_> {
     }
 }
 
-pub(super) async fn files_in_force(daemon: &DaemonClient, module: &str) -> Result<Files, Failure> {
-    Ok(files_of(&package_in_force(daemon, module).await?))
+/// The users and channels, with their secrets.
+pub(super) async fn setup(daemon: &DaemonClient) -> Result<Setup, Failure> {
+    let mut client = daemon.access().await?;
+    let first = async {
+        let mut setups = client.watch_setup(SetupRequest {}).await?.into_inner();
+        Ok(tonic::Response::new(
+            setups.message().await?.unwrap_or_default(),
+        ))
+    };
+    answer(0, first).await
 }
 
-async fn package_in_force(daemon: &DaemonClient, module: &str) -> Result<module::Package, Failure> {
+pub(super) async fn backup_of(
+    daemon: &DaemonClient,
+    state: &ModuleStateReply,
+) -> Result<Option<Backup>, Failure> {
+    let request = ModuleRequest {
+        module: state.module.clone(),
+        ..ModuleRequest::default()
+    };
+    if state.mode != "mirror" {
+        return Ok(None);
+    }
+    match answer(0, daemon.maintenance().await?.show_backup(request)).await {
+        Ok(view) => Ok(Backup::of(&view)),
+        // Releases before 0.3 have no backups.
+        Err(Failure::Refused {
+            code: tonic::Code::Unimplemented,
+            ..
+        }) => Ok(None),
+        Err(failure) => Err(failure),
+    }
+}
+
+pub(super) async fn package_in_force(
+    daemon: &DaemonClient,
+    module: &str,
+) -> Result<module::Package, Failure> {
     let request = ConfigurationRequest {
         module: module.to_owned(),
         version: 0,

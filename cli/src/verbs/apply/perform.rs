@@ -105,6 +105,14 @@ impl Run<'_> {
                     .lines);
             }
             Step::Start { module, units } => return self.start(module, units, dry_run).await,
+            Step::Protect(_)
+            | Step::AddPaths(_)
+            | Step::ScheduleDrill(_)
+            | Step::ScheduleBackup(_)
+            | Step::PutUser(_)
+            | Step::PutChannel(_) => {
+                return self.perform_for_site(step, dry_run).await;
+            }
             Step::Wait(_) | Step::LeaveTo(_) | Step::Refuse { .. } => {}
         }
         Ok(Vec::new())

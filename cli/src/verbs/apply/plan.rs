@@ -16,9 +16,13 @@ use std::time::Duration;
 /// Each server leaves so much time to the one before it in the file, so that machines that start together make one cluster.
 const HEAD_START: Duration = Duration::from_secs(3);
 
+const RESTRICTED_TOKEN: &str = "skcli cluster token --witness --restricted";
+
 pub(super) struct Goal {
     pub(super) description: Description,
+    /// The modules that come from templates and packages.
     pub(super) wishes: Vec<Wish>,
+    pub(super) secrets: super::access::Secrets,
     /// The name of this machine.
     pub(super) me: String,
     /// False: one new module, and no word about the rest of the cluster.
@@ -50,6 +54,8 @@ pub(super) struct Seen {
     /// The last step of this run has made the cluster.
     pub(super) has_just_founded: bool,
     pub(super) modules: BTreeMap<String, Installed>,
+    /// Empty unless the file has users or channels.
+    pub(super) access: super::access::Access,
     pub(super) enabled_units: BTreeSet<String>,
     pub(super) missing_directories: BTreeSet<PathBuf>,
     /// The modules that the daemon has refused to start in this run, each with its `Refuse`.
@@ -71,8 +77,25 @@ impl Seen {
                 false
             }
             Step::Invite(_) => self.cluster.is_some(),
-            Step::SetTiebreaker | Step::Install(_) => self.has_all_servers(goal),
-            Step::Start { module, .. } => self.modules.contains_key(module),
+            Step::SetTiebreaker | Step::Install(_) | Step::Protect(_) => self.has_all_servers(goal),
+            Step::PutUser(name) => goal.description.users.iter().any(|it| {
+                it.name == *name
+                    && self.has_modules(&it.modules)
+                    && (it.is_administrator()
+                        || goal
+                            .description
+                            .users
+                            .iter()
+                            .all(|it| !it.is_administrator() || self.access.has_role(it)))
+            }),
+            Step::PutChannel(name) => goal
+                .description
+                .channels
+                .iter()
+                .any(|it| it.name == *name && self.has_modules(&it.modules)),
+            Step::Start { module, .. } | Step::ScheduleBackup(module) => {
+                self.modules.contains_key(module)
+            }
             _ => true,
         }
     }
@@ -121,6 +144,9 @@ pub(super) struct Installed {
     pub(super) state: ModuleStateReply,
     /// Empty for a module that the file does not have.
     pub(super) files: Files,
+    pub(super) configuration: Option<module::Configuration>,
+    pub(super) drill: Option<String>,
+    pub(super) backup: Option<super::file::site::Backup>,
     pub(super) package_hash: String,
     pub(super) ips: Vec<std::net::IpAddr>,
     /// The file would add or remove a replicated directory, which restarts the application.
@@ -155,6 +181,12 @@ pub(super) enum Step {
         /// The units that all its servers stop and disable first.
         units: Vec<String>,
     },
+    Protect(String),
+    AddPaths(String),
+    ScheduleDrill(String),
+    ScheduleBackup(String),
+    PutUser(String),
+    PutChannel(String),
     /// For what.
     Wait(String),
     /// This machine is done until these have joined.
@@ -196,6 +228,12 @@ impl fmt::Display for Step {
                 "start {module} in place of the units: {}",
                 names(units.iter())
             ),
+            Step::Protect(module) => write!(f, "protect {module}"),
+            Step::AddPaths(module) => write!(f, "add paths to {module}"),
+            Step::ScheduleDrill(module) => write!(f, "schedule the drill of {module}"),
+            Step::ScheduleBackup(module) => write!(f, "schedule the backup of {module}"),
+            Step::PutUser(name) => write!(f, "set the user {name}"),
+            Step::PutChannel(name) => write!(f, "set the channel {name}"),
             Step::Wait(what) => write!(f, "wait for {what}"),
             Step::LeaveTo(names) => write!(f, "leave the rest to the last of: {names}"),
             Step::Refuse { why, .. } => write!(f, "stop: {why}"),
@@ -215,6 +253,10 @@ pub(super) struct Plan {
 pub(super) fn plan(goal: &Goal, seen: &Seen) -> Plan {
     let mut plan = Plan::default();
     if let Some(step) = seen.cluster.as_ref().and_then(|it| obstacle(goal, it)) {
+        plan.steps.push(step);
+        return plan;
+    }
+    if let Some(step) = super::access::missing_secret(goal, seen) {
         plan.steps.push(step);
         return plan;
     }
@@ -242,13 +284,17 @@ pub(super) fn plan(goal: &Goal, seen: &Seen) -> Plan {
             }
         }
     }
+    plan.protect_all(goal, seen);
+    plan.grant_access(goal, seen);
     // A module that is slow to start, or that needs a person, holds up no other one.
     if seen.has_all_servers(goal) {
         plan.steps.sort_by_key(|step| match step {
             // These may stop an application, so they follow every other change that can fail.
-            Step::Disable { .. } | Step::Start { .. } => 1,
-            Step::Refuse { .. } => 2,
-            Step::Wait(_) => 3,
+            Step::Disable { .. } | Step::Start { .. } | Step::Protect(_) => 1,
+            // These may name a module that is about to be protected.
+            Step::ScheduleBackup(_) | Step::PutUser(_) | Step::PutChannel(_) => 2,
+            Step::Refuse { .. } => 3,
+            Step::Wait(_) => 4,
             _ => 0,
         });
     }
@@ -283,17 +329,17 @@ fn runs_on(state: &ModuleStateReply, server: &str) -> bool {
         || servers.any(|it| it.server == server && serving.contains(&it.state()))
 }
 
-fn is_ready(server: &ServerModuleReply) -> bool {
+pub(super) fn is_ready(server: &ServerModuleReply) -> bool {
     let idle = [ModuleState::Stop, ModuleState::Wait, ModuleState::Unknown];
     server.quality() == Quality::Ready && !idle.contains(&server.state())
 }
 
 /// True for a mirror of which no copy has ever been the reference.
-fn has_never_run(state: &ModuleStateReply) -> bool {
+pub(super) fn has_never_run(state: &ModuleStateReply) -> bool {
     state.mode == "mirror" && state.primary.is_empty() && state.in_sync.is_empty()
 }
 
-fn is_stopped(server: &ServerModuleReply) -> bool {
+pub(super) fn is_stopped(server: &ServerModuleReply) -> bool {
     server.wanted == "stopped"
 }
 
@@ -362,6 +408,12 @@ impl Plan {
             Port::Open(_) | Port::Closed | Port::Silent => None,
         });
         match (&seen.cluster, listening, goal.rank(&goal.me)) {
+            (None, ..) if goal.description.is_restricted(&goal.me) => {
+                return self.steps.push(Step::Refuse {
+                    why: "a restricted witness joins with a token, and must not get the shared secret".to_owned(),
+                    next: format!("{RESTRICTED_TOKEN}    # on a server"),
+                });
+            }
             (None, Some((server, address)), _) => {
                 return self.steps.push(Step::Join {
                     server: server.clone(),
@@ -380,7 +432,10 @@ impl Plan {
         if goal.is_witness() {
             return;
         }
-        let uninvited = seen.absent.keys().filter(|it| !seen.invited.contains(*it));
+        let uninvited = seen
+            .absent
+            .keys()
+            .filter(|it| !seen.invited.contains(*it) && !goal.description.is_restricted(it));
         self.steps.extend(uninvited.cloned().map(Step::Invite));
         // No module needs the witness, and it cannot do the rest.
         let (servers, witness): (Vec<&String>, Vec<&String>) = seen
@@ -390,9 +445,11 @@ impl Plan {
         if !servers.is_empty() {
             self.steps.push(Step::LeaveTo(names(seen.absent.keys())));
         } else if let Some(name) = witness.first() {
-            self.pending.push(format!(
-                "{name} has not joined; next: the same command on {name}"
-            ));
+            self.pending
+                .push(match goal.description.is_restricted(name) {
+                    true => format!("{name} has not joined; next: {RESTRICTED_TOKEN}"),
+                    false => format!("{name} has not joined; next: the same command on {name}"),
+                });
         }
     }
 
@@ -444,6 +501,9 @@ impl Plan {
                 ));
                 continue;
             };
+            if machine.restricted && !member.is_restricted {
+                self.pending.push(format!("{name} is not restricted; next: `skcli cluster leave` there, then: {RESTRICTED_TOKEN}"));
+            }
             let is_new = |address: &&String| {
                 let address = with_port(address).parse::<SocketAddr>();
                 address.is_ok_and(|it| member.lans.iter().all(|lan| lan.address != it.to_string()))
@@ -455,7 +515,7 @@ impl Plan {
             }
         }
         for name in seen.modules.keys() {
-            if goal.wishes.iter().all(|wish| wish.name != *name) {
+            if goal.description.modules.iter().all(|it| it.name != *name) {
                 self.notes.push(format!(
                     "note: the module {name} is not in the file, but is kept"
                 ));

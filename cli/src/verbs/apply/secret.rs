@@ -45,10 +45,27 @@ impl Secret {
 fn read(file: &Path) -> Result<String, Failure> {
     let metadata = std::fs::metadata(file)
         .map_err(|error| usage(format!("cannot access --secret-file: {error}")))?;
-    if metadata.is_file() && crate::platform::is_open_to_others(&metadata) {
+    read_private(file, &metadata, "shared secret")
+}
+
+/// A password or a key that the file names. `None` if it does not exist.
+pub(super) fn read_optional(file: &Path) -> Result<Option<String>, Failure> {
+    match std::fs::metadata(file) {
+        Ok(metadata) => read_private(file, &metadata, "secret").map(Some),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(Failure::Io {
+            action: "read",
+            path: file.to_owned(),
+            source,
+        }),
+    }
+}
+
+fn read_private(file: &Path, metadata: &std::fs::Metadata, kind: &str) -> Result<String, Failure> {
+    if metadata.is_file() && crate::platform::is_open_to_others(metadata) {
         return Err(Failure::Usage {
             what: format!(
-                "the shared secret in {} is accessible to other users",
+                "the {kind} in {} is accessible to other users",
                 file.display()
             ),
             next: format!("chmod 600 {}", file.display()),

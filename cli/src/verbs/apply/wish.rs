@@ -45,6 +45,7 @@ pub(super) fn all_of(description: &Description, file: &Path) -> Result<Vec<Wish>
             }
             None => filling(module).and_then(|filling| Wish::of_template(&filling, servers)),
         };
+        let wish = wish.and_then(|it| it.with_drill(module.drill.as_deref()));
         let mut wish = wish.map_err(|why| Failure::Usage {
             what: format!("{}: module {}: {why}", file.display(), module.name),
             next: "skcli module new --list".to_owned(),
@@ -53,7 +54,7 @@ pub(super) fn all_of(description: &Description, file: &Path) -> Result<Vec<Wish>
         Ok(wish)
     };
     let mut wishes: Vec<Wish> = Vec::new();
-    for module in &description.modules {
+    for module in description.modules.iter().filter(|it| it.protect.is_none()) {
         let wish = one(module)?;
         // The daemon would notice this only after it has installed one of the two.
         if let Some((other, shared)) = wishes
@@ -100,7 +101,35 @@ pub(super) fn word_in(files: &Files, word: &str) -> Option<String> {
     module::macro_value(text, word)
 }
 
+pub(super) fn drill_of(files: &Files) -> Option<String> {
+    module::drill_of(&module::text_of(files.get(module::CONFIGURATION)?)?).map(str::to_owned)
+}
+
+/// The archive of `package` with this `drillat`.
+pub(super) fn with_drill(package: &Package, schedule: Option<&str>) -> Result<Vec<u8>, String> {
+    let mut files = BTreeMap::from_iter(package.files());
+    let text = files
+        .get(module::CONFIGURATION)
+        .and_then(|it| module::text_of(it));
+    let text = text
+        .and_then(|it| module::with_drill(&it, schedule))
+        .ok_or("its configuration has no <service>")?;
+    let text = module::declared_as_utf8(&text);
+    files.insert(module::CONFIGURATION, text.as_bytes());
+    Package::pack_files(&files).map_err(|error| error.to_string())
+}
+
 impl Wish {
+    /// `None` leaves the schedule of the package as it is.
+    fn with_drill(mut self, schedule: Option<&str>) -> Result<Wish, String> {
+        let read = |bytes: &[u8]| Package::read(bytes).map_err(|error| error.to_string());
+        if schedule.is_some() && drill_of(&self.files).as_deref() != schedule {
+            self.package = with_drill(&read(&self.package)?, schedule)?;
+            self.files = files_of(&read(&self.package)?);
+        }
+        Ok(self)
+    }
+
     pub(super) fn of_template(filling: &Filling<'_>, servers: Vec<String>) -> Result<Wish, String> {
         let files = filling.files().map_err(|error| error.to_string())?;
         let files: BTreeMap<&str, &[u8]> = files

@@ -9,7 +9,7 @@ use std::path::Path;
 const YAML: &str = include_str!("../../../../../docs/examples/cluster.yaml");
 const TOML: &str = include_str!("../../../../../docs/examples/cluster.toml");
 const CLOUD_INIT: &str = include_str!("../../../../../docs/examples/cloud-init.yaml");
-const ANSIBLE: &str = include_str!("../../../../../docs/examples/ansible.yaml");
+const SITE: &str = include_str!("../../../../../docs/examples/site.yaml");
 const SCHEMA: &str = include_str!("../../../../../docs/cluster.schema.json");
 
 fn example() -> Description {
@@ -29,17 +29,9 @@ fn the_examples_describe_one_cluster_and_type_commands_that_exist() {
         wish::all_of(&in_cloud, Path::new("cluster.yaml")).unwrap()[0].units,
         ["postgresql"]
     );
-    let play: Value = serde_norway::from_str(ANSIBLE).unwrap();
-    let task = play[0]["tasks"].as_array().unwrap().last().unwrap();
-    let typed = [
-        cloud["runcmd"].as_array().unwrap().last().unwrap(),
-        &task["ansible.builtin.command"],
-    ];
-    for command in typed {
-        let words = command.as_str().unwrap().split(' ');
-        let args = crate::args::Args::try_parse_from(words).unwrap();
-        assert!(matches!(args.verb, crate::args::Verb::Apply(_)));
-    }
+    let command = cloud["runcmd"].as_array().unwrap().last().unwrap();
+    let args = crate::args::Args::try_parse_from(command.as_str().unwrap().split(' ')).unwrap();
+    assert!(matches!(args.verb, crate::args::Verb::Apply(_)));
 }
 
 #[test]
@@ -70,6 +62,8 @@ fn a_mistake_has_its_line_and_its_cause() {
             "router: 10.0.1.9",
             "accept_split_brain",
         ),
+        (SITE, "role: operator", "role: boss", "not a role"),
+        (SITE, "kind: mail", "kind: post", "not a kind"),
         (TOML, "template =", "Template =", "unknown field `Template`"),
         (TOML, "\"db\"", "\"my.db\"", "a lowercase letter"),
     ];
@@ -87,12 +81,18 @@ fn a_mistake_has_its_line_and_its_cause() {
 #[test]
 fn the_schema_has_the_keys_of_the_reader() {
     let schema: Value = serde_json::from_str(SCHEMA).unwrap();
-    let machine = json!({"name": "s1", "address": ["a", "b"]});
+    let machine = json!({"name": "s1", "address": ["a", "b"], "restricted": true});
     let all = json!({
         "cluster": "c", "lease": "wide", "servers": [machine], "witness": machine,
         "tiebreaker": {"store": "s", "endpoint": "e", "region": "r", "secret_file": "f", "switch": "a",
             "options": {"s1": "f"}, "router": "r", "accept_split_brain": true},
-        "modules": [{"name": "m", "template": "t", "set": {"A": 1, "B": "b"}, "package": "p", "servers": ["s1"], "start": false}],
+        "modules": [{"name": "m", "template": "t", "set": {"A": 1, "B": "b"}, "package": "p", "servers": ["s1"], "start": false, "drill": "d",
+            "protect": {"units": ["u"], "vm": "v", "address": "a", "farm": true, "directories": ["d"], "files": ["f"], "local": ["l"], "without": ["w"],
+                "no_data": true, "logins": true, "host_name": false},
+            "backup": {"schedule": "s", "command": ["c"], "timeout_s": 1, "pause_replication": true}}],
+        "users": [{"name": "u", "role": "r", "modules": ["m"], "password_file": "p"}],
+        "channels": [{"name": "c", "kind": "k", "to": "t", "to_file": "t", "least": "l", "language": "l", "modules": ["m"], "format": "f", "server": "s", "security": "s",
+            "from": "f", "user": "u", "secret_file": "s", "ca_pem": "c", "oauth": "o", "tenant": "t", "client_id": "c", "refresh_token_file": "r", "token_url": "t"}],
     });
     let read = |value: Value| serde_json::from_value::<Description>(value);
     assert_eq!(json!(read(all.clone()).unwrap()), all);
@@ -102,6 +102,16 @@ fn the_schema_has_the_keys_of_the_reader() {
         ("/witness", "/$defs/machine"),
         ("/tiebreaker", "/properties/tiebreaker"),
         ("/modules/0", "/properties/modules/items"),
+        (
+            "/modules/0/protect",
+            "/properties/modules/items/properties/protect",
+        ),
+        (
+            "/modules/0/backup",
+            "/properties/modules/items/properties/backup",
+        ),
+        ("/users/0", "/properties/users/items"),
+        ("/channels/0", "/properties/channels/items"),
     ] {
         let rule = schema.pointer(rule).unwrap();
         let keys = rule["properties"].as_object().unwrap().keys();
@@ -150,4 +160,27 @@ fn regression_a_setting_or_an_address_that_is_given_twice_is_refused() {
         .map(|name| format!("{{name: {name}, template: redis, set: {{ADDRESS: 10.0.0.9}}}}"));
     let refused = wish::all_of(&with(&two.join(",")).unwrap(), Path::new("c.yaml")).unwrap_err();
     assert!(refused.to_string().contains("both use 10.0.0.9"));
+}
+
+#[test]
+fn a_site_with_a_mistake_in_a_module_is_refused() {
+    parse(SITE.as_bytes(), false).unwrap();
+    for (good, bad, cause) in [
+        ("0 3 * * 0", "weekly", "not a cron expression"),
+        (
+            "address: 10.0.1.100",
+            "address: shop",
+            "needs units with an IP address",
+        ),
+        ("vm: erp", "vm: erp, farm: true", "or else only vm"),
+        ("servers: [s2, s1]", "servers: [s2]", "exactly two servers"),
+        (
+            "address: 10.0.1.2}",
+            "address: 10.0.1.2, restricted: true}",
+            "only to the witness",
+        ),
+    ] {
+        let (_, why) = parse(SITE.replace(good, bad).as_bytes(), false).unwrap_err();
+        assert!(why.contains(cause), "{bad}: {why}");
+    }
 }

@@ -12,6 +12,7 @@ fn goal(me: &str) -> Goal {
     let description = file::read(&path).unwrap();
     Goal {
         wishes: wish::all_of(&description, &path).unwrap(),
+        secrets: Default::default(),
         description,
         me: me.to_owned(),
         is_whole: true,
@@ -226,4 +227,90 @@ fn regression_other_directories_and_maintenance_are_left_pending() {
         assert_eq!(plan.steps, []);
         assert!(plan.pending.iter().any(|it| it.contains(reason)));
     }
+}
+
+/// The example site without its modules, whose files of secrets all exist.
+fn new_site(me: &str) -> (Goal, Seen) {
+    use std::os::unix::fs::PermissionsExt as _;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("cluster.yaml");
+    std::fs::write(
+        &path,
+        include_str!("../../../../../docs/examples/site.yaml"),
+    )
+    .unwrap();
+    std::fs::create_dir(directory.path().join("secrets")).unwrap();
+    for name in ["admin", "night", "mail", "slack"] {
+        let file = directory.path().join("secrets").join(name);
+        std::fs::write(&file, "https://long.enough\n").unwrap();
+        std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o600)).unwrap();
+    }
+    let description = file::read(&path).unwrap();
+    let mut seen = installed();
+    seen.modules.clear();
+    let cluster = seen.cluster.as_mut().unwrap();
+    (cluster.tiebreaker_settings, cluster.answered_by) = (None, if me == "s2" { 2 } else { 1 });
+    let goal = Goal {
+        wishes: Vec::new(),
+        secrets: crate::verbs::apply::access::Secrets::read(&description, &path).unwrap(),
+        description,
+        me: me.to_owned(),
+        is_whole: true,
+    };
+    (goal, seen)
+}
+
+#[test]
+fn each_server_protects_its_own_applications_before_anything_names_them() {
+    let steps = |me| {
+        let (goal, seen) = new_site(me);
+        let plan = plan(&goal, &seen);
+        (
+            Vec::from_iter(plan.steps.iter().map(Step::to_string)).join(", "),
+            plan.pending.join("\n"),
+        )
+    };
+    let (first, left) = steps("s1");
+    assert_eq!(
+        first,
+        "protect shop, protect web, schedule the backup of shop, set the user admin, set the user night, set the channel ops, set the channel chat"
+    );
+    assert!(
+        left.contains("erp is not protected yet; next: the same command on s2"),
+        "{left}"
+    );
+    let (second, left) = steps("s2");
+    assert_eq!(
+        second,
+        "protect erp, set the user admin, set the channel ops, set the channel chat"
+    );
+    assert!(
+        left.contains("set the user night, once the module shop exists"),
+        "{left}"
+    );
+}
+
+#[test]
+fn a_missing_secret_stops_the_run_before_its_first_change() {
+    let (mut goal, seen) = new_site("s1");
+    goal.secrets = Default::default();
+    assert!(
+        matches!(&plan(&goal, &seen).steps[..], [Step::Refuse { why, .. }] if why.contains("secrets/admin"))
+    );
+}
+
+#[test]
+fn a_restricted_witness_gets_no_invitation_from_the_shared_secret() {
+    let (goal, mut seen) = new_site("s1");
+    seen.absent.insert("w".to_owned(), Port::Closed);
+    assert!(
+        !plan(&goal, &seen)
+            .steps
+            .contains(&Step::Invite("w".to_owned()))
+    );
+    let outside = outside("s1", Port::Open("10.0.1.1:9453".to_owned()), Duration::ZERO);
+    assert!(matches!(
+        plan(&new_site("w").0, &outside).steps[..],
+        [Step::Refuse { .. }]
+    ));
 }
