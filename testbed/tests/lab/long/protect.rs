@@ -3,6 +3,7 @@
 mod applications;
 mod cost;
 mod databases;
+mod farms;
 mod faults;
 mod following;
 mod housekeeping;
@@ -10,7 +11,9 @@ mod no_loss;
 mod recovery;
 mod second_year;
 mod services;
+mod sites;
 mod upgrade;
+mod witness;
 
 use testbed::guest::Image;
 
