@@ -62,7 +62,7 @@ fn a_restricted_witness_decides_a_failover_and_nothing_else() {
     site.power_on("s1");
     site.wait_healthy();
 
-    site.run("w", "skcli cluster leave");
+    site.run("w", "skcli cluster leave --yes");
     join("w", 3, "--witness --restricted");
     site.wait_healthy();
     site.cut("s2");
