@@ -5,6 +5,7 @@
 #   create_application on s1: what exists before Sidekick protects it
 #   install_module     on s1: starts the module `ledger`, with its data below /srv/ledger
 #   maintain           on the primary: what an administrator or a package upgrade does to this system
+#   finish_maintenance on the same server, if that takes longer than one command may
 #   verify_primary     after each fault: the system is active, and the application runs under it
 #   verify_secondary   after each fault: the application does not run
 
@@ -15,6 +16,8 @@ prepare_witness() { :; }
 create_application() { :; }
 
 edit_module() { :; }
+
+finish_maintenance() { :; }
 
 install_module() {
     copy_database

@@ -42,10 +42,21 @@ install_module() {
     skcli protect --vm ledger --yes --no-wait
 }
 
+await_move() {
+    timeout 160 sh -c 'until [ -s /run/moved ]; do sleep 2; done'
+}
+
+# Under emulation a move takes longer than one command may, because each call of virsh takes seconds.
 maintain() {
     systemctl restart libvirtd
-    skcli module switchover ledger --wait 170
-    virsh domstate ledger --reason | grep migrated
+    systemd-run sh -c 'if skcli module switchover ledger --wait 320; then echo yes; else echo no; fi | tail -n 1 >/run/moved'
+    await_move || true
+}
+
+finish_maintenance() {
+    await_move
+    grep -x yes /run/moved
+    grep reason=migrated /var/log/libvirt/qemu/ledger.log
 }
 
 verify_primary() {

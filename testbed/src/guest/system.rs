@@ -129,6 +129,7 @@ impl System {
 
         let roles = recover("the installation")?;
         self.call(roles.primary, "maintain")?;
+        self.call(roles.primary, "finish_maintenance")?;
 
         let roles = recover("the maintenance")?;
         roles
