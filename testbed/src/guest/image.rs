@@ -66,6 +66,8 @@ pub enum Image {
     Services,
     /// Debian 13, with the packages of testbed/guest/applications in its repository
     Applications,
+    /// Debian 13, with Docker and Podman in its repository
+    Engines,
     /// Debian 13, with libvirt and QEMU in its repository
     Vm,
     /// The same with Debian 12
@@ -80,6 +82,7 @@ impl Image {
             Image::Debian13 => "container",
             Image::Services => "container-services",
             Image::Applications => "container-applications",
+            Image::Engines => "container-engines",
             Image::Vm => "container-vm",
             Image::Vm12 => "container-vm-12",
         }
