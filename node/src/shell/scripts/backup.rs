@@ -33,6 +33,18 @@ pub(crate) struct BackupCommand<'a> {
 }
 
 impl BackupCommand<'_> {
+    /// Whether this server lacks `program`. One in the `replicated` directories is not checked. Blocks.
+    pub(crate) fn lacks(program: &str, replicated: &[String]) -> bool {
+        let mounts = mountinfo::read("self").unwrap_or_default();
+        let is_missing = |it: PathBuf| {
+            !replicated.iter().any(|top| it.starts_with(top))
+                && protect::paths::is_on_local_disk(&it, &mounts)
+                && it.symlink_metadata().is_err()
+        };
+        PATH.split(':')
+            .all(|it| is_missing(Path::new(it).join(program)))
+    }
+
     /// Runs it until it ends or `interruption` gives a reason. The log begins with `remark`. The error never quotes the command.
     pub(crate) async fn run(
         &self,

@@ -89,8 +89,23 @@ pub(crate) async fn start(
         )),
     };
     if request.dry_run {
+        let (program, directories) = (
+            job.command.first().cloned().unwrap_or_default(),
+            record.directories.clone(),
+        );
+        let risk = match COPIES
+            .run(NOT_STARTED, move || {
+                Ok(BackupCommand::lacks(&program, &directories))
+            })
+            .await?
+        {
+            true => Line::risk(format!(
+                "{server} does not have the program of that command, so the backup would fail"
+            )),
+            false => Line::no_risk(),
+        };
         return Ok(ChangeReply::new(
-            [Line::step(text), Line::no_risk(), method],
+            [Line::step(text), risk, method],
             record.epoch.0,
         ));
     }
