@@ -16,7 +16,7 @@ use crate::databases::{Existing, FindExisting};
 use crate::discovery::{AwaitStart, Discover, ListServices, ListUnits, Measure, Service};
 use crate::fallback::{EndReversal, Fallback, FindFallback, Revert, StoreFallback};
 use crate::farm::{FarmFiles, MarkLoaded, ObserveFarm, Reload};
-use crate::files::content::{BeginCopy, CopyPlan, ListContent, Part, ReadContent, WriteContent};
+use crate::files::content::{BeginCopy, CopyPlan, ListContent, MarkShared, Part, ReadContent, WriteContent};
 use crate::files::{Snapshot, Update};
 use crate::guard::Release;
 use crate::guest::adoption::{AdoptGuest, ConvertGuest, ReleaseGuest};
@@ -99,6 +99,7 @@ tasks! {
     ObserveFarm -> FarmFiles,
     Reload -> bool,
     MarkLoaded -> (),
+    MarkShared -> (),
     ListContent -> Snapshot,
     BeginCopy -> CopyPlan,
     ReadContent -> Vec<Part>,

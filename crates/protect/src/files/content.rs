@@ -28,6 +28,8 @@ const BATCH_BYTES: u64 = 4 << 20;
 pub const BATCH_FILES: usize = 500;
 /// Versions are no secret.
 const KEY: [u8; 32] = [0; 32];
+/// In place of a version: the source has a file system mounted there.
+const VOLUME: u64 = 0;
 
 fn version(metadata: &Metadata) -> Content {
     let modified = metadata.modified().ok();
@@ -51,7 +53,7 @@ fn shares(matching: &Matching) -> Result<BTreeSet<PathBuf>> {
         .collect())
 }
 
-/// Lists the files, links and directories of `<content>`, without their data.
+/// Lists the files, links and directories of `<content>`, without their data. Its `directories` are the mount points among them.
 #[derive(Serialize, Deserialize)]
 pub struct ListContent(pub Matching);
 
@@ -86,6 +88,10 @@ impl ListContent {
                 Ok(())
             })?;
         }
+        let volumes = tree::mounts()?
+            .into_iter()
+            .filter_map(|it| Some((it.point.clone(), listing.files.get(&it.point)?.clone())));
+        listing.directories = volumes.collect();
         // Otherwise the other servers would remove the files of that disk.
         let parents = BTreeSet::from_iter(listing.files.keys().map(|it| tree::parent(it)));
         let mut empty = listing
@@ -154,10 +160,12 @@ impl BeginCopy {
         };
         let tops = &self.matching.content;
         // Its disk may not be mounted.
-        let emptied = tops
+        let unmounted = received
             .iter()
-            .find(|it| !has_files(wanted, it) && has_files(present, it));
-        if let Some(top) = emptied.filter(|_| !self.replaces) {
+            .filter(|it| it.1.contains(&VOLUME) && !self.wanted.directories.contains_key(it.0));
+        let mut emptied = Vec::from_iter(tops.iter().chain(unmounted.map(|it| it.0)).cloned());
+        emptied.retain(|it| !has_files(wanted, it) && has_files(present, it));
+        if let Some(top) = emptied.first().filter(|_| !self.replaces) {
             return Err(Error::new(
                 format!("{} has files, but is empty on the source", top.display()),
                 format!(
@@ -184,7 +192,7 @@ impl BeginCopy {
                     plan.kept.push(path.clone());
                     continue;
                 }
-                let is_saved = !is_received || tree::is_below(path, emptied);
+                let is_saved = !is_received || tree::is_below(path, &emptied);
                 plan.saved
                     .extend((is_saved && !old.is_directory()).then(|| path.clone()));
                 let is_removed = new.is_none_or(|it| it.is_directory() != old.is_directory());
@@ -203,7 +211,7 @@ impl BeginCopy {
         self.wanted
             .files
             .retain(|it, _| !tree::is_below(it, &shares));
-        let file = crate::fallback::file(root, &self.module, "received-content.json");
+        let file = record_of(root, &self.module);
         let received: Received = file
             .read_json()
             .at("read", file.path())?
@@ -240,16 +248,55 @@ impl BeginCopy {
             .files
             .iter()
             .filter(|it| !tree::is_below(it.0, &plan.kept));
-        let mut received = Received::new();
-        for (path, entry) in replaced.chain(&self.wanted.files) {
-            received
-                .entry(path.clone())
-                .or_default()
-                .insert(entry.digest(&KEY));
+        record(file, &self.wanted, replaced)
+    }
+}
+
+fn record_of(root: &Path, module: &str) -> StateFile {
+    crate::fallback::file(root, module, "received-content.json")
+}
+
+fn record<'a>(
+    file: &StateFile,
+    listing: &'a Snapshot,
+    replaced: impl IntoIterator<Item = (&'a PathBuf, &'a Entry)>,
+) -> Result<()> {
+    let mut received = Received::from_iter(
+        listing
+            .directories
+            .keys()
+            .map(|it| (it.clone(), [VOLUME].into())),
+    );
+    for (path, entry) in replaced.into_iter().chain(&listing.files) {
+        received
+            .entry(path.clone())
+            .or_default()
+            .insert(entry.digest(&KEY));
+    }
+    if file.read_json().ok().flatten().as_ref() == Some(&received) {
+        return Ok(());
+    }
+    fs::create_dir_all(tree::parent(file.path()))
+        .and_then(|()| file.write_json(&received))
+        .at("write", file.path())
+}
+
+/// Records on the source that all servers have its content, so that a later source may replace it.
+#[derive(Serialize, Deserialize)]
+pub struct MarkShared {
+    /// The request that has found `digest`.
+    pub observed: crate::farm::ObserveFarm,
+    /// That of the content which the others have. A later change is not shared.
+    pub digest: [u8; 32],
+}
+
+impl MarkShared {
+    pub(crate) fn run(self, root: &Path) -> Result<()> {
+        let listing = ListContent(self.observed.matching).run(root)?;
+        match listing.digest(&self.observed.key) == self.digest {
+            true => record(&record_of(root, &self.observed.module), &listing, []),
+            false => Ok(()),
         }
-        fs::create_dir_all(tree::parent(file.path()))
-            .and_then(|()| file.write_json(&received))
-            .at("write", file.path())
     }
 }
 

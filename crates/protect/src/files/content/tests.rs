@@ -134,3 +134,24 @@ fn the_record_of_0_4_is_read() {
         serde_json::from_str(r#"{"/var/www":[7,18446744073709551615]}"#).unwrap();
     assert!(received[Path::new("/var/www")].contains(&u64::MAX));
 }
+
+#[test]
+#[ignore = "needs root"]
+fn regression_the_files_of_a_volume_that_the_source_has_unmounted_stay() {
+    needs::root();
+    let site = Site::after(
+        "mkdir disk source/media; echo 1 >source/index; echo 1 >disk/photo; mount --bind disk source/media",
+    );
+    let copied = site.copy(false, ":");
+    site.sh("umount source/media");
+    copied.unwrap();
+    assert!(
+        site.copy(false, ":")
+            .unwrap_err()
+            .why
+            .contains("media has files, but is empty on the source")
+    );
+    site.sh("test -s target/media/photo");
+    site.copy(true, ":").unwrap();
+    site.sh(&format!("{EQUAL}; test -s saved/$PWD/www/media/photo"));
+}

@@ -537,7 +537,7 @@ impl Farm<'_> {
             let name = state.name_of(source);
             return Err(Refusal::not_now(
                 WHAT,
-                format!("the files of {module} are copied by their source, {name}"),
+                format!("only {name} itself can copy its files to the other servers of {module}"),
             )
             .next(format!(
                 "skcli module match {module} --from {name}    # on {name}"

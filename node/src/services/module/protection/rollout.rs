@@ -14,7 +14,7 @@ use protect::discovery::AwaitStart;
 use protect::fallback::{FindFallback, StoreFallback};
 use protect::farm::{FarmFiles, MarkLoaded, ObserveFarm, Reload};
 use protect::files::content::{
-    BATCH_FILES, BeginCopy, CopyPlan, ListContent, ReadContent, WriteContent,
+    BATCH_FILES, BeginCopy, CopyPlan, ListContent, MarkShared, ReadContent, WriteContent,
 };
 use protect::inventory::Inspect;
 use protect::standby::Adjust;
@@ -92,22 +92,17 @@ impl Rollout {
         &self,
         server: ServerId,
     ) -> Result<FarmFiles, Refusal> {
+        self.on(server, self.observation()?).await
+    }
+
+    fn observation(&self) -> Result<ObserveFarm, Refusal> {
         let secret = ServerSecret::of(&self.member.security)
             .ok_or_else(|| restriction::not_a_server(WHAT))?;
-        let (module, matching, key) = (
-            self.module.to_string(),
-            self.matching.clone(),
-            secret.digest_key(),
-        );
-        self.on(
-            server,
-            ObserveFarm {
-                module,
-                matching,
-                key,
-            },
-        )
-        .await
+        Ok(ObserveFarm {
+            module: self.module.to_string(),
+            matching: self.matching.clone(),
+            key: secret.digest_key(),
+        })
     }
 
     /// The other servers that are up. Those that already serve come first.
@@ -156,6 +151,26 @@ impl Rollout {
                     break;
                 }
             }
+        }
+        let servers = self
+            .member
+            .state()
+            .farm(&self.module)
+            .map(|it| it.servers.len());
+        if progress.obstacle.is_none()
+            && servers == Some(ready.len() + 1)
+            && let Ok(observed) = self.observation()
+        {
+            progress.obstacle = self
+                .on(
+                    self.source,
+                    MarkShared {
+                        observed,
+                        digest: ours.content,
+                    },
+                )
+                .await
+                .err();
         }
         ready.retain(|(target, theirs)| {
             !theirs.is_loaded
