@@ -387,7 +387,7 @@ impl Plan {
             _ if entry.is_met => {}
             None => self.steps.push(entry.step),
             Some(module) => self.pending.push(format!(
-                "{}, once the module {module} exists; next: the same command",
+                "{}, once the module {module} exists; next: correct that name, or the same command after its installation",
                 entry.step
             )),
         }

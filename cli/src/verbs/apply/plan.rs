@@ -443,7 +443,11 @@ impl Plan {
             .keys()
             .partition(|name| goal.rank(name).is_some());
         if !servers.is_empty() {
-            self.steps.push(Step::LeaveTo(names(seen.absent.keys())));
+            self.steps.push(Step::LeaveTo(names(
+                seen.absent
+                    .keys()
+                    .filter(|it| !goal.description.is_restricted(it)),
+            )));
         } else if let Some(name) = witness.first() {
             self.pending
                 .push(match goal.description.is_restricted(name) {
@@ -502,7 +506,7 @@ impl Plan {
                 continue;
             };
             if machine.restricted && !member.is_restricted {
-                self.pending.push(format!("{name} is not restricted; next: `skcli cluster leave` there, then: {RESTRICTED_TOKEN}"));
+                self.pending.push(format!("{name} is not restricted; next: `skcli cluster leave` and `rm -r /var/lib/sidekick/left` there, then: {RESTRICTED_TOKEN}"));
             }
             let is_new = |address: &&String| {
                 let address = with_port(address).parse::<SocketAddr>();
