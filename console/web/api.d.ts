@@ -470,6 +470,7 @@ export interface ModuleConnection {
   addresses: Array<string>;
   password_file?: string | null;
   port?: number | null;
+  projects: Array<string>;
   units: Array<string>;
   user?: string | null;
 }
@@ -637,8 +638,15 @@ export interface Problem {
   type: string;
 }
 
+export interface ProjectView {
+  engine: string;
+  name: string;
+  services: Array<string>;
+}
+
 export interface ProtectOptions {
   address?: string;
+  compose?: Array<string>;
   directories?: Array<string>;
   farm?: boolean;
   files?: Array<string>;
@@ -749,6 +757,7 @@ export interface ServiceView {
 
 export interface ServicesView {
   guests: Array<GuestView>;
+  projects: Array<ProjectView>;
   server: string;
   services: Array<ServiceView>;
 }

@@ -9,18 +9,22 @@ use super::values::module_name;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples, on the server where the application runs:\n  skcli protect shop.service postgresql --address 10.0.1.100\n  skcli protect nginx --farm --address 10.0.1.101\n  skcli protect --vm erp"
+    after_help = "Examples, on the server where the application runs:\n  skcli protect shop.service postgresql --address 10.0.1.100\n  skcli protect nginx --farm --address 10.0.1.101\n  skcli protect --compose wiki --address 10.0.1.102\n  skcli protect --vm erp",
+    group = clap::ArgGroup::new("application").args(["units", "compose"]).multiple(true)
 )]
 pub(crate) struct Protect {
-    /// The systemd units of the application. Without any, list the services and guests of this server
+    /// The systemd units of the application. Without any, list the services, projects and guests of this server
     #[arg(value_name = "UNIT", requires = "address")]
     pub(crate) units: Vec<String>,
+    /// A Compose project of Docker or Podman, instead of units or besides them; may be repeated
+    #[arg(long, value_name = "PROJECT", requires = "address", conflicts_with_all = ["vm", "farm", "no_data"])]
+    pub(crate) compose: Vec<String>,
     /// A virtual machine of libvirt, instead of units
     #[arg(long, value_name = "GUEST", value_parser = clap::builder::NonEmptyStringValueParser::new(),
         conflicts_with_all = ["units", "address", "dir", "file", "local", "without", "no_data", "logins", "host_name", "replace_standby"])]
     pub(crate) vm: Option<String>,
     /// A free IP address that follows the application, or `none`
-    #[arg(long, value_name = "IP", requires = "units")]
+    #[arg(long, value_name = "IP", requires = "application")]
     pub(crate) address: Option<String>,
     /// Run the application on all servers, with the settings and content of this one
     #[arg(long, requires = "units", conflicts_with_all = ["standby", "no_data", "logins", "host_name", "replace_standby"])]
@@ -33,7 +37,7 @@ pub(crate) struct Protect {
         requires = "farm"
     )]
     pub(crate) servers: Vec<String>,
-    /// Name of the module [default: that of the first unit, or of the guest]
+    /// Name of the module [default: that of the first project or unit, or of the guest]
     #[arg(long, value_parser = module_name)]
     pub(crate) name: Option<String>,
     /// The second server, in a cluster of more than two
@@ -74,7 +78,7 @@ pub(crate) struct Protect {
 pub(crate) struct Unprotect {
     #[command(flatten)]
     pub(crate) name: Named,
-    /// For an uninstalled module: unblock its units or guest on this server, whose data may be stale
+    /// For an uninstalled module: unblock its units, containers or guest on this server, whose data may be stale
     #[arg(long)]
     pub(crate) force: bool,
     #[command(flatten)]

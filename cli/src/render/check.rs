@@ -99,6 +99,12 @@ pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
             ),
         );
     }
+    if let Some(compose) = &configuration.compose {
+        line(
+            "projects",
+            format!("{}, in {}", compose.names(), compose.engine.name()),
+        );
+    }
     if !configuration.units.is_empty() {
         line("units", configuration.units.names.join(" "));
     }

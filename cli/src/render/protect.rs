@@ -20,7 +20,7 @@ pub(crate) fn guest(guest: &GuestView) -> String {
 
 pub(crate) fn services(view: &ServicesView) -> String {
     let Some(width) = view.guests.iter().map(|it| it.name.len()).max() else {
-        return units(view);
+        return units(view) + &projects(view);
     };
     let rows = String::from_iter(
         view.guests
@@ -29,7 +29,25 @@ pub(crate) fn services(view: &ServicesView) -> String {
     );
     format!(
         "{}\nunprotected guests on {}:\n{rows}next: skcli protect --vm GUEST\n",
-        units(view),
+        units(view) + &projects(view),
+        view.server
+    )
+}
+
+fn projects(view: &ServicesView) -> String {
+    let Some(width) = view.projects.iter().map(|it| it.name.len()).max() else {
+        return String::new();
+    };
+    let rows = String::from_iter(view.projects.iter().map(|it| {
+        format!(
+            "  {:width$}  {}: {}\n",
+            it.name,
+            it.engine,
+            it.services.join(", ")
+        )
+    }));
+    format!(
+        "\nunprotected Compose projects on {}:\n{rows}next: skcli protect --compose PROJECT --address IP\n",
         view.server
     )
 }

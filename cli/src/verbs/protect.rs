@@ -34,6 +34,7 @@ pub(crate) async fn protect(
     let request = ProtectRequest {
         module: args.name.clone().unwrap_or_default(),
         units: args.units.clone(),
+        compose: args.compose.clone(),
         address: args.address.clone().unwrap_or_default(),
         vm: args.vm.clone().unwrap_or_default(),
         standby: args.standby.clone().unwrap_or_default(),
@@ -55,6 +56,9 @@ pub(crate) async fn protect(
     let planned = answer(WAIT_S, client.protect(request.clone())).await?;
     if args.farm && !planned.is_farm {
         return Err(Failure::ignored("--farm"));
+    }
+    if !args.compose.is_empty() && !planned.has_containers {
+        return Err(Failure::ignored("--compose"));
     }
     let (module, plan) = (planned.module, planned.change.unwrap_or_default());
     if args.sure.dry_run {

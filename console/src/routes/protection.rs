@@ -45,6 +45,8 @@ async fn services(Change { app, person, .. }: Change) -> Result<Json<ServicesVie
 #[serde(default, deny_unknown_fields)]
 struct ProtectOptions {
     units: Vec<String>,
+    /// Compose projects, instead of units or besides them.
+    compose: Vec<String>,
     /// A guest of libvirt, instead of units and an address.
     vm: String,
     /// The virtual IP, or `none`.
@@ -75,6 +77,7 @@ async fn protect(
         module: options.name,
         units: options.units,
         vm: options.vm,
+        compose: options.compose,
         address: options.address,
         standby: options.standby,
         directories: options.directories,

@@ -104,6 +104,8 @@ struct ModuleConnection {
     password_file: Option<String>,
     /// Those of `<systemd>`.
     units: Vec<String>,
+    /// Those of `<compose>`.
+    projects: Vec<String>,
 }
 
 /// How clients connect: address, port, and where the password is
@@ -120,6 +122,12 @@ async fn module_connection(
     let told = Connection::of(&package);
     Ok(Json(ModuleConnection {
         units: package.configuration().units.names.clone(),
+        projects: package
+            .configuration()
+            .compose
+            .iter()
+            .flat_map(|it| it.projects.clone())
+            .collect(),
         addresses: told.addresses,
         port: told.port,
         user: told.user,

@@ -7,12 +7,12 @@ import { navigate } from "../lib/place.js";
 import { call } from "../lib/rest.js";
 import { t } from "../lib/text.js";
 import { ask } from "../parts/change.js";
-import { Field, NameField, named, OneOf, SomeOf } from "../parts/fields.js";
+import { Check, Field, NameField, named, OneOf, SomeOf } from "../parts/fields.js";
 import { loaded, useAnswer } from "../parts/loading.js";
 import { guestFacts } from "../parts/roles.js";
 import { own } from "../screens/module/texts.js";
 
-/** @import { CoverageView, GuestView, ModuleView, ServicesView, ServiceView } from "../api.js" */
+/** @import { CoverageView, GuestView, ModuleView, ProjectView, ServicesView, ServiceView } from "../api.js" */
 /** @import { Loaded } from "../parts/loading.js" */
 
 /** @param {string} text */
@@ -22,17 +22,22 @@ const paths = (text) =>
     .map((line) => line.trim())
     .filter(Boolean);
 
-/** @param {ServicesView} view @param {string} unit */
-function protect({ server, services }, unit) {
+/** @param {ServicesView} view @param {string[]} units @param {string[]} compose */
+function protect({ server, services, projects = [] }, units, compose) {
   const others = members.value.filter((each) => !each.is_witness && each.name !== server);
-  const name = unit.replace(/@.*|\.service$/, "").replace(/\W/g, "-");
+  const name = [...units, ...compose]
+    .join()
+    .replace(/@.*|\.service$/, "")
+    .replace(/\W/g, "-");
   ask({
     title: own("protectTitle", { server }),
     confirm: own("protect"),
     // A dry run reads all the data directories, and probes the address.
     isTriedByHand: true,
     initial: {
-      units: [unit],
+      units,
+      compose,
+      farm: false,
       name,
       address: "",
       standby: others[0]?.name ?? "",
@@ -41,12 +46,14 @@ function protect({ server, services }, unit) {
       local: "",
     },
     fields: ({ bind }) => html`
-      <${SomeOf} label=${own("units")} options=${services.map((each) => [each.unit, each.unit])} ...${bind("units")} />
+      ${projects.length > 0 && html`<${SomeOf} label=${own("projects")} options=${named(projects)} ...${bind("compose")} />`}
+      ${services.length > 0 && html`<${SomeOf} label=${own("units")} options=${services.map((each) => [each.unit, each.unit])} ...${bind("units")} />`}
       <div class="columns">
         <${NameField} ...${bind("name")} />
         <${Field} label=${t("address")} hint=${own("freeAddress")} required ...${bind("address")} />
       </div>
       ${others.length > 1 && html`<${OneOf} label=${own("standby")} options=${named(others)} ...${bind("standby")} />`}
+      ${compose.length === 0 && html`<${Check} label=${own("asFarm")} ...${bind("farm")} />`}
       <details>
         <summary>${own("corrections")}</summary>
         <${Field} tag="textarea" rows="2" label=${own("alsoReplicate")} ...${bind("directories")} />
@@ -56,7 +63,13 @@ function protect({ server, services }, unit) {
     order: ({ directories, files, local, ...rest }) => ({
       method: "POST",
       path: "/services/protect",
-      json: { ...rest, directories: paths(directories), files: paths(files), local: paths(local) },
+      json: {
+        ...rest,
+        standby: rest.farm ? "" : rest.standby,
+        directories: paths(directories),
+        files: paths(files),
+        local: paths(local),
+      },
     }),
     after: (_, values) => navigate(`#/modules/${values.name}`),
   });
@@ -82,7 +95,7 @@ export function RunningServices() {
   const answer = useAnswer({ path: "/services" });
   /** @param {ServicesView} view @param {ServiceView} service */
   const tile = (view, { unit, description, ports }) => html`
-    <button class="card tile" onClick=${() => protect(view, unit)}>
+    <button class="card tile" onClick=${() => protect(view, [unit], [])}>
       <b translate=${false}>${unit}</b> <small translate=${false}>${[description, ...ports].join(" · ")}</small>
     </button>`;
   /** @param {ServicesView} view @param {GuestView} guest */
@@ -90,9 +103,15 @@ export function RunningServices() {
     <button class="card tile" onClick=${() => protectGuest(view.server, guest.name)}>
       <b translate=${false}>${guest.name}</b> <small>${own("guest")} · ${guestFacts(guest)}</small>
     </button>`;
+  /** @param {ServicesView} view @param {ProjectView} project */
+  const projectTile = (view, { name, engine, services }) => html`
+    <button class="card tile" onClick=${() => protect(view, [], [name])}>
+      <b translate=${false}>${name}</b> <small translate=${false}>${[engine, ...services].join(" · ")}</small>
+    </button>`;
   return loaded(answer, (view) => {
     const tiles = [
       ...(view.guests ?? []).map((each) => guestTile(view, each)),
+      ...(view.projects ?? []).map((each) => projectTile(view, each)),
       ...view.services.map((each) => tile(view, each)),
     ];
     return html`

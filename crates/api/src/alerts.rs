@@ -225,6 +225,18 @@ kinds! {
         each server, after 60 s, next "ss -ltnp    # on {member}; then stop that program and keep it from starting"
         en "{module} could not start on {member}, where another program listens on {detail}"
         fr "{module} ne pourrait pas démarrer sur {member}, où un autre programme écoute sur {detail:en}"
+    ContainerFailed "container_failed" Warning, disproves Application:
+        each module, after 60 s, next "{command}    # on {member}"
+        en "the containers of {module} do not run as they should: {detail}"
+        fr "les conteneurs de {module} ne fonctionnent pas comme prévu : {detail:en}"
+    ContainerUnprotected "container_unprotected" Warning, disproves Data:
+        each module, after 10 s, next "{command}"
+        en "a part of {module} would not survive a failover from {member}: {detail}"
+        fr "une partie de {module} ne survivrait pas à une bascule depuis {member} : {detail:en}"
+    EngineUnfit "engine_unfit" Warning, disproves Standby:
+        each server, after 60 s, next "{command}"
+        en "the standby could not run the containers of {module}: {detail}"
+        fr "le serveur de secours ne pourrait pas exécuter les conteneurs de {module} : {detail:en}"
     GuestHalted "guest_halted" Warning, disproves Application:
         each module, after 60 s, next "{command}    # on {member}"
         en "the guest of {module} is {detail}"

@@ -44,6 +44,7 @@ impl v1::ProtectRequest {
         use std::slice::from_ref;
         let options = [
             ("--vm", from_ref(&self.vm)),
+            ("--compose", &self.compose),
             ("--address", from_ref(&self.address)),
             ("--name", from_ref(&self.module)),
             ("--standby", from_ref(&self.standby)),

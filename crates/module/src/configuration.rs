@@ -7,6 +7,7 @@ mod balancing;
 mod built_in;
 mod check;
 mod cluster;
+mod compose;
 mod errd;
 mod failover;
 mod farm;
@@ -31,6 +32,7 @@ mod watching;
 pub use balancing::{Balancing, BalancingRule, Delivery, Group, Protocol, Spread};
 pub use built_in::{BuiltIn, MirrorFact, OwnFact};
 pub use cluster::{Cluster, Server};
+pub use compose::{Compose, Engine};
 pub use gathering::is_program_name;
 pub use guest::{Guest, MoveMethod};
 pub use heart::{Heart, Heartbeat};
@@ -84,6 +86,9 @@ pub struct Configuration {
     /// `<guest>`: the virtual machine that runs on the primary.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guest: Option<Guest>,
+    /// `<compose>`: the containers that run on the primary.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compose: Option<Compose>,
     /// `<match>`: what must be the same on both servers.
     #[serde(skip_serializing_if = "Matching::is_empty")]
     pub matching: Matching,
@@ -181,7 +186,7 @@ impl Configuration {
         let (mode, service) = Service::read(element, reading)?;
         let known = [
             "heart", "farm", "vip", "rfs", "user", "vhost", "errd", "check", "failover", "systemd",
-            "match", "guest",
+            "match", "guest", "compose",
         ];
         reading.children(element, &known, &[])?;
         farm::refuse_other_modes(element, mode)?;
@@ -218,7 +223,7 @@ impl Configuration {
         };
         let mut watching = gathering::read(
             element,
-            user.is_some() || !units.is_empty(),
+            user.is_some() || !units.is_empty() || reading.optional(element, "compose")?.is_some(),
             unit_checks,
             &virtual_addresses,
             brought,
@@ -236,7 +241,12 @@ impl Configuration {
             .optional(element, "guest")?
             .map(|it| Guest::read(it, &rfs, reading))
             .transpose()?;
+        let compose = reading
+            .optional(element, "compose")?
+            .map(|it| Compose::read(it, &rfs, reading))
+            .transpose()?;
         Ok(Configuration {
+            compose,
             guest,
             mode,
             service,

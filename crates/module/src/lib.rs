@@ -34,7 +34,7 @@ pub use configuration::{
     Probe, ProcessProbe, Protocol, Replication, ResourceName, ResourceState, Routes, Rule, Server,
     Service, Spread, User, VirtualAddress, VirtualHost, Watching, When, Which, is_program_name,
 };
-pub use configuration::{BuiltIn, MirrorFact, OwnFact};
+pub use configuration::{BuiltIn, Compose, Engine, MirrorFact, OwnFact};
 pub use configuration::{Guest, Matching, MoveMethod, Units, is_system_unit, unit_name, unit_stem};
 pub use configuration::{NameUse, Names, ProbeProtocol};
 pub use configuration::{NotReplicated, ReplicationTuning, Schedule};

@@ -14,7 +14,7 @@ use crate::accounts::Names;
 pub type Places = BTreeMap<PathBuf, String>;
 
 /// Everything that belongs to an application on one server.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Application {
     /// The units to start, in order.
@@ -23,6 +23,10 @@ pub struct Application {
     pub guarded: Vec<String>,
     /// The units that start at boot.
     pub enabled: Vec<String>,
+    /// Its Compose projects.
+    pub compose: Option<module::Compose>,
+    /// What their containers need.
+    pub needs: crate::compose::standby::Needs,
     /// It is to run on all servers.
     pub is_farm: bool,
     /// The data directories, or the content of a farm.
@@ -231,6 +235,10 @@ impl Application {
                     .map(directory_line),
             ),
             section("systemd", "", elements("unit name", &self.units)),
+            String::from_iter(self.compose.iter().map(|it| {
+                let (engine, projects, directory) = (it.engine.name(), escaped(&it.names()), it.directory.display());
+                format!("    <compose engine=\"{engine}\" projects=\"{projects}\" dir=\"{directory}\"/>\n")
+            })),
             section(
                 "vhost",
                 "",

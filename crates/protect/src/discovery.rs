@@ -1,6 +1,7 @@
 //! Finds what belongs to a running application, from its units and their processes. Changes nothing.
 
 mod attribution;
+mod containers;
 mod data;
 mod hang_probes;
 pub(crate) mod left_behind;
@@ -31,6 +32,10 @@ const SHARED_USERS: [&str; 5] = ["root", "nobody", "daemon", "www-data", "apache
 pub struct Discover {
     /// The units of the application.
     pub units: Vec<String>,
+    /// Its Compose projects.
+    pub projects: BTreeSet<String>,
+    /// The name of its module.
+    pub module: String,
     /// Timers and sockets that do not belong to it.
     pub without: Vec<String>,
     /// Further data directories.
@@ -75,8 +80,14 @@ struct Subject<'a> {
 }
 
 impl Discover {
-    pub(crate) fn run(self, root: &Path) -> Result<Application> {
-        let (systemd, processes) = (Systemd::of(root), processes::all());
+    pub(crate) fn run(mut self, root: &Path) -> Result<Application> {
+        let (systemd, containers) = (
+            Systemd::of(root),
+            containers::Containers::find(root, &mut self)?,
+        );
+        let (contained, processes): (Vec<_>, Vec<_>) = processes::all()
+            .into_iter()
+            .partition(|process| containers.as_ref().is_some_and(|it| it.contain(process)));
         let mut found = units::resolve(root, &self, &processes)?;
         found.is_farm = self.is_farm;
         // Only an instance of a template has properties.
@@ -86,7 +97,7 @@ impl Discover {
             .words(&["Group", "SupplementaryGroups"])
             .map(|it| (Kind::Group, it))
             .collect();
-        let hints = settings::find(&subject, &mut found)?;
+        let mut hints = settings::find(&subject, &mut found)?;
         if found.matching.has_logins {
             // A process of a person is a session.
             let declared = Vec::from_iter(subject.words(&["User"]));
@@ -95,7 +106,13 @@ impl Discover {
             });
         }
         found.matching.accounts = subject.users.iter().map(|it| it.name.clone()).collect();
+        if let Some(containers) = &containers {
+            containers.add_record(&mut hints, &mut found);
+        }
         data::find(root, &subject, &hints, &mut found)?;
+        if let Some(containers) = &containers {
+            containers.add_paths(&mut hints, &mut found);
+        }
         settings::add_housekeeping(&subject, &mut found)?;
         settings::finish(&subject, &mut found);
         settings::add_links(&subject, &hints, &mut found);
@@ -118,7 +135,9 @@ impl Discover {
             return Ok(found);
         }
         processes::require_unused(&processes, &found.guarded, &directories)?;
-        found.host_name = subject.find_host_name(&found)?;
+        if !found.units.is_empty() {
+            found.host_name = subject.find_host_name(&found)?;
+        }
         hang_probes::add(&subject, &mut found);
         let mut risks = left_behind::services(root, &found.guarded, &found.matching, true)?;
         risks.extend(left_behind::cron_jobs(
@@ -127,6 +146,9 @@ impl Discover {
             &directories,
         ));
         found.risks.extend(risks);
+        if let Some(containers) = containers {
+            containers.finish(&contained, &mut found)?;
+        }
         Ok(found)
     }
 }

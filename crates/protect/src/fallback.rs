@@ -120,7 +120,8 @@ impl FindFallback {
             .filter_map(|it| std::fs::metadata(it).ok()?.modified().ok())
             .fold(changed_at, Ord::max);
         let proven = TRIAL..=changed_at.elapsed().unwrap_or_default();
-        if !ages.is_empty() && ages.iter().all(|it| proven.contains(it)) {
+        let by_containers = crate::compose::storage::have_proven(root, &self.module, &snapshot)?;
+        if by_containers.unwrap_or(!ages.is_empty()) && ages.iter().all(|it| proven.contains(it)) {
             return Ok(Some(Fallback { tops, snapshot }));
         }
         stored(root, &self.module)

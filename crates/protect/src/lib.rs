@@ -7,6 +7,7 @@ pub mod accounts;
 pub mod application;
 pub mod audit;
 pub mod comparison;
+pub mod compose;
 pub mod coverage;
 pub mod databases;
 pub mod discovery;

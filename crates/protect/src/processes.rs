@@ -66,6 +66,10 @@ impl Process {
         )
     }
 
+    pub(crate) fn control_groups(&self) -> String {
+        self.read("cgroup")
+    }
+
     pub(crate) fn arguments(&self) -> Vec<String> {
         self.read("cmdline")
             .split('\0')

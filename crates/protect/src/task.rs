@@ -12,11 +12,18 @@ use crate::accounts::Renumber;
 use crate::application::Application;
 use crate::audit::{Audit, Audited};
 use crate::comparison::{Groups, ListGroups};
+use crate::compose::lifecycle::{AdoptStack, GuardStack, ReleaseStack, StartStack, StopStack};
+use crate::compose::observation::{
+    AuditStack, FindNeeds, ListProjects, ObserveStack, Project, StackState,
+};
+use crate::compose::standby::{Needs, PrepareStandby, Prepared};
 use crate::databases::{Existing, FindExisting};
 use crate::discovery::{AwaitStart, Discover, ListServices, ListUnits, Measure, Service};
 use crate::fallback::{EndReversal, Fallback, FindFallback, Revert, StoreFallback};
 use crate::farm::{FarmFiles, MarkLoaded, ObserveFarm, Reload};
-use crate::files::content::{BeginCopy, CopyPlan, ListContent, MarkShared, Part, ReadContent, WriteContent};
+use crate::files::content::{
+    BeginCopy, CopyPlan, ListContent, MarkShared, Part, ReadContent, WriteContent,
+};
 use crate::files::{Snapshot, Update};
 use crate::guard::Release;
 use crate::guest::adoption::{AdoptGuest, ConvertGuest, ReleaseGuest};
@@ -117,6 +124,16 @@ tasks! {
     SendGuest -> (),
     DiscardGuest -> (),
     CancelMove -> bool,
+    ListProjects -> Vec<Project>,
+    PrepareStandby -> Prepared,
+    AdoptStack -> (),
+    GuardStack -> (),
+    StartStack -> Vec<String>,
+    StopStack -> Vec<String>,
+    ObserveStack -> StackState,
+    AuditStack -> Option<Error>,
+    FindNeeds -> Needs,
+    ReleaseStack -> Option<String>,
 }
 
 /// Runs one request for the daemon whose root directory is `root`.

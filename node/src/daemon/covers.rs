@@ -53,6 +53,16 @@ pub fn uncover(paths: &Paths) -> anyhow::Result<()> {
         );
     }
 
+    for (project, module) in module::Engine::ALL
+        .into_iter()
+        .flat_map(|it| protect::compose::guard::blocked(paths.root(), it))
+    {
+        let files = protect::compose::guard::ContainerGuard::new(paths.root(), &module).installed();
+        eprintln!(
+            "sidekick: the containers of project {project} do not start at boot, because the other server may have newer data. To run them here, recreate them after:\n    rm -f {} && systemctl daemon-reload",
+            module::shell_words(&Vec::from_iter(files.iter().map(|it| it.to_string_lossy())))
+        );
+    }
     if modules(paths).next().is_none() {
         return Ok(());
     }

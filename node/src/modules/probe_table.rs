@@ -8,6 +8,8 @@ use api::peer::v1::{ProbeResult, ServedRecord, ServiceProbes};
 use bytes::Bytes;
 use consensus::state::{ModuleName, PackageHash, ServerId};
 use parking_lot::Mutex;
+use protect::compose::observation::StackState;
+use protect::compose::verdict::{FAILURE_GRACE, Verdict};
 use protect::guest::observation::Observation;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -30,8 +32,12 @@ pub(crate) struct ProbeTable {
     pub(crate) portless: Mutex<BTreeMap<ModuleName, Portless>>,
     /// The farms with a source that this server serves.
     pub(crate) farms: Mutex<BTreeMap<ModuleName, api::peer::v1::FarmProbes>>,
+    /// The requests for a survey to which each farm has responded.
+    pub(crate) farm_rounds: watch::Sender<BTreeMap<ModuleName, u64>>,
     /// The guests that this server serves.
     pub(crate) guests: Mutex<BTreeMap<ModuleName, GuestEntry>>,
+    /// The containers that this server serves, or last served.
+    pub(crate) stacks: watch::Sender<BTreeMap<ModuleName, StackEntry>>,
     /// The requests for the health URL of each installed module.
     pub(crate) polls: Mutex<BTreeMap<ModuleName, Polls>>,
     /// The port of that URL, once it was requested.
@@ -46,6 +52,28 @@ pub(crate) struct GuestEntry {
     /// When libvirt's files last showed that `found` is current.
     pub(crate) confirmed_at: Instant,
     pub(crate) found: Result<Observation, String>,
+}
+
+#[derive(Clone)]
+pub(crate) struct StackEntry {
+    /// The start of the application that was observed.
+    pub(crate) started_unix_ms: u64,
+    /// The requests for a survey that it responds to.
+    pub(crate) round: u64,
+    pub(crate) at: Instant,
+    /// Since when each observation has found a failure.
+    pub(crate) failed_at: Option<Instant>,
+    pub(crate) found: Result<StackState, String>,
+}
+
+impl StackEntry {
+    /// Why the module must be restarted.
+    pub(crate) fn failure(self) -> Option<String> {
+        let Verdict::Failed(finding, true) = self.found.ok()?.verdict else {
+            return None;
+        };
+        (self.at - self.failed_at? >= FAILURE_GRACE).then_some(finding.why)
+    }
 }
 
 pub(crate) struct Portless {
@@ -90,6 +118,19 @@ impl ProbeTable {
             .as_ref()
             .ok()
             .map(read)
+    }
+
+    /// The same for containers.
+    pub(crate) fn stack(
+        &self,
+        module: &ModuleName,
+        started_unix_ms: Option<u64>,
+    ) -> Option<StackEntry> {
+        self.stacks
+            .borrow()
+            .get(module)
+            .filter(|it| Some(it.started_unix_ms) == started_unix_ms)
+            .cloned()
     }
 
     pub(crate) fn entry(&self, module: &ModuleName) -> ModuleEntry {

@@ -1,6 +1,7 @@
 //! The parts of an application that another manager runs, as systemd runs units. Each kind implements [`Workload`], and [`Workloads`]
 //! stops, freezes and kills all kinds in the same way.
 
+mod containers;
 pub(crate) mod departure;
 mod fallback;
 mod guest;
@@ -12,10 +13,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use protect::compose::guard::ContainerGuard;
 use protect::guard::Guard;
 use protect::guest::guard::GuestGuard;
 use tokio::time::timeout;
 
+use self::containers::Containers;
 use self::fallback::Fallback;
 use self::guest::Machine;
 use self::units::Units;
@@ -38,8 +41,6 @@ pub(crate) trait Workload: Send + Sync {
     async fn start(&self) -> Result<Vec<String>, String>;
     /// Kills the processes, and waits until `deadline` for their end.
     fn kill(&self, deadline: Duration) -> Result<(), CgroupError>;
-    /// A rule restarts the application, so the next start may need other settings.
-    fn note_failure(&self);
     /// Stops them in reverse order, unless they have the permit.
     async fn stop(&self);
     /// Makes the manager ready to start killed parts again.
@@ -69,6 +70,7 @@ pub(crate) enum Fence {
 pub(crate) struct Workloads {
     all: Vec<Arc<dyn Workload>>,
     stop_timeout: Duration,
+    fallback: Option<Fallback>,
     /// The command that shows their output.
     pub(crate) log_command: Option<String>,
 }
@@ -87,10 +89,16 @@ impl Workloads {
         let mut all = Vec::<Arc<dyn Workload>>::new();
         if !units.is_empty() || protect::guard::blocked(root).contains_key(module) {
             let mut units = Units::new(root, module, units.names);
-            units.fallback = configuration.and_then(|it| Fallback::of(root, module, it));
             units.host_name = configuration.and_then(|it| it.host_name_of_units());
             all.push(Arc::new(units));
         }
+        let containers = Containers::new(root, module, configuration);
+        if containers.is_used() {
+            all.push(Arc::new(containers));
+        }
+        let fallback = configuration
+            .filter(|_| !all.is_empty())
+            .and_then(|it| Fallback::of(root, module, it));
         let machine = Machine::new(root, module, configuration);
         let stop_timeout = units.stop_timeout.max(machine.stop_limit());
         if machine.is_used() {
@@ -99,16 +107,18 @@ impl Workloads {
         Workloads {
             all,
             stop_timeout,
+            fallback,
             log_command,
         }
     }
 
     /// Whatever `modules` may run here, regardless of their configuration.
     pub(crate) fn for_fencing(root: &Path, modules: &[String]) -> Workloads {
-        let kinds = |it: &String| -> [Arc<dyn Workload>; 2] {
+        let kinds = |it: &String| -> [Arc<dyn Workload>; 3] {
             [
                 Arc::new(Units::new(root, it, Vec::new())),
                 Arc::new(Machine::new(root, it, None)),
+                Arc::new(Containers::new(root, it, None)),
             ]
         };
         Workloads {
@@ -138,6 +148,24 @@ impl Workloads {
     }
 
     pub(crate) async fn start(&self) -> Result<Vec<String>, String> {
+        let Some(fallback) = &self.fallback else {
+            return self.start_each().await;
+        };
+        let is_reverted = fallback.begin_start().await;
+        let mut started = self.start_each().await;
+        if started.is_err() && !is_reverted && fallback.revert().await {
+            join_all(Vec::from_iter(self.all.iter().map(|it| it.reset()))).await;
+            // The first error is about the settings that the operator knows.
+            started = self.start_each().await.or(started);
+        }
+        match started {
+            Ok(_) => fallback.note_started(),
+            Err(_) => _ = fallback.undo().await,
+        }
+        started
+    }
+
+    async fn start_each(&self) -> Result<Vec<String>, String> {
         let mut log = Vec::new();
         for workload in &self.all {
             log.extend(workload.start().await?);
@@ -145,8 +173,9 @@ impl Workloads {
         Ok(log)
     }
 
+    /// A rule restarts the application, so the next start may need other settings.
     pub(crate) fn note_failure(&self) {
-        self.all.iter().for_each(|it| it.note_failure());
+        self.fallback.iter().for_each(Fallback::note_failure);
     }
 
     /// Stops everything, and kills what is left after `limit` or `stoptimeout`.
@@ -206,7 +235,12 @@ impl Workloads {
 pub(crate) fn kill_all(root: &Path, deadline: Duration) -> Result<(), CgroupError> {
     Workloads::for_fencing(
         root,
-        &[Guard::modules(root), GuestGuard::modules(root)].concat(),
+        &[
+            Guard::modules(root),
+            GuestGuard::modules(root),
+            ContainerGuard::modules(root),
+        ]
+        .concat(),
     )
     .kill_blocking(deadline)
 }

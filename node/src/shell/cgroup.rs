@@ -15,6 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::blocking::blocking;
 
+mod containers;
 #[cfg(test)]
 mod tests;
 mod units;
@@ -362,7 +363,7 @@ impl Cgroup {
         }
     }
 
-    fn still_populated(&self, waited: Duration) -> CgroupError {
+    pub(crate) fn still_populated(&self, waited: Duration) -> CgroupError {
         let members = self.members().unwrap_or_default();
         let mut shown: Vec<String> = members
             .iter()

@@ -312,7 +312,7 @@ impl Description {
                 .as_ref()
                 .is_none_or(|it| !it.command.is_empty()),
             name,
-            "has a backup without a command",
+            "has a backup without a command; `skcli module backup --schedule none` removes a schedule",
         )?;
         let Some(protect) = &module.protect else {
             return Ok(());
@@ -324,14 +324,14 @@ impl Description {
         let has_address =
             protect.address == "none" || protect.address.parse::<std::net::IpAddr>().is_ok();
         let is_whole = if protect.vm.is_empty() {
-            !protect.units.is_empty() && has_address
+            !(protect.units.is_empty() && protect.compose.is_empty()) && has_address
         } else {
             *protect == guest
         };
         require(
             is_whole,
             name,
-            "needs units with an IP address or none, or else only vm",
+            "needs units or compose with an IP address or none, or else only vm",
         )?;
         let count = self.servers_of(&module.servers).len();
         require(

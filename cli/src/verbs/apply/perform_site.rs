@@ -81,6 +81,9 @@ impl Run<'_> {
         if wanted.farm && !reply.is_farm {
             return Err(Failure::ignored("farm"));
         }
+        if !wanted.compose.is_empty() && !reply.has_containers {
+            return Err(Failure::ignored("compose"));
+        }
         if !dry_run {
             // Nobody is asked, so the output keeps what was found and what is not protected.
             for line in reply

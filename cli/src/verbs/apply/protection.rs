@@ -21,6 +21,7 @@ impl Protect {
                 .unwrap_or_default(),
             servers: if self.farm { servers } else { Vec::new() },
             units: all.units,
+            compose: all.compose,
             vm: all.vm,
             address: all.address,
             farm: all.farm,
@@ -78,7 +79,10 @@ impl Protect {
             });
         }
         let address = match known.addresses()[..] {
-            _ if known.units.is_empty() || !known.matching.follows || known.mode == Mode::Light => {
+            _ if known.units.is_empty() && known.compose.is_none()
+                || !known.matching.follows
+                || known.mode == Mode::Light =>
+            {
                 return None;
             }
             [] => "none".to_owned(),
@@ -91,12 +95,26 @@ impl Protect {
             .files
             .iter()
             .filter(|it| !it.starts_with("/etc/systemd/system"));
+        // It finds the volumes and Compose files of each site by itself, and their paths may differ or not exist.
+        let is_named = |it: &&PathBuf| known.compose.is_none() || !module::Compose::implies(it);
         Some(Protect {
             units: known.units.names.clone(),
+            compose: known
+                .compose
+                .iter()
+                .flat_map(|it| it.projects.clone())
+                .collect(),
             address,
             farm,
-            directories: texts(known.rfs.directories.iter().chain(&matching.content)),
-            files: texts(files),
+            directories: texts(
+                known
+                    .rfs
+                    .directories
+                    .iter()
+                    .chain(&matching.content)
+                    .filter(is_named),
+            ),
+            files: texts(files.filter(is_named)),
             local: texts(&matching.ignored),
             no_data: !farm && known.rfs.directories.is_empty(),
             logins: matching.has_logins.then_some(true),
@@ -113,6 +131,12 @@ impl Protect {
         self.vm.is_empty()
             && self.farm == (known.mode == Mode::Farm)
             && self.units.iter().all(|it| known.units.has(it))
+            && self.compose.iter().all(|name| {
+                known
+                    .compose
+                    .as_ref()
+                    .is_some_and(|it| it.projects.contains(name))
+            })
             && known.addresses() == address
     }
 
@@ -176,8 +200,8 @@ impl Plan {
                     self.steps.push(Step::ScheduleBackup(module.name.clone()))
                 }
                 (None, Some(_)) => self.notes.push(format!(
-                    "note: the backup schedule of {} is not in the file, but is kept",
-                    module.name
+                    "note: the backup schedule of {0} is not in the file, but is kept; to remove it: skcli module backup {0} --schedule none",
+ module.name
                 )),
                 (Some(_) | None, _) => {}
             }
@@ -207,7 +231,7 @@ impl Plan {
         };
         if !wanted.is_application_of(known) {
             return self.pending.push(format!(
-                "{name} stays as it is, but the file has other units, another guest or another address; correct the file, or: skcli unprotect {name}"
+                "{name} stays as it is, but the file has other units or projects, another guest or another address; correct the file, or: skcli unprotect {name}"
             ));
         }
         let state = &installed.state;
@@ -230,6 +254,11 @@ impl Plan {
         }
         if added != AddPathsRequest::default() {
             self.steps.push(Step::AddPaths(name.clone()));
+        }
+        if module.drill.is_none() && installed.drill.is_some() {
+            self.notes.push(format!(
+                "note: the drill schedule of {name} is not in the file, but is kept"
+            ));
         }
         if module.drill.is_some() && module.drill != installed.drill {
             self.steps.push(Step::ScheduleDrill(name.clone()));

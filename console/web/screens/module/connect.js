@@ -23,7 +23,7 @@ export function Connect({ module }) {
     async () => (mayRead ? call({ path: `/modules/${module.name}/connection` }) : undefined),
     [module.package_hash, mayRead, isLive.value],
   );
-  const { addresses = module.addresses, port, user, password_file: file, units = [] } = told.value ?? {};
+  const { addresses = module.addresses, port, user, password_file: file, units = [], projects = [] } = told.value ?? {};
   return html`
     <section class="card stack" aria-label=${own("connect")}>
       <h2>${own("connect")}</h2>
@@ -33,7 +33,8 @@ export function Connect({ module }) {
         ${user && html`<dt>${own("user")}</dt><dd><code>${user}</code></dd>`}
         ${file && html`<dt>${t("password")}</dt><dd><code>${file}</code><br /><small>${own("passwordFile")}</small></dd>`}
         ${units.length > 0 && html`<dt>${own("units")}</dt><dd><code>${units.join(", ")}</code></dd>`}
+        ${projects.length > 0 && html`<dt>${own("projects")}</dt><dd><code>${projects.join(", ")}</code></dd>`}
       </dl>
-      ${units.length > 0 && may("Protection/Unprotect") && html`<div class="buttons"><${Action} run=${() => unprotect(module)}>${own("unprotect")}…<//></div>`}
+      ${units.length + projects.length > 0 && may("Protection/Unprotect") && html`<div class="buttons"><${Action} run=${() => unprotect(module)}>${own("unprotect")}…<//></div>`}
     </section>`;
 }

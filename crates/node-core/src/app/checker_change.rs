@@ -14,6 +14,7 @@ pub struct Launch {
     files: blake3::Hash,
     units: Vec<String>,
     guest: Option<String>,
+    has_containers: bool,
     /// The package has the script `update`, which brings a change to the application that runs.
     pub is_updated: bool,
 }
@@ -46,6 +47,7 @@ impl Launch {
                 .guest
                 .as_ref()
                 .map(|it| it.name.clone()),
+            has_containers: package.configuration().compose.is_some(),
             is_updated: package.files().any(|(name, _)| name == "bin/update"),
         }
     }
@@ -55,6 +57,8 @@ impl Launch {
         if self.guest != next.guest {
             // A guest that the scripts have started is adopted while it runs.
             self.guest.as_ref().map(|_| "another guest")
+        } else if next.has_containers && !self.has_containers {
+            Some("no containers")
         } else if self.variables != next.variables {
             Some("other variables")
         } else if self.units != next.units {

@@ -2,6 +2,7 @@
 //!
 //! A failed probe raises an alert, and every alert about a condition fails it, whichever file has raised it. So alerts and evidence agree.
 
+mod containers;
 mod farm;
 mod guest;
 
@@ -223,6 +224,9 @@ impl<'a> Assessment<'a> {
         }
         self.coverage(primary, &service);
         self.guest(mirror, primary, &service);
+        if let Some(probes) = &service.containers {
+            self.containers(mirror, primary, probes);
+        }
         if let Some(audit) = &service.settings {
             self.settings(primary, audit, &service.additions);
         }
@@ -548,11 +552,14 @@ impl<'a> Assessment<'a> {
 /// Keeps the alerts that an earlier release lacks from opening while a server runs it: its console would announce their end again and again.
 pub(super) fn hold_back_new_alerts(input: &HealthInput<'_>, found: &mut Findings) {
     use Kind::*;
-    const WARNINGS_OF_0_4: [Kind; 24] = [
+    const WARNINGS_OF_0_4: [Kind; 27] = [
         BackupOrphaned,
         BackupOutdated,
         ChannelFailed,
+        ContainerFailed,
+        ContainerUnprotected,
         DataInMemory,
+        EngineUnfit,
         FilesReplaced,
         GuestHalted,
         GuestJobInterrupted,

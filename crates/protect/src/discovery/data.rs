@@ -419,14 +419,15 @@ impl<'a> Search<'a> {
 }
 
 /// Whether the standby must be able to write to `directory`, or runs from it.
-fn is_of_server(directory: &Path) -> bool {
+pub(super) fn is_of_server(directory: &Path) -> bool {
     const STATE: &str = "apt containerd containers dbus dhcp dnf docker dpkg NetworkManager nfs private rpm sss sudo systemd ucf";
     is_shared(directory) && !directory.starts_with("/srv") && !directory.starts_with("/home")
         || !Matching::may_copy(directory)
         || tree::parent(directory) == Path::new("/usr")
-        || STATE
-            .split(' ')
-            .any(|it| directory.starts_with(Path::new("/var/lib").join(it)))
+        || !module::Compose::is_in_volume(directory)
+            && STATE
+                .split(' ')
+                .any(|it| directory.starts_with(Path::new("/var/lib").join(it)))
 }
 
 /// The redo, undo and binary logs of MariaDB and MySQL, the append-only file of Redis, and the WAL of PostgreSQL.

@@ -7,9 +7,13 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::application::Application;
+use crate::compose::Stack;
+use crate::compose::observation::{ObserveStack, StackState};
+use crate::compose::verdict::{FAILURE_GRACE, Verdict};
+use crate::coverage::Coverage;
 use crate::processes::{self, Process};
 use crate::systemd::{Systemd, Unit, is_among};
-use crate::{Error, Result, guard};
+use crate::{Error, Result, guard, tree};
 
 /// A service that cannot use its data usually fails within this time.
 const STABLE_AFTER: Duration = Duration::from_secs(3);
@@ -92,10 +96,25 @@ impl AwaitStart {
                     ));
                 }
             }
-            let open = ports(
-                processes::all()
+            let containers = application
+                .compose
+                .as_ref()
+                .map(|it| observe(root, it))
+                .transpose()?;
+            if let Some(Verdict::Failed(error, true)) = containers.as_ref().map(|it| &it.verdict) {
+                if began.elapsed() >= FAILURE_GRACE {
+                    return Err(error.clone());
+                }
+                continue;
+            }
+            let mut open = ports(processes::all().iter().filter(|it| {
+                containers.is_some() || it.id == 1 || is_among(&it.unit, &application.guarded)
+            }));
+            open.extend(
+                containers
                     .iter()
-                    .filter(|it| it.id == 1 || is_among(&it.unit, &application.guarded)),
+                    .flat_map(|it| &it.ports)
+                    .map(|it| it.port()),
             );
             let closed = Vec::from_iter(
                 application
@@ -114,4 +133,14 @@ impl AwaitStart {
             }
         }
     }
+}
+
+fn observe(root: &Path, settings: &module::Compose) -> Result<StackState> {
+    let stack = Stack {
+        module: tree::name(&settings.directory).to_owned(),
+        settings: settings.clone(),
+        coverage: Coverage::default(),
+        addresses: Vec::new(),
+    };
+    ObserveStack(stack).run(root)
 }

@@ -184,7 +184,7 @@ fn require_supported(unit: &Unit, processes: &[Process]) -> Result<()> {
     } else if runs_containers {
         (
             "runs containers, whose volumes and processes are outside the unit",
-            "skcli module new --list    # see the template compose".to_owned(),
+            "skcli protect    # lists the projects for --compose".to_owned(),
         )
     } else if !unit.list(&["RootDirectory", "RootImage"]).is_empty() {
         (

@@ -1,4 +1,4 @@
-//! Decides when units start with the last settings that have worked (`protect::fallback`).
+//! Decides when units and containers start with the last settings that have worked (`protect::fallback`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -139,8 +139,6 @@ impl Workload for Machine {
         }
     }
 
-    fn note_failure(&self) {}
-
     async fn stop(&self) {
         let guard = &self.guard;
         let has_work =

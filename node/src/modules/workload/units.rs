@@ -7,7 +7,6 @@ use protect::guard::Guard;
 use protect::host_name::SetHostName;
 use systemd::{Systemd, Unit, stop_order};
 
-use super::fallback::Fallback;
 use super::{Fence, Guarding, Workload};
 use crate::core::app::intervention::UnitState;
 use crate::shell::blocking::blocking;
@@ -22,7 +21,6 @@ pub(crate) struct Units {
     pub(super) host_name: Option<String>,
     /// In start order.
     names: Vec<String>,
-    pub(super) fallback: Option<Fallback>,
 }
 
 impl Units {
@@ -34,7 +32,6 @@ impl Units {
             module: module.to_owned(),
             host_name: None,
             names,
-            fallback: None,
         }
     }
 
@@ -80,21 +77,6 @@ impl Units {
         }
         Ok(())
     }
-
-    async fn start_with(&self, fallback: &Fallback) -> Result<(), String> {
-        let is_reverted = fallback.begin_start().await;
-        let mut started = self.start_each().await;
-        if started.is_err() && !is_reverted && fallback.revert().await {
-            self.reset().await;
-            // The first error is about the settings that the operator knows.
-            started = self.start_each().await.or(started);
-        }
-        match started {
-            Ok(()) => fallback.note_started(),
-            Err(_) => _ = fallback.undo().await,
-        }
-        started
-    }
 }
 
 #[tonic::async_trait]
@@ -127,10 +109,7 @@ impl Workload for Units {
     }
 
     async fn start(&self) -> Result<Vec<String>, String> {
-        match &self.fallback {
-            Some(fallback) => self.start_with(fallback).await?,
-            None => self.start_each().await?,
-        }
+        self.start_each().await?;
         if !self.names.is_empty()
             && let Err(why) = self.guard.hold().await
         {
@@ -140,10 +119,6 @@ impl Workload for Units {
             );
         }
         Ok(Vec::new())
-    }
-
-    fn note_failure(&self) {
-        self.fallback.iter().for_each(Fallback::note_failure);
     }
 
     async fn stop(&self) {

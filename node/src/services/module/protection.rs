@@ -4,6 +4,7 @@
 
 mod adding;
 mod adjustment;
+pub(in crate::services) mod containers;
 mod coverage;
 mod farms;
 pub(in crate::services) mod following;
@@ -76,6 +77,7 @@ impl Protection for ProtectionService {
             server: member.name().to_string(),
             services: services.collect(),
             guests: guests::list(&member).await,
+            projects: containers::list(&member).await,
         }))
     }
 

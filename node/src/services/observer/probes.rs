@@ -6,6 +6,7 @@
 mod audit;
 mod balancer;
 mod changes;
+mod containers;
 mod farm;
 mod farm_files;
 pub(in crate::services) mod guest;
@@ -103,6 +104,7 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
                 running.spawn(watcher::start());
                 running.spawn(primary::keep_probed(subject.clone()));
                 running.spawn(guest::keep_observed(subject.clone()));
+                running.spawn(containers::keep_observed(subject.clone()));
                 running.spawn(drill::keep_scheduled(subject.clone()));
                 running.spawn(records::keep_recorded(subject));
                 running
@@ -112,7 +114,15 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
         for ((module, _), mut ended) in before {
             ended.shutdown().await;
             member.probes.guests.lock().remove(&module);
+            member
+                .probes
+                .stacks
+                .send_modify(|all| _ = all.remove(&module));
             member.probes.farms.lock().remove(&module);
+            member
+                .probes
+                .farm_rounds
+                .send_modify(|all| _ = all.remove(&module));
             member.probes.portless.lock().remove(&module);
             member
                 .probes
@@ -136,8 +146,17 @@ pub(super) async fn added_to(
         all.values()
             .all(|it| it.service.is_none() || it.round >= survey.round)
     });
+    let mut farms = member.probes.farm_rounds.subscribe();
+    let renewed = async {
+        drop(renewed.await);
+        drop(
+            farms
+                .wait_for(|all| all.values().all(|it| *it >= survey.round))
+                .await,
+        );
+    };
     // A late result counts by its age.
-    drop(timeout(RENEW_MAX, renewed).await);
+    let _ = timeout(RENEW_MAX, renewed).await;
     let of = |record: Outline| {
         let report = daemon.agent(&record.name)?.report().borrow().clone();
         Some((
@@ -204,7 +223,16 @@ fn application_result(report: &Report) -> Option<ProbeResult> {
         return Some(Unknown.with("the daemon has stopped supervising the application"));
     }
     let resources = report.resources.as_ref()?;
-    Some(resources.inspect(|all| application::evaluate(configuration, &report.checkers, all)))
+    let result =
+        resources.inspect(|all| application::evaluate(configuration, &report.checkers, all));
+    // The probes of the containers say how much is known about them.
+    let has_only_containers = configuration.compose.is_some() && configuration.units.is_empty();
+    Some(match result.outcome() {
+        NotChecked if has_only_containers => {
+            Confirmed.with("the containers run, and pass the health checks that they have")
+        }
+        _ => result,
+    })
 }
 
 fn unknown(why: &str) -> ServiceProbes {
@@ -246,6 +274,10 @@ fn scope_of(member: &Member, module: &ModuleName, report: &Report) -> Scope {
         module: module.to_string(),
         root: member.paths.root().to_owned(),
         units: units.collect(),
+        has_compose: report
+            .configuration
+            .as_ref()
+            .is_some_and(|it| it.compose.is_some()),
         coverage: report
             .configuration
             .as_deref()

@@ -3,9 +3,9 @@
 use api::console::v1::{DaemonLogReply, DaemonLogRequest, RingsReply, RingsRequest};
 use api::peer::v1::reporter_server::Reporter;
 use api::peer::v1::{
-    ClientConnections, ClientConnectionsReply, ClockReply, ClockRequest, ModuleReport,
-    ModuleSurvey, Needs, Reports, ServerSurvey, StandbyProbeReply, StandbyProbeRequest,
-    SurveyRequest, TaskMessage, TunnelMessage, WatchReportsRequest,
+    ClientConnections, ClientConnectionsReply, ClockReply, ClockRequest, ImagePart, LoadImageReply,
+    ModuleReport, ModuleSurvey, Needs, Reports, ServerSurvey, StandbyProbeReply,
+    StandbyProbeRequest, SurveyRequest, TaskMessage, TunnelMessage, WatchReportsRequest,
 };
 use api::v1::{LogLine, LogRequest};
 use futures_util::stream::{BoxStream, unfold};
@@ -18,6 +18,7 @@ use crate::daemon::log_buffer;
 use crate::member::unix_ms;
 use crate::services::cluster::upgrade::programs;
 use crate::services::module::control::arrival;
+use crate::services::module::protection::containers;
 use crate::services::module::status::log;
 use crate::services::rpc::caller::PeerCaller;
 use crate::services::rpc::task;
@@ -108,6 +109,17 @@ impl Reporter for PeerService {
         .await?
         .into();
         Ok(Response::new(TaskMessage { json }))
+    }
+
+    async fn load_image(
+        &self,
+        request: Request<tonic::Streaming<ImagePart>>,
+    ) -> Result<Response<LoadImageReply>, Status> {
+        self.require_servers(PeerCaller::of(&request)).await?;
+        containers::receive(request.into_inner())
+            .await
+            .map_err(Status::failed_precondition)?;
+        Ok(Response::new(LoadImageReply {}))
     }
 
     type TunnelStream = BoxStream<'static, Result<TunnelMessage, Status>>;

@@ -34,6 +34,8 @@ pub(crate) struct Scope {
     /// The root directory of the daemon.
     pub(crate) root: PathBuf,
     pub(crate) units: Vec<String>,
+    /// The files of its containers are checked through their engine.
+    pub(crate) has_compose: bool,
     pub(crate) mirrored: Vec<PathBuf>,
     pub(crate) coverage: Coverage,
     /// Files below these paths are local by design.
@@ -158,6 +160,9 @@ impl Scope {
             .filter(|(mounts, _)| self.owns(&machine, mounts))
         {
             processes.extend(members);
+            if self.has_compose {
+                continue;
+            }
             footprint.has_containers = true;
             let volumes = mounts.iter().filter(|it| {
                 it.is_writable && is_local_disk(&it.kind) && volume_name(it).is_some()
@@ -175,7 +180,13 @@ impl Scope {
             if began.elapsed() > SCAN_MAX {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            self.scan_process(*process, &mut sockets, &mut footprint.outside);
+            let mut unused = BTreeSet::new();
+            let outside = if self.has_compose && is_contained(process) {
+                &mut unused
+            } else {
+                &mut footprint.outside
+            };
+            self.scan_process(*process, &mut sockets, outside);
         }
         footprint.is_redis_in_memory =
             !self.mirrored.is_empty() && processes.iter().any(|it| is_redis_in_memory(*it));

@@ -10,6 +10,8 @@ use std::path::PathBuf;
 pub(crate) struct Protect {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) units: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) compose: Vec<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) vm: String,
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -288,6 +288,15 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
             ("stoptimeout", "60s", Works),
         ],
     ),
+    (
+        "service/compose",
+        Works,
+        &[
+            ("engine", "podman", Works),
+            ("projects", "shop", Works),
+            ("dir", "/srv/other", Works),
+        ],
+    ),
     ("service/match", Works, &[("follow", "on", Works)]),
     ("service/match/logins", Works, &[]),
     (

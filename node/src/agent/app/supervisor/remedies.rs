@@ -93,16 +93,25 @@ impl Supervision<'_> {
         if self.checks.is_off() || is_halted {
             return None;
         }
-        let crash = crash.map(|text| {
-            (
-                Action::Restart,
-                Reason {
-                    label: "the guest has failed".to_owned(),
-                    text,
-                    resources: Vec::new(),
-                },
-            )
-        });
+        let container = || {
+            Some((
+                "a container has failed",
+                member.probes.stack(module, started)?.failure()?,
+            ))
+        };
+        let crash = crash
+            .map(|it| ("the guest has failed", it))
+            .or_else(container)
+            .map(|(label, text)| {
+                (
+                    Action::Restart,
+                    Reason {
+                        label: label.to_owned(),
+                        text,
+                        resources: Vec::new(),
+                    },
+                )
+            });
         let (action, reason) = handled
             .or(crash)
             .or_else(|| self.checks.take_due(now))

@@ -10,6 +10,7 @@ use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::Switchover;
 use consensus::state::{ClusterState, Command, Epoch, MirrorRecord, ModuleName, ServerId, VACANT};
 use evidence::Evidence;
+use protect::compose::Stack;
 use tokio::sync::oneshot;
 
 use super::{CONTROL_DEADLINE, asker, at_primary, copy_check, recorded_errand};
@@ -19,6 +20,7 @@ use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::modules::interventions::is_updating_packages;
 use crate::services::module::maintenance;
+use crate::services::module::protection::containers::before_switchover;
 use crate::services::module::status::state::{self, excluded_on_peer};
 use crate::services::observer::overview::{HealthWatch, switchover_risks};
 use crate::services::rpc::agents::ask_agent;
@@ -51,6 +53,7 @@ pub(super) async fn here(
     // A script asks because the application has failed, which cannot wait.
     if !request.dry_run && !request.from_script {
         await_package_managers(&member, request).await?;
+        await_images(daemon, &member, request).await?;
     }
     let (state, record) = newest_mirror_heard_of(&member, WHAT, &request.module).await?;
     check_epoch(&state, WHAT, &record.name, request.expected_epoch)?;
@@ -180,6 +183,32 @@ async fn await_package_managers(
         tokio::time::sleep(UPDATE_POLL).await;
     }
     Ok(())
+}
+
+async fn await_images(
+    daemon: &Daemon,
+    member: &Arc<Member>,
+    request: &ControlRequest,
+) -> Result<(), Refusal> {
+    let containers = || {
+        let (state, module) = (member.state(), request.module.parse().ok()?);
+        let configuration = daemon
+            .agent(&module)?
+            .report()
+            .borrow()
+            .configuration
+            .clone()?;
+        let record = state
+            .modules
+            .get(&module)
+            .filter(|it| it.in_sync.len() == 2)?;
+        Stack::of(&request.module, &configuration).zip(record.peer_of(member.id()))
+    };
+    let Some((stack, standby)) = containers() else {
+        return Ok(());
+    };
+    let wait = Duration::from_secs(request.wait_s).clamp(UPDATE_WAIT, CONTROL_DEADLINE);
+    Box::pin(before_switchover(member, standby, NOT_SWAPPED, stack, wait)).await
 }
 
 /// Asks the agent, which takes one switchover for each epoch. Returns the new epoch.

@@ -17,7 +17,7 @@ use protect::standby::CheckStandby;
 use super::adjustment::{Adjustment, Numbers};
 use super::logins;
 use super::matching::{primary_and_standby, require_numbers};
-use super::proposal::{WHAT, absolute};
+use super::proposal::{WHAT, absolute, to_create};
 use crate::core::cluster::farm_source::FarmSource;
 use crate::daemon::Daemon;
 use crate::services::module::setup::config::{self, Missing};
@@ -97,8 +97,17 @@ pub(super) async fn add(
                 ignored: matching.ignored,
                 ..Matching::default()
             },
-            owners: found.owners.clone(),
-            directories: found.replicated.keys().cloned().collect(),
+            owners: found
+                .owners
+                .iter()
+                .filter(|_| new.configuration().compose.is_none())
+                .cloned()
+                .collect(),
+            directories: found
+                .replicated
+                .keys()
+                .map(|it| to_create(it, new.configuration()))
+                .collect(),
             ..Inspect::default()
         };
         let adjustment =

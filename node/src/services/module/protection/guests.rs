@@ -73,6 +73,7 @@ pub(super) async fn protect(
     if !request.address.is_empty()
         || [
             &request.units,
+            &request.compose,
             &request.directories,
             &request.files,
             &request.local,
@@ -113,6 +114,7 @@ pub(super) async fn protect(
     };
     Ok(ProtectReply {
         is_farm: false,
+        has_containers: false,
         module: run.request.module,
         plan_digest: run.request.plan_digest,
         change: Some(ChangeReply::new(lines, 0)),

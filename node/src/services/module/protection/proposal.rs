@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api::features::Feature;
 use api::plan::{Line, Plan};
 use api::v1::{InstallRequest, ProtectRequest};
 use consensus::state::{MemberKind, ServerId};
-use module::Package;
+use module::{Configuration, Package};
 use protect::application::{Application, Reach};
+use protect::compose::Stack;
+use protect::compose::standby::{PrepareStandby, Prepared};
 use protect::discovery::{Discover, ListUnits};
 use protect::inventory::Inspect;
 use protect::logins::Occasion;
@@ -35,6 +37,8 @@ pub(super) struct Proposal {
     pub(super) adjustment: Adjustment,
     pub(super) standby_data: Vec<OwnData>,
     pub(super) installation: InstallRequest,
+    /// Its containers, and what the standby has of them.
+    pub(super) containers: Option<(Stack, Prepared)>,
     /// Only for a dry run: what a failover would lose, and the logins that follow.
     comparison: Vec<Line>,
     address: Option<IpAddr>,
@@ -67,6 +71,10 @@ impl Proposal {
         }
         let (bytes, package) = pack(&application, address)?;
         require_free(member, &package).await?;
+        let containers = match Stack::of(&request.module, package.configuration()) {
+            Some(stack) => Some(check_engine(member, standby, stack, &application, request).await?),
+            None => None,
+        };
         let wanted = Inspect {
             matching: matching::of(package.configuration()).unwrap_or_default(),
             owners: application.owners.clone(),
@@ -75,8 +83,8 @@ impl Proposal {
             directories: application
                 .replicated
                 .keys()
-                .chain(&application.local_directories)
-                .cloned()
+                .map(|it| to_create(it, package.configuration()))
+                .chain(application.local_directories.clone())
                 .collect(),
             ..Inspect::default()
         };
@@ -129,6 +137,7 @@ impl Proposal {
         };
         Ok(Proposal {
             comparison,
+            containers,
             application,
             adjustment,
             standby_data,
@@ -206,14 +215,40 @@ impl Proposal {
             paths(false),
             &format!("saved (skcli module diverged {})", self.installation.module),
         );
-        [format!(
-            "on {name}, the units are stopped, and run only while it is the primary"
-        )]
-        .into_iter()
-        .chain(renamed)
-        .chain(saved)
-        .chain(self.adjustment.steps())
-        .collect()
+        let mut steps = Vec::new();
+        if !self.application.units.is_empty() {
+            steps.push(format!(
+                "on {name}, the units are stopped, and run only while it is the primary"
+            ));
+        }
+        if let Some((
+            _,
+            Prepared {
+                missing,
+                containers,
+            },
+        )) = &self.containers
+        {
+            steps.extend(step(
+                name,
+                containers.iter().map(|it| format!("container {it}")),
+                "replaced at the first failover",
+            ));
+            let images = missing
+                .iter()
+                .map(|it| format!("image {} ({})", it.name, size(it.bytes)));
+            steps.extend(step(
+                name,
+                images,
+                &format!("copied from {}", self.adjustment.source.name),
+            ));
+        }
+        steps
+            .into_iter()
+            .chain(renamed)
+            .chain(saved)
+            .chain(self.adjustment.steps())
+            .collect()
     }
 
     /// What stays true once the application is protected.
@@ -244,13 +279,63 @@ impl Proposal {
     }
 }
 
+/// The directory that the standby creates, with its owner's account, for a `replicated` one. Those of containers have no such account.
+pub(super) fn to_create(replicated: &Path, configuration: &Configuration) -> PathBuf {
+    replicated
+        .parent()
+        .filter(|_| configuration.compose.is_some())
+        .unwrap_or(replicated)
+        .to_owned()
+}
+
+async fn check_engine(
+    member: &Arc<Member>,
+    standby: ServerId,
+    stack: Stack,
+    application: &Application,
+    request: &ProtectRequest,
+) -> Result<(Stack, Prepared), Refusal> {
+    let name = member.name_of(standby);
+    if !preflight::ask_release(member, WHAT, standby)
+        .await?
+        .supports(Feature::Containers)
+    {
+        return Err(preflight::too_old(WHAT, &name, "run containers"));
+    }
+    let check = PrepareStandby {
+        stack: stack.clone(),
+        needs: application.needs.clone(),
+        is_dry_run: true,
+    };
+    let found = task::run(member, standby, WHAT, check).await?;
+    if !found.containers.is_empty() && !request.replace_standby {
+        let why = format!(
+            "{name} has containers of that project too, which would be replaced: {}",
+            joined(&found.containers)
+        );
+        return Err(Refusal::not_now(WHAT, why)
+            .next("repeat the command with --replace-standby; their volumes are saved"));
+    }
+    Ok((stack, found))
+}
+
 pub(super) fn findings(found: &Application, address: Option<IpAddr>, module: &str) -> Vec<String> {
     let kind = if found.is_farm {
         "content"
     } else {
         "replicated"
     };
-    let mut lines = vec![format!("units, in start order: {}", joined(&found.units))];
+    let mut lines = Vec::from_iter(
+        (!found.units.is_empty())
+            .then(|| format!("units, in start order: {}", joined(&found.units))),
+    );
+    lines.extend(found.compose.iter().map(|it| {
+        format!(
+            "containers, in {}: {}",
+            it.engine.name(),
+            joined(&found.needs.names)
+        )
+    }));
     lines.extend(
         found
             .replicated
@@ -381,7 +466,12 @@ pub(super) fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal
         return Err(Refusal::invalid(WHAT, "--no-data contradicts --dir")
             .next("repeat the command with one of them"));
     }
+    if request.no_data && !request.compose.is_empty() {
+        return Err(Refusal::invalid(WHAT, "--no-data contradicts --compose")
+            .next("repeat the command with --local for each volume that a failover may lose"));
+    }
     let is_for_mirror = request.no_data
+        || !request.compose.is_empty()
         || request.replace_standby
         || !request.standby.is_empty()
         || request.logins.or(request.host_name).is_some();
@@ -394,6 +484,8 @@ pub(super) fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal
     let [directories, files, local] = absolute(lists)?;
     Ok(Discover {
         units: request.units.clone(),
+        projects: request.compose.iter().cloned().collect(),
+        module: request.module.clone(),
         without: request.without.clone(),
         directories,
         files,

@@ -40,7 +40,7 @@ pub(super) async fn protect(
     if !request.vm.is_empty() {
         return super::guests::protect(&daemon, &member, request).await;
     }
-    let Some(first) = request.units.first() else {
+    let Some(first) = request.compose.first().or(request.units.first()) else {
         return Err(Refusal::invalid(WHAT, "no unit is named").next("skcli protect"));
     };
     if request.module.is_empty() {
@@ -70,6 +70,7 @@ pub(super) async fn protect(
             plan_digest: request.plan_digest,
             change: Some(ChangeReply::new(lines, 0)),
             is_farm: true,
+            has_containers: false,
         });
     }
     let existing = newest_state(&member, WHAT)
@@ -90,6 +91,7 @@ pub(super) async fn protect(
         plan_digest: run.request.plan_digest,
         change: Some(ChangeReply::new(lines, 0)),
         is_farm: false,
+        has_containers: !run.request.compose.is_empty(),
     })
 }
 
@@ -162,6 +164,12 @@ impl Run {
                 .iter()
                 .any(|it| known.units.names.contains(it));
         if request.units.iter().all(|it| known.units.has(it))
+            && request.compose.iter().all(|name| {
+                known
+                    .compose
+                    .as_ref()
+                    .is_some_and(|it| it.projects.contains(name))
+            })
             && (record.in_sync.is_empty()
                 || has_paths && !has_excluded && record.addresses == Vec::from_iter(self.address))
         {
@@ -242,7 +250,7 @@ impl Run {
                 cause,
             )
             .also(&format!("its units stay blocked on {standby}"))
-            .next(format!("journalctl -e {}", module::shell_words(&log))));
+            .next(format!("journalctl -e {}", module::shell_words(&log)).trim_end()));
         }
         result?;
         let (server, module) = (self.member.name(), &self.module);

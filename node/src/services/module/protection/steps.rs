@@ -7,6 +7,8 @@ use api::plan::Line;
 use api::v1::{MatchRequest, ModuleRequest};
 use consensus::state::{MirrorRecord, ServerId};
 use protect::accounts::Renumber;
+use protect::compose::Stack;
+use protect::compose::lifecycle::{AdoptStack, ReleaseStack};
 use protect::discovery::AwaitStart;
 use protect::guard::Release;
 use protect::guest::Guest;
@@ -18,7 +20,7 @@ use super::adjustment::replicated_on;
 use super::matching::Caller;
 use super::proposal::Proposal;
 use super::runner::{Runner, UNFINISHED};
-use super::{joined, logins, matching, module_request};
+use super::{containers, joined, logins, matching, module_request};
 use crate::core::cluster::operation::Step;
 use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
 use crate::services::module::control::{copy_check, prim, stop};
@@ -62,6 +64,7 @@ impl Runner {
         let package = config::read_package(member, UNFINISHED, &record.package).await?;
         let (units, module) = (&package.configuration().units, self.module.to_string());
         let guest = Guest::of(&module, package.configuration());
+        let stack = Stack::of(&module, package.configuration());
         match (step, record.peer_of(server)) {
             (Step::Promote, _) => _ = prim::prim(daemon, self.on(server)).await?,
             (Step::Adopt, _) => {
@@ -103,6 +106,12 @@ impl Runner {
                     directories: record.directories.iter().map(Into::into).collect(),
                 };
                 self.memory.start_failure = task::run(member, server, UNFINISHED, release).await?;
+                if let Some(stack) = stack
+                    && let Some(why) =
+                        task::run(member, server, UNFINISHED, ReleaseStack(stack)).await?
+                {
+                    self.memory.start_failure = Some(why);
+                }
                 if let Some(guest) = guest
                     && let Some(why) =
                         task::run(member, server, UNFINISHED, ReleaseGuest { guest, has_run })
@@ -152,13 +161,27 @@ impl Runner {
             skipped: replicated_on(member, member.id()),
         };
         let servers = [member.id(), adjustment.target.id];
+        let stack = proposal.containers.map(|it| it.0);
         task::run(member, adjustment.target.id, UNFINISHED, vacate).await?;
+        if let Some(stack) = stack.clone() {
+            containers::supply(
+                member,
+                adjustment.target.id,
+                UNFINISHED,
+                stack,
+                application.needs,
+            )
+            .await?;
+        }
         adjustment
             .apply(member, UNFINISHED, module, application.enabled)
             .await?;
         task::run(member, member.id(), UNFINISHED, renumber).await?;
         if application.matching.has_logins {
             logins::copy(member, servers, Occasion::Start).await?;
+        }
+        if let Some(stack) = stack {
+            task::run(member, member.id(), UNFINISHED, AdoptStack(stack)).await?;
         }
         install::install(&self.daemon, proposal.installation)
             .await

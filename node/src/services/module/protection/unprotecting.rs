@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, UnprotectRequest};
 use consensus::state::{ClusterState, MirrorRecord, ModuleName, ServerId};
+use protect::compose::guard::ContainerGuard;
 use protect::guard::{Release, blocked};
 
 use super::joined;
@@ -49,7 +50,8 @@ pub(super) async fn unprotect(
     let package = config::read_package(&member, WHAT, &record.package).await?;
     let units = &package.configuration().units;
     let guest = package.configuration().guest.as_ref();
-    if units.is_empty() && guest.is_none() {
+    let compose = package.configuration().compose.as_ref();
+    if units.is_empty() && guest.is_none() && compose.is_none() {
         return Err(no_units(&module));
     }
     let keeper = keeper(&state, record)?;
@@ -61,6 +63,9 @@ pub(super) async fn unprotect(
             "the guest {} runs without Sidekick, with its files where they are now",
             guest.name
         ),
+        None if compose.is_some() => {
+            "the application and its containers run without Sidekick".to_owned()
+        }
         None => format!("these units run without Sidekick: {}", joined(&units.names)),
     };
     let steps = keeper.map(|it| {
@@ -77,7 +82,7 @@ pub(super) async fn unprotect(
     } else {
         Line::info
     }));
-    lines.extend(remainder(&state, record, keeper, guest.is_some()));
+    lines.extend(remainder(&state, record, keeper, package.configuration()));
     lines.extend(package.configuration().host_name_of_units().map(|name| Line::risk(format!("the application may find its data only on the host {name}; if it runs elsewhere, first run: skcli module swap {module}"))));
     if request.dry_run {
         lines.push(Line::risk(format!(
@@ -129,10 +134,13 @@ fn remainder(
     state: &ClusterState,
     record: &MirrorRecord,
     keeper: Option<ServerId>,
-    has_guest: bool,
+    configuration: &module::Configuration,
 ) -> Vec<Line> {
+    let has_guest = configuration.guest.is_some();
     let guards = if has_guest {
         "the hook that blocks its guest; to remove it"
+    } else if configuration.compose.is_some() {
+        "the drop-ins that keep its containers from starting at boot; to remove them"
     } else {
         "the drop-ins that block its units; to remove them"
     };
@@ -170,29 +178,45 @@ async fn unblock(member: &Member, request: UnprotectRequest) -> Result<ChangeRep
         request.module,
         member.name(),
     );
-    let Some(units) = STATE
-        .run(WHAT, move || Ok(blocked(&root)))
-        .await?
-        .remove(&module)
-    else {
+    let (guard, key) = (ContainerGuard::new(&root, &module), module.clone());
+    let checked = guard.clone();
+    let (units, has_containers) = STATE
+        .run(WHAT, move || {
+            Ok((
+                blocked(&root).remove(&key).unwrap_or_default(),
+                !checked.installed().is_empty(),
+            ))
+        })
+        .await?;
+    if units.is_empty() && !has_containers {
         return Err(Refusal::unknown(
             WHAT,
             format!("there is no module {module}, and it blocks no unit on {name}"),
         )
         .next("skcli module list"));
+    }
+    let parts = if units.is_empty() {
+        "containers"
+    } else {
+        "units"
     };
     if !request.force {
         let why = format!(
-            "{module} is uninstalled; its units stay blocked on {name}, because the other server may have newer data"
+            "{module} is uninstalled; its {parts} stay blocked on {name}, because the other server may have newer data"
         );
         return Err(Refusal::not_now(WHAT, why).next(format!(
             "skcli unprotect {module} --force    # unblocks them"
         )));
     }
-    let step = format!(
-        "on {name}, these units can be started again, and start at boot if they are enabled: {}",
-        joined(&units)
-    );
+    let mut steps = Vec::new();
+    if !units.is_empty() {
+        steps.push(format!(
+            "these units can be started again, and start at boot if they are enabled: {}",
+            joined(&units)
+        ));
+    }
+    steps.extend(has_containers.then(|| "the containers can start at boot again; `compose up -d --force-recreate` restores their restart policies".to_owned()));
+    let step = format!("on {name}, {}", steps.join("; "));
     if request.dry_run {
         return Ok(ChangeReply::new(
             api::plan::simple(step, format!("the data of {name} may be stale")),
@@ -200,6 +224,11 @@ async fn unblock(member: &Member, request: UnprotectRequest) -> Result<ChangeRep
         ));
     }
     tracing::info!(module, author = request.author, ?units, "unblocking units");
+    if has_containers {
+        STATE
+            .run(WHAT, move || guard.remove().map_err(std::io::Error::other))
+            .await?;
+    }
     task::run(
         member,
         member.id(),

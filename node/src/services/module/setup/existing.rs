@@ -62,8 +62,9 @@ pub(super) async fn refuse_shared_units(
 ) -> Result<(), Refusal> {
     let (state, units) = (member.state(), &package.configuration().units.names);
     let guest = package.configuration().guest.as_ref().map(|it| &it.name);
+    let compose = package.configuration().compose.as_ref();
     for other in Vec::from_iter(state.outlines()) {
-        if units.is_empty() && guest.is_none()
+        if units.is_empty() && guest.is_none() && compose.is_none()
             || other.name.as_str() == module
             || !other.hosts().any(|it| servers.contains(&it))
         {
@@ -85,7 +86,10 @@ pub(super) async fn refuse_shared_units(
                 .as_ref()
                 .is_some_and(|it| it.name == **name)
         });
-        if let Some(unit) = units.iter().find(is_theirs).or(guest) {
+        let project = compose
+            .zip(theirs.configuration().compose.as_ref())
+            .and_then(|it| it.0.projects.intersection(&it.1.projects).next());
+        if let Some(unit) = units.iter().find(is_theirs).or(guest).or(project) {
             return Err(Refusal::not_now(
                 what,
                 format!("{unit} already belongs to module {}", other.name),

@@ -151,6 +151,13 @@ pub(super) fn needed_features(package: &Package) -> Vec<(Feature, String, &'stat
                 "it can run QEMU from scripts",
             )
         }))
+        .chain(configuration.compose.as_ref().map(|_| {
+            (
+                Feature::Containers,
+                "<compose>".to_owned(),
+                "the template compose works without it",
+            )
+        }))
         .chain(nested)
         .chain(host)
         .chain(word)

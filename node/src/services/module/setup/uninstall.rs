@@ -28,6 +28,9 @@ pub(crate) async fn uninstall(
     let has_guest = package
         .as_ref()
         .is_ok_and(|it| it.configuration().guest.is_some());
+    let has_containers = package
+        .as_ref()
+        .is_ok_and(|it| it.configuration().compose.is_some());
     let has_units = package.is_ok_and(|it| !it.configuration().units.is_empty());
     let name = record.name;
     let mirror = member.state().modules.get(&name).cloned();
@@ -52,6 +55,7 @@ pub(crate) async fn uninstall(
     let warning = mirror.and_then(|mirror| former_copies::warning(&member, &mirror));
     lines.extend(warning.map(Line::risk));
     lines.extend(has_units.then(|| Line::advice(format!("its units stay blocked; to unblock them on the server with the newest data, run there: skcli unprotect {name} --force"))));
+    lines.extend(has_containers.then(|| Line::advice(format!("its containers do not start at boot; to change that on the server with the newest data, run there: skcli unprotect {name} --force"))));
     lines.extend(has_guest.then(|| Line::advice(format!("its guest stays blocked, and loses its saved memory; to unblock it, run on its last primary: skcli unprotect {name} --force"))));
     Ok(ChangeReply::new(lines, record.epoch.0))
 }

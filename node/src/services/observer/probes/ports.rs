@@ -28,7 +28,12 @@ impl Sample<'_> {
         // Without `retry`, a mistake would stop the module permanently.
         let configured = report.configuration.as_ref().map(|it| &it.service);
         let service = report.service.as_ref().or(configured);
-        let is_enabled = !report.are_checkers_off && service.is_some_and(|it| it.retries);
+        let is_enabled = !report.are_checkers_off
+            && report
+                .configuration
+                .as_ref()
+                .is_some_and(|it| it.compose.is_none())
+            && service.is_some_and(|it| it.retries);
         let ports = if is_enabled {
             self.ports(subject)
         } else {

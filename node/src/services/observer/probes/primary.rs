@@ -11,9 +11,11 @@ use api::peer::v1::{
 };
 use fs_mirror::tick::until_tick;
 use module::Configuration;
+use protect::compose::Stack;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::audit::{self, Auditor};
+use super::containers::ContainerCheck;
 use super::guest::{self, HostCheck};
 use super::served::{self, Served};
 use super::{
@@ -57,6 +59,7 @@ struct Prober {
     watched: Option<(Duration, watcher::Activity)>,
     auditor: Auditor,
     host_check: HostCheck,
+    containers: ContainerCheck,
     footprint: Footprint,
     /// Kept until the next start, because applications close their files in between.
     outside: BTreeSet<String>,
@@ -78,6 +81,7 @@ struct Prober {
 pub(super) async fn keep_probed(mut subject: Subject) {
     let mut served = Served::load(subject.member.paths.module(&subject.module)).await;
     let mut requests = subject.member.surveys_asked.subscribe();
+    let mut stacks = subject.member.probes.stacks.subscribe();
     let (mut prober, mut entry) = (None::<Prober>, ModuleEntry::default());
     let mut port_loss = PortLoss::default();
     let mut report = subject.next_report().await;
@@ -106,7 +110,8 @@ pub(super) async fn keep_probed(mut subject: Subject) {
             }
             let is_urgent = std::mem::replace(&mut prober.run, run) != run || round != entry.round;
             let outcome = application_result(&report).map(|it| it.outcome());
-            let has_changed = std::mem::replace(&mut prober.application, outcome) != outcome;
+            let has_changed = std::mem::replace(&mut prober.application, outcome) != outcome
+                || prober.containers.is_outdated(&subject, run);
             if is_urgent || has_changed || Instant::now() >= prober.probe_at {
                 prober
                     .renew(&subject, &report, &mut served, is_urgent)
@@ -129,6 +134,7 @@ pub(super) async fn keep_probed(mut subject: Subject) {
             biased;
             next = subject.next_report() => report = next,
             _ = requests.changed() => {}
+            _ = stacks.changed() => {}
             () = sleep_until(probe_at.unwrap_or_else(Instant::now)), if probe_at.is_some() => {}
         }
     }
@@ -150,6 +156,10 @@ fn has_served(report: &Report, found: &ServiceProbes) -> bool {
     is_fine(application_result(report).as_ref())
         && is_fine(found.listening.as_ref())
         && !found.is_cut_off
+        && found
+            .containers
+            .as_ref()
+            .is_none_or(|it| is_fine(it.running.as_ref().and_then(|it| it.result.as_ref())))
 }
 
 impl Prober {
@@ -163,6 +173,7 @@ impl Prober {
             watched: None,
             auditor: Auditor::default(),
             host_check: HostCheck::default(),
+            containers: ContainerCheck::default(),
             footprint: Footprint::default(),
             outside: BTreeSet::new(),
             on_standby: Vec::new(),
@@ -240,6 +251,18 @@ impl Prober {
             } else {
                 pause
             };
+        self.probed = found.clone();
+        if let Some(stack) = report
+            .configuration
+            .as_ref()
+            .and_then(|it| Stack::of(subject.module.as_str(), it))
+        {
+            found.containers =
+                Some(Box::pin(self.containers.renew(subject, stack, self.run, is_urgent)).await);
+            if self.containers.is_running() {
+                self.probe_at = self.probe_at.min(Instant::now() + TICK);
+            }
+        }
         if has_served(report, &found) {
             let ports = if report.needs_restart {
                 Vec::new()
@@ -261,7 +284,6 @@ impl Prober {
         {
             served.record.lost_ports = Some(lost.detail.clone());
         }
-        self.probed = found.clone();
         self.observe(subject, report, served, &mut found, is_urgent)
             .await;
         if let Some(configuration) = &report.configuration {
@@ -294,7 +316,8 @@ impl Prober {
         }
         let addresses = configuration.addresses();
         let named = endpoints(&report.checkers, &addresses);
-        let own = self.footprint.listeners.clone().unwrap_or_default();
+        let mut own = self.footprint.listeners.clone().unwrap_or_default();
+        own.extend(ContainerCheck::ports(subject, self.run));
         self.ports = network::client_ports(&own, &addresses);
         let request = self.request(subject, configuration, &named, &own);
         let has_ports = !request.listeners.is_empty();
@@ -335,6 +358,10 @@ impl Prober {
         known.extend(network::external_ports(&own).filter(|_| has_units));
         let listening = match (named.is_empty() || has_units) && self.footprint.listeners.is_some()
         {
+            // The ports of containers come and go with them, and the state of each container is known.
+            _ if configuration.compose.is_some() && !has_units => {
+                network::listening(&own, &addresses, &[], &[])
+            }
             true => network::listening(&own, &addresses, &known, &reply.served_ports),
             false => NotChecked.with(""),
         };

@@ -99,7 +99,7 @@ impl Machine {
         let whole = async {
             let files = blocking(move || read_files(&asked, &roots, &mut walks, walk_max));
             let (mut survey, numbers, databases) = files.await?;
-            let numbers = if needs.has_guest {
+            let numbers = if needs.ignores_owners {
                 BTreeSet::new()
             } else {
                 numbers

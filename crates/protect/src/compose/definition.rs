@@ -1,0 +1,250 @@
+//! How to create a container again. It keeps its labels, so Compose takes it for its own, and finds it up to date.
+
+use std::collections::BTreeMap;
+
+use module::Engine;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::container::{Container, fields, is_id, items, text};
+use super::engine::Client;
+use crate::Result;
+
+/// The settings of a network endpoint. Its other fields are what the engine has assigned.
+const ENDPOINT_FIELDS: [&str; 5] = ["IPAMConfig", "Links", "Aliases", "DriverOpts", "GwPriority"];
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) enum Definition {
+    /// For the Docker API, which Compose also uses with Podman.
+    Request {
+        body: Value,
+        endpoints: BTreeMap<String, Value>,
+    },
+    /// The arguments of `podman create`, as `podman-compose` has given them, and the name and arguments of its pod.
+    Command {
+        arguments: Vec<String>,
+        pod: Option<(String, Vec<String>)>,
+    },
+}
+
+/// The arguments that follow `run` or `create`.
+fn arguments_of(command: &Value) -> Option<Vec<String>> {
+    let mut words = items(command).map(text);
+    words.find(|it| ["run", "create"].contains(it))?;
+    Some(words.map(str::to_owned).collect())
+}
+
+impl Definition {
+    pub(super) fn read(
+        client: Client,
+        container: &Container,
+        others: &[Container],
+    ) -> Result<Definition> {
+        let json = &container.json;
+        match (client.0, arguments_of(&json["Config"]["CreateCommand"])) {
+            (Engine::Docker, _) => {
+                let mut json = json.clone();
+                // Compose names an external network by its ID. One that was pruned stays so.
+                let mode = &mut json["HostConfig"]["NetworkMode"];
+                if let Ok([network]) = client
+                    .inspect("network", mode.as_str().filter(|it| is_id(it)))
+                    .as_deref()
+                {
+                    *mode = network["Name"].clone();
+                }
+                Ok(request(&json, container, others))
+            }
+            (Engine::Podman, None) => {
+                let compatible =
+                    client.request("GET", &format!("/containers/{}/json", container.id()), b"")?;
+                Ok(request(&compatible, container, others))
+            }
+            (Engine::Podman, Some(arguments)) => {
+                let pods =
+                    client.inspect("pod", json["Pod"].as_str().filter(|it| !it.is_empty()))?;
+                let pod = pods.first().and_then(|it| {
+                    Some((
+                        text(&it["Name"]).to_owned(),
+                        arguments_of(&it["CreateCommand"])?,
+                    ))
+                });
+                Ok(Definition::Command {
+                    arguments: self_contained(arguments, container),
+                    pod,
+                })
+            }
+        }
+    }
+
+    /// Returns the ID of the new container. `image` is the name of its image, or the ID if that name has a digest.
+    pub(super) fn create(&self, client: Client, name: &str, image: &str) -> Result<String> {
+        match self {
+            Definition::Request { body, endpoints } => {
+                let (mut body, mut further) = (body.clone(), endpoints.clone());
+                // Before version 25, Docker creates a container with only one network.
+                let first = further
+                    .remove_entry(text(&body["HostConfig"]["NetworkMode"]))
+                    .or_else(|| further.pop_first());
+                body["NetworkingConfig"] = json!({ "EndpointsConfig": BTreeMap::from_iter(first) });
+                body["Image"] = image.into();
+                let created = client.request(
+                    "POST",
+                    &format!("/containers/create?name={name}"),
+                    body.to_string().as_bytes(),
+                )?;
+                for (network, endpoint) in further {
+                    let body = json!({ "Container": created["Id"], "EndpointConfig": endpoint });
+                    client.request(
+                        "POST",
+                        &format!("/networks/{network}/connect"),
+                        body.to_string().as_bytes(),
+                    )?;
+                }
+                Ok(text(&created["Id"]).to_owned())
+            }
+            Definition::Command { arguments, pod } => {
+                if let Some((name, arguments)) = pod
+                    && !client.names("pod")?.contains(name)
+                {
+                    client.run(&Vec::from_iter(
+                        ["pod", "create"]
+                            .into_iter()
+                            .chain(arguments.iter().map(String::as_str)),
+                    ))?;
+                }
+                let is_pinned_image = |it: &str| it.contains("@sha256:") && !it.contains('=');
+                let arguments = arguments
+                    .iter()
+                    .map(|it| if is_pinned_image(it) { image } else { it });
+                client.run(&Vec::from_iter(["create"].into_iter().chain(arguments)))
+            }
+        }
+    }
+}
+
+/// `NAME:TARGET` for each volume that `settings` do not name. A new container would get an empty one instead.
+fn anonymous_volumes(container: &Container, settings: &str) -> Vec<String> {
+    let named = container.mounts().into_iter().filter_map(|it| {
+        let name = it.volume.filter(|name| !settings.contains(name))?;
+        Some(format!(
+            "{name}:{}{}",
+            it.target.display(),
+            if it.is_writable { "" } else { ":ro" }
+        ))
+    });
+    named.collect()
+}
+
+fn request(json: &Value, container: &Container, others: &[Container]) -> Definition {
+    let by_name = others
+        .iter()
+        .fold(json["HostConfig"].to_string(), |text, it| {
+            text.replace(it.id(), it.name())
+        });
+    let (mut body, mut host) = (
+        json["Config"].clone(),
+        serde_json::from_str::<Value>(&by_name).unwrap_or_default(),
+    );
+    host["Mounts"] = items(&host["Mounts"])
+        .filter(|it| it["Type"] != "volume" || !text(&it["Source"]).is_empty())
+        .cloned()
+        .collect();
+    let binds = items(&host["Binds"])
+        .map(|it| text(it).to_owned())
+        .filter(|it| it.contains(':'));
+    host["Binds"] = binds
+        .chain(anonymous_volumes(container, &by_name))
+        .collect();
+    let mode = text(&host["NetworkMode"]);
+    if mode.starts_with("container:") || mode == "host" || host["UTSMode"] == "host" {
+        body["Hostname"] = Value::Null;
+    }
+    if mode.starts_with("container:") {
+        body["ExposedPorts"] = Value::Null;
+    }
+    body["HostConfig"] = host;
+    let endpoint = |all: &Value| Value::from_iter(ENDPOINT_FIELDS.map(|it| (it, all[it].clone())));
+    let networks = fields(&json["NetworkSettings"]["Networks"])
+        .filter(|it| container.networks().contains_key(it.0.as_str()));
+    Definition::Request {
+        body,
+        endpoints: networks.map(|it| (it.0.clone(), endpoint(it.1))).collect(),
+    }
+}
+
+/// Adds what the command has left to its environment, to files or to chance, and removes what only `run` accepts.
+fn self_contained(original: Vec<String>, container: &Container) -> Vec<String> {
+    let mut arguments = Vec::from_iter(
+        anonymous_volumes(container, &original.concat())
+            .iter()
+            .map(|it| format!("--volume={it}")),
+    );
+    let environment = || items(&container.json["Config"]["Env"]).map(text);
+    let command =
+        Vec::from_iter(items(&container.json["Config"]["Cmd"]).map(|it| text(it).to_owned()));
+    let options = original.strip_suffix(&command[..]).unwrap_or(&original);
+    let mut words = options.iter();
+    while let Some(word) = words.next() {
+        match word.as_str() {
+            "-d" | "--detach" => {}
+            "-e" | "--env" => {
+                let name = words.next().and_then(|it| it.split('=').next());
+                arguments.extend(
+                    environment()
+                        .find(|it| it.split('=').next() == name)
+                        .map(|it| format!("--env={it}")),
+                );
+            }
+            "--env-file" => {
+                words.next();
+                arguments.extend(environment().map(|it| format!("--env={it}")));
+            }
+            _ => arguments.push(word.clone()),
+        }
+    }
+    [&arguments, &original[options.len()..]].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_volumes(mut json: Value) -> Container {
+        json["Mounts"] = json!([
+            { "Type": "volume", "Name": "shop_db", "Destination": "/db", "RW": true },
+            { "Type": "volume", "Name": "0f3a", "Destination": "/queue", "RW": true },
+        ]);
+        Container::new(json)
+    }
+
+    #[test]
+    fn a_request_names_anonymous_volumes_and_other_containers() {
+        let vpn = Container::new(json!({ "Id": "77aa", "Name": "/vpn" }));
+        let web = with_volumes(json!({
+            "Config": { "Hostname": "77aa" },
+            "HostConfig": { "NetworkMode": "container:77aa", "Binds": ["shop_db:/db"], "Mounts": [{ "Type": "volume", "Target": "/queue" }] },
+        }));
+        let Definition::Request { body, .. } = request(&web.json, &web, &[vpn]) else {
+            panic!()
+        };
+        assert_eq!(
+            body["HostConfig"],
+            json!({ "NetworkMode": "container:vpn", "Binds": ["shop_db:/db", "0f3a:/queue"], "Mounts": [] })
+        );
+        assert!(body["Hostname"].is_null());
+    }
+
+    #[test]
+    fn a_command_keeps_the_variables_of_the_shell_and_the_arguments_of_the_program() {
+        let web = with_volumes(
+            json!({ "Config": { "Env": ["PATH=/bin", "KEY=a=b"], "Cmd": ["serve", "-d", "-e", "KEY"] } }),
+        );
+        let typed = "-d -e KEY -e UNSET -v shop_db:/db web serve -d -e KEY".split(' ');
+        let once = self_contained(typed.map(str::to_owned).collect(), &web);
+        assert_eq!(
+            once.join(" "),
+            "--volume=0f3a:/queue --env=KEY=a=b -v shop_db:/db web serve -d -e KEY"
+        );
+        assert_eq!(self_contained(once.clone(), &web), once);
+    }
+}

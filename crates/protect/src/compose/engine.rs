@@ -1,0 +1,249 @@
+//! Calls Docker or Podman on this server.
+
+use std::collections::BTreeSet;
+use std::io::{Read as _, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::UNIX_EPOCH;
+
+use module::Engine;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::container::{Container, PROJECT_LABEL, fields, items, text};
+use crate::error::{Context as _, Error, Result};
+use crate::program;
+use crate::systemd::Systemd;
+
+const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const DOCKER_PID_FILE: &str = "/run/docker.pid";
+const RESPONSE_BYTES_MAX: u64 = 4 << 20;
+
+/// The engine of root.
+#[derive(Clone, Copy)]
+pub struct Client(pub Engine);
+
+/// What must be the same on both servers.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Store {
+    /// The directory of images and volumes.
+    pub(super) directory: PathBuf,
+    /// That store identifies an image by its manifest, and the classic one by its configuration.
+    pub(super) is_containerd: bool,
+    /// The runtimes and logging drivers of Docker.
+    pub(super) plugins: BTreeSet<String>,
+}
+
+impl Client {
+    /// A command that ignores the contexts and the environment of root.
+    pub fn command(self, arguments: &[&str]) -> Command {
+        let mut command = program::command(self.0.name(), arguments);
+        command
+            .env("PATH", PATH)
+            .env("HOME", "/root")
+            .current_dir("/");
+        if self.0 == Engine::Docker {
+            command.env("DOCKER_HOST", format!("unix://{}", self.socket()));
+        }
+        command
+    }
+
+    fn socket(self) -> &'static str {
+        match self.0 {
+            Engine::Docker => "/run/docker.sock",
+            Engine::Podman => "/run/podman/podman.sock",
+        }
+    }
+
+    /// The same command for an operator.
+    pub(crate) fn hint(self, arguments: &[&str]) -> String {
+        module::shell_words(&[&[self.0.name()], arguments].concat())
+    }
+
+    pub(super) fn run(self, arguments: &[&str]) -> Result<String> {
+        let output = self.command(arguments).output().at("run", self.0.name())?;
+        if !output.status.success() {
+            return Err(Error::new(
+                self.failure(&output.stderr),
+                self.hint(&["info"]),
+            ));
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    }
+
+    /// The error in the messages of a failed command. Warnings precede it.
+    pub fn failure(self, messages: &[u8]) -> String {
+        let messages = String::from_utf8_lossy(messages);
+        let error = messages.lines().find(|it| it.starts_with("Error"));
+        let error = error.or(messages.lines().last()).unwrap_or("was killed");
+        format!("{}: {error}", self.0.name())
+    }
+
+    /// Does not connect, which would start a Docker that an operator has stopped.
+    pub(crate) fn is_running(self) -> bool {
+        match self.0 {
+            Engine::Docker => std::fs::read_to_string(DOCKER_PID_FILE)
+                .is_ok_and(|it| Path::new("/proc").join(it.trim()).exists()),
+            Engine::Podman => PATH
+                .split(':')
+                .any(|it| Path::new(it).join("podman").exists()),
+        }
+    }
+
+    pub(super) fn require_running(self) -> Result<()> {
+        match self.0 {
+            _ if self.is_running() => Ok(()),
+            Engine::Docker => Err(Error::new(
+                "Docker is not running, or not installed",
+                "systemctl enable --now docker",
+            )),
+            Engine::Podman => Err(Error::new(
+                "Podman is not installed",
+                "install podman, as on the other server",
+            )),
+        }
+    }
+
+    pub(super) fn start(self, root: &Path) -> Result<()> {
+        if self.0 == Engine::Docker && !self.is_running() {
+            Systemd::of(root).start(&["docker.service".to_owned()])?;
+        }
+        self.require_running()
+    }
+
+    /// When its daemon started, if it has one.
+    fn started_unix_s(self) -> Option<i64> {
+        let file = std::fs::metadata(DOCKER_PID_FILE)
+            .ok()
+            .filter(|_| self.0 == Engine::Docker)?;
+        file.modified()
+            .ok()?
+            .duration_since(UNIX_EPOCH)
+            .ok()?
+            .as_secs()
+            .try_into()
+            .ok()
+    }
+
+    fn parse(self, output: &str) -> Result<Value> {
+        // The message of serde may quote a secret.
+        serde_json::from_str(output).map_err(|_| {
+            Error::new(
+                format!("{} has not responded with JSON", self.0.name()),
+                self.hint(&["info"]),
+            )
+        })
+    }
+
+    pub(super) fn store(self) -> Result<Store> {
+        let info = self.parse(&self.run(&["info", "--format", "{{json .}}"])?)?;
+        let directory = info["DockerRootDir"]
+            .as_str()
+            .unwrap_or(text(&info["store"]["graphRoot"]));
+        Ok(Store {
+            plugins: fields(&info["Runtimes"])
+                .map(|it| it.0.clone())
+                .chain(items(&info["Plugins"]["Log"]).map(|it| text(it).to_owned()))
+                .collect(),
+            directory: Path::new(directory)
+                .canonicalize()
+                .at("resolve", directory)?,
+            is_containerd: info["DriverStatus"]
+                .to_string()
+                .contains("io.containerd.snapshotter"),
+        })
+    }
+
+    /// Fails unless all objects of this `kind` exist.
+    pub(super) fn inspect<'a>(
+        self,
+        kind: &'a str,
+        names: impl IntoIterator<Item = &'a str>,
+    ) -> Result<Vec<Value>> {
+        let names = Vec::from_iter(names);
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
+        match self.parse(&self.run(&[&[kind, "inspect", "--"], &names[..]].concat())?)? {
+            Value::Array(all) => Ok(all),
+            one => Ok(vec![one]),
+        }
+    }
+
+    pub(super) fn list(self, arguments: &[&str]) -> Result<BTreeSet<String>> {
+        Ok(self
+            .run(arguments)?
+            .lines()
+            .map(|it| it.trim_start_matches("sha256:").to_owned())
+            .collect())
+    }
+
+    /// The names of its volumes, networks or pods.
+    pub(super) fn names(self, kind: &str) -> Result<BTreeSet<String>> {
+        self.list(&[kind, "ls", "--format", "{{.Name}}"])
+    }
+
+    pub(super) fn image_ids(self) -> Result<BTreeSet<String>> {
+        self.list(&["images", "--all", "--quiet", "--no-trunc"])
+    }
+
+    /// Those of one project or all, including the stopped ones, oldest first.
+    pub(crate) fn containers(self, project: Option<&str>) -> Result<Vec<Container>> {
+        let filter = project.map(|it| format!("--filter=label={PROJECT_LABEL}={it}"));
+        let list = Vec::from_iter(
+            ["ps", "--all", "--quiet", "--no-trunc"]
+                .into_iter()
+                .chain(filter.as_deref()),
+        );
+        let mut ids = self.list(&list)?;
+        let found = loop {
+            let found = self.inspect("container", ids.iter().map(String::as_str));
+            let count = ids.len();
+            // One may have been removed since it was listed.
+            if found.is_err() {
+                ids = &ids & &self.list(&list)?;
+            }
+            if ids.len() == count {
+                break found?;
+            }
+        };
+        let mut all = Vec::from_iter(found.into_iter().map(Container::new));
+        let started = self.started_unix_s();
+        for container in &mut all {
+            container.has_exited_with_engine = started >= Some(container.finished_unix_s());
+        }
+        all.sort_by_key(Container::created_unix_s);
+        Ok(all)
+    }
+
+    /// Calls the Docker API, for what no command offers. A response to HTTP/1.0 has no chunks, and ends with the connection.
+    pub(super) fn request(self, method: &str, path: &str, body: &[u8]) -> Result<Value> {
+        let exchange = || -> std::io::Result<String> {
+            let (mut socket, mut response) = (UnixStream::connect(self.socket())?, String::new());
+            write!(
+                socket,
+                "{method} {path} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n",
+                body.len()
+            )?;
+            socket.write_all(body)?;
+            socket
+                .take(RESPONSE_BYTES_MAX)
+                .read_to_string(&mut response)?;
+            Ok(response)
+        };
+        if self.0 == Engine::Podman && UnixStream::connect(self.socket()).is_err() {
+            Systemd::of(Path::new("/")).start(&["podman.socket".to_owned()])?;
+        }
+        let response = exchange().at("call", self.socket())?;
+        let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
+        let body = self.parse(body).unwrap_or_default();
+        match head.split(' ').nth(1) {
+            Some(status) if status.starts_with('2') => Ok(body),
+            _ => Err(Error::new(
+                format!("{}: {}", self.0.name(), text(&body["message"])),
+                self.hint(&["info"]),
+            )),
+        }
+    }
+}

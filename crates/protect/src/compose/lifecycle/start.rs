@@ -1,0 +1,350 @@
+//! Makes the containers of this server agree with the record, and starts them in order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use module::Engine;
+
+use crate::compose::container::{Container, Dependency, start_order};
+use crate::compose::engine::Client;
+use crate::compose::guard::{ContainerGuard, Flag};
+use crate::compose::record::{Entry, Image, Record, by_name, writer};
+use crate::compose::{Stack, layer, observation};
+use crate::{Error, Result};
+
+/// After this time a container starts although what it needs is not ready.
+const DEPENDENCY_WAIT_MAX: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) struct Start<'a> {
+    stack: &'a Stack,
+    client: Client,
+    root: &'a Path,
+    /// `None` if the containers leave the module.
+    guard: Option<&'a ContainerGuard>,
+    record: Record,
+    log: Vec<String>,
+}
+
+impl<'a> Start<'a> {
+    pub(super) fn run(
+        stack: &'a Stack,
+        root: &'a Path,
+        guard: Option<&'a ContainerGuard>,
+    ) -> Result<Vec<String>> {
+        let client = stack.client();
+        client.start(root)?;
+        let recorded = Record::load(stack)?;
+        let is_first = recorded.is_none();
+        let mut start = Start {
+            stack,
+            client,
+            root,
+            guard,
+            record: recorded.unwrap_or_default(),
+            log: Vec::new(),
+        };
+        let (containers, me) = (start.list()?, writer(root, &stack.module));
+        if is_first || me.is_some() && start.record.writer == me {
+            // A crash may have come between `compose up` and the next observation.
+            start.record.add_new(stack, &containers)?;
+        }
+        start.create_all(containers)?;
+        start.record.writer = me;
+        start.save();
+        start.start_all()?;
+        Ok(start.log)
+    }
+
+    /// A full disk must not cost the service. The observation reports it.
+    fn save(&mut self) {
+        if let Err(error) = self.record.save(self.stack) {
+            self.log.push(format!("warning: {error}"));
+        }
+    }
+
+    fn list(&self) -> Result<Vec<Container>> {
+        match self.guard {
+            Some(_) => self.stack.track(self.root),
+            None => Ok(observation::partition(self.stack)?.0),
+        }
+    }
+
+    fn create_all(&mut self, containers: Vec<Container>) -> Result<()> {
+        let (client, resources) = (self.client, &self.record.resources);
+        resources.create_volumes(client, &[])?;
+        let (networks, present) = (resources.create_networks(self.stack)?, by_name(&containers));
+        let (order, mut kept) = (self.record.start_order().concat(), BTreeMap::new());
+        for name in &order {
+            let entry = &self.record.containers[name];
+            let mut bound = entry
+                .dependencies
+                .iter()
+                .filter(|it| *it.1 == Dependency::Bound);
+            if let Some(container) = present.get(name.as_str())
+                && entry.instances.contains_key(container.id())
+                && networks.suit(container)
+                && bound.all(|it| kept.contains_key(it.0))
+            {
+                kept.insert(name, container.id());
+            }
+        }
+        self.remove(&containers, |it| !kept.values().any(|id| *id == it.id()))?;
+        for name in &networks.outdated {
+            // It stays if other containers use it.
+            if client.run(&["network", "rm", "--", name]).is_ok() {
+                self.record.resources.create_networks(self.stack)?;
+            }
+        }
+        let images = client.image_ids()?;
+        // After a crash, a container that is half created must not pass for a change by the operator.
+        if kept.len() < order.len() && self.record.writer.take().is_some() {
+            self.save();
+        }
+        for name in order.iter().filter(|it| !kept.contains_key(it)) {
+            let created = self.create(name, &images);
+            if created.is_err() {
+                self.remove(&self.list()?, |it| it.name() == name)?;
+            }
+            self.tolerate(name, created)?;
+        }
+        // Otherwise the next `compose up` would take the image that had this name here.
+        if self.record.writer != writer(self.root, &self.stack.module) || kept.len() < order.len() {
+            let named = self
+                .record
+                .containers
+                .values()
+                .map(|it| &it.image)
+                .filter(|it| it.has_tag());
+            let tags = BTreeMap::from_iter(named.filter_map(|it| {
+                Some((
+                    &it.name,
+                    it.tagged
+                        .iter()
+                        .chain([&it.id])
+                        .find(|id| images.contains(*id))?,
+                ))
+            }));
+            tags.into_iter()
+                .try_for_each(|(name, id)| client.run(&["tag", id, name]).map(drop))?;
+        }
+        Ok(())
+    }
+
+    /// Removes the containers that Compose has replaced or removed on the other server. Their volumes stay.
+    fn remove(
+        &mut self,
+        containers: &[Container],
+        is_outdated: impl Fn(&Container) -> bool,
+    ) -> Result<()> {
+        let order = start_order(
+            containers
+                .iter()
+                .map(|it| (it.name().to_owned(), it.dependencies(containers)))
+                .collect(),
+        );
+        for name in order.concat().iter().rev() {
+            // Podman refuses to remove a container to which one of `compose run` refers.
+            for container in containers.iter().filter(|it| {
+                it.name() == name
+                    && is_outdated(it)
+                    && (!it.is_one_off() || self.client.0 == Engine::Podman)
+            }) {
+                self.client.run(&["rm", "--force", container.id()])?;
+                self.record
+                    .containers
+                    .entry(name.clone())
+                    .and_modify(|it| _ = it.instances.remove(container.id()));
+                self.log
+                    .push(format!("removed the outdated container {name}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn create(&mut self, name: &str, images: &BTreeSet<String>) -> Result<()> {
+        let Some(entry) = self.record.containers.get_mut(name) else {
+            return Ok(());
+        };
+        if !images.contains(&entry.image.id) {
+            substitute(entry, images)?;
+            self.log.push(format!("warning: the newest image of {name} had not reached this server; it runs the one before"));
+        }
+        // As Compose does for those that are not replicated. The engine reports a failure.
+        for directory in &entry.directories {
+            let _ = std::fs::create_dir_all(directory);
+        }
+        let image = &entry.image;
+        if image.has_tag() {
+            self.client.run(&["tag", &image.id, &image.name])?;
+        }
+        let id = entry.definition.create(
+            self.client,
+            name,
+            if image.has_tag() {
+                &image.name
+            } else {
+                &image.id
+            },
+        )?;
+        if let Some(files) = entry.injected.as_ref().filter(|it| !it.is_empty()) {
+            layer::inject(self.client, &id, files)?;
+        }
+        entry.instances.insert(id, None);
+        self.log.push(format!("created the container {name}"));
+        Ok(())
+    }
+
+    /// A container that has never run must not keep the others down. The status reports it.
+    fn tolerate(&mut self, name: &str, result: Result<()>) -> Result<()> {
+        let Err(error) = result else { return Ok(()) };
+        let why = format!("could not start the container {name}: {error}");
+        match self.record.containers.get(name) {
+            Some(entry) if entry.history.is_wanted && entry.history.has_run => {
+                return Err(Error::new(why, ""));
+            }
+            _ => self.log.push(format!("warning: {why}")),
+        }
+        Ok(())
+    }
+
+    fn start_all(&mut self) -> Result<()> {
+        let containers = self.list()?;
+        let present = by_name(&containers);
+        for group in self.record.start_order() {
+            let results = std::thread::scope(|scope| {
+                let group = group.iter().filter_map(|it| {
+                    Some((*present.get(it.as_str())?, self.record.containers.get(it)?))
+                });
+                let (this, present) = (&*self, &present);
+                let threads = Vec::from_iter(group.map(|(container, entry)| {
+                    (
+                        container.name(),
+                        scope.spawn(move || this.start(container, entry, present)),
+                    )
+                }));
+                Vec::from_iter(threads.into_iter().map(|it| {
+                    (
+                        it.0,
+                        it.1.join()
+                            .unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+                    )
+                }))
+            });
+            results
+                .into_iter()
+                .try_for_each(|(name, result)| self.tolerate(name, result))?;
+        }
+        Ok(())
+    }
+
+    fn start(
+        &self,
+        container: &Container,
+        entry: &Entry,
+        present: &BTreeMap<&str, &Container>,
+    ) -> Result<()> {
+        if container.restart_policy() != entry.restart_policy {
+            self.client
+                .run(&["update", "--restart", &entry.restart_policy, container.id()])?;
+        }
+        if !entry.history.is_wanted {
+            return Ok(());
+        }
+        let began = Instant::now();
+        for (needed, dependency) in entry
+            .dependencies
+            .iter()
+            .filter_map(|it| Some((present.get(it.0.as_str())?, *it.1)))
+        {
+            while began.elapsed() < DEPENDENCY_WAIT_MAX && self.is_awaited(needed, dependency)? {
+                std::thread::sleep(POLL_INTERVAL);
+            }
+            if dependency == Dependency::Completed
+                && !entry.history.has_run
+                && self
+                    .current(needed)
+                    .map(|it| it.is_active() || it.exit_code() != 0)?
+            {
+                return Err(Error::new(
+                    format!("{} has not completed successfully", needed.name()),
+                    "",
+                ));
+            }
+        }
+        while self.guard.is_some_and(|it| it.has(Flag::Frozen)) {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        if self.guard.is_some_and(|it| !it.has(Flag::Primary)) {
+            return Err(Error::new("this server is no longer the primary", ""));
+        }
+        // One that already runs may have the mounts of a standby.
+        let verb = if container.is_active() && self.guard.is_some() {
+            "restart"
+        } else {
+            "start"
+        };
+        self.client.run(&[verb, container.id()]).map(drop)
+    }
+
+    fn current(&self, container: &Container) -> Result<Container> {
+        Ok(Container::new(
+            self.client
+                .inspect("container", [container.id()])?
+                .pop()
+                .unwrap_or_default(),
+        ))
+    }
+
+    fn is_awaited(&self, needed: &Container, dependency: Dependency) -> Result<bool> {
+        Ok(match dependency {
+            Dependency::Started => false,
+            Dependency::Completed => self.current(needed)?.is_active(),
+            // `podman-compose` does not record its conditions.
+            Dependency::Healthy | Dependency::Bound => {
+                let now = self.current(needed)?;
+                now.status() == "running" && now.health() == "starting" && !self.passes_check(&now)
+            }
+        })
+    }
+
+    /// An engine runs the first health check only after its interval, which is 30 s by default.
+    fn passes_check(&self, container: &Container) -> bool {
+        let mut command = crate::program::command(
+            "timeout",
+            &["5", self.client.0.name(), "exec", container.id()],
+        );
+        command.envs(
+            self.client
+                .command(&[])
+                .get_envs()
+                .filter_map(|it| Some((it.0, it.1?))),
+        );
+        crate::program::run(command.args(container.health_command())).is_ok()
+    }
+}
+
+impl Image {
+    /// A digest or an ID cannot be given to another image.
+    fn has_tag(&self) -> bool {
+        !self.name.contains("sha256:")
+            && !(self.name.len() >= 12 && self.name.bytes().all(|it| it.is_ascii_hexdigit()))
+    }
+}
+
+fn substitute(entry: &mut Entry, images: &BTreeSet<String>) -> Result<()> {
+    let image = &mut entry.image;
+    let earlier = image.earlier.iter().find(|it| images.contains(*it));
+    image.id = earlier
+        .ok_or_else(|| {
+            Error::new(
+                format!("its image {} is not on this server", image.name),
+                "",
+            )
+        })?
+        .clone();
+    image.is_substitute = true;
+    entry.instances.clear();
+    Ok(())
+}

@@ -1,0 +1,188 @@
+//! The tasks with which a primary follows its containers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::Path;
+
+use module::Engine;
+use serde::{Deserialize, Serialize};
+
+use super::Stack;
+use super::container::Container;
+use super::engine::Client;
+use super::guard::{Flag, blocked};
+use super::record::{Record, now_unix_s, writer};
+use super::standby::Needs;
+use super::storage;
+use super::verdict::{Judge, Verdict};
+use crate::{Error, Result};
+
+/// Records the containers, and judges them.
+#[derive(Serialize, Deserialize)]
+pub struct ObserveStack(pub Stack);
+
+/// The result of [`ObserveStack`].
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct StackState {
+    /// Whether they work.
+    pub verdict: Verdict,
+    /// The TCP ports that they publish.
+    pub ports: Vec<SocketAddr>,
+    /// The IDs of the containers and their images. A change makes an [`AuditStack`] due.
+    pub parts: BTreeSet<String>,
+    /// The containers that run an earlier image than before a failover.
+    pub substitutes: Vec<String>,
+}
+
+impl ObserveStack {
+    pub(crate) fn run(self, root: &Path) -> Result<StackState> {
+        let (stack, client, guard) = (&self.0, self.0.client(), self.0.guard(root));
+        if let Err(error) = client.require_running() {
+            return Ok(StackState {
+                verdict: Verdict::Failed(error, true),
+                ports: Vec::new(),
+                parts: BTreeSet::new(),
+                substitutes: Vec::new(),
+            });
+        }
+        let _lock = guard.lock()?;
+        let containers = stack.track(root)?;
+        // After the listing, which otherwise could show what fencing has done.
+        if !guard.has(Flag::Primary) || !guard.has(Flag::Started) {
+            return Err(Error::new(
+                format!(
+                    "they are not started; if that lasts, run: skcli module restart {}",
+                    stack.module
+                ),
+                "",
+            ));
+        }
+        let record = record(stack, root, &containers)?;
+        let judge = Judge {
+            client,
+            module: &stack.module,
+            now_unix_s: now_unix_s(),
+        };
+        let entries = || record.containers.iter();
+        let ports = containers
+            .iter()
+            .filter(|it| it.is_active() && !it.is_one_off())
+            .flat_map(Container::ports);
+        Ok(StackState {
+            verdict: judge.all(&record, &containers),
+            ports: ports.filter(|it| it.1).map(|it| it.0).collect(),
+            parts: entries()
+                .flat_map(|it| it.1.instances.keys().chain(&it.1.image.tagged))
+                .cloned()
+                .collect(),
+            substitutes: entries()
+                .filter(|it| it.1.image.is_substitute)
+                .map(|it| it.0.clone())
+                .collect(),
+        })
+    }
+}
+
+pub(super) fn record(stack: &Stack, root: &Path, containers: &[Container]) -> Result<Record> {
+    let mut record = Record::load(stack)?.unwrap_or_default();
+    record.writer = writer(root, &stack.module);
+    record.update(stack, containers)?;
+    record.save(stack)?;
+    record.complete(stack.client(), containers)?;
+    record.save(stack)?;
+    Ok(record)
+}
+
+/// Finds what the recorded containers need on the standby, and repairs the guard of this server.
+#[derive(Serialize, Deserialize)]
+pub struct FindNeeds(pub Stack);
+
+impl FindNeeds {
+    pub(crate) fn run(self, root: &Path) -> Result<Needs> {
+        let (stack, guard) = (&self.0, self.0.guard(root));
+        let needs = Needs::of(
+            stack,
+            &Record::load(stack)?.unwrap_or_default(),
+            &partition(stack)?.0,
+        )?;
+        let _lock = guard.lock()?;
+        if guard.has(Flag::Primary) {
+            guard.install(&stack.settings, needs.store_directory())?;
+        }
+        Ok(needs)
+    }
+}
+
+/// Its containers, and the others of this server.
+pub(crate) fn partition(stack: &Stack) -> Result<(Vec<Container>, Vec<Container>)> {
+    stack.client().require_running()?;
+    Ok(stack
+        .client()
+        .containers(None)?
+        .into_iter()
+        .partition(|it| stack.owns(it)))
+}
+
+/// Finds what a failover would lose. It compares each container with its image, which may take seconds.
+#[derive(Serialize, Deserialize)]
+pub struct AuditStack(pub Stack);
+
+impl AuditStack {
+    pub(crate) fn run(self, _root: &Path) -> Result<Option<Error>> {
+        let (stack, (own, others)) = (&self.0, partition(&self.0)?);
+        let lost = storage::unprotected(stack, &Record::load(stack)?.unwrap_or_default(), &own)?;
+        let lost = lost.or_else(|| storage::moved_project(stack, &own));
+        let neighbours = storage::neighbours(&own, &others);
+        let next = format!(
+            "skcli module config {}    # add its project to <compose>, or accept this",
+            stack.module
+        );
+        Ok(lost.or((!neighbours.is_empty()).then(|| Error::new(neighbours.join("; "), next))))
+    }
+}
+
+/// Lists the running projects that belong to no module.
+#[derive(Serialize, Deserialize)]
+pub struct ListProjects;
+
+/// A running project.
+#[derive(Serialize, Deserialize)]
+pub struct Project {
+    /// Its name.
+    pub name: String,
+    /// What runs it.
+    pub engine: Engine,
+    /// The names of its running services.
+    pub services: BTreeSet<String>,
+}
+
+impl ListProjects {
+    pub(crate) fn run(self, root: &Path) -> Result<Vec<Project>> {
+        let mut found = BTreeMap::new();
+        // A daemon with --root has no engine of its own.
+        for engine in Engine::ALL
+            .into_iter()
+            .filter(|it| root == Path::new("/") && Client(*it).is_running())
+        {
+            let (all, guarded) = (Client(engine).containers(None)?, blocked(root, engine));
+            for container in all.iter().filter(|it| {
+                it.is_active()
+                    && it.is_of_compose()
+                    && guarded.iter().all(|known| known.0 != it.project())
+            }) {
+                let name = container.project().to_owned();
+                let project = found
+                    .entry((name.clone(), engine.name()))
+                    .or_insert(Project {
+                        name,
+                        engine,
+                        services: BTreeSet::new(),
+                    });
+                project
+                    .services
+                    .insert(container.label("service").to_owned());
+            }
+        }
+        Ok(found.into_values().collect())
+    }
+}

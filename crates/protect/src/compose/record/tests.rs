@@ -1,0 +1,120 @@
+//! The sample is the record of `testbed/tests/lab/long/protect/compose.sh` after a switchover, without empty settings.
+
+use serde_json::json;
+
+use super::*;
+use crate::compose::verdict::{Judge, Verdict};
+
+fn sample() -> Record {
+    Record::parse(include_bytes!("sample.json")).unwrap()
+}
+
+/// It has started at time 0.
+fn container(service: &str, status: &str) -> Container {
+    Container::new(
+        json!({ "Id": format!("id-{service}"), "Name": format!("/shop-{service}-1"), "State": { "Status": status },
+        "Config": { "Labels": { "com.docker.compose.project": "shop", "com.docker.compose.service": service } } }),
+    )
+}
+
+/// The verdict after the worker has had each of these states: time, status, health, exit code and restarts.
+fn verdict_after(states: &[(i64, &str, &str, i64, u64)]) -> String {
+    let (mut record, mut verdict) = (sample(), Verdict::Running(0));
+    record.containers.get_mut("shop-worker-1").unwrap().history = History::new();
+    for &(now_unix_s, status, health, code, restarts) in states {
+        let mut worker = container("worker", status);
+        worker.json["State"]["Health"] = json!({ "Status": health });
+        worker.json["State"]["ExitCode"] = code.into();
+        worker.json["RestartCount"] = restarts.into();
+        worker.is_stopped_on_request = status == "stopped";
+        worker.has_exited_with_engine = status == "dead";
+        let all = [
+            container("db", "running"),
+            container("web", "running"),
+            container("job", "exited"),
+            worker,
+        ];
+        record.advance(&all, now_unix_s);
+        verdict = Judge {
+            client: Client(module::Engine::Docker),
+            module: "shop",
+            now_unix_s,
+        }
+        .all(&record, &all);
+    }
+    format!("{verdict:?}").split('(').next().unwrap().to_owned()
+}
+
+#[test]
+fn a_stored_record_has_the_order_and_the_variables_of_its_containers() {
+    let record = sample();
+    assert_eq!(
+        record.start_order(),
+        [
+            &["shop-db-1", "shop-job-1", "shop-worker-1"][..],
+            &["shop-web-1"]
+        ]
+    );
+    assert!(
+        serde_json::to_string(&record)
+            .unwrap()
+            .contains("TOKEN=swordfish")
+    );
+    assert!(
+        Record::parse(
+            include_str!("sample.json")
+                .replace("\"version\": 1", "\"version\": 2")
+                .as_bytes()
+        )
+        .is_none()
+    );
+}
+
+#[test]
+fn only_the_failure_of_what_has_worked_restarts_the_module() {
+    let (new, stable, healthy) = (
+        (1, "running", "", 0, 0),
+        (60, "running", "", 0, 0),
+        (5, "running", "healthy", 0, 0),
+    );
+    for (states, expected) in [
+        ([new, (9, "exited", "", 0, 0)], "Running"),
+        ([new, (9, "exited", "", 1, 0)], "Broken"),
+        ([new, (9, "dead", "", 0, 0)], "Failed"),
+        ([new, (9, "stopped", "", 0, 0)], "Halted"),
+        ([new, (9, "restarting", "", 1, 5)], "Broken"),
+        ([stable, (70, "exited", "", 1, 0)], "Failed"),
+        ([stable, (70, "exited", "", 0, 0)], "Broken"),
+        ([stable, (70, "stopped", "", 137, 0)], "Halted"),
+        ([stable, (1, "running", "", 0, 1)], "Running"),
+        ([stable, (1, "running", "", 0, 3)], "Failed"),
+        (
+            [(60, "running", "", 0, 7), (1, "running", "", 0, 8)],
+            "Running",
+        ),
+        ([stable, (90, "running", "unhealthy", 0, 0)], "Broken"),
+        ([healthy, (9, "running", "unhealthy", 0, 0)], "Failed"),
+    ] {
+        assert_eq!(verdict_after(&states), expected, "{states:?}");
+    }
+}
+
+#[test]
+fn a_removed_service_is_forgotten_but_a_removed_project_is_not() {
+    let mut stopping = container("db", "running");
+    stopping.is_stopped_on_request = true;
+    for (left, containers, volumes) in [
+        (vec![], 4, 2),
+        (vec![stopping, container("worker", "running")], 4, 2),
+        (vec![container("db", "running")], 1, 1),
+    ] {
+        let mut record = sample();
+        record.advance(&left, 100);
+        assert_eq!(record.containers.len(), 4);
+        record.advance(&left, 100 + FORGET_AFTER_S);
+        assert_eq!(
+            (record.containers.len(), record.resources.volumes.len()),
+            (containers, volumes)
+        );
+    }
+}

@@ -1,0 +1,441 @@
+//! What each mount and file of the containers needs in order to survive a failover. The plan and the status share these rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use module::{Matching, shell_words};
+
+use super::container::{Container, Mount, is_id, items};
+use super::record::{Record, by_name, now_unix_s};
+use super::{Stack, layer};
+use crate::coverage::{self, Addition, Coverage};
+use crate::discovery::is_shared;
+use crate::fallback::TRIAL;
+use crate::files::Snapshot;
+use crate::{Error, Result, paths, tree};
+
+/// Containers read these to use or to monitor their server.
+const OF_SERVER: [&str; 8] = [
+    "/etc/ssl/certs",
+    "/usr/bin",
+    "/usr/lib",
+    "/usr/libexec",
+    "/usr/sbin",
+    "/usr/share/ca-certificates",
+    "/usr/share/zoneinfo",
+    "/var/log",
+];
+/// Both servers can mount a volume of these types.
+const SHARED_TYPES: [&str; 6] = ["ceph", "cifs", "nfs", "nfs4", "smb3", "tmpfs"];
+/// `--local` takes a path of a container below this one, so that it never excludes a path of the server.
+pub(crate) const IN_CONTAINER: &str = "/in-container";
+const COMPOSE_BYTES_MAX: u64 = 1 << 20;
+
+/// The strongest need of a path counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Need {
+    /// Each server has its own.
+    Local,
+    Copy,
+    Replicate,
+}
+
+/// The paths of the containers on their server.
+#[derive(Default)]
+pub(crate) struct Storage {
+    /// As the containers name them, each with its reason.
+    pub(crate) paths: BTreeMap<PathBuf, (Need, String)>,
+    /// What no option can protect, by the path that `--local` accepts for it.
+    pub(crate) obstacles: BTreeMap<PathBuf, String>,
+}
+
+fn in_container(path: &Path) -> PathBuf {
+    Path::new(IN_CONTAINER).join(path.strip_prefix("/").unwrap_or(path))
+}
+
+fn real(path: &Path) -> PathBuf {
+    path.canonicalize().unwrap_or_else(|_| path.to_owned())
+}
+
+fn need_of_bind(mount: &Mount) -> Need {
+    let path = real(&mount.source);
+    let is_of_server = |it: &Path| {
+        !Matching::may_copy(it)
+            || coverage::is_of_server(it) && !module::Compose::is_in_volume(it)
+            || OF_SERVER.iter().any(|top| it.starts_with(top))
+    };
+    let is_special = !path.is_file() && !path.is_dir();
+    if is_of_server(&mount.source)
+        || is_of_server(&path)
+        || coverage::is_volatile(&path)
+        || is_special
+        || is_shared(&path) && !mount.is_writable
+    {
+        Need::Local
+    } else if path.is_file() || path.starts_with("/etc") && !mount.is_writable {
+        Need::Copy
+    } else {
+        Need::Replicate
+    }
+}
+
+/// Such mounts are often writable only for lack of `:ro`.
+fn may_hold_data(path: &Path) -> bool {
+    path.is_dir()
+        && Matching::may_copy(path)
+        && !coverage::is_transient(path)
+        && ![
+            "certs",
+            "containers",
+            "docker",
+            "modules",
+            "volumes",
+            "zoneinfo",
+        ]
+        .contains(&tree::name(path))
+}
+
+fn beginning(file: &Path, bytes: u64) -> Vec<u8> {
+    let mut content = Vec::new();
+    // An unreadable file names nothing.
+    let _ = fs::File::open(file).and_then(|it| it.take(bytes).read_to_end(&mut content));
+    content
+}
+
+/// The Compose files of a container, and the files beside them that they name, as with `env_file` and `include`.
+fn compose_files(container: &Container) -> BTreeSet<PathBuf> {
+    let named = ["project.config_files", "project.environment_file"]
+        .into_iter()
+        .flat_map(|it| container.label(it).split(','));
+    let mut pending = Vec::from_iter(
+        named
+            .chain([".env"])
+            .map(|it| paths::resolve(container.directory(), Path::new(it))),
+    );
+    let mut found = BTreeSet::new();
+    while let Some(file) = pending.pop() {
+        let is_usable = file.is_absolute()
+            && !coverage::is_volatile(&file)
+            && fs::metadata(&file).is_ok_and(|it| it.is_file() && it.len() <= COMPOSE_BYTES_MAX);
+        if is_usable
+            && found.insert(file.clone())
+            && file
+                .extension()
+                .is_some_and(|it| it == "yml" || it == "yaml")
+        {
+            let text = String::from_utf8_lossy(&beginning(&file, COMPOSE_BYTES_MAX)).into_owned();
+            let words = text.split(|it: char| it.is_whitespace() || ":,\"'[]{}".contains(it));
+            pending.extend(
+                words
+                    .filter(|it| !it.starts_with('/'))
+                    .map(|it| paths::resolve(tree::parent(&file), Path::new(it))),
+            );
+        }
+    }
+    found.retain(|it| Matching::may_copy(it));
+    found
+}
+
+impl Storage {
+    /// Leaves out what is replicated or local already.
+    pub(crate) fn of(record: &Record, containers: &[Container], coverage: &Coverage) -> Storage {
+        let local = &coverage.matching.ignored;
+        let mut storage = Storage::default();
+        for (name, entry) in &record.containers {
+            // The name of an anonymous volume changes, so `--local` takes its path in the container.
+            let is_declined = |it: &Mount| {
+                it.volume.as_deref().is_some_and(is_id) && local.contains(&in_container(&it.target))
+            };
+            entry
+                .mounts
+                .iter()
+                .filter(|it| !is_declined(it))
+                .for_each(|it| storage.add_mount(record, name, it));
+        }
+        for (name, container) in by_name(containers) {
+            for file in compose_files(container) {
+                storage.add(
+                    &file,
+                    Need::Copy,
+                    format!("a file of project {}", container.project()),
+                );
+            }
+            if items(&container.json["Config"]["Secrets"]).next().is_some() {
+                storage.obstacles.insert(
+                    in_container(Path::new("/run/secrets")),
+                    format!("{name} has secrets of Podman, which you must create on both servers"),
+                );
+            }
+        }
+        let is_open =
+            |it: &PathBuf| !tree::is_below(it, local) && !tree::is_below(&real(it), local);
+        // Data is local only if it was named itself.
+        let is_open_data = |it: &PathBuf| {
+            !local.contains(it)
+                && !local.contains(&real(it))
+                && !tree::is_below(&real(it), &coverage.replicated)
+        };
+        storage.paths.retain(|it, (need, _)| {
+            if *need == Need::Replicate {
+                is_open_data(it)
+            } else {
+                is_open(it)
+            }
+        });
+        storage.obstacles.retain(|it, _| is_open(it));
+        storage
+    }
+
+    fn add(&mut self, path: &Path, need: Need, why: String) {
+        if self.paths.get(path).is_none_or(|it| it.0 < need) {
+            self.paths.insert(path.to_owned(), (need, why));
+        }
+    }
+
+    fn add_mount(&mut self, record: &Record, container: &str, mount: &Mount) {
+        let mounted = format!("{container} mounts it at {}", mount.target.display());
+        let Some((name, volume)) = mount
+            .volume
+            .as_ref()
+            .and_then(|it| record.resources.volumes.get_key_value(it))
+        else {
+            let need = need_of_bind(mount);
+            if need == Need::Copy
+                && mount.is_writable
+                && beginning(&mount.source, 15) == b"SQLite format 3"
+            {
+                let why = format!(
+                    "{container} mounts the database {} as a single file, and only a directory can be replicated",
+                    mount.source.display()
+                );
+                self.obstacles.insert(mount.source.clone(), why);
+            }
+            if need == Need::Local && mount.is_writable && may_hold_data(&real(&mount.source)) {
+                let why = format!(
+                    "{container} may write to {}, which belongs to the server and cannot be replicated",
+                    mount.source.display()
+                );
+                self.obstacles.insert(mount.source.clone(), why);
+            }
+            return self.add(&mount.source, need, mounted);
+        };
+        let option = |key| volume.options.get(key).map_or("", String::as_str);
+        match option("device") {
+            _ if SHARED_TYPES.contains(&option("type")) => {}
+            "" if volume.driver == "local" => self.add(&volume.directory, Need::Replicate, mounted),
+            device if option("o").contains("bind") => {
+                self.add(Path::new(device), Need::Replicate, mounted)
+            }
+            _ => {
+                _ = self.obstacles.insert(
+                    in_container(&mount.target),
+                    format!(
+                        "the volume {name} is on a device or has a plugin, and cannot be replicated"
+                    ),
+                )
+            }
+        }
+    }
+}
+
+/// The directories with data in the layers of the running containers, each with a sentence.
+pub(crate) fn layer_data(
+    stack: &Stack,
+    record: &Record,
+    containers: &[Container],
+) -> Result<Vec<(PathBuf, String)>> {
+    let (coverage, mut found) = (&stack.coverage, Vec::new());
+    let local = coverage
+        .matching
+        .ignored
+        .iter()
+        .flat_map(|it| it.strip_prefix(IN_CONTAINER));
+    let local = BTreeSet::from_iter(local.map(|it| Path::new("/").join(it)));
+    for (name, container) in by_name(containers) {
+        let injected = record
+            .containers
+            .get(name)
+            .and_then(|it| it.injected.as_deref());
+        let is_running = || {
+            container
+                .process()
+                .is_some_and(|it| Path::new(&format!("/proc/{it}/root")).exists())
+        };
+        match layer::data(
+            stack.client(),
+            container,
+            injected.unwrap_or_default(),
+            &local,
+        ) {
+            Ok(places) => found.extend(places.into_iter().map(|it| {
+                (
+                    in_container(&it),
+                    format!(
+                        "{name} keeps {} in its own layer, not in a volume",
+                        it.display()
+                    ),
+                )
+            })),
+            Err(error) if is_running() => return Err(error),
+            Err(_) => {}
+        }
+    }
+    Ok(found)
+}
+
+/// A sentence for each running container of no module that shares a network with the `own` ones.
+pub(crate) fn neighbours(own: &[Container], others: &[Container]) -> Vec<String> {
+    let networks = BTreeSet::from_iter(own.iter().flat_map(|it| it.networks().into_keys()));
+    let risk = |other: &Container| {
+        let network = other
+            .networks()
+            .into_keys()
+            .find(|it| networks.contains(it))?;
+        Some(format!(
+            "the container {} is in the network {network} too, but would not follow a failover",
+            other.name()
+        ))
+    };
+    others
+        .iter()
+        .filter(|it| it.is_active() && !it.is_one_off())
+        .filter_map(risk)
+        .collect()
+}
+
+/// What a failover would lose, with the command for the most important part of it.
+pub(super) fn unprotected(
+    stack: &Stack,
+    record: &Record,
+    containers: &[Container],
+) -> Result<Option<Error>> {
+    let (module, matching) = (&stack.module, &stack.coverage.matching);
+    let storage = Storage::of(record, containers, &stack.coverage);
+    let (mut reasons, mut additions) = (Vec::new(), Vec::new());
+    for (path, (need, why)) in storage.paths {
+        let path = real(&path);
+        // Many images declare a volume that they never use.
+        let is_unused = is_id(tree::name(tree::parent(&path))) && !tree::has_files(&path);
+        if need == Need::Replicate && !is_unused
+            || need == Need::Copy && !tree::is_below(&path, &matching.files)
+        {
+            reasons.push(format!("{} is only on this server ({why})", path.display()));
+            additions.push(Addition {
+                path,
+                is_data: need == Need::Replicate,
+            });
+        }
+    }
+    let mut options = Vec::from_iter(Addition::outermost(additions).iter().map(Addition::option));
+    let mut remark = "or with --local, if a failover may lose it";
+    let (paths, further): (Vec<_>, Vec<_>) = storage
+        .obstacles
+        .into_iter()
+        .chain(layer_data(stack, record, containers)?)
+        .unzip();
+    if options.is_empty() {
+        options.extend(
+            paths
+                .iter()
+                .map(|it| shell_words(&["--local", &it.to_string_lossy()])),
+        );
+        remark = "only if a failover may lose it; otherwise move it into an ordinary volume";
+    }
+    reasons.extend(further);
+    Ok((!reasons.is_empty()).then(|| {
+        Error::new(
+            reasons.join("; "),
+            format!(
+                "skcli module add {module} {}    # {remark}",
+                options.join(" ")
+            ),
+        )
+    }))
+}
+
+/// Whether each running container of `module` has worked since the last change of the `files` that it mounts. `None` if none runs.
+pub(crate) fn have_proven(root: &Path, module: &str, files: &Snapshot) -> Result<Option<bool>> {
+    let Some((engine, ids)) = super::ContainerGuard::new(root, module)
+        .members()
+        .filter(|it| super::Client(it.0).is_running())
+    else {
+        return Ok(None);
+    };
+    let has_proven = |container: &Container| {
+        let (sources, started) = (
+            Vec::from_iter(container.mounts().iter().map(|it| real(&it.source))),
+            container.started_unix_s(),
+        );
+        let mut mounted = files.files.keys().filter(|it| tree::is_below(it, &sources));
+        mounted.all(|it| {
+            files.changed_unix_ms(it) / 1000 <= started
+                && now_unix_s().abs_diff(started) >= TRIAL.as_secs()
+        })
+    };
+    let all = super::Client(engine).containers(None)?;
+    Ok(all
+        .iter()
+        .filter(|it| it.is_active() && ids.iter().any(|id| id == it.id()))
+        .map(has_proven)
+        .min())
+}
+
+/// The mirror would wait for one of the `others` that can write to these directories. One that reads them would keep the mount of a past role.
+pub(crate) fn require_unshared(
+    client: super::Client,
+    others: &[Container],
+    directories: &[PathBuf],
+) -> Result<()> {
+    let reaches = |it: &Mount| {
+        let source = real(&it.source);
+        let is_above = source != Path::new("/")
+            && !it.is_propagated
+            && directories.iter().any(|it| it.starts_with(&source));
+        tree::is_below(&source, directories) || it.is_writable && is_above
+    };
+    for other in others.iter().filter(|it| it.is_active()) {
+        if let Some(mount) = other.mounts().into_iter().find(reaches) {
+            let why = format!(
+                "the container {} mounts {}, and would bypass the mirror",
+                other.name(),
+                mount.source.display()
+            );
+            return Err(Error::new(
+                why,
+                client.hint(&["stop", other.name()])
+                    + "    # or name its project with a further --compose",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Compose changes no label when a project moves, and the standby has followed only the removal of its files.
+pub(super) fn moved_project(stack: &Stack, containers: &[Container]) -> Option<Error> {
+    let file = |it: &Container| {
+        paths::resolve(
+            it.directory(),
+            Path::new(
+                it.label("project.config_files")
+                    .split(',')
+                    .next()
+                    .unwrap_or_default(),
+            ),
+        )
+    };
+    let gone = containers
+        .iter()
+        .filter(|it| it.is_active())
+        .map(file)
+        .find(|it| stack.coverage.matching.files.contains(it) && !it.exists())?;
+    let next = stack
+        .client()
+        .hint(&["compose", "up", "-d", "--force-recreate"])
+        + "    # where that file is now";
+    Some(Error::new(
+        format!("the Compose file {} was moved or removed", gone.display()),
+        next,
+    ))
+}

@@ -1,0 +1,169 @@
+//! Decides what the state of the containers means for their module. Pure.
+
+use serde::{Deserialize, Serialize};
+
+use super::container::Container;
+use super::engine::Client;
+use super::record::{Record, by_name};
+use crate::Error;
+
+/// The restart policy of a failed container gets this time, and so does a `compose up` that replaces what it needs.
+pub const FAILURE_GRACE: std::time::Duration = std::time::Duration::from_secs(15);
+/// A container that has run for this long works.
+const STABLE_AFTER_S: i64 = 60;
+/// This many restarts without a stable run are a crash loop.
+const LOOP_RESTARTS: u64 = 3;
+/// The loop counts as continuing for this long after a restart.
+const ACUTE_FOR_S: i64 = 10;
+
+/// What a container has done since Compose created it, on either server.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct History {
+    /// A start of the module starts it.
+    pub(super) is_wanted: bool,
+    /// An engine has been able to start it.
+    pub(super) has_run: bool,
+    /// It has worked, so a restart or the other server may fix its failure. Otherwise that would only interrupt the other containers.
+    pub(super) has_worked: bool,
+    pub(super) was_healthy: bool,
+    /// The count of its restarts when it was last stable.
+    stable_restarts: u64,
+}
+
+/// The state of all containers, from best to worst.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Verdict {
+    /// All run, and this many have passed a health check.
+    Running(usize),
+    /// The named one has not passed its first health check.
+    Starting(String),
+    /// One does not work, and a restart would not help.
+    Broken(Error),
+    /// One has worked, and has failed. The flag is false while it may have recovered.
+    Failed(Error, bool),
+    /// An operator has stopped or removed one, which explains any other failure.
+    Halted(Error),
+}
+
+impl History {
+    pub(super) fn new() -> History {
+        History {
+            is_wanted: true,
+            has_run: false,
+            has_worked: false,
+            was_healthy: false,
+            stable_restarts: 0,
+        }
+    }
+
+    pub(super) fn adopt(&mut self, container: &Container) {
+        self.is_wanted = container.is_active();
+        self.has_worked |= container.status() == "running" && container.restarts() == 0;
+    }
+
+    /// `is_job`: another container waits for its completion.
+    pub(super) fn advance(&mut self, container: &Container, is_job: bool, now_unix_s: i64) {
+        let is_running = container.status() == "running";
+        let is_stable = is_running && now_unix_s - container.started_unix_s() >= STABLE_AFTER_S;
+        let is_service = self.has_worked
+            || container.has_exited_with_engine
+            || !container.ports().is_empty()
+            || ["always", "unless-stopped"].contains(&&*container.restart_policy());
+        let has_finished = container.has_exited()
+            && container.exit_code() == 0
+            && !container.is_stopped_on_request
+            && (is_job || !is_service);
+        self.is_wanted = container.is_active() || self.is_wanted && !has_finished;
+        self.has_run |= is_running;
+        self.was_healthy |= is_running && container.health() == "healthy";
+        self.has_worked = !is_job && (self.has_worked || self.was_healthy || is_stable);
+        if is_stable || container.restarts() < self.stable_restarts {
+            self.stable_restarts = container.restarts();
+        }
+    }
+}
+
+/// The circumstances of a verdict.
+pub(super) struct Judge<'a> {
+    pub(super) client: Client,
+    pub(super) module: &'a str,
+    pub(super) now_unix_s: i64,
+}
+
+impl Judge<'_> {
+    pub(super) fn all(&self, record: &Record, containers: &[Container]) -> Verdict {
+        let present = by_name(containers);
+        let wanted = record.containers.iter().filter(|it| it.1.history.is_wanted);
+        let verdicts = wanted.map(|(name, entry)| match present.get(name.as_str()) {
+            Some(container) => self.one(container, &entry.history),
+            None => Verdict::Halted(Error::new(
+                format!("{name} was removed"),
+                format!("skcli module restart {}", self.module),
+            )),
+        });
+        let worse = |a: Verdict, b: Verdict| match (a, b) {
+            (Verdict::Running(a), Verdict::Running(b)) => Verdict::Running(a + b),
+            (a, b) => std::cmp::max_by_key(b, a, Verdict::rank),
+        };
+        verdicts.reduce(worse).unwrap_or_else(|| {
+            Verdict::Halted(Error::new(
+                "no container runs",
+                self.client.hint(&["compose", "up", "-d"]),
+            ))
+        })
+    }
+
+    fn one(&self, container: &Container, history: &History) -> Verdict {
+        let name = container.name();
+        let finding = |what: &str, verb: &[&str]| {
+            Error::new(
+                format!("{name} {what}"),
+                self.client.hint(&[verb, &[name]].concat()),
+            )
+        };
+        let failure =
+            |what: &str, may_recover, is_acute| match finding(what, &["logs", "--tail=50"]) {
+                finding if may_recover => Verdict::Failed(finding, is_acute),
+                finding => Verdict::Broken(finding),
+            };
+        let is_looping = container.restarts() >= history.stable_restarts + LOOP_RESTARTS;
+        match container.status() {
+            "paused" => Verdict::Halted(finding("is paused", &["unpause"])),
+            "running" if is_looping => failure(
+                "keeps restarting",
+                history.has_worked,
+                self.now_unix_s - container.started_unix_s() < ACUTE_FOR_S,
+            ),
+            "running" => match container.health() {
+                "starting" => Verdict::Starting(name.to_owned()),
+                "unhealthy" => failure("fails its health check", history.was_healthy, true),
+                health => Verdict::Running(usize::from(health == "healthy")),
+            },
+            "restarting" => failure("keeps restarting", history.has_worked, true),
+            _ if container.is_stopped_on_request => {
+                Verdict::Halted(finding("was stopped", &["start"]))
+            }
+            _ if container.has_exited() => {
+                let is_unexpected = container.exit_code() != 0 || !container.ports().is_empty();
+                failure(
+                    &format!("has exited with status {}", container.exit_code()),
+                    history.has_worked && is_unexpected || container.has_exited_with_engine,
+                    true,
+                )
+            }
+            _ => Verdict::Broken(finding("was not started", &["start"])),
+        }
+    }
+}
+
+impl Verdict {
+    fn rank(&self) -> u8 {
+        match self {
+            Verdict::Running(_) => 0,
+            Verdict::Starting(_) => 1,
+            Verdict::Broken(_) => 2,
+            Verdict::Failed(_, is_acute) => 3 + u8::from(*is_acute),
+            Verdict::Halted(_) => 5,
+        }
+    }
+}
