@@ -306,11 +306,9 @@ impl<'a> OverviewBuilder<'a> {
                 reported.survey = checked.surveys.get(server).cloned();
                 for (module, found) in reported.survey.iter().flat_map(|it| &it.probes) {
                     // A report that has arrived since may have the result that was still pending.
-                    if let Some(report) = reported
-                        .modules
-                        .get_mut(module)
-                        .filter(|_| found.service.is_some() && !is_pending(found))
-                    {
+                    if let Some(report) = reported.modules.get_mut(module).filter(|_| {
+                        (found.service.is_some() || found.farm.is_some()) && !is_pending(found)
+                    }) {
                         Arc::make_mut(report).probes = Some(found.clone());
                     }
                 }

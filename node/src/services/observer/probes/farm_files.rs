@@ -11,7 +11,7 @@ use module::Configuration;
 use protect::coverage::{Addition, Coverage};
 use protect::fallback::TRIAL;
 use protect::farm::Digests;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 use watcher::Query;
 
 use super::{Subject, scope_of};
@@ -33,8 +33,9 @@ const COMPARISON_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) async fn keep_following(mut subject: Subject) {
     let (mut written, mut source) = (BTreeSet::new(), Source::default());
     let mut report = subject.next_report().await;
+    let mut requests = subject.member.surveys_asked.subscribe();
     loop {
-        let mut pause = INTERVAL;
+        let (mut pause, round) = (INTERVAL, *requests.borrow_and_update());
         let configuration = report.configuration.clone();
         match configuration.filter(|it| it.matching.follows) {
             Some(configuration) => {
@@ -62,14 +63,24 @@ pub(super) async fn keep_following(mut subject: Subject) {
             }
             None => _ = subject.member.probes.farms.lock().remove(&subject.module),
         }
+        subject
+            .member
+            .probes
+            .farm_rounds
+            .send_modify(|all| _ = all.insert(subject.module.clone(), round));
         let (next_at, before) = (
             Instant::now() + pause,
             (report.takes_clients(), report.package),
         );
-        while let Ok(next) = timeout_at(next_at, subject.next_report()).await {
-            report = next;
-            if before != (report.takes_clients(), report.package) {
-                break;
+        while before == (report.takes_clients(), report.package) {
+            tokio::select! {
+                next = subject.next_report() => report = next,
+                () = sleep_until(next_at) => break,
+                // Nothing announces a change on another server.
+                _ = requests.changed() => {
+                    source.last = None;
+                    break;
+                }
             }
         }
     }

@@ -106,13 +106,24 @@ fn a_web_server_becomes_a_farm(package: &str, unit: &str, file: &str, only_on_s1
     site.power_on("s3");
     site.until("s3", "grep later /var/www/b.test/later.html");
     site.run("s2", "echo own >/var/www/a.test/new.html");
-    site.run("s1", "touch /var/www/b.test/later.html");
-    site.wait_reported("s1", "s2 has changed /var/www/a.test/new.html");
+    site.fails(
+        "s1",
+        "skcli cluster check",
+        "s2 has changed /var/www/a.test/new.html",
+    );
     site.run("s1", "skcli module match web --yes");
     site.run(
         "s2",
         "grep new /var/www/a.test/new.html; grep -r own /var/lib/sidekick/replaced",
     );
+    site.wait_healthy();
+
+    // So does a former source.
+    site.cut("s1");
+    site.run("s2", "echo hotfix >/var/www/b.test/later.html");
+    site.until("s2", "skcli module match web --from s2 --yes");
+    site.power_on("s1");
+    site.until("s1", "grep hotfix /var/www/b.test/later.html");
     site.wait_healthy();
 
     site.run("s1", "skcli unprotect web --yes");
