@@ -35,6 +35,11 @@ pub struct Store {
     pub(super) plugins: BTreeSet<String>,
 }
 
+/// Names an image by its ID. The image store of containerd does not take the digits alone.
+pub(super) fn reference(id: &str) -> String {
+    format!("sha256:{id}")
+}
+
 impl Client {
     /// A command that ignores the contexts and the environment of root.
     pub fn command(self, arguments: &[&str]) -> Command {

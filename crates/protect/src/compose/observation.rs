@@ -108,6 +108,7 @@ impl FindNeeds {
         let _lock = guard.lock()?;
         if guard.has(Flag::Primary) {
             guard.install(&stack.settings, needs.store_directory())?;
+            needs.hold_on_primary(stack)?;
         }
         Ok(needs)
     }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Stack;
 use super::container::{items, text};
-use super::engine::{Client, Store};
+use super::engine::{Client, Store, reference};
 use super::guard::Flag;
 use super::record::Record;
 use super::resources::Resources;
@@ -19,6 +19,8 @@ use crate::tree;
 
 /// A tag in this repository keeps `image prune` from removing a copied image. Its usual name may serve other containers of the standby.
 const REPOSITORY: &str = "localhost/sidekick";
+/// The store of containerd reports the compressed size of an image, and keeps it unpacked too.
+const UNPACKED_FACTOR: u64 = 4;
 
 /// What the containers need besides their data.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -58,7 +60,7 @@ impl Image {
         let mut command = client.command(&["save"]);
         command
             .args(self.is_oci.then_some("--format=oci-archive"))
-            .arg(&self.id);
+            .arg(reference(&self.id));
         command
     }
 }
@@ -309,7 +311,12 @@ impl PrepareStandby {
 
     /// An engine unpacks an archive before it loads it. A full disk would stop the mirror too.
     fn require_space(&self, missing: &[Image]) -> Result<()> {
-        let sizes = || missing.iter().map(|it| it.bytes);
+        let factor = if self.needs.store.is_containerd {
+            UNPACKED_FACTOR
+        } else {
+            1
+        };
+        let sizes = || missing.iter().map(|it| factor * it.bytes);
         let Some(largest) = sizes().max() else {
             return Ok(());
         };
@@ -353,7 +360,23 @@ impl PrepareStandby {
             )?;
             needs.resources.create_networks(stack)?;
         }
-        let wanted = BTreeMap::from_iter(needs.images.iter().map(|it| {
+        needs.hold_images(stack, present)
+    }
+}
+
+impl Needs {
+    /// That store removes the image of a running container when a build takes its name.
+    pub(super) fn hold_on_primary(&self, stack: &Stack) -> Result<()> {
+        match self.store.is_containerd {
+            true => self.hold_images(stack, &self.images.iter().map(|it| it.id.clone()).collect()),
+            false => Ok(()),
+        }
+    }
+
+    /// Tags those that are `present`, and releases the earlier ones.
+    fn hold_images(&self, stack: &Stack, present: &BTreeSet<String>) -> Result<()> {
+        let client = stack.client();
+        let wanted = BTreeMap::from_iter(self.images.iter().map(|it| {
             (
                 format!("{REPOSITORY}:{:.12}.{}", it.id, stack.module),
                 &it.id,
@@ -364,10 +387,10 @@ impl PrepareStandby {
             .iter()
             .filter(|it| !held.contains(it.0) && present.contains(*it.1))
         {
-            client.run(&["tag", id, tag])?;
+            client.run(&["tag", &reference(id), tag])?;
         }
-        // Until then, a failover needs the earlier images.
-        if needs.removed.is_empty() && wanted.values().all(|it| present.contains(*it)) {
+        // Until then, a failover self the earlier images.
+        if self.removed.is_empty() && wanted.values().all(|it| present.contains(*it)) {
             release_images(client, held.iter().filter(|it| !wanted.contains_key(*it)));
         }
         Ok(())

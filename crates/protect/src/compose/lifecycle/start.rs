@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use module::Engine;
 
 use crate::compose::container::{Container, Dependency, start_order};
-use crate::compose::engine::Client;
+use crate::compose::engine::{Client, reference};
 use crate::compose::guard::{ContainerGuard, Flag};
 use crate::compose::record::{Entry, Image, Record, by_name, writer};
 use crate::compose::{Stack, layer, observation};
@@ -127,7 +127,7 @@ impl<'a> Start<'a> {
                 ))
             }));
             tags.into_iter()
-                .try_for_each(|(name, id)| client.run(&["tag", id, name]).map(drop))?;
+                .try_for_each(|(name, id)| client.run(&["tag", &reference(id), name]).map(drop))?;
         }
         Ok(())
     }
@@ -175,18 +175,14 @@ impl<'a> Start<'a> {
         for directory in &entry.directories {
             let _ = std::fs::create_dir_all(directory);
         }
-        let image = &entry.image;
+        let (image, by_id) = (&entry.image, reference(&entry.image.id));
         if image.has_tag() {
-            self.client.run(&["tag", &image.id, &image.name])?;
+            self.client.run(&["tag", &by_id, &image.name])?;
         }
         let id = entry.definition.create(
             self.client,
             name,
-            if image.has_tag() {
-                &image.name
-            } else {
-                &image.id
-            },
+            if image.has_tag() { &image.name } else { &by_id },
         )?;
         if let Some(files) = entry.injected.as_ref().filter(|it| !it.is_empty()) {
             layer::inject(self.client, &id, files)?;
@@ -328,8 +324,8 @@ impl<'a> Start<'a> {
 impl Image {
     /// A digest or an ID cannot be given to another image.
     fn has_tag(&self) -> bool {
-        !self.name.contains("sha256:")
-            && !(self.name.len() >= 12 && self.name.bytes().all(|it| it.is_ascii_hexdigit()))
+        !(self.name.contains("sha256:")
+            || self.name.len() >= 12 && self.name.bytes().all(|it| it.is_ascii_hexdigit()))
     }
 }
 

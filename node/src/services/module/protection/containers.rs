@@ -176,12 +176,16 @@ async fn send(
             archive,
         ))
     });
-    let loaded = async {
-        peer.load_image(parts)
-            .await
-            .map_err(|it| it.message().to_owned())
-    };
-    tokio::try_join!(finish(client, export), loaded).map(drop)
+    let loaded = peer
+        .load_image(parts)
+        .await
+        .map_err(|it| it.message().to_owned());
+    // A failure on either side also ends the other one, so both are reported.
+    let exported = tokio::time::timeout(ENGINE_WAIT_MAX, finish(client, export)).await;
+    loaded.map(drop).map_err(|why| match exported {
+        Ok(Err(here)) => format!("{why}; here: {here}"),
+        Ok(Ok(())) | Err(_) => why,
+    })
 }
 
 /// The other end of [`send`].

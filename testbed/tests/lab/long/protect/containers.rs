@@ -4,29 +4,39 @@ use testbed::guest::{Fault, Image};
 
 use super::Pair;
 
-/// The packages, the engine, and the command for Compose.
-type Engine = [&'static str; 3];
+/// The packages, the engine, the command for Compose, and the commands that configure the engine.
+type Engine = [&'static str; 4];
 
 const DOCKER: Engine = [
     "docker.io docker-cli docker-compose",
     "docker",
     "docker compose",
+    "",
+];
+/// The default from Docker 29.
+const DOCKER_WITH_CONTAINERD: Engine = [
+    DOCKER[0],
+    DOCKER[1],
+    DOCKER[2],
+    r#"echo '{"features": {"containerd-snapshotter": true}}' >/etc/docker/daemon.json; systemctl restart docker"#,
 ];
 const PODMAN: Engine = [
     "podman podman-compose docker-compose runc netavark aardvark-dns catatonit nftables",
     "podman",
     "podman-compose",
+    "systemctl enable --now podman.socket podman-restart",
 ];
 const PODMAN_WITH_COMPOSE: Engine = [
     PODMAN[0],
     "podman",
     "env DOCKER_HOST=unix:///run/podman/podman.sock DOCKER_BUILDKIT=0 docker-compose",
+    PODMAN[3],
 ];
 const PROTECT: &str = "skcli protect --compose shop --address 10.77.1.100 --yes";
 const UP: &str = "cd /srv/shop; TOKEN=swordfish compose up -d";
 const RUNNING: &str = "engine ps -q --filter label=com.docker.compose.project=shop";
 
-fn boot([packages, engine, compose]: Engine) -> Pair {
+fn boot([packages, engine, compose, settings]: Engine) -> Pair {
     // The control groups of a guest may have no controllers.
     let installation = format!(
         "apt-get install --no-install-recommends {packages} busybox-static
@@ -40,7 +50,7 @@ fn boot([packages, engine, compose]: Engine) -> Pair {
         r#"echo nameserver 127.0.0.1 >/etc/resolv.conf; cd /usr/local/bin; ln -s /usr/bin/{engine} engine
         printf '#!/bin/sh\nexec env -u INVOCATION_ID {compose} "$@"\n' >compose
         printf '#!/bin/sh\nexec engine ps -aq --no-trunc --filter "name=shop.$1.1"\n' >id-of
-        chmod +x compose id-of; [ {engine} = docker ] || systemctl enable --now podman.socket podman-restart"#
+        chmod +x compose id-of; {settings}"#
     ));
     pair.run("s1", include_str!("compose.sh"));
     pair.form_cluster();
@@ -140,6 +150,12 @@ fn a_project_survives(engine: Engine) {
 #[ignore = "needs a lab"]
 fn a_project_of_docker_survives() {
     a_project_survives(DOCKER);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_project_of_docker_with_containerd_images_survives() {
+    a_project_survives(DOCKER_WITH_CONTAINERD);
 }
 
 #[test]
