@@ -1,12 +1,18 @@
-//! Starts writeback of a growing file in the background, so that its final sync has little left to do.
+//! Starts writeback of a growing file in the background, so that its final sync has little left to do, and frees written pages.
 #![expect(unsafe_code, reason = "rustix lacks sync_file_range(2)")]
 
 use std::ops::Range;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 
+use rustix::time::{ClockId, clock_gettime};
+
+use crate::copy::content;
 use crate::thread_pool::ThreadPool;
+use crate::written_pages::WrittenPages;
 
 const CHUNK_BYTES: u64 = 4 << 20;
+/// The end of a growing file, which may still be on its way to the disk, stays cached.
+const KEPT_BYTES: u64 = 32 << 20;
 /// Further chunks are left to the kernel, because the disk is busy anyway. Each holds a descriptor.
 const QUEUED_MAX: usize = 8;
 
@@ -21,10 +27,11 @@ impl Default for EarlyWriteback {
 
 impl EarlyWriteback {
     /// Runs `write`, which writes `bytes` of `file`. If that appends the end of a chunk, writeback of the chunk follows.
-    /// Overwrites start none, because the same pages may soon change again.
+    /// Overwrites start none, because the same pages may soon change again. Without `pages`, they stay cached.
     pub(crate) fn after<T>(
         &self,
         file: &OwnedFd,
+        pages: Option<&WrittenPages>,
         bytes: Range<u64>,
         write: impl FnOnce() -> T,
     ) -> T {
@@ -32,10 +39,34 @@ impl EarlyWriteback {
         let completes_chunk = end > bytes.start
             && rustix::fs::fstat(file).is_ok_and(|stat| (stat.st_size as u64) < end);
         let result = write();
-        if completes_chunk && let Ok(file) = file.try_clone() {
-            let _skipped_when_full = self.0.submit(move || start(&file, end - CHUNK_BYTES));
+        let (frees, now_s) = (
+            pages.is_some(),
+            clock_gettime(ClockId::MonotonicCoarse).tv_sec as u32,
+        );
+        if pages.is_some_and(|it| it.on_write(&bytes, now_s)) {
+            self.submit(file, content::start_writeback);
+        } else if completes_chunk {
+            self.submit(file, move |file| {
+                start(&file, end - CHUNK_BYTES);
+                if frees && end > KEPT_BYTES {
+                    content::write_behind(&file, end - KEPT_BYTES);
+                }
+            });
         }
         result
+    }
+
+    /// Frees the pages that a sync has made clean.
+    pub(crate) fn after_sync(&self, file: &OwnedFd, pages: &WrittenPages) {
+        if pages.take() {
+            self.submit(file, content::start_writeback);
+        }
+    }
+
+    fn submit(&self, file: &OwnedFd, job: impl FnOnce(OwnedFd) + Send + 'static) {
+        if let Ok(file) = file.try_clone() {
+            let _skipped_when_full = self.0.submit(move || job(file));
+        }
     }
 }
 

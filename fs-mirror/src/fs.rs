@@ -21,6 +21,7 @@ pub(crate) mod descriptors;
 mod dir_read;
 mod dir_stream;
 mod dir_write;
+pub(crate) mod direct_reads;
 mod entries;
 mod expecting;
 mod fresh_names;

@@ -22,6 +22,7 @@ pub(crate) mod testing;
 mod thread_pool;
 pub mod tick;
 mod tuning;
+mod written_pages;
 
 pub use alone::Alone;
 pub use copy::aside::{

@@ -115,7 +115,7 @@ pub(crate) fn write_behind(file: impl AsFd, end: u64) {
     let _ = fadvise(file, start, NonZeroU64::new(end - start), Advice::DontNeed);
 }
 
-/// Starts to write the whole file back. May wait for the disk; the next sync reports a failure.
+/// Starts to write the whole file back, and frees its clean pages. May wait for the disk; the next sync reports a failure.
 pub(crate) fn start_writeback(file: impl AsFd) {
     let _ = fadvise(file, 0, None, Advice::DontNeed);
 }

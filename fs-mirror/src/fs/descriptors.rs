@@ -102,6 +102,14 @@ impl Descriptors {
         Ok(seat)
     }
 
+    /// The same for a descriptor that only makes reads cheaper, and so must leave most of the room to applications.
+    pub(crate) fn spare_seat(self: &Arc<Self>) -> Result<Seat, Errno> {
+        match self.files.load(Ordering::Relaxed) < self.shared_max() / 8 {
+            true => self.seat(),
+            false => Err(Errno::NFILE),
+        }
+    }
+
     fn add(&self, held: &Arc<HeldObject>) {
         self.objects.fetch_add(1, Ordering::Relaxed);
         if held.volume.mount.is_none() {

@@ -8,6 +8,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::copy::errno::Errno;
 use crate::fs::descriptors::Seat;
 use crate::fs::dir_stream::DirStream;
+use crate::fs::direct_reads::DirectReads;
 use crate::fs::inodes::Inode;
 
 /// Number of an open file or directory.
@@ -30,6 +31,7 @@ pub(crate) struct OpenFile {
     pub(super) is_uncached: bool,
     /// The user who opened it: pages that programs change in memory come without one.
     pub(super) opened_by: u32,
+    pub(super) direct_reads: DirectReads,
     pub(super) _seat: Seat,
 }
 

@@ -87,8 +87,10 @@ impl<C: Completion> Fs<C> {
             let sent = self.send_ahead(&handle, writing);
             let written = self.on_disk("write", || {
                 let write = || write_full(&handle.file, writing.offset, writing.data);
+                // The pages of such a handle are only below the mount.
+                let pages = (!handle.is_uncached).then_some(&handle.inode.written);
                 self.early_writeback
-                    .after(&handle.file, writing.offset..end, write)
+                    .after(&handle.file, pages, writing.offset..end, write)
             });
             let sent = sent.map(|ticket| match written == Ok(length) {
                 true => ticket,
@@ -275,6 +277,8 @@ impl<C: Completion> Fs<C> {
         let way = self.ship_way(&handle.inode);
         let ticket = self.ship_sync(&handle.inode, is_data_only);
         self.flush_local(&handle.inode, &handle.file, is_data_only)?;
+        self.early_writeback
+            .after_sync(&handle.file, &handle.inode.written);
         let others = self.sync_way(&handle.inode, way)?;
         Ok(Changed::of_sync(ticket, others, ()))
     }

@@ -9,6 +9,7 @@ use fuser::{
 
 use super::convert::{errno, file_attr};
 use super::{Answer, Frontend};
+use crate::fs::direct_reads::ALIGNMENT;
 use crate::fs::{self, Changed, HandleId};
 
 thread_local! {
@@ -28,9 +29,11 @@ impl Frontend {
         let fs = Arc::clone(&self.fs);
         self.blocking.read(move || {
             READ_BUFFER.with_borrow_mut(|buffer| {
-                if buffer.len() < size {
-                    buffer.resize(size, 0);
+                if buffer.len() < size + ALIGNMENT {
+                    buffer.resize(size + ALIGNMENT, 0);
                 }
+                let start = buffer.as_ptr().addr().wrapping_neg() % ALIGNMENT;
+                let buffer = &mut buffer[start..];
                 let read = match is_cached {
                     true => fs.load_pages(handle, offset, &mut buffer[..size]),
                     false => fs.read(handle, offset, &mut buffer[..size]),

@@ -266,7 +266,8 @@ impl Files {
                     offset..offset + data.len() as u64,
                 );
                 let write = || object.write(open_files, offset, data);
-                self.early_writeback.after(&content, bytes, write)?;
+                self.early_writeback
+                    .after(&content, Some(&object.written), bytes, write)?;
                 if let Some(end) = self.writes_behind(change) {
                     write_behind(&*object.content(open_files)?, end);
                 }
@@ -286,7 +287,12 @@ impl Files {
                 }
                 object.allocate(open_files, mode, offset, length)?;
             }
-            Change::Sync { data_only, .. } => object.sync(open_files, data_only)?,
+            Change::Sync { data_only, .. } => {
+                object.sync(open_files, data_only)?;
+                if let Ok(content) = object.content(open_files) {
+                    self.early_writeback.after_sync(&content, &object.written);
+                }
+            }
             Change::BlockDigest {
                 file,
                 offset,
