@@ -63,8 +63,8 @@ soak:
 bench:
 	@tools/setup bench
 	$(CARGO) build --locked --release --bins
-	tools/build-release --optimized 6e1c99f6
-	$(FAST)/testbed bench --earlier $(FAST)/../earlier/6e1c99f6/release/sknode
+	tools/build-release --optimized d4d353eb
+	$(FAST)/testbed bench --regressions --earlier $(FAST)/../earlier/d4d353eb/release/sknode
 
 # A Debian package of the release build, checked: dist/sidekick_VERSION_ARCHITECTURE.deb.
 deb:

@@ -8,8 +8,10 @@
 
 mod coming_back;
 mod cost_line;
+mod database;
 mod farm;
 mod gluster;
+mod large_data;
 pub mod load;
 mod many;
 pub mod pass_through;
@@ -62,6 +64,9 @@ pub struct Options {
     /// The sknode of an earlier release, which is measured in turn with this one
     #[arg(long, value_parser = |path: &str| std::fs::canonicalize(path))]
     earlier: Option<std::path::PathBuf>,
+    /// Exit with 1 only if a line is clearly slower than with that release, and not for a missed goal
+    #[arg(long, requires = "earlier")]
+    regressions: bool,
 }
 
 /// Which figure of a measurement counts, and which way is better.
@@ -95,20 +100,6 @@ struct TableLine {
 }
 
 impl TableLine {
-    fn against_earlier(&self, cache: Cache, ratio: f64) -> CostLine {
-        let goal = match self.name {
-            CREATE => Some(1.3),
-            APPEND => Some(1.4),
-            _ => None,
-        };
-        CostLine::share(
-            &self.name_with(cache),
-            "times the earlier release",
-            ratio,
-            goal,
-        )
-    }
-
     fn against_gluster(&self, cache: Cache, ratio: f64) -> Option<CostLine> {
         let goal = if cache == Cache::Writebehind {
             2.0
@@ -133,6 +124,8 @@ impl TableLine {
 }
 
 const CREATE: &str = "create + 4 KiB + close, write-only";
+/// Releases before 0.4 serve it from the page cache, so they are no measure for it.
+const DIRECT_READ: &str = "128 KiB sequential read, direct";
 const APPEND: &str = "append 5,000 bytes";
 const LARGE_FILE: &str = "new file of 256 MiB + fsync";
 
@@ -208,7 +201,7 @@ const LINES: &[TableLine] = &[
         writebehind: None,
     },
     TableLine {
-        name: "128 KiB sequential read, direct",
+        name: DIRECT_READ,
         arguments: &["read", "--direct", "--size", "131072", "--sequential"],
         figure: Figure::ThroughputShare(95),
         is_goal: true,
@@ -245,7 +238,15 @@ const LINES: &[TableLine] = &[
 ];
 
 /// An `--only` that begins with one of these needs no lab for the lines above.
-const OTHER_PARTS: [&str; 5] = ["requests", "farm", "coming back", round_trips::NAME, "slow"];
+const OTHER_PARTS: [&str; 7] = [
+    "large data",
+    "database",
+    "requests",
+    "farm",
+    "coming back",
+    round_trips::NAME,
+    "slow",
+];
 
 /// What `--only` compares for the modules at rest.
 const AT_REST: &str = "modules at rest";
@@ -263,7 +264,12 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     // A part that fails must not take the figures of those before it along.
     report.print(options.json && measured.is_ok())?;
     measured?;
-    Ok(if report.all_goals_met() {
+    let has_passed = if options.regressions {
+        !report.has_regression()
+    } else {
+        report.all_goals_met()
+    };
+    Ok(if has_passed {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -282,6 +288,8 @@ fn measure_all(options: &Options, report: &mut BenchReport) -> anyhow::Result<()
     {
         measure_mirror(options, is_wanted, report)?;
     }
+    report.compare(large_data::measure(options, is_wanted)?);
+    report.compare(database::measure(options, is_wanted)?);
     report.compare(requests::measure(options, is_wanted)?);
     if is_wanted(round_trips::NAME) {
         report.round_trips(round_trips::measure()?);
@@ -349,9 +357,8 @@ fn measure_mirror(
             let times = |other: &Series| mirror.per_s() / other.per_s();
             report.compare(line.against_gluster(cache, times(gluster)));
             report.compare(
-                earlier
-                    .is_some()
-                    .then(|| line.against_earlier(cache, times(of_earlier))),
+                (earlier.is_some() && line.name != DIRECT_READ)
+                    .then(|| CostLine::against_earlier(&line.name_with(cache), times(of_earlier))),
             );
         }
     }
@@ -404,10 +411,13 @@ impl Series {
     }
 
     fn cpu_s_per_gib(&self) -> f64 {
-        let mut sorted = self.cpu.clone();
-        sorted.sort_by(f64::total_cmp);
-        sorted.get(sorted.len() / 2).copied().unwrap_or(0.0)
+        median(self.cpu.clone())
     }
+}
+
+fn median(mut all: Vec<f64>) -> f64 {
+    all.sort_by(f64::total_cmp);
+    all.get(all.len() / 2).copied().unwrap_or(0.0)
 }
 
 fn repeat<T>(count: u32, one: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<Vec<T>> {

@@ -1,5 +1,8 @@
 //! A line of the report that is one figure and its goal.
 
+/// Two runs of one build differ by up to a quarter on a shared machine.
+const TIMES_EARLIER_MIN: f64 = 0.7;
+
 /// One figure and its goal.
 #[derive(Debug, serde::Serialize)]
 pub(super) struct CostLine {
@@ -8,6 +11,8 @@ pub(super) struct CostLine {
     at_most: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     at_least: Option<f64>,
+    #[serde(skip)]
+    pub(super) is_regression: bool,
 }
 
 impl CostLine {
@@ -22,6 +27,7 @@ impl CostLine {
             value,
             at_most: at_most.into(),
             at_least: None,
+            is_regression: false,
         }
     }
 
@@ -35,6 +41,14 @@ impl CostLine {
         CostLine {
             at_least: at_least.into(),
             ..CostLine::new(case, unit, value, None)
+        }
+    }
+
+    /// The speed as a multiple of that of an earlier release.
+    pub(super) fn against_earlier(case: &str, ratio: f64) -> CostLine {
+        CostLine {
+            is_regression: ratio < TIMES_EARLIER_MIN,
+            ..CostLine::share(case, "times the earlier release", ratio, TIMES_EARLIER_MIN)
         }
     }
 

@@ -44,6 +44,9 @@ const FLAGS: [InitFlags; 8] = [
     InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP,
 ];
 
+/// For direct reads.
+const ALIGNMENT: usize = 4096;
+
 thread_local! {
     static READ_BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
@@ -232,7 +235,12 @@ impl Filesystem for PassThrough {
         reply: ReplyOpen,
     ) {
         // The page cache above us is the application's; the file below is used as the mirror uses it.
-        let below = flags.0 & !(libc::O_DIRECT | libc::O_CREAT | libc::O_EXCL | libc::O_NOCTTY);
+        let direct_writer = if flags.0 & libc::O_ACCMODE == libc::O_RDONLY {
+            0
+        } else {
+            libc::O_DIRECT
+        };
+        let below = flags.0 & !(direct_writer | libc::O_CREAT | libc::O_EXCL | libc::O_NOCTTY);
         match self.inodes.open(ino.0, below) {
             Ok(file) => reply.opened(self.keep(file), open_flags(flags.0)),
             Err(error) => reply.error(errno(&error)),
@@ -272,9 +280,11 @@ impl Filesystem for PassThrough {
     ) {
         READ_BUFFER.with_borrow_mut(|buffer| {
             let size = size as usize;
-            if buffer.len() < size {
-                buffer.resize(size, 0);
+            if buffer.len() < size + ALIGNMENT {
+                buffer.resize(size + ALIGNMENT, 0);
             }
+            let start = buffer.as_ptr().align_offset(ALIGNMENT);
+            let buffer = &mut buffer[start..];
             let read = self
                 .handle(fh)
                 .and_then(|file| file.read_at(&mut buffer[..size], offset));

@@ -164,6 +164,10 @@ impl BenchReport {
         }
     }
 
+    pub(super) fn has_regression(&self) -> bool {
+        self.comparisons.iter().any(|it| it.is_regression)
+    }
+
     pub(super) fn all_goals_met(&self) -> bool {
         let lines = self.rows.iter().all(|row| row.is_met || !row.is_goal);
         lines

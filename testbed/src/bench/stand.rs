@@ -230,10 +230,44 @@ impl Stand {
         let mut command = vec![self.testbed.as_str(), "__load"];
         command.extend(arguments);
         command.extend(["--dir", directory.as_str()]);
+        self.while_mirrored(target, || self.measure(&command))
+    }
+
+    /// Runs a script of bash, and returns its output. `DIR` is the target, `BELOW` the directory below its mount, and `STANDBY` the other copy.
+    pub(super) fn shell(
+        &self,
+        server: &str,
+        target: MeasuredPlace,
+        script: &str,
+    ) -> anyhow::Result<String> {
+        let (lab, directory) = (self.cluster.lab(), self.directory(target));
+        let [below, standby] = match target {
+            MeasuredPlace::Mirror => ["s1", "s2"].map(|it| lab.data_below(it).join("app")),
+            MeasuredPlace::PassThrough => ["s1"; 2].map(|it| lab.data_below(it).join("below")),
+            MeasuredPlace::Plain | MeasuredPlace::Gluster => [directory.clone(), directory.clone()],
+        };
+        let [dir, below, standby] = [("DIR", directory), ("BELOW", below), ("STANDBY", standby)]
+            .map(|it| format!("{}={}", it.0, it.1.display()));
+        self.while_mirrored(target, || {
+            let done = lab.exec(
+                server,
+                &[
+                    "env", &dir, &below, &standby, "bash", "-eo", "pipefail", "-c", script,
+                ],
+                LOAD_DEADLINE,
+            )?;
+            ensure!(done.is_success(), "{script}: {}", done.summary());
+            Ok(done.stdout)
+        })
+    }
+
+    fn while_mirrored<T>(
+        &self,
+        target: MeasuredPlace,
+        measure: impl FnOnce() -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
         let before = self.mirrored_epoch(target)?;
-        let measured = self
-            .measure(&command)
-            .with_context(|| format!("{target:?}"))?;
+        let measured = measure().with_context(|| format!("{target:?}"))?;
         let after = self.mirrored_epoch(target)?;
         ensure!(
             before == after,

@@ -63,9 +63,9 @@ impl Marker {
     }
 }
 
-fn open(path: &Path, is_direct: bool) -> anyhow::Result<File> {
+fn open(path: &Path, is_direct: bool, writes: bool) -> anyhow::Result<File> {
     let mut options = OpenOptions::new();
-    options.read(true).write(true);
+    options.read(true).write(writes);
     if is_direct {
         options.custom_flags(libc::O_DIRECT);
     }
@@ -171,7 +171,7 @@ pub(super) fn nanoseconds(duration: Duration) -> u64 {
 pub(super) fn write(options: &FileOptions) -> anyhow::Result<Measurement> {
     let path = prepare(options)?;
     threads(options, |thread, end| {
-        let file = open(&path, options.direct)?;
+        let file = open(&path, options.direct, true)?;
         let block = Aligned::new(options.size, u8::try_from(thread).unwrap_or(0));
         let mut offsets = Offsets::new(options, thread);
         timed(end, || {
@@ -185,7 +185,7 @@ pub(super) fn write(options: &FileOptions) -> anyhow::Result<Measurement> {
 }
 
 pub(super) fn scatter(path: &Path, blocks: u32) -> anyhow::Result<Measurement> {
-    let file = open(path, false)?;
+    let file = open(path, false, true)?;
     let stride = file.metadata()?.len() / u64::from(blocks.max(1));
     let mut random = SmallRng::seed_from_u64(0);
     let mut order: Vec<u32> = (0..blocks).collect();
@@ -205,7 +205,7 @@ pub(super) fn scatter(path: &Path, blocks: u32) -> anyhow::Result<Measurement> {
 pub(super) fn read(options: &FileOptions) -> anyhow::Result<Measurement> {
     let path = prepare(options)?;
     threads(options, |thread, end| {
-        let file = open(&path, options.direct)?;
+        let file = open(&path, options.direct, false)?;
         let mut block = Aligned::new(options.size, 0);
         let mut offsets = Offsets::new(options, thread);
         timed(end, || {

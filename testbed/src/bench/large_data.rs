@@ -1,0 +1,146 @@
+//! What a database or a guest meets whose data is larger than its cache: the memory that cached data takes, and I/O that reaches the disk.
+
+use super::cost_line::CostLine;
+use super::stand::{MeasuredPlace, Stand};
+use super::{Options, median};
+use crate::cluster::package::{Cache, Mode};
+use anyhow::Context as _;
+
+const NAME: &str = "large data";
+/// Defines `io`, which runs fio on a file of 1 GiB, `forget`, and `cached`, which sums the cached MiB of that file in directories.
+const PRELUDE: &str = r#"
+    io() { fio --name=x --filename="$DIR/large" --size=1g --fallocate=none --invalidate=0 --group_reporting --output-format=json "$@"; }
+    forget() { for it in "$DIR" "$BELOW" "$STANDBY"; do dd if="$it/large" iflag=nocache count=0 status=none; done; }
+    cached() { for it; do fincore -bno RES "$it/large"; done | awk '{ sum += $1 } END { print sum / 2^20 }'; }
+    [ -e "$DIR/large" ] || io --rw=write --bs=1m --end_fsync=1 >/dev/null
+    forget
+"#;
+/// The name, the options of fio, and the most MiB in the cache of the primary.
+const CACHE_LINES: [(&str, &str, f64); 3] = [
+    ("256 MiB read at random", "--rw=randread", 1.15 * 256.0),
+    (
+        "256 MiB written at random and synced",
+        "--rw=randwrite --end_fsync=1",
+        1.15 * 256.0,
+    ),
+    (
+        "256 MiB read with O_DIRECT",
+        "--rw=randread --direct=1",
+        16.0,
+    ),
+];
+/// The name, the options of fio, and the least share of the plain directory.
+const RATE_LINES: [(&str, &str, Option<f64>); 5] = [
+    ("1 MiB reads in order", "--rw=read --bs=1m", None),
+    ("8 KiB random reads", "--rw=randread --bs=8k", None),
+    (
+        "8 KiB random reads, 16 readers",
+        "--rw=randread --bs=8k --numjobs=16 --io_size=16m",
+        Some(0.7),
+    ),
+    (
+        "direct 4 KiB reads, depth 32",
+        "--rw=randread --bs=4k --direct=1 --ioengine=libaio --iodepth=32",
+        Some(0.5),
+    ),
+    (
+        "direct 4 KiB writes, depth 32",
+        "--rw=randwrite --bs=4k --direct=1 --ioengine=libaio --iodepth=32 --end_fsync=1",
+        Some(0.45),
+    ),
+];
+
+pub(super) fn measure(
+    options: &Options,
+    is_wanted: impl Fn(&str) -> bool,
+) -> anyhow::Result<Vec<CostLine>> {
+    let mut lines = Vec::new();
+    if !is_wanted(NAME) {
+        return Ok(lines);
+    }
+    let mode = Mode::new(options.ack, options.cache.unwrap_or(Cache::Writebehind));
+    let mut stand = Stand::new(mode)?;
+    stand.add_baselines()?;
+    let earlier = options
+        .earlier
+        .as_ref()
+        .map(|it| Stand::running(it, mode))
+        .transpose()?;
+    for (name, job, goal) in CACHE_LINES {
+        let (name, [primary, standby]) = (format!("{NAME}, {name}"), cached(&stand, job)?);
+        lines.push(CostLine::new(&name, "MiB cached", primary, goal));
+        lines.push(CostLine::new(
+            &name,
+            "MiB cached on the standby",
+            standby,
+            16.0,
+        ));
+        if let Some(earlier) = &earlier {
+            lines.push(CostLine::new(
+                &name,
+                "MiB cached, earlier release",
+                cached(earlier, job)?[0],
+                None,
+            ));
+        }
+    }
+    let mut places = Vec::from(
+        [
+            MeasuredPlace::Plain,
+            MeasuredPlace::PassThrough,
+            MeasuredPlace::Mirror,
+        ]
+        .map(|it| (&stand, it)),
+    );
+    places.extend(earlier.iter().map(|it| (it, MeasuredPlace::Mirror)));
+    for (name, job, goal) in RATE_LINES {
+        let (name, mut series) = (format!("{NAME}, {name}"), vec![Vec::new(); places.len()]);
+        for _ in 0..options.repeat {
+            for ((stand, place), rates) in places.iter().zip(&mut series) {
+                rates.push(rate(stand, *place, job, options.seconds)?);
+            }
+        }
+        let rates = Vec::from_iter(series.into_iter().map(median));
+        let (pass, mirror) = (rates[1] / rates[0], rates[2] / rates[0]);
+        // FUSE itself may miss the goal.
+        lines.push(CostLine::share(
+            &name,
+            "of plain",
+            mirror,
+            goal.map(|it| if pass < it { 0.95 * pass } else { it }),
+        ));
+        lines.push(CostLine::share(&name, "pass-through, of plain", pass, None));
+        lines.extend(
+            rates
+                .get(3)
+                .map(|it| CostLine::against_earlier(&name, rates[2] / it)),
+        );
+    }
+    Ok(lines)
+}
+
+/// On the primary and on the standby, a second after the load.
+fn cached(stand: &Stand, job: &str) -> anyhow::Result<[f64; 2]> {
+    let script = format!(
+        r#"{PRELUDE} io --bs=8k --io_size=256m {job} >/dev/null; sleep 1; echo "[$(cached "$DIR" "$BELOW"), $(cached "$STANDBY")]""#
+    );
+    Ok(serde_json::from_str(&stand.shell(
+        "s1",
+        MeasuredPlace::Mirror,
+        &script,
+    )?)?)
+}
+
+fn rate(stand: &Stand, place: MeasuredPlace, job: &str, seconds: f64) -> anyhow::Result<f64> {
+    let output = stand.shell(
+        "s1",
+        place,
+        &format!("{PRELUDE} io --runtime={:.0}ms {job}", seconds * 1000.0),
+    )?;
+    let job = &serde_json::from_str::<serde_json::Value>(&output)?["jobs"][0];
+    ["read", "write"]
+        .iter()
+        .map(|it| job[it]["iops"].as_f64())
+        .sum::<Option<f64>>()
+        .context("fio has printed no rate")
+}
