@@ -163,11 +163,19 @@ impl BeginCopy {
         let unmounted = received
             .iter()
             .filter(|it| it.1.contains(&VOLUME) && !self.wanted.directories.contains_key(it.0));
-        let mut emptied = Vec::from_iter(tops.iter().chain(unmounted.map(|it| it.0)).cloned());
-        emptied.retain(|it| !has_files(wanted, it) && has_files(present, it));
+        let empty = tops.iter().filter(|it| !has_files(wanted, it));
+        let emptied = Vec::from_iter(
+            empty
+                .chain(unmounted.map(|it| it.0))
+                .filter(|it| has_files(present, it))
+                .cloned(),
+        );
         if let Some(top) = emptied.first().filter(|_| !self.replaces) {
             return Err(Error::new(
-                format!("{} has files, but is empty on the source", top.display()),
+                format!(
+                    "{} has files, but is empty or unmounted on the source",
+                    top.display()
+                ),
                 format!(
                     "skcli module match {}    # if that is intended",
                     self.module

@@ -159,10 +159,22 @@ pub(super) async fn added_to(
     let _ = timeout(RENEW_MAX, renewed).await;
     let of = |record: Outline| {
         let report = daemon.agent(&record.name)?.report().borrow().clone();
-        Some((
-            record.name.to_string(),
-            current(member, &record.name, &report),
-        ))
+        let mut probes = current(member, &record.name, &report);
+        let is_late = member
+            .probes
+            .farm_rounds
+            .borrow()
+            .get(&record.name)
+            .is_some_and(|it| *it < survey.round);
+        if let Some(result) = probes
+            .farm
+            .as_mut()
+            .and_then(|it| it.rollout.as_mut())
+            .filter(|it| is_late && it.outcome() == Confirmed)
+        {
+            *result = Unknown.with("its servers are still being compared");
+        }
+        Some((record.name.to_string(), probes))
     };
     ServerSurvey {
         probes: member.state().outlines().filter_map(of).collect(),

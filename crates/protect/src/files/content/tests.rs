@@ -106,7 +106,7 @@ fn an_empty_source_removes_nothing_and_a_changing_file_waits_for_the_next_copy()
         site.copy(false, ":")
             .unwrap_err()
             .why
-            .contains("is empty on the source")
+            .contains("is empty or unmounted on the source")
     );
     site.sh("test -e target/a");
     site.copy(true, ":").unwrap();
@@ -143,13 +143,13 @@ fn regression_the_files_of_a_volume_that_the_source_has_unmounted_stay() {
         "mkdir disk source/media; echo 1 >source/index; echo 1 >disk/photo; mount --bind disk source/media",
     );
     let copied = site.copy(false, ":");
-    site.sh("umount source/media");
+    site.sh("umount source/media; : >source/media/placeholder");
     copied.unwrap();
     assert!(
         site.copy(false, ":")
             .unwrap_err()
             .why
-            .contains("media has files, but is empty on the source")
+            .contains("media has files, but is empty or unmounted on the source")
     );
     site.sh("test -s target/media/photo");
     site.copy(true, ":").unwrap();

@@ -128,7 +128,7 @@ impl Rollout {
         // New settings may name new content.
         for target in self.targets() {
             let copied = async {
-                let theirs = self.observe(target).await?;
+                let mut theirs = self.observe(target).await?;
                 if theirs.content != ours.content
                     || is_held(&self.member.state(), &self.module, target)
                 {
@@ -138,6 +138,7 @@ impl Rollout {
                         .obstacle
                         .take()
                         .or(self.refuse_own(target, &plan.kept).err());
+                    theirs = self.observe(target).await?;
                 }
                 Ok::<_, Refusal>(theirs)
             };
@@ -159,6 +160,7 @@ impl Rollout {
             .map(|it| it.servers.len());
         if progress.obstacle.is_none()
             && servers == Some(ready.len() + 1)
+            && ready.iter().all(|it| it.1.content == ours.content)
             && let Ok(observed) = self.observation()
         {
             progress.obstacle = self

@@ -211,6 +211,11 @@ impl Source {
             return INTERVAL;
         }
         let Some(_turn) = try_turn().await else {
+            if self.last.is_none() && matches!(self.result, Some(Ok(_))) {
+                self.result = Some(Ok(
+                    Pending.with("its servers are compared after another change has finished")
+                ));
+            }
             return INTERVAL;
         };
         let author = format!("server {}", member.name());
