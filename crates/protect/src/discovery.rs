@@ -40,6 +40,9 @@ pub struct Discover {
     pub without: Vec<String>,
     /// Further data directories.
     pub directories: Vec<PathBuf>,
+    /// Those of containers, which have their own accounts.
+    #[serde(skip)]
+    pub of_containers: Vec<PathBuf>,
     /// Further configuration files.
     pub files: Vec<PathBuf>,
     /// Paths that stay on each server.

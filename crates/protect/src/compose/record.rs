@@ -35,6 +35,7 @@ pub(crate) struct Entry {
     pub(super) project: String,
     pub(super) definition: Definition,
     /// The IDs of the containers on both servers that have this definition, each with the digest of its settings once it has run.
+    /// Empty if a start could not create it. It is then kept until Compose creates a container.
     pub(super) instances: BTreeMap<String, Option<String>>,
     pub(super) image: Image,
     /// The guard changes that of a stopped container.
@@ -229,6 +230,7 @@ impl Record {
             }
         }
         if has_changed {
+            self.containers.retain(|_, it| !it.instances.is_empty());
             self.resources.read(client, containers)?;
         }
         self.containers
@@ -269,8 +271,8 @@ impl Record {
                     .map(|it| !it.is_stopped_on_request)
                     .min()
                     .unwrap_or(false);
-                entry.missing_since_unix_s =
-                    others_run.then(|| entry.missing_since_unix_s.unwrap_or(now_unix_s));
+                entry.missing_since_unix_s = (others_run && !entry.instances.is_empty())
+                    .then(|| entry.missing_since_unix_s.unwrap_or(now_unix_s));
                 return entry
                     .missing_since_unix_s
                     .is_none_or(|it| now_unix_s - it < FORGET_AFTER_S);

@@ -96,6 +96,14 @@ impl Judge<'_> {
         let wanted = record.containers.iter().filter(|it| it.1.history.is_wanted);
         let verdicts = wanted.map(|(name, entry)| match present.get(name.as_str()) {
             Some(container) => self.one(container, &entry.history),
+            None if entry.instances.is_empty() => Verdict::Broken(Error::new(
+                format!(
+                    "{name} could not be created from its image {}",
+                    entry.image.name
+                ),
+                self.client
+                    .hint(&["compose", "up", "-d", "--force-recreate"]),
+            )),
             None => Verdict::Halted(Error::new(
                 format!("{name} was removed"),
                 format!("skcli module restart {}", self.module),

@@ -96,6 +96,9 @@ impl Containers {
                 .map(|it| it.0.clone())
         };
         request.directories.extend(paths(Need::Replicate));
+        request
+            .of_containers
+            .extend(paths(Need::Replicate).flat_map(|it| it.canonicalize()));
         request.files.extend(paths(Need::Copy));
         storage
             .obstacles
@@ -264,8 +267,13 @@ impl Containers {
             &self.others,
             &Vec::from_iter(found.replicated.keys().cloned()),
         )?;
-        // A container has accounts of its own, whose numbers are the same everywhere.
-        found.owners.clear();
+        // The status of such a module compares no owners, so those of the units' data become accounts of `<match>`.
+        found.owners.retain(|_| !found.units.is_empty());
+        let users = found
+            .owners
+            .iter()
+            .filter(|it| it.0 == crate::accounts::Kind::User);
+        found.matching.accounts.extend(users.map(|it| it.1.clone()));
         found
             .matching
             .ignored

@@ -333,8 +333,10 @@ impl<'a> Search<'a> {
             };
             tree::walk(&directory, skip, |path, metadata| {
                 bytes += metadata.blocks() * 512;
-                ids.extend([(Kind::User, metadata.uid()), (Kind::Group, metadata.gid())]);
-                ids.extend(crate::accounts::in_acls(path));
+                if !tree::is_below(path, &self.subject.request.of_containers) {
+                    ids.extend([(Kind::User, metadata.uid()), (Kind::Group, metadata.gid())]);
+                    ids.extend(crate::accounts::in_acls(path));
+                }
                 if metadata.is_symlink() {
                     // An account must not make root replace a directory of somebody else on the standby.
                     let is_its_own = |it: &PathBuf| {

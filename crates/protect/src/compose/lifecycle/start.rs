@@ -168,7 +168,15 @@ impl<'a> Start<'a> {
             return Ok(());
         };
         if !images.contains(&entry.image.id) {
-            substitute(entry, images)?;
+            entry.instances.clear();
+            let Some(earlier) = entry.image.earlier.iter().find(|it| images.contains(*it)) else {
+                // Its service is probably new, and the others have run without it. The status reports it.
+                self.log.push(format!(
+                    "warning: the image of {name} has not reached this server"
+                ));
+                return Ok(());
+            };
+            (entry.image.id, entry.image.is_substitute) = (earlier.clone(), true);
             self.log.push(format!("warning: the newest image of {name} had not reached this server; it runs the one before"));
         }
         // As Compose does for those that are not replicated. The engine reports a failure.
@@ -327,20 +335,4 @@ impl Image {
         !(self.name.contains("sha256:")
             || self.name.len() >= 12 && self.name.bytes().all(|it| it.is_ascii_hexdigit()))
     }
-}
-
-fn substitute(entry: &mut Entry, images: &BTreeSet<String>) -> Result<()> {
-    let image = &mut entry.image;
-    let earlier = image.earlier.iter().find(|it| images.contains(*it));
-    image.id = earlier
-        .ok_or_else(|| {
-            Error::new(
-                format!("its image {} is not on this server", image.name),
-                "",
-            )
-        })?
-        .clone();
-    image.is_substitute = true;
-    entry.instances.clear();
-    Ok(())
 }

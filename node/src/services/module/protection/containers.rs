@@ -26,7 +26,7 @@ use crate::services::rpc::refusal::{Refusal, chain};
 use crate::services::rpc::task;
 
 const PART_BYTES: usize = 256 << 10;
-/// An engine that is slower than this cannot hold up a switchover.
+/// How long an export may take to exit after its transfer.
 const ENGINE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// One image at a time, because the mirrors share the network.
@@ -102,13 +102,23 @@ pub(in crate::services) async fn before_switchover(
     wait: Duration,
 ) -> Result<(), Refusal> {
     let needs = async {
-        task::run(member, member.id(), what, ObserveStack(stack.clone())).await?;
+        // After a failure, the standby starts what was recorded before.
+        let _ = task::run(member, member.id(), what, ObserveStack(stack.clone())).await;
         task::run(member, member.id(), what, FindNeeds(stack.clone())).await
     };
+    let needs = tokio::time::timeout(wait, needs).await.map_err(|_| {
+        Refusal::not_now(
+            what,
+            "the engine does not respond, so the standby may lack an image",
+        )
+        .next(format!(
+            "skcli module stop {} --server {}    # switches over regardless",
+            stack.module,
+            member.name()
+        ))
+    })?;
     // A failed engine may be the reason for the switchover.
-    let Ok(Ok(needs)) = tokio::time::timeout(ENGINE_WAIT_MAX, needs).await else {
-        return Ok(());
-    };
+    let Ok(needs) = needs else { return Ok(()) };
     let late = Refusal::not_now(
         what,
         format!(
