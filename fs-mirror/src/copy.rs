@@ -49,7 +49,7 @@ use crate::journal::Journal;
 use crate::{Epoch, Tuning};
 pub use adoption::Manifest;
 pub use calls::DiskCall;
-pub(crate) use calls::DiskCalls;
+pub(crate) use calls::{DiskCalls, StartedCall};
 pub(crate) use change_watch::ChangeWatch;
 pub(crate) use custody::{Custody, Foreign, MovedIn, now_past};
 use dead_mounts::detach_dead_mounts;

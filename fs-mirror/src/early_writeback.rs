@@ -3,12 +3,13 @@
 
 use std::ops::Range;
 use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::sync::Arc;
 
-use rustix::time::{ClockId, clock_gettime};
-
+use crate::cache_limit::CacheLimit;
+use crate::cached_pages::CachedPages;
 use crate::copy::content;
+use crate::fs::descriptors::HeldObject;
 use crate::thread_pool::ThreadPool;
-use crate::written_pages::WrittenPages;
 
 const CHUNK_BYTES: u64 = 4 << 20;
 /// The end of a growing file, which may still be on its way to the disk, stays cached.
@@ -17,21 +18,27 @@ const KEPT_BYTES: u64 = 32 << 20;
 const QUEUED_MAX: usize = 8;
 
 #[derive(Debug)]
-pub(crate) struct EarlyWriteback(ThreadPool);
+pub(crate) struct EarlyWriteback {
+    pool: ThreadPool,
+    limit: CacheLimit,
+}
 
 impl Default for EarlyWriteback {
     fn default() -> Self {
-        EarlyWriteback(ThreadPool::new("mirror-flush", 1, QUEUED_MAX))
+        EarlyWriteback {
+            pool: ThreadPool::new("mirror-flush", 1, QUEUED_MAX),
+            limit: CacheLimit::default(),
+        }
     }
 }
 
 impl EarlyWriteback {
     /// Runs `write`, which writes `bytes` of `file`. If that appends the end of a chunk, writeback of the chunk follows.
-    /// Overwrites start none, because the same pages may soon change again. Without `pages`, they stay cached.
+    /// Overwrites start none, because the same pages may soon change again. Without `object`, they stay cached.
     pub(crate) fn after<T>(
         &self,
         file: &OwnedFd,
-        pages: Option<&WrittenPages>,
+        object: Option<&Arc<HeldObject>>,
         bytes: Range<u64>,
         write: impl FnOnce() -> T,
     ) -> T {
@@ -39,13 +46,11 @@ impl EarlyWriteback {
         let completes_chunk = end > bytes.start
             && rustix::fs::fstat(file).is_ok_and(|stat| (stat.st_size as u64) < end);
         let result = write();
-        let (frees, now_s) = (
-            pages.is_some(),
-            clock_gettime(ClockId::MonotonicCoarse).tv_sec as u32,
-        );
-        if pages.is_some_and(|it| it.on_write(&bytes, now_s)) {
-            self.submit(file, content::start_writeback);
-        } else if completes_chunk {
+        if let Some(object) = object {
+            self.limit.count(object, |pages| pages.on_write(&bytes));
+        }
+        if completes_chunk {
+            let frees = object.is_some();
             self.submit(file, move |file| {
                 start(&file, end - CHUNK_BYTES);
                 if frees && end > KEPT_BYTES {
@@ -56,16 +61,28 @@ impl EarlyWriteback {
         result
     }
 
+    /// Counts the bytes that a read or a copy has added to the cache.
+    pub(crate) fn count(&self, object: &Arc<HeldObject>, length: u64) {
+        self.limit.count(object, |pages| pages.add_bytes(length));
+    }
+
     /// Frees the pages that a sync has made clean.
-    pub(crate) fn after_sync(&self, file: &OwnedFd, pages: &WrittenPages) {
-        if pages.take() {
+    pub(crate) fn after_sync(&self, file: &OwnedFd, object: &HeldObject) {
+        if self.limit.take_if(object, CachedPages::has_batch) {
+            self.submit(file, content::start_writeback);
+        }
+    }
+
+    /// Passes a batch of `O_DIRECT` writes on to the disk, and frees the previous one.
+    pub(crate) fn after_direct_write(&self, file: &OwnedFd, object: &HeldObject) {
+        if self.limit.take_if(object, CachedPages::has_direct_batch) {
             self.submit(file, content::start_writeback);
         }
     }
 
     fn submit(&self, file: &OwnedFd, job: impl FnOnce(OwnedFd) + Send + 'static) {
         if let Ok(file) = file.try_clone() {
-            let _skipped_when_full = self.0.submit(move || job(file));
+            let _skipped_when_full = self.pool.submit(move || job(file));
         }
     }
 }

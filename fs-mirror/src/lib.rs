@@ -5,7 +5,11 @@
 //! [`copy`] knows what a copy is. This crate knows nothing of Raft: the node tells it the epoch, whether the peer is in the in-sync set, and
 //! until when it may serve ([`Gate`]).
 
+mod aligned;
 mod alone;
+mod async_reads;
+mod cache_limit;
+mod cached_pages;
 pub mod copy;
 mod early_writeback;
 mod epoch;
@@ -22,7 +26,6 @@ pub(crate) mod testing;
 mod thread_pool;
 pub mod tick;
 mod tuning;
-mod written_pages;
 
 pub use alone::Alone;
 pub use copy::aside::{

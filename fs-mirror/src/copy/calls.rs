@@ -1,5 +1,7 @@
 //! The calls that mounts have under way on the disk of a copy. A disk may answer every probe and still hang at one bad sector.
 
+use std::sync::Arc;
+
 use parking_lot::Mutex;
 
 /// One call to the disk.
@@ -13,7 +15,7 @@ pub struct DiskCall {
     pub is_lengthy: bool,
 }
 
-/// Each thread has at most a few entries. They outlast the mount, as a call that hangs does.
+/// Each thread and each asynchronous read has at most a few entries. They outlast the mount, as a call that hangs does.
 #[derive(Debug, Default)]
 pub(crate) struct DiskCalls(Mutex<Calls>);
 
@@ -33,21 +35,42 @@ impl DiskCalls {
         self.make(operation, true, call)
     }
 
+    /// Starts a brief call for which no thread waits. It lasts as long as the result.
+    pub(crate) fn start(self: &Arc<Self>, operation: &'static str) -> StartedCall {
+        StartedCall(Arc::clone(self), self.add(operation, false))
+    }
+
     fn make<T>(&self, operation: &'static str, is_lengthy: bool, call: impl FnOnce() -> T) -> T {
-        let number = {
-            let mut calls = self.0.lock();
-            let number = calls.begun;
-            calls.begun += 1;
-            calls.under_way.push(DiskCall {
-                number,
-                operation,
-                is_lengthy,
-            });
-            number
-        };
+        let number = self.add(operation, is_lengthy);
         let outcome = call();
-        self.0.lock().under_way.retain(|call| call.number != number);
+        self.remove(number);
         outcome
+    }
+
+    fn add(&self, operation: &'static str, is_lengthy: bool) -> u64 {
+        let mut calls = self.0.lock();
+        let number = calls.begun;
+        calls.begun += 1;
+        calls.under_way.push(DiskCall {
+            number,
+            operation,
+            is_lengthy,
+        });
+        number
+    }
+
+    fn remove(&self, number: u64) {
+        self.0.lock().under_way.retain(|call| call.number != number);
+    }
+}
+
+/// See [`DiskCalls::start`].
+#[derive(Debug)]
+pub(crate) struct StartedCall(Arc<DiskCalls>, u64);
+
+impl Drop for StartedCall {
+    fn drop(&mut self) {
+        self.0.remove(self.1);
     }
 }
 

@@ -18,7 +18,7 @@ pub(crate) const PUNCH: FallocateFlags =
 /// MiB a 4 KiB write costs 25 us (measured), in one written like this less than 1 us.
 const PIECE_BYTES: u64 = 64 << 10;
 /// The unit of [`write_behind`].
-const STRETCH_BYTES: u64 = 8 << 20;
+pub(crate) const STRETCH_BYTES: u64 = 8 << 20;
 /// Pages can be freed only when the disk has them, so each stretch is named several times.
 const STRETCHES_BEHIND: u64 = 8;
 

@@ -86,6 +86,9 @@ impl<C: Completion> Fs<C> {
             )
         });
         self.mark_times(&to.inode);
+        for inode in [&from.inode, &to.inode] {
+            self.early_writeback.count(&inode.held, length.into());
+        }
         Ok(Changed::new(ticket, length))
     }
 

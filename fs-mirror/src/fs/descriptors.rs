@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use rustix::fs::{CWD, FileType, Mode, OFlags, fstat, openat, readlinkat};
 use rustix::process::{Resource, getrlimit};
 
+use crate::cached_pages::CachedPages;
 use crate::copy::errno::Errno;
 use crate::copy::proc_path::ProcPath;
 
@@ -273,6 +274,7 @@ impl Volume {
     pub(crate) fn hold(self: &Arc<Self>, fd: OwnedFd) -> Arc<HeldObject> {
         let held = Arc::new(HeldObject {
             volume: Arc::clone(self),
+            cached: Mutex::default(),
             state: Mutex::new(DescriptorState {
                 fd: Some(Arc::new(fd)),
                 handle: None,
@@ -291,6 +293,7 @@ impl Volume {
 pub(crate) struct HeldObject {
     volume: Arc<Volume>,
     state: Mutex<DescriptorState>,
+    pub(crate) cached: Mutex<CachedPages>,
 }
 
 #[derive(Debug)]

@@ -2,20 +2,20 @@
 //!
 //! Before a direct read, the file system below writes the dirty pages of its range back, so the read sees every earlier write.
 
-use std::os::fd::OwnedFd;
-use std::sync::OnceLock;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 
+use crate::copy::StartedCall;
+use crate::copy::content::STRETCH_BYTES;
 use crate::fs::descriptors::Seat;
-use crate::fs::handles::OpenFile;
+use crate::fs::handles::{HandleId, OpenFile};
 use crate::fs::inode_read::read_full;
 use crate::fs::shipping::Completion;
 use crate::fs::{Errno, Fs, MountAccess};
 
-/// The alignment of a buffer that every file system accepts for direct I/O.
-pub(crate) const ALIGNMENT: usize = 4096;
 const SECTOR_BYTES: u64 = 512;
 /// A file is usually read from its beginning, where the kernel's readahead is still growing.
 const HEAD_BYTES: u64 = 1 << 20;
@@ -26,9 +26,19 @@ const RUN_BYTES: u64 = 512 << 10;
 #[derive(Debug, Default)]
 pub(super) struct DirectReads {
     /// Opened at the first use. `None` if the file system has no direct I/O, or descriptors are scarce.
-    file: OnceLock<Option<(OwnedFd, Seat)>>,
+    file: OnceLock<Option<DirectFile>>,
     last_end: AtomicU64,
     run_bytes: AtomicU64,
+}
+
+/// A file of the copy that is open with `O_DIRECT`.
+#[derive(Clone, Debug)]
+pub(crate) struct DirectFile(Arc<(OwnedFd, Seat)>);
+
+impl AsFd for DirectFile {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.0.as_fd()
+    }
 }
 
 impl DirectReads {
@@ -43,43 +53,72 @@ impl DirectReads {
 }
 
 impl<C: Completion> Fs<C> {
-    /// `None` if the read must use the page cache.
-    pub(super) fn read_directly(
+    /// Call it once for each read. `None` if the read must use the page cache. `is_cached` says that the kernel caches the result.
+    pub(crate) fn direct_file_for(
         &self,
-        handle: &OpenFile,
+        id: HandleId,
+        offset: u64,
+        length: u64,
+        is_cached: bool,
+    ) -> Option<DirectFile> {
+        let handle = self.files.get(id).ok()?;
+        let (state, held) = (&handle.direct_reads, &handle.inode.held);
+        // See `load_pages`.
+        let needs_order = is_cached && handle.inode.cache_users.with_unloaded(|_| ()).is_some();
+        let is_cached_above = self.access() == MountAccess::ReadWrite && !handle.is_uncached;
+        let is_sequential = !handle.is_direct && state.is_sequential(offset, length);
+        // The kernel loads a page after a partial write of it. Reading that directly would write it back first.
+        let is_wanted = handle.is_direct
+            || is_cached_above && !is_sequential && !held.cached.lock().has_partial_pages();
+        let file = (is_wanted && !needs_order && (offset | length).is_multiple_of(SECTOR_BYTES))
+            .then(|| {
+                state
+                    .file
+                    .get_or_init(|| self.open_direct(&handle).ok())
+                    .clone()
+            })
+            .flatten();
+        let is_freed_behind = is_sequential && offset >= STRETCH_BYTES;
+        if file.is_none() && is_cached_above && !is_freed_behind {
+            self.early_writeback.count(held, length);
+        }
+        file
+    }
+
+    /// As [`Fs::read`], into an aligned buffer. `None` if the read must use the page cache after all.
+    pub(crate) fn read_directly(
+        &self,
+        file: &DirectFile,
         offset: u64,
         buffer: &mut [u8],
     ) -> Result<Option<usize>, Errno> {
-        let (state, length) = (&handle.direct_reads, buffer.len() as u64);
-        // The kernel loads a page after a partial write of it. Reading that directly would write it back first.
-        let is_cached_above = self.access() == MountAccess::ReadWrite
-            && !handle.is_uncached
-            && !handle.inode.written.has_partial_pages();
-        let is_wanted = handle.is_direct || is_cached_above && !state.is_sequential(offset, length);
-        if !is_wanted
-            || !(offset | length).is_multiple_of(SECTOR_BYTES)
-            || !buffer.as_ptr().addr().is_multiple_of(ALIGNMENT)
-        {
-            return Ok(None);
-        }
-        let Some((file, _)) = state.file.get_or_init(|| self.open_direct(handle).ok()) else {
-            return Ok(None);
-        };
-        match read_full(file, offset, buffer) {
+        self.admit()?;
+        match self.on_disk("read", || read_full(file, offset, buffer)) {
             // The disk has larger sectors, or the file ends within one.
             Err(Errno::INVAL) => Ok(None),
-            read => read.map(Some),
+            read => self.confirm(Some(read?)),
         }
     }
 
-    fn open_direct(&self, handle: &OpenFile) -> Result<(OwnedFd, Seat), Errno> {
+    /// Admits a read for which no thread waits, and watches it for a hang. `None` while the gate is closed.
+    pub(crate) fn start_async_read(&self) -> Option<StartedCall> {
+        self.role().gate.is_open().then(|| self.calls.start("read"))
+    }
+
+    /// True if its data may be returned. It does not wait for the gate, because the other completed reads would look like a hung disk.
+    pub(crate) fn finish_async_read(&self, call: StartedCall) -> bool {
+        drop(call);
+        self.role().gate.is_open()
+    }
+
+    fn open_direct(&self, handle: &OpenFile) -> Result<DirectFile, Errno> {
         let (seat, flags) = (
             self.inodes.descriptors().spare_seat()?,
             fcntl_getfl(&handle.file)? & OFlags::NOATIME,
         );
         let file = self.reopen(&handle.inode, flags.bits())?;
         fcntl_setfl(&file, flags | OFlags::DIRECT)?;
-        Ok((file, seat))
+        Ok(DirectFile(Arc::new((file, seat))))
     }
 }
 

@@ -126,11 +126,6 @@ impl<C: Completion> Fs<C> {
     pub fn read(&self, handle: HandleId, offset: u64, buffer: &mut [u8]) -> Result<usize, Errno> {
         self.admit()?;
         let handle = self.files.get(handle)?;
-        if let Some(length) =
-            self.on_disk("read", || self.read_directly(&handle, offset, buffer))?
-        {
-            return self.confirm(length);
-        }
         let length = self.on_disk("read", || read_full(&handle.file, offset, buffer))?;
         if self.access() == MountAccess::ReadWrite
             && !handle.is_direct

@@ -88,7 +88,7 @@ impl<C: Completion> Fs<C> {
             let written = self.on_disk("write", || {
                 let write = || write_full(&handle.file, writing.offset, writing.data);
                 // The pages of such a handle are only below the mount.
-                let pages = (!handle.is_uncached).then_some(&handle.inode.written);
+                let pages = (!handle.is_uncached).then_some(&handle.inode.held);
                 self.early_writeback
                     .after(&handle.file, pages, writing.offset..end, write)
             });
@@ -111,6 +111,10 @@ impl<C: Completion> Fs<C> {
                 order.note_gathered(ticket);
             }
             self.mark_times(&handle.inode);
+            if handle.is_direct {
+                self.early_writeback
+                    .after_direct_write(&handle.file, &handle.inode.held);
+            }
             (ticket, written)
         };
         if writing.is_writeback && written < length {
@@ -278,7 +282,7 @@ impl<C: Completion> Fs<C> {
         let ticket = self.ship_sync(&handle.inode, is_data_only);
         self.flush_local(&handle.inode, &handle.file, is_data_only)?;
         self.early_writeback
-            .after_sync(&handle.file, &handle.inode.written);
+            .after_sync(&handle.file, &handle.inode.held);
         let others = self.sync_way(&handle.inode, way)?;
         Ok(Changed::of_sync(ticket, others, ()))
     }

@@ -22,7 +22,6 @@ use crate::fs::group_flush::GroupFlush;
 use crate::fs::leading_names::Way;
 use crate::fs::other_names::OtherNames;
 use crate::fs::page_cache::CacheUsers;
-use crate::written_pages::WrittenPages;
 pub(crate) use binding::Binding;
 pub(crate) use table::{InodeTable, Released};
 
@@ -49,7 +48,6 @@ pub(crate) struct Inode {
     pub(super) way: Way,
     pub(super) flush: GroupFlush,
     pub(super) cache_users: CacheUsers,
-    pub(super) written: WrittenPages,
     /// The modification time has moved since it was last shipped.
     pub(crate) has_times_pending: AtomicBool,
     /// All its names are local, or outside the directory. No rename or link can change that.
@@ -96,7 +94,6 @@ impl Inode {
             way: Way::default(),
             cache_users: CacheUsers::default(),
             flush: GroupFlush::default(),
-            written: WrittenPages::default(),
             has_times_pending: AtomicBool::new(false),
             is_left_out: AtomicBool::new(false),
             is_removed: AtomicBool::new(false),

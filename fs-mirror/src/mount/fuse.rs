@@ -4,6 +4,7 @@ mod answer;
 mod blocking;
 mod convert;
 mod groups;
+mod reads;
 mod replies;
 
 use std::ffi::OsStr;
@@ -21,6 +22,7 @@ use fuser::{
     RequestId, TimeOrNow, WriteFlags,
 };
 
+use crate::async_reads::AsyncReads;
 use crate::fs::{self, Fs, HandleId, MountAccess, NodeId, Renaming, Seek, SetAttributes, Writing};
 pub use answer::Answer;
 use blocking::BlockingRequests;
@@ -59,7 +61,8 @@ const WELCOME: [InitFlags; 7] = [
 #[derive(Debug)]
 pub struct Frontend {
     fs: Arc<Fs<Answer>>,
-    blocking: BlockingRequests,
+    blocking: Arc<BlockingRequests>,
+    async_reads: AsyncReads<reads::AsyncRead>,
     /// The kernel drops pages from its memory that direct I/O changes on the disk.
     keeps_pages_right: bool,
 }
@@ -69,7 +72,8 @@ impl Frontend {
     pub fn new(fs: Arc<Fs<Answer>>, threads: usize) -> Frontend {
         Frontend {
             fs,
-            blocking: BlockingRequests::new(threads),
+            blocking: Arc::new(BlockingRequests::new(threads)),
+            async_reads: AsyncReads::new(),
             keeps_pages_right: false,
         }
     }
@@ -106,6 +110,14 @@ impl Frontend {
             answer |= FopenFlags::FOPEN_DIRECT_IO | FopenFlags::FOPEN_PARALLEL_DIRECT_WRITES;
         }
         answer
+    }
+}
+
+impl Drop for Frontend {
+    /// The FUSE session ends only after its last request. `Mount` limits the wait for that.
+    fn drop(&mut self) {
+        self.async_reads.drain();
+        self.blocking.drain();
     }
 }
 

@@ -1,6 +1,7 @@
 //! Both servers of a module in one process: two mounts, one link over loopback.
 
 mod by_hand;
+mod cache;
 mod containers;
 mod damage;
 mod damaged_journals;

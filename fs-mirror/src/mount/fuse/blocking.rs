@@ -36,6 +36,19 @@ impl BlockingRequests {
         self.run(&self.reads, request);
     }
 
+    /// For a thread that must stay responsive.
+    pub(super) fn read_in_pool(&self, request: impl FnOnce() + Send + 'static) {
+        if let Err(request) = self.reads.submit(request) {
+            request();
+        }
+    }
+
+    /// Waits until no request is queued or running in a pool.
+    pub(super) fn drain(&self) {
+        self.syncs.drain();
+        self.reads.drain();
+    }
+
     fn run(&self, pool: &ThreadPool, request: impl FnOnce() + Send + 'static) {
         let (slots, order) = (&self.inline_slots, Ordering::Relaxed);
         if slots
@@ -48,13 +61,5 @@ impl BlockingRequests {
             // Back pressure: further requests wait in the kernel.
             request();
         }
-    }
-}
-
-impl Drop for BlockingRequests {
-    /// The FUSE session ends only after its last request. `Mount` limits the wait for that.
-    fn drop(&mut self) {
-        self.syncs.drain();
-        self.reads.drain();
     }
 }

@@ -1,51 +1,14 @@
 //! Turns the result of a request into its answer.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 
-use fuser::{
-    Errno, ReplyAttr, ReplyCreate, ReplyData, ReplyEmpty, ReplyEntry, ReplyWrite, ReplyXattr,
-};
+use fuser::{Errno, ReplyAttr, ReplyCreate, ReplyEmpty, ReplyEntry, ReplyWrite, ReplyXattr};
 
 use super::convert::{errno, file_attr};
 use super::{Answer, Frontend};
-use crate::fs::direct_reads::ALIGNMENT;
 use crate::fs::{self, Changed, HandleId};
 
-thread_local! {
-    /// The buffer that a thread reads into; it grows to the largest read so far.
-    static READ_BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-}
-
 impl Frontend {
-    pub(super) fn read_and_reply(
-        &self,
-        handle: HandleId,
-        offset: u64,
-        size: usize,
-        is_cached: bool,
-        reply: ReplyData,
-    ) {
-        let fs = Arc::clone(&self.fs);
-        self.blocking.read(move || {
-            READ_BUFFER.with_borrow_mut(|buffer| {
-                if buffer.len() < size + ALIGNMENT {
-                    buffer.resize(size + ALIGNMENT, 0);
-                }
-                let start = buffer.as_ptr().addr().wrapping_neg() % ALIGNMENT;
-                let buffer = &mut buffer[start..];
-                let read = match is_cached {
-                    true => fs.load_pages(handle, offset, &mut buffer[..size]),
-                    false => fs.read(handle, offset, &mut buffer[..size]),
-                };
-                match read {
-                    Ok(length) => reply.data(&buffer[..length]),
-                    Err(e) => reply.error(errno(e)),
-                }
-            });
-        });
-    }
-
     pub(super) fn sync_and_reply(
         &self,
         sync: impl FnOnce(&fs::Fs<Answer>) -> Result<Changed<()>, fs::Errno> + Send + 'static,

@@ -267,7 +267,7 @@ impl Files {
                 );
                 let write = || object.write(open_files, offset, data);
                 self.early_writeback
-                    .after(&content, Some(&object.written), bytes, write)?;
+                    .after(&content, Some(&object.held), bytes, write)?;
                 if let Some(end) = self.writes_behind(change) {
                     write_behind(&*object.content(open_files)?, end);
                 }
@@ -290,7 +290,7 @@ impl Files {
             Change::Sync { data_only, .. } => {
                 object.sync(open_files, data_only)?;
                 if let Ok(content) = object.content(open_files) {
-                    self.early_writeback.after_sync(&content, &object.written);
+                    self.early_writeback.after_sync(&content, &object.held);
                 }
             }
             Change::BlockDigest {
@@ -374,6 +374,9 @@ impl Files {
                 Err(errno) => return Err(during("copy a range")(errno)),
             }
         }
+        for object in [source, target] {
+            self.early_writeback.count(&object.held, length.into());
+        }
         Ok(())
     }
 
@@ -394,6 +397,8 @@ impl Files {
     ) -> Result<Option<Block>, ApplyError> {
         let differing = BLOCK
             .with_borrow_mut(|buffer| compare(object, &self.open_files, block, digest, buffer))?;
+        self.early_writeback
+            .count(&object.held, block.length.into());
         self.counters
             .blocks_compared
             .fetch_add(1, Ordering::Relaxed);

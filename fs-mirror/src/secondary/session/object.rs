@@ -27,7 +27,6 @@ use crate::copy::probing::LOCAL_XATTRS;
 use crate::copy::{InodeKey, MovedIn, OWN_ATTRIBUTE};
 use crate::fs::descriptors::{HeldObject, ObjectPath};
 use crate::stream::change::{AttributeChange, Attributes, FileId, Time};
-use crate::written_pages::WrittenPages;
 
 /// Files that stay open for reading and writing.
 pub(crate) const OPEN_FILES_MAX: usize = 1024;
@@ -41,9 +40,8 @@ pub(crate) struct Object {
     pub(crate) id: FileId,
     pub(crate) inode: InodeKey,
     pub(crate) file_type: FileType,
-    held: Arc<HeldObject>,
+    pub(super) held: Arc<HeldObject>,
     content: Mutex<Option<Arc<OwnedFd>>>,
-    pub(crate) written: WrittenPages,
     was_used: AtomicBool,
     /// It was truncated to nothing, and the application has not closed it since.
     is_emptied: AtomicBool,
@@ -84,7 +82,6 @@ impl Object {
             held,
             content: Mutex::new(None),
             was_used: AtomicBool::new(true),
-            written: WrittenPages::default(),
             is_emptied: AtomicBool::new(false),
             risk: None,
             doubted: None,

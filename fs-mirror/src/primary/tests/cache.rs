@@ -1,0 +1,68 @@
+//! The page cache that both copies take while the application does not sync.
+
+use std::os::fd::AsRawFd as _;
+
+use super::*;
+
+const MIB: u64 = 1 << 20;
+
+fn mirrored_pair() -> Pair {
+    needs::programs(&["fincore"]);
+    // `/tmp` may be in memory.
+    let on_disk = || TestCopy::with(tempfile::tempdir_in("/var/tmp").unwrap(), None);
+    let mut pair = Pair::of(on_disk(), on_disk(), true, "");
+    pair.attach(true);
+    pair
+}
+
+/// Runs `program` with the files below the mount.
+fn below(copy: &TestCopy, program: &str) -> String {
+    let (pid, root) = (std::process::id(), copy.copy.root().as_raw_fd());
+    let script = format!("{program} /proc/{pid}/fd/{root}/*");
+    let output = Command::new("sh").args(["-ec", &script]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn cached_bytes(copy: &TestCopy) -> u64 {
+    let sizes = below(copy, "fincore -bno RES");
+    sizes
+        .split_whitespace()
+        .map(|it| it.parse::<u64>().unwrap())
+        .sum()
+}
+
+/// The syncs below the mount free nothing. They make the test independent of the speed of the disk.
+#[test]
+#[ignore = "needs root and FUSE"]
+fn many_small_files_do_not_stay_cached_on_either_copy() {
+    let pair = mirrored_pair();
+    // A write-only file would not be cached above the mount.
+    pair.sh(
+        "for name in $(seq 1 120); do dd if=/dev/zero bs=1M count=1 status=none 1<>$name; done",
+    );
+    for copy in [&pair.ours, &pair.theirs] {
+        below(copy, "sync");
+    }
+    pair.sh(
+        "for name in $(seq 121 130); do dd if=/dev/zero bs=1M count=1 status=none 1<>$name; done",
+    );
+    for copy in [&pair.ours, &pair.theirs] {
+        eventually("the pages are freed", || cached_bytes(copy) <= 16 * MIB);
+    }
+    pair.finish_equal();
+}
+
+#[test]
+#[ignore = "needs root and FUSE"]
+fn direct_writes_to_a_large_file_do_not_stay_cached() {
+    let pair = mirrored_pair();
+    pair.sh("dd if=/dev/zero of=f bs=4k count=1 seek=65536");
+    pair.sh("dd if=/dev/zero of=f bs=1M count=48 oflag=direct conv=notrunc");
+    below(&pair.ours, "sync");
+    pair.sh("dd if=/dev/zero of=f bs=1M count=8 oflag=direct conv=notrunc");
+    eventually("the pages are freed", || {
+        cached_bytes(&pair.ours) <= 16 * MIB
+    });
+    pair.finish_equal();
+}
