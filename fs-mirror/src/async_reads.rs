@@ -5,6 +5,7 @@
 
 use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
@@ -19,6 +20,8 @@ const IDLE_TIMEOUT: libc::timespec = libc::timespec {
     tv_sec: 1,
     tv_nsec: 0,
 };
+/// A context may be refused only for a while, because all programs share `fs.aio-max-nr`.
+const RETRY_AFTER: Duration = Duration::from_secs(600);
 
 /// A request that waits for a read.
 pub(crate) trait ReadRequest: Send + 'static {
@@ -44,7 +47,7 @@ struct State<R> {
 enum Context {
     Idle,
     Running(libc::c_ulong),
-    Unavailable,
+    Unavailable { since: Instant },
 }
 
 /// `struct io_event` of `linux/aio_abi.h`.
@@ -79,10 +82,7 @@ impl<R: ReadRequest> AsyncReads<R> {
     pub(crate) fn new() -> Self {
         AsyncReads(Arc::new(Shared {
             state: Mutex::new(State {
-                context: match cfg!(target_endian = "little") {
-                    true => Context::Idle,
-                    false => Context::Unavailable,
-                },
+                context: Context::Idle,
                 slots: Vec::new(),
                 free_slots: Vec::new(),
             }),
@@ -98,14 +98,22 @@ impl<R: ReadRequest> AsyncReads<R> {
         length: usize,
         request: R,
     ) -> Result<(), R> {
-        if length > READ_BYTES_MAX {
+        if length > READ_BYTES_MAX || cfg!(target_endian = "big") {
             return Err(request);
         }
         let mut buffer = AlignedBuffer::new(length);
         let address = buffer.as_mut_ptr().expose_provenance() as u64;
         let mut state = self.0.state.lock();
-        if let Context::Idle = state.context {
-            state.context = self.start().map_or(Context::Unavailable, Context::Running);
+        let must_start = match state.context {
+            Context::Idle => true,
+            Context::Running(_) => false,
+            Context::Unavailable { since } => since.elapsed() > RETRY_AFTER,
+        };
+        if must_start {
+            let since = Instant::now();
+            state.context = self
+                .start()
+                .map_or(Context::Unavailable { since }, Context::Running);
         }
         let Context::Running(context) = state.context else {
             return Err(request);
@@ -257,6 +265,8 @@ mod tests {
         let content = Vec::from_iter((0..count * BLOCK - 1).map(|it| (it / BLOCK) as u8));
         std::fs::write(&file, content).unwrap();
         file.as_file().sync_all().unwrap();
+        // Older kernels refuse to read beside cached pages without waiting.
+        crate::copy::content::start_writeback(&file);
         let mut options = File::options();
         let opened = options.read(true).custom_flags(libc::O_DIRECT).open(&file);
         needs::made(opened, "direct I/O in /var/tmp")

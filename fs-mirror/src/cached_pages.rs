@@ -39,7 +39,12 @@ impl CachedPages {
         self.add(pages(bytes.end - bytes.start).min(room))
     }
 
-    /// The same for a buffered read or a copy.
+    /// Later writes beyond `size` are appends again.
+    pub(crate) fn on_truncate(&mut self, size: u64) {
+        self.end = self.end.min(size);
+    }
+
+    /// As [`CachedPages::on_write`], for a buffered read or a copy.
     pub(crate) fn add_bytes(&mut self, length: u64) -> u32 {
         self.add(pages(length))
     }
@@ -102,6 +107,17 @@ mod tests {
         assert!(file.has_batch() && !file.has_direct_batch());
         file.on_write(&(200 * MIB..201 * MIB));
         assert!(file.has_direct_batch());
+    }
+
+    #[test]
+    fn appends_after_a_truncation_are_no_overwrites() {
+        let mut file = CachedPages::default();
+        file.on_write(&(0..MIB));
+        file.on_truncate(0);
+        for start in (0..100).map(|it| it * 100) {
+            file.on_write(&(start..start + 100));
+        }
+        assert!(!file.is_kept());
     }
 
     #[test]

@@ -2,12 +2,13 @@
 #![expect(unsafe_code, reason = "rustix lacks sync_file_range(2)")]
 
 use std::ops::Range;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
 use std::sync::Arc;
 
 use crate::cache_limit::CacheLimit;
 use crate::cached_pages::CachedPages;
 use crate::copy::content;
+use crate::copy::errno::{Errno, is_disk_failure};
 use crate::fs::descriptors::HeldObject;
 use crate::thread_pool::ThreadPool;
 
@@ -85,6 +86,18 @@ impl EarlyWriteback {
             let _skipped_when_full = self.pool.submit(move || job(file));
         }
     }
+}
+
+/// Returns a writeback error that this descriptor has not reported yet. It waits for nothing, because its range has no pages.
+pub(crate) fn take_error(file: impl AsFd) -> Result<(), Errno> {
+    let (file, flags) = (file.as_fd().as_raw_fd(), libc::SYNC_FILE_RANGE_WAIT_BEFORE);
+    // SAFETY: the descriptor is open, and the call takes no pointer.
+    if unsafe { libc::sync_file_range(file, 1 << 62, 1, flags) } == 0 {
+        return Ok(());
+    }
+    Errno::from_io_error(&std::io::Error::last_os_error())
+        .filter(|errno| is_disk_failure(*errno) || matches!(*errno, Errno::NOSPC | Errno::DQUOT))
+        .map_or(Ok(()), Err)
 }
 
 /// Without a flag that waits, the call leaves writeback errors for the next sync to report (R11).

@@ -13,6 +13,7 @@ use crate::copy::content::STRETCH_BYTES;
 use crate::fs::descriptors::Seat;
 use crate::fs::handles::{HandleId, OpenFile};
 use crate::fs::inode_read::read_full;
+use crate::fs::inodes::Inode;
 use crate::fs::shipping::Completion;
 use crate::fs::{Errno, Fs, MountAccess};
 
@@ -33,11 +34,18 @@ pub(super) struct DirectReads {
 
 /// A file of the copy that is open with `O_DIRECT`.
 #[derive(Clone, Debug)]
-pub(crate) struct DirectFile(Arc<(OwnedFd, Seat)>);
+pub(crate) struct DirectFile(Arc<Opened>);
+
+#[derive(Debug)]
+struct Opened {
+    file: OwnedFd,
+    inode: Arc<Inode>,
+    _seat: Seat,
+}
 
 impl AsFd for DirectFile {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.0.0.as_fd()
+        self.0.file.as_fd()
     }
 }
 
@@ -78,7 +86,7 @@ impl<C: Completion> Fs<C> {
                     .clone()
             })
             .flatten();
-        let is_freed_behind = is_sequential && offset >= STRETCH_BYTES;
+        let is_freed_behind = state.run_bytes.load(Ordering::Relaxed) > STRETCH_BYTES;
         if file.is_none() && is_cached_above && !is_freed_behind {
             self.early_writeback.count(held, length);
         }
@@ -96,7 +104,11 @@ impl<C: Completion> Fs<C> {
         match self.on_disk("read", || read_full(file, offset, buffer)) {
             // The disk has larger sectors, or the file ends within one.
             Err(Errno::INVAL) => Ok(None),
-            read => self.confirm(Some(read?)),
+            read => {
+                let length = read?;
+                self.check_writeback(&file.0.inode, file)?;
+                self.confirm(Some(length))
+            }
         }
     }
 
@@ -106,9 +118,14 @@ impl<C: Completion> Fs<C> {
     }
 
     /// True if its data may be returned. It does not wait for the gate, because the other completed reads would look like a hung disk.
-    pub(crate) fn finish_async_read(&self, call: StartedCall) -> bool {
+    pub(crate) fn finish_async_read(
+        &self,
+        file: &DirectFile,
+        call: StartedCall,
+    ) -> Result<bool, Errno> {
         drop(call);
-        self.role().gate.is_open()
+        self.check_writeback(&file.0.inode, file)?;
+        Ok(self.role().gate.is_open())
     }
 
     fn open_direct(&self, handle: &OpenFile) -> Result<DirectFile, Errno> {
@@ -116,9 +133,14 @@ impl<C: Completion> Fs<C> {
             self.inodes.descriptors().spare_seat()?,
             fcntl_getfl(&handle.file)? & OFlags::NOATIME,
         );
-        let file = self.reopen(&handle.inode, flags.bits())?;
+        let file = self.on_disk("open", || self.reopen(&handle.inode, flags.bits()))?;
         fcntl_setfl(&file, flags | OFlags::DIRECT)?;
-        Ok(DirectFile(Arc::new((file, seat))))
+        let inode = Arc::clone(&handle.inode);
+        Ok(DirectFile(Arc::new(Opened {
+            file,
+            inode,
+            _seat: seat,
+        })))
     }
 }
 

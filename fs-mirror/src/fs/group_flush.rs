@@ -13,6 +13,8 @@ pub(super) struct GroupFlush {
     running: Mutex<()>,
     /// The group whose flush has not started.
     waiting: Mutex<Option<Arc<FlushGroup>>>,
+    /// A writeback error that a read has taken from the kernel, and that no flush has reported yet.
+    taken_error: Mutex<Option<Errno>>,
 }
 
 #[derive(Debug, Default)]
@@ -31,6 +33,12 @@ impl GroupFlush {
         flush: impl FnOnce(bool) -> Result<(), Errno>,
     ) -> Result<(), Errno> {
         self.finish(&self.join(is_data_only), flush)
+    }
+
+    /// Runs `take`, which may consume a writeback error. The running or the next flush then fails with it.
+    pub(super) fn keep_error(&self, take: impl FnOnce() -> Result<(), Errno>) -> Result<(), Errno> {
+        let mut taken = self.taken_error.lock();
+        take().inspect_err(|errno| *taken = Some(*errno))
     }
 
     fn join(&self, is_data_only: bool) -> Arc<FlushGroup> {
@@ -53,11 +61,16 @@ impl GroupFlush {
             if let Some(errno) = group.previous_error.get() {
                 return Err(*errno);
             }
-            flush(!group.needs_metadata.load(Ordering::Relaxed)).inspect_err(|errno| {
-                if let Some(next) = &*self.waiting.lock() {
-                    next.previous_error.get_or_init(|| *errno);
-                }
-            })
+            let flushed = flush(!group.needs_metadata.load(Ordering::Relaxed));
+            self.taken_error
+                .lock()
+                .take()
+                .map_or(flushed, Err)
+                .inspect_err(|errno| {
+                    if let Some(next) = &*self.waiting.lock() {
+                        next.previous_error.get_or_init(|| *errno);
+                    }
+                })
         })
     }
 }
@@ -95,6 +108,19 @@ mod tests {
                 (vec![result; 3], vec![false])
             );
         }
+    }
+
+    #[test]
+    fn an_error_that_a_read_takes_during_a_flush_fails_that_flush() {
+        let shared = GroupFlush::default();
+        let flush = |_| {
+            assert_eq!(shared.keep_error(|| Err(Errno::IO)), Err(Errno::IO));
+            Ok(())
+        };
+        assert_eq!(
+            [shared.run(true, flush), shared.run(true, |_| Ok(()))],
+            [Err(Errno::IO), Ok(())]
+        );
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Requests that read one object.
 
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -7,7 +8,8 @@ use rustix::fs::{Mode, OFlags, SeekFrom, Stat, StatVfs, fstatvfs, openat, readli
 use rustix::io::pread;
 
 use crate::copy::content;
-use crate::copy::errno::Errno;
+use crate::copy::errno::{DiskFault, Errno};
+use crate::early_writeback;
 use crate::fs::descriptors::Seat;
 use crate::fs::handles::{HandleId, OpenFile};
 use crate::fs::inodes::{Inode, NodeId};
@@ -127,6 +129,7 @@ impl<C: Completion> Fs<C> {
         self.admit()?;
         let handle = self.files.get(handle)?;
         let length = self.on_disk("read", || read_full(&handle.file, offset, buffer))?;
+        self.check_writeback(&handle.inode, &handle.file)?;
         if self.access() == MountAccess::ReadWrite
             && !handle.is_direct
             && !handle.is_uncached
@@ -137,6 +140,19 @@ impl<C: Completion> Fs<C> {
                 .lengthy("fadvise", || content::free_stretch(&handle.file, end));
         }
         self.confirm(length)
+    }
+
+    /// Call it after a read of `file`. Once the page of a failed writeback is freed or bypassed, the disk returns its former content, and the
+    /// application could write that to both copies (R11).
+    pub(super) fn check_writeback(&self, inode: &Inode, file: impl AsFd) -> Result<(), Errno> {
+        if self.access() == MountAccess::ReadOnly {
+            return Ok(());
+        }
+        let operation = "writeback";
+        inode
+            .flush
+            .keep_error(|| early_writeback::take_error(file))
+            .inspect_err(|&errno| (self.role().on_fault)(DiskFault { operation, errno }))
     }
 
     /// `lseek(2)` for data and holes.
@@ -186,11 +202,7 @@ pub(super) fn target_if_link(inode: &Inode, stat: &Stat) -> Result<Vec<u8>, Errn
 }
 
 /// Reads until `buffer` is full or the file ends.
-pub(super) fn read_full(
-    file: impl std::os::fd::AsFd,
-    offset: u64,
-    buffer: &mut [u8],
-) -> Result<usize, Errno> {
+pub(super) fn read_full(file: impl AsFd, offset: u64, buffer: &mut [u8]) -> Result<usize, Errno> {
     let mut length = 0;
     while length < buffer.len() {
         match pread(&file, &mut buffer[length..], offset + length as u64) {

@@ -405,6 +405,7 @@ impl<C: Completion> Fs<C> {
         if let Some(size) = set.size {
             order.version += 1;
             self.truncate(inode, handle, size)?;
+            inode.held.cached.lock().on_truncate(size);
             if caller.uid != 0 {
                 self.clear_privileges(inode, order)?;
             }

@@ -79,6 +79,7 @@ impl<C: Completion> Fs<C> {
         let length = self.on_disk("read", || read_full(&handle.file, offset, buffer))?;
         users.with_unloaded(|bytes| bytes.note_load(offset..offset + buffer.len() as u64));
         drop(order);
+        self.check_writeback(&handle.inode, &handle.file)?;
         self.confirm(length)
     }
 

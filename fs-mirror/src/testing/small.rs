@@ -38,9 +38,14 @@ impl SmallDisk {
     }
 
     pub(crate) fn made_by(mkfs: &str) -> SmallDisk {
+        SmallDisk::with_image_in(Path::new("/dev/shm"), mkfs)
+    }
+
+    /// The image is sparse, so writes to new blocks fail while `directory` is full.
+    pub(crate) fn with_image_in(directory: &Path, mkfs: &str) -> SmallDisk {
         needs::root();
         let (image, mounted) = (
-            tempfile::NamedTempFile::new_in("/dev/shm").unwrap(),
+            tempfile::NamedTempFile::new_in(directory).unwrap(),
             tempfile::tempdir().unwrap(),
         );
         let script = format!("truncate -s 300M $0 && {mkfs} $0 && mount -o loop $0 $1");

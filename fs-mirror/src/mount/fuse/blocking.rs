@@ -13,8 +13,9 @@ const QUEUED_MAX: usize = 4096;
 /// Runs the requests that may wait long for the disk. Reads have their own pool, so they never queue behind syncs.
 #[derive(Debug)]
 pub(super) struct BlockingRequests {
-    /// How many more threads of the mount may run such a request themselves, which saves a context switch.
-    inline_slots: AtomicUsize,
+    mount_threads: usize,
+    /// The threads of the mount that may be waiting for the disk. Running a request there saves a context switch.
+    reserved: AtomicUsize,
     syncs: ThreadPool,
     reads: ThreadPool,
 }
@@ -22,7 +23,8 @@ pub(super) struct BlockingRequests {
 impl BlockingRequests {
     pub(super) fn new(mount_threads: usize) -> BlockingRequests {
         BlockingRequests {
-            inline_slots: AtomicUsize::new(mount_threads / 2),
+            mount_threads,
+            reserved: AtomicUsize::new(0),
             syncs: ThreadPool::new("mirror-sync", SYNC_THREADS_MAX, QUEUED_MAX),
             reads: ThreadPool::new("mirror-read", READ_THREADS_MAX, QUEUED_MAX),
         }
@@ -50,16 +52,31 @@ impl BlockingRequests {
     }
 
     fn run(&self, pool: &ThreadPool, request: impl FnOnce() + Send + 'static) {
-        let (slots, order) = (&self.inline_slots, Ordering::Relaxed);
-        if slots
-            .fetch_update(order, order, |free| free.checked_sub(1))
-            .is_ok()
-        {
+        if let Some(_thread) = self.reserve(self.mount_threads / 2) {
             request();
-            slots.fetch_add(1, order);
         } else if let Err(request) = pool.submit(request) {
             // Back pressure: further requests wait in the kernel.
             request();
         }
+    }
+
+    /// Submitting an asynchronous read rarely waits, so it may take all threads but one.
+    pub(super) fn reserve_for_submission(&self) -> Option<Reserved<'_>> {
+        self.reserve(self.mount_threads.saturating_sub(1))
+    }
+
+    fn reserve(&self, threads_max: usize) -> Option<Reserved<'_>> {
+        let (order, add) = (Ordering::Relaxed, |it| (it < threads_max).then_some(it + 1));
+        self.reserved.fetch_update(order, order, add).ok()?;
+        Some(Reserved(&self.reserved))
+    }
+}
+
+/// The calling thread may wait for the disk as long as this lives.
+pub(super) struct Reserved<'a>(&'a AtomicUsize);
+
+impl Drop for Reserved<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }

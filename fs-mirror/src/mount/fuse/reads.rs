@@ -33,6 +33,7 @@ struct Read {
 
 pub(super) struct AsyncRead {
     read: Read,
+    file: DirectFile,
     call: StartedCall,
     fallback: Arc<BlockingRequests>,
 }
@@ -59,13 +60,14 @@ impl Frontend {
             reply,
         };
         if let Some(file) = direct
+            && let Some(_thread) = self.blocking.reserve_for_submission()
             && let Some(call) = self.fs.start_async_read()
         {
-            let fallback = Arc::clone(&self.blocking);
             let request = AsyncRead {
                 read,
+                file: file.clone(),
                 call,
-                fallback,
+                fallback: Arc::clone(&self.blocking),
             };
             match self.async_reads.submit(file.as_fd(), offset, size, request) {
                 Ok(()) => return,
@@ -104,15 +106,11 @@ impl Read {
 
 impl ReadRequest for AsyncRead {
     fn complete(self, data: Option<&[u8]>) {
-        let AsyncRead {
-            read,
-            call,
-            fallback,
-        } = self;
-        let may_reply = read.fs.finish_async_read(call);
-        match data.filter(|_| may_reply) {
-            Some(data) => read.reply.data(data),
-            None => fallback.read_in_pool(|| read.run()),
+        let read = self.read;
+        match (read.fs.finish_async_read(&self.file, self.call), data) {
+            (Ok(true), Some(data)) => read.reply.data(data),
+            (Ok(_), _) => self.fallback.read_in_pool(|| read.run()),
+            (Err(e), _) => read.reply.error(errno(e)),
         }
     }
 }

@@ -1,8 +1,12 @@
 //! The page cache that both copies take while the application does not sync.
 
 use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 
 use super::*;
+use crate::aligned::AlignedBuffer;
+use crate::copy::content::start_writeback;
+use crate::testing::small::SmallDisk;
 
 const MIB: u64 = 1 << 20;
 
@@ -65,4 +69,46 @@ fn direct_writes_to_a_large_file_do_not_stay_cached() {
         cached_bytes(&pair.ours) <= 16 * MIB
     });
     pair.finish_equal();
+}
+
+/// The file system below would return zeros. The application could build its next write on them.
+#[test]
+#[ignore = "needs root and FUSE"]
+fn regression_a_read_after_a_failed_writeback_fails_and_so_does_the_next_sync() {
+    needs::programs(&["fincore"]);
+    // An asynchronous read, a direct one in a thread, and a buffered one.
+    for (flags, length) in [(libc::O_DIRECT, 4096), (libc::O_DIRECT, 1 << 20), (0, 4096)] {
+        let backing = SmallDisk::with_options("size=32m");
+        let disk = SmallDisk::with_image_in(
+            backing.path(),
+            "mkfs.ext4 -q -b 4096 -N 100 -O ^has_journal",
+        );
+        let pair = Pair::of(disk.copy(), TestCopy::new(), false, "");
+        let mut options = std::fs::File::options();
+        options
+            .read(true)
+            .write(true)
+            .create(true)
+            .custom_flags(flags);
+        let file = options.open(pair.ours.path().join("f")).unwrap();
+        let mut buffer = AlignedBuffer::new(length);
+        buffer.fill(7);
+        file.write_all_at(&buffer, 0).unwrap();
+        std::fs::write(backing.path().join("ballast"), vec![0; 32 << 20]).unwrap_err();
+        let path_below = format!("/proc/self/fd/{}/f", pair.ours.copy.root().as_raw_fd());
+        eventually("the failed pages are freed", || {
+            start_writeback(std::fs::File::open(&path_below).unwrap());
+            cached_bytes(&pair.ours) == 0
+        });
+        std::fs::remove_file(backing.path().join("ballast")).unwrap();
+        start_writeback(&file);
+
+        let read = file.read_at(&mut buffer, 0);
+        assert!(read.is_err(), "{read:?} with the byte {}", buffer[0]);
+        assert!(matches!(
+            pair.next_event(),
+            PrimaryEvent::LocalDiskFailed { .. }
+        ));
+        assert!(file.sync_data().is_err());
+    }
 }

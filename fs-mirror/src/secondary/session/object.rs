@@ -364,6 +364,7 @@ impl Object {
             self.keep_own_content()?;
             let content = self.content(open_files)?;
             rustix::fs::ftruncate(&content, size).map_err(during("truncate"))?;
+            self.held.cached.lock().on_truncate(size);
         }
         self.keep_own_attributes(|| change.uid.or(change.gid).or(change.mode).is_some())?;
         if change.uid.is_some() || change.gid.is_some() {
