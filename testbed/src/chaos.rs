@@ -162,6 +162,7 @@ pub fn perform(options: &Options) -> Campaign {
 
 fn all_steps(options: &Options, arena: &mut Arena, campaign: &mut Campaign) -> anyhow::Result<()> {
     arena.load = LOAD;
+    arena.mixes_access = true;
     arena.start_module()?;
     let began = wait::boot_ns();
     let end_ms = f64::from(options.minutes) * 60_000.0;

@@ -4,11 +4,14 @@
 //! returned, which is all that an acknowledgement on receipt promises. It never retries or repairs. When its disk fails it answers
 //! 500, and the row is not acknowledged.
 
+mod pages;
+
 use anyhow::Context as _;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::routing::{get, post};
+use pages::Pages;
 use parking_lot::Mutex;
 use rusqlite::Connection;
 use std::net::SocketAddr;
@@ -34,6 +37,9 @@ pub struct Options {
     /// SQLite's `synchronous`: full (on disk before the answer) or off
     #[arg(long, default_value = "full", value_parser = ["full", "off"])]
     synchronous: String,
+    /// With each row, also write a page of another file by direct, buffered or mapped access; listing the rows checks the pages
+    #[arg(long)]
+    mixed_access: bool,
 }
 
 /// One row.
@@ -43,14 +49,18 @@ pub struct Row {
     pub number: u64,
 }
 
-type SharedConnection = Arc<Mutex<Connection>>;
+type SharedConnection = Arc<Mutex<(Connection, Option<Pages>)>>;
 
 /// Serves until SIGTERM.
 ///
 /// # Errors
 /// The database or the port cannot be opened.
 pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
-    let database = open(options)?;
+    let connection = open(options)?;
+    let pages = options
+        .mixed_access
+        .then(|| Pages::open(&options.dir, options.synchronous == "full"));
+    let database = (connection, pages.transpose()?);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -99,12 +109,15 @@ fn failed(error: impl std::fmt::Display) -> Failure {
 /// Runs `work` on the database outside the async threads.
 async fn on_database<T: Send + 'static>(
     database: SharedConnection,
-    work: impl FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
+    work: impl FnOnce(&Connection, Option<&Pages>) -> anyhow::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
-    tokio::task::spawn_blocking(move || work(&database.lock()))
-        .await
-        .map_err(failed)?
-        .map_err(failed)
+    tokio::task::spawn_blocking(move || {
+        let (connection, pages) = &*database.lock();
+        work(connection, pages.as_ref())
+    })
+    .await
+    .map_err(failed)?
+    .map_err(failed)
 }
 
 async fn add(
@@ -112,10 +125,12 @@ async fn add(
     Json(row): Json<Row>,
 ) -> Result<Json<Row>, Failure> {
     let number = i64::try_from(row.number).map_err(failed)?;
-    on_database(database, move |database| {
+    on_database(database, move |database, pages| {
+        let transaction = pages.map(|it| it.write_next(database)).transpose()?;
         database
             .prepare_cached("INSERT INTO rows (number) VALUES (?1)")?
-            .execute((number,))
+            .execute((number,))?;
+        Ok(transaction.map_or(Ok(()), |it| it.commit())?)
     })
     .await?;
     Ok(Json(row))
@@ -126,13 +141,14 @@ async fn list(
     uri: Uri,
 ) -> Result<Json<Vec<u64>>, Failure> {
     let from = first_number(&uri)?;
-    let numbers = on_database(database, move |database| {
+    let numbers = on_database(database, move |database, pages| {
+        pages.map_or(Ok(()), |it| it.verify(database))?;
         let mut statement = database.prepare_cached(
             "SELECT number FROM rows WHERE number >= ?1 ORDER BY number LIMIT ?2",
         )?;
         let limit = i64::try_from(PAGE_ROWS_MAX).unwrap_or(i64::MAX);
         let numbers = statement.query_map((from, limit), |row| row.get::<_, i64>(0))?;
-        numbers.collect::<rusqlite::Result<Vec<i64>>>()
+        Ok(numbers.collect::<rusqlite::Result<Vec<i64>>>()?)
     })
     .await?;
     Ok(Json(
@@ -158,8 +174,8 @@ fn first_number(uri: &Uri) -> Result<i64, Failure> {
 }
 
 async fn health(State(database): State<SharedConnection>) -> Result<String, Failure> {
-    let count = on_database(database, |database| {
-        database.query_row("SELECT count(*) FROM rows", (), |row| row.get::<_, i64>(0))
+    let count = on_database(database, |database, _| {
+        Ok(database.query_row("SELECT count(*) FROM rows", (), |row| row.get::<_, i64>(0))?)
     })
     .await?;
     Ok(format!("{count} rows\n"))

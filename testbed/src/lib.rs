@@ -17,6 +17,7 @@ pub mod guest;
 pub mod lab;
 pub mod ledger;
 pub mod matrix;
+pub mod mixed_access;
 pub mod oracle;
 pub mod planted;
 pub mod posix;

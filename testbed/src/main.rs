@@ -66,6 +66,8 @@ enum Action {
     ChangeTree(power_cuts::load::Options),
     #[command(name = "__operate-files", hide = true)]
     OperateFiles(file_operations::writer::Options),
+    #[command(name = "__mix-access", hide = true)]
+    MixAccess(testbed::mixed_access::Options),
     #[command(name = "__init", hide = true)]
     Init,
     #[command(name = "__enter", hide = true)]
@@ -119,6 +121,7 @@ fn run(action: Action) -> anyhow::Result<ExitCode> {
         Action::ChangeTree(options) => power_cuts::load::run(&options),
         Action::FileOperations(options) => file_operations::run(&options),
         Action::OperateFiles(options) => file_operations::writer::run(&options),
+        Action::MixAccess(options) => testbed::mixed_access::run(&options),
         Action::Demo(options) => demo::run(&options),
         Action::Bench(options) => bench::run(&options),
         Action::Ledger(options) => ledger::run(&options),

@@ -59,7 +59,7 @@ copy_file_range = 1
 #[derive(Debug, clap::Args)]
 pub struct Options {
     /// The suites to run
-    #[arg(default_values = ["pjdfstest", "git", "fsx", "fsx-mmap"])]
+    #[arg(default_values = ["pjdfstest", "git", "fsx", "fsx-mmap", "mixed"])]
     suites: Vec<Suite>,
     /// The cache modes to run them in
     #[arg(long, value_enum, default_values = ["writethrough", "writeback"])]
@@ -67,7 +67,7 @@ pub struct Options {
     /// When the secondary acknowledges a write
     #[arg(long, value_enum, default_value = "disk")]
     ack: Acknowledgement,
-    /// Operations of each run of fsx
+    /// Operations of each run of fsx, and of the suite mixed
     #[arg(long, default_value_t = 1_000_000)]
     operations: u32,
     /// The seed of fsx; random by default
@@ -90,6 +90,8 @@ enum Suite {
     Git,
     Fsx,
     FsxMmap,
+    /// Direct, buffered and mapped access to one file
+    Mixed,
     Tar,
     Postgresql,
     Sqlite,
@@ -114,6 +116,7 @@ impl Suite {
             Suite::Git => ("apt", "git"),
             Suite::Tar => ("apt", "tar"),
             Suite::Fsx | Suite::FsxMmap => ("cargo", "fsx"),
+            Suite::Mixed => return crate::lab::program("testbed").map_err(|it| format!("{it:#}")),
             Suite::Postgresql => return Database::Postgresql.tree_in(&options.sources),
             Suite::Sqlite => return Database::Sqlite.tree_in(&options.sources),
         };
@@ -171,6 +174,7 @@ fn judge(arena: &Arena, suite: Suite, options: &Options, seed: u64) -> anyhow::R
         Suite::Tar => tar(arena, &options.archive)?,
         Suite::Fsx => fsx(arena, &program, false, options.operations, seed)?,
         Suite::FsxMmap => fsx(arena, &program, true, options.operations, seed)?,
+        Suite::Mixed => mixed(arena, &program, options.operations, seed)?,
         Suite::Postgresql => Database::Postgresql.test(arena, &program)?,
         Suite::Sqlite => Database::Sqlite.test(arena, &program)?,
     };
@@ -245,6 +249,15 @@ fn tar(arena: &Arena, archive: &Path) -> anyhow::Result<String> {
     );
     let names = arena.run_on_mount(&script, SUITE_DEADLINE)?;
     Ok(format!("tar: {} names as in the archive", names.trim()))
+}
+
+fn mixed(arena: &Arena, testbed: &Path, operations: u32, seed: u64) -> anyhow::Result<String> {
+    let script = format!(
+        "rm -f mixed; '{}' __mix-access mixed {operations} {seed}",
+        testbed.display()
+    );
+    arena.run_on_mount(&script, SUITE_DEADLINE + OPERATION_DEADLINE * operations)?;
+    Ok(format!("mixed: {operations} operations"))
 }
 
 fn fsx(

@@ -246,6 +246,18 @@ pub fn leave_rows_unsynced(package: &Path) -> anyhow::Result<()> {
     Ok(fs::write(&path, without_syncs(&text)?)?)
 }
 
+/// Lets the ledger of a written package mix direct, buffered and mapped access to one file. Other applications stay as they are.
+///
+/// # Errors
+/// The configuration is not there.
+pub fn mix_access(package: &Path) -> anyhow::Result<()> {
+    const BEFORE: &str = "<var name=\"LEDGER_BIN\"";
+    let path = package.join("conf/userconfig.xml");
+    let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
+    let added = format!("<var name=\"LEDGER_MIXED_ACCESS\" value=\"on\"/>{BEFORE}");
+    Ok(fs::write(&path, text.replace(BEFORE, &added))?)
+}
+
 fn without_syncs(configuration: &str) -> anyhow::Result<String> {
     let synchronous = |word: &str| format!("name=\"LEDGER_SYNCHRONOUS\" value=\"{word}\"");
     ensure!(

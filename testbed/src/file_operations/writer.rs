@@ -5,6 +5,7 @@
 
 use crate::cluster::package;
 use crate::lab::{self, Lab};
+use crate::mixed_access::{Access, MixedFile, PAGE_BYTES};
 use crate::wait;
 use anyhow::{Context as _, ensure};
 use rand::rngs::StdRng;
@@ -226,12 +227,18 @@ impl Hand<'_> {
         let mut offset = self.random.random_range(0..FILE_BYTES_MAX);
         let length = self.random.random_range(1..FILE_BYTES_MAX / 8);
         let allocate = |mode| Ok(rustix::fs::fallocate(file, mode, offset, length)?);
-        match self.random.random_range(0..12) {
+        match self.random.random_range(0..15) {
             0..6 => file.write_all_at(&vec![self.random.random(); length as usize], offset),
             6..8 => file.set_len(offset),
             8 => allocate(FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE),
             9 => allocate(FallocateFlags::empty()),
             10 => file.sync_all(),
+            11..14 => {
+                let (file, offset) = (MixedFile::of(file)?, offset - offset % PAGE_BYTES as u64);
+                let [write, read] = [(); 2].map(|()| Access::ALL[self.random.random_range(0..3)]);
+                file.write(write, offset, self.random.random())?;
+                file.read(read, offset).map(drop)
+            }
             _ => {
                 let source = File::open(source)?;
                 rustix::fs::copy_file_range(

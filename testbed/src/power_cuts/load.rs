@@ -3,6 +3,7 @@
 //! It is a process of its own, because a process that waits for its own mount cannot be killed. It prints a line for each change:
 //! `SLOT STAMP` for a synced write, else an empty one. It ends with its standard input.
 
+use crate::mixed_access::{Access, MixedFile, slot_offset};
 use crate::wait;
 use anyhow::{Context as _, ensure};
 use rand::rngs::StdRng;
@@ -22,10 +23,13 @@ const FAN_OUT: u64 = 4;
 const LARGE_BYTES: u64 = 5 << 20;
 const SMALL_BYTES: u64 = 20_000;
 /// Places of synced writes. The number of each tells its `Way`.
-const SLOTS: u64 = 20;
+const SLOTS: u64 = 24;
 const WRITERS: u64 = 2;
 /// The large file of which some slots are parts.
 const TABLE: &str = "synced/table";
+const MIXED: &str = "synced/mixed";
+/// Starts the line that reports a read which has missed a write.
+const STALE: &str = "stale:";
 
 /// How the stamp of a slot is made durable.
 #[derive(Clone, Copy)]
@@ -40,16 +44,19 @@ enum Way {
     Created,
     /// A write with `O_SYNC` or `O_DSYNC` to a write-only file, which bypasses the page cache. No other sync covers that file.
     WriteOnly,
+    /// Direct, buffered and mapped writes of one page in random order, each read back in every way, then `fdatasync`.
+    Mixed,
 }
 
 impl Way {
     fn of(slot: u64) -> Way {
-        match slot % 5 {
+        match slot % 6 {
             0 => Way::SyncedLater,
             1 => Way::Replaced,
             2 => Way::SyncedAtOnce,
             3 => Way::Created,
-            _ => Way::WriteOnly,
+            4 => Way::WriteOnly,
+            _ => Way::Mixed,
         }
     }
 }
@@ -74,6 +81,7 @@ pub(super) struct Synced {
 
 impl Synced {
     fn note(&mut self, line: &str) -> anyhow::Result<()> {
+        ensure!(!line.starts_with(STALE), "{line}");
         if let Some((slot, stamp)) = line.split_once(' ') {
             self.stamps.insert(slot.parse()?, stamp.parse()?);
             self.count += 1;
@@ -87,9 +95,11 @@ impl Synced {
             let (name, offset) = place_of(*slot);
             let found = match Way::of(*slot) {
                 Way::Created => newest_stamp_in(&root.join(&name)),
-                Way::SyncedLater | Way::SyncedAtOnce | Way::Replaced | Way::WriteOnly => {
-                    read_stamp(&root.join(&name), offset)
-                }
+                Way::SyncedLater
+                | Way::SyncedAtOnce
+                | Way::Replaced
+                | Way::WriteOnly
+                | Way::Mixed => read_stamp(&root.join(&name), offset),
             };
             ensure!(
                 found.as_ref().is_ok_and(|found| found >= stamp),
@@ -181,6 +191,7 @@ pub(super) fn fill(root: &Path) -> io::Result<()> {
     for slot in (0..SLOTS).filter(|slot| matches!(Way::of(*slot), Way::WriteOnly)) {
         File::create(root.join(place_of(slot).0))?;
     }
+    MixedFile::open(&root.join(MIXED))?;
     File::create(root.join(TABLE))?.set_len(LARGE_BYTES)
 }
 
@@ -193,9 +204,10 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     let input = thread::spawn(|| io::copy(&mut io::stdin(), &mut io::sink()));
     let write = |writer: u64| {
         let mut random = StdRng::seed_from_u64(options.seed ^ writer);
+        let mixed = MixedFile::open(Path::new(MIXED))?;
         while !input.is_finished() {
             if writer == 0 && random.random_bool(0.2) {
-                write_synced(random.random_range(0..SLOTS))?;
+                write_synced(random.random_range(0..SLOTS), &mixed, &mut random)?;
             } else {
                 match change(&mut random) {
                     Err(error) if !is_about_names(&error) => return Err(error),
@@ -225,12 +237,15 @@ fn is_about_names(error: &io::Error) -> bool {
 
 fn place_of(slot: u64) -> (String, u64) {
     match Way::of(slot) {
-        Way::SyncedLater | Way::SyncedAtOnce => (TABLE.to_owned(), slot * LARGE_BYTES / SLOTS),
+        Way::SyncedLater | Way::SyncedAtOnce => {
+            (TABLE.to_owned(), slot * (LARGE_BYTES / SLOTS / 4096 * 4096))
+        }
+        Way::Mixed => (MIXED.to_owned(), slot_offset(slot)),
         Way::Replaced | Way::Created | Way::WriteOnly => (format!("synced/{slot}"), 0),
     }
 }
 
-fn write_synced(slot: u64) -> io::Result<()> {
+fn write_synced(slot: u64, mixed: &MixedFile, random: &mut StdRng) -> io::Result<()> {
     let ((name, offset), stamp) = (place_of(slot), wait::boot_ns());
     let bytes = stamp.to_le_bytes();
     let mut outdated = Vec::new();
@@ -261,6 +276,22 @@ fn write_synced(slot: u64) -> io::Result<()> {
             };
             let file = File::options().write(true).custom_flags(flag).open(&name)?;
             file.write_all_at(&bytes, offset)?;
+        }
+        Way::Mixed => {
+            for stamp in [stamp - 1, stamp] {
+                let [write, read] = [(); 2].map(|()| Access::ALL[random.random_range(0..3)]);
+                mixed.write(write, offset, stamp)?;
+                if random.random_bool(0.3) {
+                    mixed.evict()?;
+                }
+                // Otherwise the sync meets the write as it is.
+                if random.random_bool(0.5)
+                    && let Some(stale) = mixed.find_stale(read, offset, &[stamp])?
+                {
+                    writeln!(io::stdout(), "{STALE} {stale}")?;
+                }
+            }
+            mixed.sync()?;
         }
         Way::Replaced => {
             let file = open("synced/new")?;

@@ -60,6 +60,8 @@ pub struct Arena {
     pub heart: Option<&'static str>,
     /// The ledger does not sync its rows, so a row counts although only a planned end of the primary has to keep it.
     pub leaves_rows_unsynced: bool,
+    /// The ledger also writes a file by direct, buffered and mapped access.
+    pub mixes_access: bool,
     holdings: Option<[Holdings; 2]>,
     /// How far each daemon's log was read.
     logs_read: Mutex<BTreeMap<String, u64>>,
@@ -110,6 +112,7 @@ impl Arena {
             profile,
             heart: None,
             leaves_rows_unsynced: false,
+            mixes_access: false,
             holdings: None,
             logs_read: Mutex::default(),
             events: Mutex::default(),
@@ -150,6 +153,9 @@ impl Arena {
         }
         if self.leaves_rows_unsynced {
             package::leave_rows_unsynced(&package)?;
+        }
+        if self.mixes_access {
+            package::mix_access(&package)?;
         }
         self.cluster.install_package(&package, &first)?;
         self.start_load()?;
