@@ -60,11 +60,13 @@ soak:
 	$(CARGO) build --locked --release --workspace --bin sknode --bin skcli --bin testbed
 	$(FAST)/testbed chaos --soak --store --app postgresql --minutes 120 --every 5
 
+# BENCH=--json adds options of `testbed bench`.
 bench:
 	@tools/setup bench
-	$(CARGO) build --locked --release --bins
+	$(CARGO) build --locked --release --workspace --bin sknode --bin skcli --bin testbed
 	tools/build-release --optimized d4d353eb
-	$(FAST)/testbed bench --regressions --earlier $(FAST)/../earlier/d4d353eb/release/sknode
+	$(FAST)/testbed bench --seconds 1 --marks 1000000 --scattered-blocks 100000 \
+		--regressions --earlier $(FAST)/../earlier/d4d353eb/release/sknode $(BENCH)
 
 # A Debian package of the release build, checked: dist/sidekick_VERSION_ARCHITECTURE.deb.
 deb:

@@ -22,7 +22,7 @@ mod slow_peer;
 mod stand;
 
 use crate::cluster::package::{Acknowledgement, Cache, Mode};
-use cost_line::CostLine;
+use cost_line::{CostLine, Ratios};
 use load::Measurement;
 use report::BenchReport;
 use stand::{MeasuredPlace, Stand, Trip};
@@ -40,10 +40,11 @@ pub struct Options {
     /// Last line is one JSON object
     #[arg(long)]
     json: bool,
-    /// Only lines whose name contains this
+    /// Only lines whose name contains this; may be repeated
     #[arg(long)]
-    only: Option<String>,
-    /// Files in the tree of "coming back: many files"; with several numbers, the memory of each is held against that of the first
+    only: Vec<String>,
+    /// Files in the tree of "coming back: many files"; with several numbers, the memory of each is held against that of the first. The
+    /// largest is also the tree of "coming back: daemon crash"
     #[arg(long, num_args = 1.., default_values_t = [100_000], value_parser = clap::value_parser!(u64).range(10_000..))]
     files: Vec<u64>,
     /// GiB in the directory of "coming back: renamed directory"
@@ -64,9 +65,22 @@ pub struct Options {
     /// The sknode of an earlier release, which is measured in turn with this one
     #[arg(long, value_parser = |path: &str| std::fs::canonicalize(path))]
     earlier: Option<std::path::PathBuf>,
-    /// Exit with 1 only if a line is clearly slower than with that release, and not for a missed goal
+    /// Exit with 1 only if a line is clearly slower than with that release, and not for a missed goal. That release then runs only the lines that
+    /// are compared
     #[arg(long, requires = "earlier")]
     regressions: bool,
+}
+
+impl Options {
+    /// The earlier release, for lines that cannot show a regression.
+    fn earlier_for_information(&self) -> Option<&std::path::Path> {
+        self.earlier.as_deref().filter(|_| !self.regressions)
+    }
+
+    fn earlier_stand(&self, mode: Mode) -> anyhow::Result<Option<Stand>> {
+        let earlier = self.earlier.as_ref();
+        earlier.map(|it| Stand::running(it, mode)).transpose()
+    }
 }
 
 /// Which figure of a measurement counts, and which way is better.
@@ -237,17 +251,6 @@ const LINES: &[TableLine] = &[
     },
 ];
 
-/// An `--only` that begins with one of these needs no lab for the lines above.
-const OTHER_PARTS: [&str; 7] = [
-    "large data",
-    "database",
-    "requests",
-    "farm",
-    "coming back",
-    round_trips::NAME,
-    "slow",
-];
-
 /// What `--only` compares for the modules at rest.
 const AT_REST: &str = "modules at rest";
 
@@ -264,12 +267,7 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
     // A part that fails must not take the figures of those before it along.
     report.print(options.json && measured.is_ok())?;
     measured?;
-    let has_passed = if options.regressions {
-        !report.has_regression()
-    } else {
-        report.all_goals_met()
-    };
-    Ok(if has_passed {
+    Ok(if report.has_passed(options.regressions) {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -277,30 +275,44 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
 }
 
 fn measure_all(options: &Options, report: &mut BenchReport) -> anyhow::Result<()> {
-    let is_wanted = |name: &str| {
-        let part = options.only.as_deref();
-        part.is_none_or(|part| name.contains(part))
-    };
-    if !options
-        .only
-        .as_deref()
-        .is_some_and(|part| OTHER_PARTS.iter().any(|other| part.starts_with(*other)))
-    {
-        measure_mirror(options, is_wanted, report)?;
+    let is_wanted =
+        |name: &str| options.only.is_empty() || options.only.iter().any(|it| name.contains(it));
+    if is_wanted(AT_REST) || LINES.iter().any(|line| is_wanted(line.name)) {
+        timed("single operations", || {
+            measure_mirror(options, is_wanted, report)
+        })?;
     }
-    report.compare(large_data::measure(options, is_wanted)?);
-    report.compare(database::measure(options, is_wanted)?);
-    report.compare(requests::measure(options, is_wanted)?);
+    report.compare(timed("large data", || {
+        large_data::measure(options, is_wanted)
+    })?);
+    report.compare(timed("database", || database::measure(options, is_wanted))?);
+    report.compare(timed("requests and slow syncs", || {
+        requests::measure(options, is_wanted)
+    })?);
     if is_wanted(round_trips::NAME) {
-        report.round_trips(round_trips::measure()?);
+        report.round_trips(timed(round_trips::NAME, round_trips::measure)?);
     }
-    report.slow_peer(slow_peer::measure(options, is_wanted)?);
-    report.coming_back(coming_back::measure(options, is_wanted)?);
+    report.slow_peer(timed("slow peer", || {
+        slow_peer::measure(options, is_wanted)
+    })?);
+    report.coming_back(timed("coming back", || {
+        coming_back::measure(options, is_wanted)
+    })?);
     if is_wanted(AT_REST) {
-        report.at_rest(many::measure()?);
+        report.at_rest(timed(AT_REST, many::measure)?);
     }
-    report.farm(farm::measure(options, is_wanted)?);
+    report.farm(timed("farm", || farm::measure(options, is_wanted))?);
     Ok(())
+}
+
+/// Shows the progress, because the figures are printed only at the end.
+fn timed<T>(part: &str, measure: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let started = std::time::Instant::now();
+    let measured = measure()?;
+    if let seconds @ 1.. = started.elapsed().as_secs() {
+        eprintln!("{part}: measured in {seconds} s");
+    }
+    Ok(measured)
 }
 
 fn measure_mirror(
@@ -318,11 +330,7 @@ fn measure_mirror(
     let mut mirrors = Vec::new();
     for current in std::iter::once(&stand).chain(&second) {
         let mode = Mode::new(options.ack, current.cache());
-        let earlier = options
-            .earlier
-            .as_ref()
-            .map(|sknode| Stand::running(sknode, mode));
-        mirrors.push((current, earlier.transpose()?));
+        mirrors.push((current, options.earlier_stand(mode)?));
     }
     let seconds = options.seconds.to_string();
     for trip in [Trip::Small, Trip::Large] {
@@ -354,12 +362,14 @@ fn measure_mirror(
             let cache = current.cache();
             let middles = [plain, pass, mirror, gluster].map(|series| series.middle(line.figure));
             report.line(line, cache, &middles, mirror.cpu_s_per_gib());
-            let times = |other: &Series| mirror.per_s() / other.per_s();
-            report.compare(line.against_gluster(cache, times(gluster)));
-            report.compare(
-                (earlier.is_some() && line.name != DIRECT_READ)
-                    .then(|| CostLine::against_earlier(&line.name_with(cache), times(of_earlier))),
-            );
+            let times_gluster = median(mirror.rates()) / median(gluster.rates());
+            report.compare(line.against_gluster(cache, times_gluster));
+            report.compare((earlier.is_some() && line.name != DIRECT_READ).then(|| {
+                CostLine::against_earlier(
+                    &line.name_with(cache),
+                    Ratios::of(&mirror.rates(), &of_earlier.rates()),
+                )
+            }));
         }
     }
     report.memory(&stand.daemon_memory_mib());
@@ -406,8 +416,8 @@ impl Series {
         })
     }
 
-    fn per_s(&self) -> f64 {
-        middle(&self.measured, |m| m.per_s).per_s
+    fn rates(&self) -> Vec<f64> {
+        self.measured.iter().map(|it| it.per_s).collect()
     }
 
     fn cpu_s_per_gib(&self) -> f64 {

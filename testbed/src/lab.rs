@@ -17,6 +17,7 @@ pub mod command_line;
 pub mod disk_faults;
 pub(crate) mod files;
 pub mod holder;
+mod memory_limit;
 pub mod namespaces;
 mod network;
 mod server;
@@ -28,6 +29,7 @@ pub mod topology;
 
 pub use clocks::WallClock;
 pub use files::Site;
+pub use memory_limit::MemoryLimit;
 pub(crate) use network::port;
 pub use network::{Direction, LANS};
 pub use server::{Daemon, Server};

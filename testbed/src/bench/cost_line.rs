@@ -1,7 +1,38 @@
 //! A line of the report that is one figure and its goal.
 
-/// Two runs of one build differ by up to a quarter on a shared machine.
-const TIMES_EARLIER_MIN: f64 = 0.7;
+/// A line has regressed if every round is below this. On a shared machine, single rounds of one build differ by up to a third.
+const TIMES_EARLIER_MIN: f64 = 0.8;
+
+/// The share of the plain directory that the mirror has to reach. Where FUSE itself misses `goal`, that is 0.95 of the pass-through.
+pub(super) fn goal_beside(goal: f64, pass_through: f64) -> f64 {
+    if pass_through < goal {
+        0.95 * pass_through
+    } else {
+        goal
+    }
+}
+
+/// The ratios of two series within each round, sorted. The speed of a shared machine drifts between rounds.
+#[derive(Debug)]
+pub(super) struct Ratios(Vec<f64>);
+
+impl Ratios {
+    /// Both series have at least one round.
+    pub(super) fn of(one: &[f64], other: &[f64]) -> Ratios {
+        let mut ratios = Vec::from_iter(one.iter().zip(other).map(|(one, other)| one / other));
+        ratios.sort_by(f64::total_cmp);
+        Ratios(ratios)
+    }
+
+    fn median(&self) -> f64 {
+        let last = self.0.len() - 1;
+        self.0[last / 2].midpoint(self.0[last.div_ceil(2)])
+    }
+
+    fn range(&self) -> [f64; 2] {
+        [self.0[0], self.0[self.0.len() - 1]]
+    }
+}
 
 /// One figure and its goal.
 #[derive(Debug, serde::Serialize)]
@@ -11,6 +42,9 @@ pub(super) struct CostLine {
     at_most: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     at_least: Option<f64>,
+    /// The lowest and the highest round.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rounds: Option<[f64; 2]>,
     #[serde(skip)]
     pub(super) is_regression: bool,
 }
@@ -27,6 +61,7 @@ impl CostLine {
             value,
             at_most: at_most.into(),
             at_least: None,
+            rounds: None,
             is_regression: false,
         }
     }
@@ -44,12 +79,50 @@ impl CostLine {
         }
     }
 
-    /// The speed as a multiple of that of an earlier release.
-    pub(super) fn against_earlier(case: &str, ratio: f64) -> CostLine {
+    /// The same for the median of several rounds.
+    pub(super) fn ratios(
+        case: &str,
+        unit: &str,
+        ratios: Ratios,
+        at_least: Option<f64>,
+    ) -> CostLine {
         CostLine {
-            is_regression: ratio < TIMES_EARLIER_MIN,
-            ..CostLine::share(case, "times the earlier release", ratio, TIMES_EARLIER_MIN)
+            rounds: Some(ratios.range()),
+            ..CostLine::share(case, unit, ratios.median(), at_least)
         }
+    }
+
+    /// The speed as a multiple of that of an earlier release.
+    pub(super) fn against_earlier(case: &str, ratios: Ratios) -> CostLine {
+        CostLine {
+            is_regression: ratios.range()[1] < TIMES_EARLIER_MIN,
+            ..CostLine::ratios(
+                case,
+                "times the earlier release",
+                ratios,
+                Some(TIMES_EARLIER_MIN),
+            )
+        }
+    }
+
+    /// `series` has the rates of the plain directory, the pass-through, the mirror and perhaps an earlier release. `goal` gets the share of the
+    /// pass-through.
+    pub(super) fn beside_baselines(
+        case: &str,
+        series: &[Vec<f64>],
+        goal: impl FnOnce(f64) -> Option<f64>,
+    ) -> Vec<CostLine> {
+        let [pass, mirror] = [1, 2].map(|it| Ratios::of(&series[it], &series[0]));
+        let mut lines = vec![
+            CostLine::ratios(case, "of plain", mirror, goal(pass.median())),
+            CostLine::ratios(case, "pass-through, of plain", pass, None),
+        ];
+        lines.extend(
+            series
+                .get(3)
+                .map(|it| CostLine::against_earlier(case, Ratios::of(&series[2], it))),
+        );
+        lines
     }
 
     pub(super) fn without_goal(self) -> CostLine {
@@ -69,11 +142,34 @@ impl CostLine {
 impl std::fmt::Display for CostLine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:<84}{:>8.2}", self.name, self.value)?;
-        let mark = if self.is_met() { "met" } else { "MISSED" };
+        if let Some([lowest, highest]) = self.rounds {
+            write!(f, ", rounds {lowest:.2} to {highest:.2}")?;
+        }
+        let mark = match (self.is_regression, self.is_met()) {
+            (true, _) => "REGRESSION",
+            (false, true) => "met",
+            (false, false) => "MISSED",
+        };
         match (self.at_most, self.at_least) {
             (Some(most), _) => write!(f, " ({mark}: at most {most:.2})"),
             (None, Some(least)) => write!(f, " ({mark}: at least {least:.2})"),
             (None, None) => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_goal_falls_to_the_pass_through_only_where_that_misses_it() {
+        let is_met = |pass: f64, mirror: f64| {
+            let series = [100.0, pass, mirror].map(|it| vec![it]);
+            CostLine::beside_baselines("reads", &series, |pass| Some(goal_beside(0.7, pass)))[0]
+                .is_met()
+        };
+        assert!(is_met(40.0, 39.0) && !is_met(40.0, 37.0));
+        assert!(is_met(90.0, 71.0) && !is_met(71.0, 69.0));
     }
 }

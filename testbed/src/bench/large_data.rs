@@ -1,12 +1,14 @@
 //! What a database or a guest meets whose data is larger than its cache: the memory that cached data takes, and I/O that reaches the disk.
 
-use super::cost_line::CostLine;
+use super::Options;
+use super::cost_line::{CostLine, goal_beside};
 use super::stand::{MeasuredPlace, Stand};
-use super::{Options, median};
 use crate::cluster::package::{Cache, Mode};
 use anyhow::Context as _;
 
 const NAME: &str = "large data";
+/// In a shorter run, the final sync outweighs the writes.
+const SECONDS_MIN: f64 = 2.0;
 /// Defines `io`, which runs fio on a file of 1 GiB, `forget`, and `cached`, which sums the cached MiB of that file in directories.
 const PRELUDE: &str = r#"
     io() { fio --name=x --filename="$DIR/large" --size=1g --fallocate=none --invalidate=0 --group_reporting --output-format=json "$@"; }
@@ -15,18 +17,27 @@ const PRELUDE: &str = r#"
     [ -e "$DIR/large" ] || io --rw=write --bs=1m --end_fsync=1 >/dev/null
     forget
 "#;
-/// The name, the options of fio, and the most MiB in the cache of the primary.
-const CACHE_LINES: [(&str, &str, f64); 3] = [
-    ("256 MiB read at random", "--rw=randread", 1.15 * 256.0),
+/// The name, the options of fio, and the most MiB in the caches of the primary and of the standby.
+const CACHE_LINES: [(&str, &str, [f64; 2]); 4] = [
+    (
+        "256 MiB read at random",
+        "--rw=randread",
+        [1.15 * 256.0, 16.0],
+    ),
     (
         "256 MiB written at random and synced",
         "--rw=randwrite --end_fsync=1",
-        1.15 * 256.0,
+        [1.15 * 256.0, 16.0],
     ),
     (
         "256 MiB read with O_DIRECT",
         "--rw=randread --direct=1",
-        16.0,
+        [16.0, 16.0],
+    ),
+    (
+        "256 MiB written with O_DIRECT, not synced",
+        "--rw=randwrite --direct=1",
+        [16.0, 160.0],
     ),
 ];
 /// The name, the options of fio, and the least share of the plain directory.
@@ -60,22 +71,18 @@ pub(super) fn measure(
     }
     let mode = Mode::new(options.ack, options.cache.unwrap_or(Cache::Writebehind));
     let mut stand = Stand::new(mode)?;
-    stand.add_baselines()?;
-    let earlier = options
-        .earlier
-        .as_ref()
-        .map(|it| Stand::running(it, mode))
-        .transpose()?;
-    for (name, job, goal) in CACHE_LINES {
+    stand.add_pass_through()?;
+    let earlier = options.earlier_stand(mode)?;
+    for (name, job, [goal, standby_goal]) in CACHE_LINES {
         let (name, [primary, standby]) = (format!("{NAME}, {name}"), cached(&stand, job)?);
         lines.push(CostLine::new(&name, "MiB cached", primary, goal));
         lines.push(CostLine::new(
             &name,
             "MiB cached on the standby",
             standby,
-            16.0,
+            standby_goal,
         ));
-        if let Some(earlier) = &earlier {
+        if let (Some(earlier), Some(_)) = (&earlier, options.earlier_for_information()) {
             lines.push(CostLine::new(
                 &name,
                 "MiB cached, earlier release",
@@ -97,24 +104,12 @@ pub(super) fn measure(
         let (name, mut series) = (format!("{NAME}, {name}"), vec![Vec::new(); places.len()]);
         for _ in 0..options.repeat {
             for ((stand, place), rates) in places.iter().zip(&mut series) {
-                rates.push(rate(stand, *place, job, options.seconds)?);
+                rates.push(rate(stand, *place, job, options.seconds.max(SECONDS_MIN))?);
             }
         }
-        let rates = Vec::from_iter(series.into_iter().map(median));
-        let (pass, mirror) = (rates[1] / rates[0], rates[2] / rates[0]);
-        // FUSE itself may miss the goal.
-        lines.push(CostLine::share(
-            &name,
-            "of plain",
-            mirror,
-            goal.map(|it| if pass < it { 0.95 * pass } else { it }),
-        ));
-        lines.push(CostLine::share(&name, "pass-through, of plain", pass, None));
-        lines.extend(
-            rates
-                .get(3)
-                .map(|it| CostLine::against_earlier(&name, rates[2] / it)),
-        );
+        lines.extend(CostLine::beside_baselines(&name, &series, |pass| {
+            goal.map(|it| goal_beside(it, pass))
+        }));
     }
     Ok(lines)
 }

@@ -1,6 +1,6 @@
 //! `testbed __pass-through`: a FUSE file system that does nothing but hand each request to the directory below, with the
 //! threads and flags of the mirror's. Its cost is the cost of FUSE itself, below which the mirror cannot get. It answers only
-//! the requests that the workload generator makes.
+//! the requests that the workload generator and PostgreSQL make.
 
 mod inodes;
 
@@ -198,7 +198,7 @@ impl Filesystem for PassThrough {
 
     fn mkdir(
         &self,
-        _req: &Request,
+        req: &Request,
         parent: INodeNo,
         name: &OsStr,
         mode: u32,
@@ -206,7 +206,10 @@ impl Filesystem for PassThrough {
         _owner: fuser::Owner,
         reply: ReplyEntry,
     ) {
-        match self.inodes.mkdir(parent.0, name, mode) {
+        match self
+            .inodes
+            .mkdir(parent.0, name, mode, req.uid().unwrap_or(0))
+        {
             Ok(attr) => reply.entry(&KEPT, &attr, GENERATION),
             Err(error) => reply.error(errno(&error)),
         }
@@ -221,6 +224,44 @@ impl Filesystem for PassThrough {
 
     fn rmdir(&self, _req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         match self.inodes.remove(parent.0, name, true) {
+            Ok(()) => reply.ok(),
+            Err(error) => reply.error(errno(&error)),
+        }
+    }
+
+    fn rename(
+        &self,
+        _req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        new_parent: INodeNo,
+        new_name: &OsStr,
+        _flags: fuser::RenameFlags,
+        _owner: Option<fuser::Owner>,
+        reply: ReplyEmpty,
+    ) {
+        match self
+            .inodes
+            .rename((parent.0, name), (new_parent.0, new_name))
+        {
+            Ok(()) => reply.ok(),
+            Err(error) => reply.error(errno(&error)),
+        }
+    }
+
+    fn fsyncdir(
+        &self,
+        _req: &Request,
+        ino: INodeNo,
+        _fh: FileHandle,
+        _is_data_only: bool,
+        reply: ReplyEmpty,
+    ) {
+        match self
+            .inodes
+            .open(ino.0, libc::O_RDONLY)
+            .and_then(|it| it.sync_all())
+        {
             Ok(()) => reply.ok(),
             Err(error) => reply.error(errno(&error)),
         }
@@ -249,7 +290,7 @@ impl Filesystem for PassThrough {
 
     fn create(
         &self,
-        _req: &Request,
+        req: &Request,
         parent: INodeNo,
         name: &OsStr,
         mode: u32,
@@ -259,7 +300,10 @@ impl Filesystem for PassThrough {
         _owner: fuser::Owner,
         reply: ReplyCreate,
     ) {
-        match self.inodes.create(parent.0, name, mode) {
+        match self
+            .inodes
+            .create(parent.0, name, mode, req.uid().unwrap_or(0))
+        {
             Ok((file, attr)) => {
                 reply.created(&KEPT, &attr, GENERATION, self.keep(file), open_flags(flags));
             }

@@ -164,11 +164,15 @@ impl BenchReport {
         }
     }
 
-    pub(super) fn has_regression(&self) -> bool {
-        self.comparisons.iter().any(|it| it.is_regression)
+    /// With `only_regressions`, a missed goal does not fail the run.
+    pub(super) fn has_passed(&self, only_regressions: bool) -> bool {
+        match only_regressions {
+            true => !self.comparisons.iter().any(|it| it.is_regression),
+            false => self.all_goals_met(),
+        }
     }
 
-    pub(super) fn all_goals_met(&self) -> bool {
+    fn all_goals_met(&self) -> bool {
         let lines = self.rows.iter().all(|row| row.is_met || !row.is_goal);
         lines
             && self.round_trips.iter().all(TripColumn::is_met)
@@ -342,6 +346,19 @@ mod tests {
         let mut report = BenchReport::default();
         report.line(&line, cache, &middles, 0.0);
         (report.rows[0].name.clone(), report.all_goals_met())
+    }
+
+    #[test]
+    fn only_a_line_that_is_slower_in_every_round_is_a_regression() {
+        let passes = |rates: &[f64]| {
+            let mut report = BenchReport::default();
+            let ratios = crate::bench::cost_line::Ratios::of(rates, &[100.0; 3]);
+            report.compare([CostLine::against_earlier("create", ratios)]);
+            [true, false].map(|only_regressions| report.has_passed(only_regressions))
+        };
+        assert_eq!(passes(&[60.0, 95.0, 100.0]), [true, true]);
+        assert_eq!(passes(&[60.0, 70.0, 100.0]), [true, false]);
+        assert_eq!(passes(&[75.0, 79.0, 70.0]), [false, false]);
     }
 
     #[test]

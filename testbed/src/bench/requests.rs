@@ -31,7 +31,7 @@ pub(super) fn measure(
     let mut lines = Vec::new();
     for (name, case) in CASES.into_iter().filter(|(name, _)| is_wanted(name)) {
         lines.push(case(options, &crate::lab::program("sknode")?, name)?);
-        if let Some(earlier) = &options.earlier {
+        if let Some(earlier) = options.earlier_for_information() {
             lines.push(case(options, earlier, "  the earlier release")?.without_goal());
         }
     }

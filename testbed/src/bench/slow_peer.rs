@@ -9,7 +9,7 @@ use anyhow::ensure;
 use std::time::Duration;
 
 const ROUND_TRIP: Duration = Duration::from_millis(1);
-const FILES: &str = "20000";
+const FILES: &str = "5000";
 const SLOW_SYNC: Duration = Duration::from_millis(10);
 
 pub(super) fn measure(

@@ -110,6 +110,7 @@ impl Stand {
         cluster.set_acknowledgement(mode.ack);
         cluster.set_cache(mode.cache);
         cluster.install_bare("s1")?;
+        fs::create_dir_all(cluster.lab().data_below("s1").join("plain"))?;
         let mut stand = Stand {
             children: Vec::new(),
             cluster,
@@ -124,8 +125,17 @@ impl Stand {
 
     /// Makes the places that the mirror is compared with.
     pub(super) fn add_baselines(&mut self) -> anyhow::Result<()> {
+        self.add_pass_through()?;
+        if super::gluster::is_installed() {
+            super::gluster::mount(self.cluster.lab())?;
+        }
+        Ok(())
+    }
+
+    /// The same without GlusterFS.
+    pub(super) fn add_pass_through(&mut self) -> anyhow::Result<()> {
         let data = self.cluster.lab().data_below("s1");
-        for name in ["plain", "below", "pass"] {
+        for name in ["below", "pass"] {
             fs::create_dir_all(data.join(name))?;
         }
         let data = self.cluster.lab().data_path();
@@ -134,11 +144,11 @@ impl Stand {
             "s1",
             &["__pass-through", "--source", &below, "--mount", &pass],
         )?;
-        self.wait_mounted(&pass)?;
-        if super::gluster::is_installed() {
-            super::gluster::mount(self.cluster.lab())?;
-        }
-        Ok(())
+        self.wait_mounted(&pass)
+    }
+
+    pub(super) fn lab(&self) -> &Lab {
+        self.cluster.lab()
     }
 
     pub(super) fn cache(&self) -> Cache {

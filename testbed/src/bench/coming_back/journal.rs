@@ -26,7 +26,7 @@ pub(super) fn measure(
     is_wanted: impl Fn(&str) -> bool,
 ) -> anyhow::Result<Vec<CostLine>> {
     let (sknode, mut lines) = (crate::lab::program("sknode")?, Vec::new());
-    let earlier = options.earlier.as_deref();
+    let earlier = options.earlier_for_information();
     let of_earlier = |unit, value| CostLine::new("  the earlier release", unit, value, None);
     if is_wanted("coming back: interrupted") {
         let unit = "% compared again";
@@ -44,11 +44,9 @@ pub(super) fn measure(
         );
     }
     if is_wanted("coming back: daemon crash") {
-        let [small, large] = [
-            after_crash(&sknode, 10_000)?,
-            after_crash(&sknode, 1_000_000)?,
-        ];
-        let case = "a daemon crash, 10 files changed among 1,000,000";
+        let files = options.files.iter().copied().fold(0, u64::max);
+        let [small, large] = [after_crash(&sknode, 10_000)?, after_crash(&sknode, files)?];
+        let case = &format!("a daemon crash, 10 files changed among {files}");
         lines.push(CostLine::new(
             case,
             "time against 10,000",
@@ -58,7 +56,7 @@ pub(super) fn measure(
         lines.push(CostLine::new(case, "s", large, None));
         lines.extend(
             earlier
-                .map(|it| after_crash(it, 1_000_000))
+                .map(|it| after_crash(it, files))
                 .transpose()?
                 .map(|it| of_earlier("s", it)),
         );

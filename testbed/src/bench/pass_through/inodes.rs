@@ -112,6 +112,7 @@ impl Inodes {
         parent: u64,
         name: &OsStr,
         mode: u32,
+        owner: u32,
     ) -> io::Result<(File, FileAttr)> {
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
         let file = rustix::fs::openat(
@@ -120,12 +121,35 @@ impl Inodes {
             flags,
             Mode::from_raw_mode(mode),
         )?;
-        Ok((File::from(file), self.lookup(parent, name)?))
+        Ok((File::from(file), self.created(parent, name, owner)?))
     }
 
-    pub(super) fn mkdir(&self, parent: u64, name: &OsStr, mode: u32) -> io::Result<FileAttr> {
+    pub(super) fn mkdir(
+        &self,
+        parent: u64,
+        name: &OsStr,
+        mode: u32,
+        owner: u32,
+    ) -> io::Result<FileAttr> {
         rustix::fs::mkdirat(&self.handle(parent)?, name, Mode::from_raw_mode(mode))?;
+        self.created(parent, name, owner)
+    }
+
+    fn created(&self, parent: u64, name: &OsStr, owner: u32) -> io::Result<FileAttr> {
+        if owner != 0 {
+            let owner = Some(rustix::fs::Uid::from_raw(owner));
+            rustix::fs::chownat(&self.handle(parent)?, name, owner, None, AtFlags::empty())?;
+        }
         self.lookup(parent, name)
+    }
+
+    pub(super) fn rename(&self, from: (u64, &OsStr), to: (u64, &OsStr)) -> io::Result<()> {
+        Ok(rustix::fs::renameat(
+            &self.handle(from.0)?,
+            from.1,
+            &self.handle(to.0)?,
+            to.1,
+        )?)
     }
 
     pub(super) fn remove(&self, parent: u64, name: &OsStr, is_directory: bool) -> io::Result<()> {
