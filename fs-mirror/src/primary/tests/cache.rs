@@ -103,12 +103,14 @@ fn regression_a_read_after_a_failed_writeback_fails_and_so_does_the_next_sync() 
         std::fs::remove_file(backing.path().join("ballast")).unwrap();
         start_writeback(&file);
 
-        let read = file.read_at(&mut buffer, 0);
-        assert!(read.is_err(), "{read:?} with the byte {}", buffer[0]);
-        assert!(matches!(
-            pair.next_event(),
-            PrimaryEvent::LocalDiskFailed { .. }
-        ));
+        let mut is_reported = || {
+            let read = file.read_at(&mut buffer, 0);
+            assert!(read.is_err(), "{read:?} with the byte {}", buffer[0]);
+            let mut events = pair.events.try_iter();
+            events.any(|it| matches!(it, PrimaryEvent::LocalDiskFailed { .. }))
+        };
+        // The kernel itself fails the first blocking direct read, with an ENOSPC that says nothing of the disk.
+        assert!(is_reported() || (flags != 0 && is_reported()));
         assert!(file.sync_data().is_err());
     }
 }
