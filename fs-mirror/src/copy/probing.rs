@@ -1,18 +1,15 @@
 //! Answers the probes of a verification from the real directory. It changes nothing, and follows no link.
 
-use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
 use std::num::NonZeroU64;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::fs::{Advice, Dir, FileType, Mode, OFlags, ResolveFlags, Stat};
-use rustix::fs::{fadvise, fcntl_setfl, fstat, getxattr, listxattr, open, openat2, readlinkat};
+use rustix::fs::{fadvise, fstat, getxattr, listxattr, open, openat2, readlinkat};
 use rustix::io::{Errno, pread};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128, xxh3_128_with_seed};
 
 use super::proc_path::ProcPath;
 use super::{Copy, OWN_ATTRIBUTE};
-use crate::aligned::AlignedBuffer;
 use crate::stream::probe::{
     Finding, ObjectStatus, PAGE_BYTES, PROBE_BYTES_MAX, PROBES_MAX, Probe, Question,
 };
@@ -20,14 +17,17 @@ use crate::stream::wire::{XATTR_LIST_BYTES_MAX, XATTR_VALUE_BYTES_MAX};
 
 /// Each server sets these itself.
 pub(crate) const LOCAL_XATTRS: [&[u8]; 2] = [OWN_ATTRIBUTE, b"security.selinux"];
+/// With pages of 4 KiB.
+const FOLIO_BYTES_MAX: u64 = 2 << 20;
 
 impl Copy {
     /// Content is read from the disk, because the page cache could hide damage.
     pub(crate) fn probe(&self, probe: &Probe) -> Finding {
-        if let Question::Pages { offset, length } = probe.question
+        if let Question::Content { offset, length } | Question::Pages { offset, length } =
+            probe.question
             && let Ok(file) = self.open_file(&probe.path)
         {
-            let _ = fadvise(file, offset, NonZeroU64::new(length), Advice::DontNeed);
+            evict(&file, offset, length);
         }
         self.probe_again(probe)
     }
@@ -54,16 +54,15 @@ impl Copy {
             )),
             Question::Names { from } if kind.is_dir() => names(&object, from),
             Question::Content { offset, length } if kind.is_file() => {
-                match digest_directly(&object, offset, length) {
-                    // The file system has no direct I/O.
-                    Err(Errno::INVAL) => {
-                        Ok(digests(&read(&object, offset, length)?, PROBE_BYTES_MAX))
-                    }
-                    finding => finding,
-                }
+                let file = for_reading(&object)?;
+                let bytes = read(&file, offset, length);
+                // The applications of both servers need the page cache.
+                evict(&file, offset, length);
+                Ok(digests(&bytes?, PROBE_BYTES_MAX))
             }
             Question::Pages { offset, length } if kind.is_file() => {
-                Ok(digests(&read(&object, offset, length)?, PAGE_BYTES))
+                let file = for_reading(&object)?;
+                Ok(digests(&read(&file, offset, length)?, PAGE_BYTES))
             }
             Question::Names { .. } | Question::Content { .. } | Question::Pages { .. } => {
                 Ok(Finding::Absent)
@@ -206,25 +205,25 @@ fn names(object: &OwnedFd, from: i64) -> Result<Finding, Errno> {
     Ok(Finding::Names { names, next: None })
 }
 
-/// Leaves nothing in the page cache, which the applications of both servers need.
-fn digest_directly(object: &OwnedFd, offset: u64, length: u64) -> Result<Finding, Errno> {
-    let (file, length) = (for_reading(object)?, length.min(PROBE_BYTES_MAX));
-    fcntl_setfl(&file, OFlags::NOATIME | OFlags::DIRECT)?;
-    let mut buffer = AlignedBuffer::new(length.next_multiple_of(PAGE_BYTES) as usize);
-    let filled = pread(&file, &mut buffer[..], offset)?;
-    Ok(digests(
-        &buffer[..filled.min(length as usize)],
-        PROBE_BYTES_MAX,
-    ))
+/// Frees the clean pages of this range. The kernel would keep a folio that extends beyond it.
+fn evict(file: impl AsFd, offset: u64, length: u64) {
+    let start = offset - offset % FOLIO_BYTES_MAX;
+    let length = (offset - start + length.min(PROBE_BYTES_MAX)).next_multiple_of(FOLIO_BYTES_MAX);
+    let _ = fadvise(file, start, NonZeroU64::new(length), Advice::DontNeed);
 }
 
-fn read(object: &OwnedFd, offset: u64, length: u64) -> Result<Vec<u8>, Errno> {
+/// Without readahead. A direct read would not do, because on ext4 it makes all writes to the file wait for the disk.
+fn read(file: &OwnedFd, offset: u64, length: u64) -> Result<Vec<u8>, Errno> {
     let length = length.min(PROBE_BYTES_MAX);
-    let mut file = File::from(for_reading(object)?);
-    let mut bytes = Vec::with_capacity(length as usize);
-    file.seek(SeekFrom::Start(offset))
-        .and_then(|_| file.take(length).read_to_end(&mut bytes))
-        .map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;
+    let _ = fadvise(file, 0, None, Advice::Random);
+    let (mut bytes, mut filled) = (vec![0; length as usize], 0);
+    while filled < bytes.len() {
+        match pread(file, &mut bytes[filled..], offset + filled as u64)? {
+            0 => break,
+            count => filled += count,
+        }
+    }
+    bytes.truncate(filled);
     Ok(bytes)
 }
 

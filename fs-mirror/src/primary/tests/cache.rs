@@ -83,8 +83,12 @@ fn a_resync_does_not_leave_its_source_cached() {
 #[test]
 #[ignore = "needs root and FUSE"]
 fn a_verification_caches_nothing_and_sees_damage_below_the_cache() {
-    needs::programs(&["fincore"]);
-    let disk = SmallDisk::ext4();
+    for disk in [SmallDisk::ext4(), SmallDisk::with_reflinks()] {
+        verify_past_the_cache(&disk);
+    }
+}
+
+fn verify_past_the_cache(disk: &SmallDisk) {
     let mut pair = Pair::of(on_disk(), disk.copy(), true, "");
     pair.attach(true);
     pair.sh("yes original | head -c 3000001 >f; sync --data f");
@@ -97,7 +101,11 @@ fn a_verification_caches_nothing_and_sees_damage_below_the_cache() {
     assert_eq!(pair.verify().listed(), []);
     assert_eq!([&pair.ours, &pair.theirs].map(cached_bytes), [0, 0]);
 
-    below(&pair.theirs, "cksum");
+    // One large write leaves the largest folios.
+    below(
+        &pair.theirs,
+        r#"sh -c 'touch -r "$0" /dev/shm/$$; dd if="$0" bs=4M iflag=direct status=none | dd of="$0" bs=4M iflag=fullblock conv=notrunc,fsync status=none; touch -r /dev/shm/$$ "$0"; rm /dev/shm/$$'"#,
+    );
     pair.sh(&format!(
         "image={}; at=$(grep -abom 1 original $image | cut -d: -f1)
         printf X | dd of=$image bs=1 seek=$at conv=notrunc status=none",
