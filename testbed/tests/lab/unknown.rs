@@ -2,15 +2,43 @@
 
 use crate::health::{PROBE, START, Site};
 
-/// Starts the daemon under a seccomp filter that fails `socket(_, _, NETLINK_SOCK_DIAG)`, as a kernel without that module does.
-const WITHOUT_SOCKET_TABLE: &str = r#"#!/usr/bin/python3
+/// Starts the daemon under a seccomp filter that fails `socket(_, _, PROTOCOL)`, as a kernel without that netlink module does.
+const WITHOUT_NETLINK: &str = r#"#!/usr/bin/python3
 import ctypes, errno, os, struct, sys
 LOAD, IF_EQUAL, RETURN, FAIL, ALLOW, SET_SECCOMP, FILTER = 0x20, 0x15, 6, 0x50000, 0x7FFF0000, 22, 2
-rules = [(LOAD, 0, 0, 0), (IF_EQUAL, 0, 3, SYS_SOCKET), (LOAD, 0, 0, 32), (IF_EQUAL, 0, 1, 4),
+rules = [(LOAD, 0, 0, 0), (IF_EQUAL, 0, 3, SYS_SOCKET), (LOAD, 0, 0, 32), (IF_EQUAL, 0, 1, PROTOCOL),
          (RETURN, 0, 0, FAIL | errno.EPROTONOSUPPORT), (RETURN, 0, 0, ALLOW)]
 code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *it) for it in rules))
 assert ctypes.CDLL(None).prctl(SET_SECCOMP, FILTER, struct.pack("HP", len(rules), ctypes.addressof(code))) == 0
 os.execv("SKNODE", sys.argv)"#;
+
+impl Site {
+    /// Reboots s2 as if its kernel lacked this netlink protocol.
+    fn reboot_without(&mut self, protocol: i32) {
+        let wrapper = self.arena.lab().site().directory().join("sknode");
+        let program = testbed::lab::program("sknode").unwrap();
+        let script = WITHOUT_NETLINK
+            .replace("SYS_SOCKET", &libc::SYS_socket.to_string())
+            .replace("PROTOCOL", &protocol.to_string())
+            .replace("SKNODE", &program.display().to_string());
+        let install = format!(
+            "install /dev/stdin {} <<'END'\n{script}\nEND",
+            wrapper.display()
+        );
+        self.shell("s2", &install);
+        let lab = self.arena.lab_mut();
+        lab.power_cut("s2").unwrap();
+        lab.power_on("s2").unwrap();
+        lab.start_program("s2", &wrapper).unwrap();
+    }
+
+    fn wait_unchecked(&self, check: &str) {
+        let script = format!(
+            "! skcli cluster check --json >status && grep 'could not check {check}' status"
+        );
+        self.until("s1", &script);
+    }
+}
 
 /// A module that needs a database, a unit, a locale and an account. A lab has no systemd, so a script responds for it.
 fn site() -> Site {
@@ -55,40 +83,22 @@ fn no_broken_source_leaves_the_module_healthy() {
         site.wait_for(&[]);
     }
 
-    // The source of these is the kernel, so the daemon needs a restart.
-    let wrapper = site.arena.lab().site().directory().join("sknode");
-    let script = WITHOUT_SOCKET_TABLE
-        .replace("SYS_SOCKET", &libc::SYS_socket.to_string())
-        .replace(
-            "SKNODE",
-            &testbed::lab::program("sknode")
-                .unwrap()
-                .display()
-                .to_string(),
-        );
-    site.shell(
-        "s2",
-        &format!(
-            "install /dev/stdin {} <<'END'\n{script}\nEND",
-            wrapper.display()
-        ),
-    );
-    let lab = site.arena.lab_mut();
-    lab.power_cut("s2").unwrap();
-    lab.power_on("s2").unwrap();
-    lab.start_program("s2", &wrapper).unwrap();
-    let reports = |check: &str| {
-        site.until(
-            "s1",
-            &format!(
-                "! skcli cluster check --json >status && grep 'could not check {check}' status"
-            ),
-        );
-    };
-    reports("ports with the kernel module tcp_diag");
+    site.reboot_without(libc::NETLINK_SOCK_DIAG);
+    site.wait_unchecked("ports with the kernel module tcp_diag");
     // That finding hides the result of the standby's probe.
     site.run("cluster accept unchecked:web:s2 --reason test");
-    reports("its ports");
+    site.wait_unchecked("its ports");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_a_server_that_cannot_list_forwarded_connections_is_reported() {
+    let mut site = Site::with("", PROBE, START);
+    site.reboot_without(libc::NETLINK_NETFILTER);
+    // Nothing is forwarded before the kernel tracks connections.
+    site.wait_for(&[]);
+    site.shell("s2", "nft 'table inet engine { chain prerouting { type nat hook prerouting priority -100; tcp dport 8080 redirect to 8000; }; }'");
+    site.wait_unchecked("forwarded connections with the kernel module nf_conntrack_netlink");
 }
 
 #[test]

@@ -38,6 +38,7 @@ use crate::services::access::{console_certificate_until, failing_channels};
 use crate::services::rpc::agents::open_copy;
 use crate::services::rpc::disk_threads;
 use crate::services::rpc::lookup::CATCH_UP_MAX;
+use crate::shell::blocking::blocking;
 use machine::{Machine, Roots};
 use names::NameWatch;
 
@@ -65,6 +66,7 @@ struct Known {
     start: Start,
     /// `None` without `<systemd>` and `<match>`.
     matching: Option<module::Matching>,
+    resets_connections: bool,
     machine: Machine,
     tablespaces: Tablespaces,
     /// The newest event of the module at its last survey.
@@ -207,32 +209,29 @@ impl Surveyor {
     ) -> Option<ModuleSurvey> {
         if !self.known.contains_key(&record.name) {
             let path = self.member.paths.package(&record.package);
-            let needs = disk_threads::STATE.run("the package was not read", move || {
+            let (installation, hash) = (record.installation, record.package);
+            let is_mirror = self.member.state().modules.contains_key(&record.name);
+            let known = disk_threads::STATE.run("the package was not read", move || {
                 let package = packages::read(&path)?.and_then(|bytes| Package::read(&bytes).ok());
                 Ok(package.map(|it| {
-                    let hosts = it.configuration().names.kept.clone();
-                    (
-                        needs::of(&it),
-                        hosts,
-                        it.start(),
-                        matching::of(it.configuration()),
-                    )
+                    let configuration = it.configuration();
+                    let mut addresses = configuration.virtual_addresses.iter();
+                    Known {
+                        installation,
+                        package: hash,
+                        needs: needs::of(&it),
+                        hosts: configuration.names.kept.clone(),
+                        start: it.start(),
+                        matching: matching::of(configuration),
+                        resets_connections: is_mirror && addresses.any(|it| it.resets_connections),
+                        machine: Machine::default(),
+                        tablespaces: Tablespaces::default(),
+                        surveyed_after: None,
+                        failing_since: None,
+                    }
                 }))
             });
-            let (needs, hosts, start, matching) = needs.await.ok()??;
-            let known = Known {
-                installation: record.installation,
-                package: record.package,
-                needs,
-                hosts,
-                start,
-                matching,
-                machine: Machine::default(),
-                tablespaces: Tablespaces::default(),
-                surveyed_after: None,
-                failing_since: None,
-            };
-            self.known.insert(record.name.clone(), known);
+            self.known.insert(record.name.clone(), known.await.ok()??);
         }
         let known = self.known.get_mut(&record.name)?;
         let _open = open_copy(&self.daemon, &record.name).await;
@@ -254,6 +253,14 @@ impl Surveyor {
             .await;
         }
         system::add_to(&mut survey, &self.member.paths, &known.needs).await;
+        if known.resets_connections {
+            blocking(|| host_net::scan_forwarded(|_, _| {}))
+                .await
+                .or_unknown(
+                    "forwarded connections with the kernel module nf_conntrack_netlink",
+                    &mut survey.unknown,
+                );
+        }
         if !known.needs.directories.is_empty() {
             survey
                 .unknown
