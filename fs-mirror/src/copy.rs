@@ -283,10 +283,7 @@ impl Copy {
             source,
         })?;
         Ok(Arc::new(Copy {
-            border: config.local_files.map(|rule| Border {
-                rule,
-                root: Arc::clone(&root),
-            }),
+            border: config.local_files.map(|rule| Border::new(rule, &root)),
             former: Mutex::new(FormerCopy::of(root.as_fd())),
             unmarked: Arc::new(Unmarked::new(custody.unexamined())),
             module: config.module,

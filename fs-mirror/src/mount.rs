@@ -136,6 +136,8 @@ pub struct Mount {
     inner: Vec<PathBuf>,
     /// Those of them that are nested directories, without which the mount counts as lost.
     nested: watch::NestedPoints,
+    /// Where a local mount could not be bound.
+    hidden: Arc<Vec<PathBuf>>,
     _served: served::Served,
 }
 
@@ -195,6 +197,7 @@ impl Mount {
             notifier,
             inner: Vec::new(),
             nested: Arc::default(),
+            hidden: Arc::default(),
         };
         mount.bind_inner();
         Ok(mount)

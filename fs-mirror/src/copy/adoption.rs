@@ -36,10 +36,10 @@ impl Manifest {
     /// Reads the directory that the path leads to, whether or not it is the copy.
     pub fn read(config: &CopyConfig) -> Result<Manifest, OpenError> {
         let root = Arc::new(open_root(&canonical(&config.directory)?)?);
-        let border = config.local_files.clone().map(|rule| Border {
-            rule,
-            root: Arc::clone(&root),
-        });
+        let border = config
+            .local_files
+            .clone()
+            .map(|rule| Border::new(rule, &root));
         let tree = ReplicatedTree {
             root: root.as_fd(),
             border: border.as_ref(),

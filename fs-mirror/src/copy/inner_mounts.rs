@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
@@ -176,6 +177,13 @@ impl Copy {
             })
             .map(|point| self.directory.join(point))
             .collect()
+    }
+
+    /// The mount points that the module names as local, but at which the application sees the directory below.
+    pub fn hidden_mounts(&self) -> Vec<PathBuf> {
+        let border = self.border.as_ref();
+        let points = border.and_then(|it| it.hidden_mounts.lock().upgrade());
+        points.map(Arc::unwrap_or_clone).unwrap_or_default()
     }
 }
 

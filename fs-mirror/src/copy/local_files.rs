@@ -7,9 +7,10 @@ use std::ffi::OsStr;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::{fmt, fs, io};
 
+use parking_lot::Mutex;
 use rustix::fs::{AtFlags, FileType, RenameFlags, Stat, statat};
 use rustix::io::Errno;
 
@@ -79,9 +80,19 @@ type NameAt<'a> = (&'a OwnedFd, &'a [u8]);
 pub(crate) struct Border {
     pub(super) rule: LocalFiles,
     pub(crate) root: Arc<OwnedFd>,
+    /// The allowed mounts that the mirror's mount could not expose. That mount owns the list.
+    pub(crate) hidden_mounts: Arc<Mutex<Weak<Vec<PathBuf>>>>,
 }
 
 impl Border {
+    pub(super) fn new(rule: LocalFiles, root: &Arc<OwnedFd>) -> Border {
+        Border {
+            rule,
+            root: Arc::clone(root),
+            hidden_mounts: Arc::default(),
+        }
+    }
+
     pub(crate) fn is_local_path(&self, path: &Path, is_directory: bool) -> bool {
         (self.rule.is_local)(path, is_directory)
     }

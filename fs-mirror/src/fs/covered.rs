@@ -4,6 +4,7 @@
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use fanotify::FileHandle;
@@ -31,6 +32,13 @@ impl<C: Completion> Fs<C> {
                 (directory.join(&point), root)
             })
             .collect()
+    }
+
+    /// Lets the status report these of its [local mounts](Self::local_mounts) for as long as `points` lives.
+    pub(crate) fn report_hidden(&self, points: &Arc<Vec<PathBuf>>) {
+        if let Some(border) = &self.border {
+            *border.hidden_mounts.lock() = Arc::downgrade(points);
+        }
     }
 
     /// Fails inside a nested directory. A process gets there only past its mount, as through a bind mount that is not recursive, and its

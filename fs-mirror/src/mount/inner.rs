@@ -13,9 +13,9 @@ use super::{Mount, MountEnd, MountError, program};
 const DONE_WITHIN: Duration = Duration::from_secs(5);
 
 impl Mount {
-    /// A failure is only a warning, because a takeover must not depend on files that are not replicated.
+    /// A failure is only reported, because a takeover must not depend on files that are not replicated.
     pub(super) fn bind_inner(&mut self) {
-        let fs = Arc::clone(&self.fs);
+        let (fs, mut hidden) = (Arc::clone(&self.fs), Vec::new());
         for (point, root) in fs.local_mounts(&self.directory) {
             let mut bind = Command::new("mount");
             // As a slave, so that its end does not unmount anything in the original.
@@ -31,6 +31,7 @@ impl Mount {
             });
             if let Err(error) = &bound {
                 tracing::warn!(point = %point.display(), %error, "could not expose a mount inside the mirror, so the application sees the directory below it: fix that mount, then stop and start the module on this server");
+                hidden.push(point.clone());
             }
             // A program that took too long may still succeed.
             if bound
@@ -40,6 +41,8 @@ impl Mount {
                 self.inner.push(point);
             }
         }
+        self.hidden = Arc::new(hidden);
+        fs.report_hidden(&self.hidden);
     }
 
     /// Binds the mirrors of nested directories, given as in `Copy::inner`, to their paths. After a failure nothing is mounted.

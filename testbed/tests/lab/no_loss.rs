@@ -103,6 +103,35 @@ fn adopt_notices_other_content_acls_and_links() {
 
 #[test]
 #[ignore = "needs a lab"]
+fn regression_a_local_mount_that_the_mirror_hides_is_reported() {
+    let site = site();
+    let package = site.package();
+    site.run(STOP);
+    site.run("module uninstall web");
+    site.shell("s1", &format!(r#"sed -i 's|/web"/>|/web"><notreplicated path="spool"/></replicated>|' {package}/conf/userconfig.xml
+        mkdir web/spool; mount -t tmpfs none web/spool; touch web/spool/job; cp $(command -v mount) real
+        printf '#!/bin/sh\ncase "$*" in *rslave*) exit 1; esac\nexec %s/real "$@"\n' $PWD | install /dev/stdin fails
+        mount --bind fails $(command -v mount)"#));
+    site.run(&format!("module install {package} --servers s1,s2"));
+    site.run("module promote web --server s1 --wait 30");
+    site.run("module second web --server s2 --wait 30");
+    site.wait_for(&["mount_inside:web:s1"]);
+    site.shell(
+        "s1",
+        "test ! -e web/spool/job; umount --lazy $(command -v mount)",
+    );
+    site.shell(
+        "s1",
+        r#"eval "$(skcli status | grep -o 'skcli module stop .*')""#,
+    );
+    site.wait_for(&[]);
+    site.run("module switchover web --wait 30");
+    site.wait_for(&[]);
+    site.shell("s1", "test -e web/spool/job");
+}
+
+#[test]
+#[ignore = "needs a lab"]
 fn a_volume_inside_a_directory_is_reported_and_then_replicated() {
     let mut site = site();
     site.shell("s1", "mkdir web/wal; truncate -s 64M disk; mkfs.ext4 -q disk; mount -o loop disk web/wal; echo 1 >web/wal/log");

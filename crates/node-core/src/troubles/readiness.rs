@@ -264,6 +264,10 @@ fn mount_inside(input: &HealthInput<'_>, record: &Outline, server: ServerId) -> 
             "{} (unmounted by a failure; the path now shows older files)",
             it.point
         ),
+        false if it.is_hidden => format!(
+            "{} (hidden by the mirror; the path shows the directory below that mount)",
+            it.point
+        ),
         false => it.point.clone(),
     }))?;
     let (first, server) = (
@@ -276,6 +280,9 @@ fn mount_inside(input: &HealthInput<'_>, record: &Outline, server: ServerId) -> 
         true => format!(
             "{}skcli module stop {module} --all --wait 300    # then mount {point} on {server} again, and add it to the module",
             switchover.unwrap_or_default()
+        ),
+        false if first.is_hidden => format!(
+            "skcli module stop {module} --server {server} --wait 300 && skcli module start {module} --server {server}    # after fixing that mount"
         ),
         false => format!(
             "skcli module config {module} --export DIRECTORY    # add <replicated dir=\"{point}\"/>, then: skcli module config {module} DIRECTORY"

@@ -177,9 +177,10 @@ fn add_findings(report: &mut DiskReport, module: &str, group: &CopyGroup) {
             .record_volumes()
             .map_err(chain)
             .or_unknown("for lost volumes", &mut unknown);
-        for (points, is_lost) in [
-            (Vec::from_iter(volumes.lost), true),
-            (copy.unreplicated_mounts(&table), false),
+        for (points, is_lost, is_hidden) in [
+            (Vec::from_iter(volumes.lost), true, false),
+            (copy.hidden_mounts(), false, true),
+            (copy.unreplicated_mounts(&table), false, false),
         ] {
             report
                 .inner_mounts
@@ -187,6 +188,7 @@ fn add_findings(report: &mut DiskReport, module: &str, group: &CopyGroup) {
                     module: module.to_owned(),
                     point: point.display().to_string(),
                     is_lost,
+                    is_hidden,
                 }));
         }
     }
