@@ -50,9 +50,14 @@ pub enum SeizeError {
         "this daemon has not waited long enough for a heartbeat from the other server; try again in a few seconds"
     )]
     TooEarly,
+    /// This run is ending, and the next one can take over.
+    #[error(
+        "this daemon is restarting, because the other server has continued alone; try again in a few seconds"
+    )]
+    Restarting,
     /// This server has no whole log.
     #[error(
-        "this server has discarded its own log for that of the other server, and does not have all of it yet; start the other server"
+        "this server has discarded its own log for that of the other server, which must run until this one has rejoined"
     )]
     Rejoining,
     /// The log cannot be read.
@@ -181,8 +186,11 @@ impl Consensus {
     /// [`SeizeError`].
     pub fn check_seize(&self) -> Result<(), SeizeError> {
         let (inner, state) = (&*self.inner, self.state());
-        if self.is_rejoining() || self.keeper(|keeper| keeper.has_yielded()) {
+        if self.is_rejoining() {
             return Err(SeizeError::Rejoining);
+        }
+        if self.keeper(|keeper| keeper.has_yielded()) {
+            return Err(SeizeError::Restarting);
         }
         let members = state.members.values();
         match members

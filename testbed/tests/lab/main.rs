@@ -21,6 +21,7 @@ mod long;
 mod maintenance;
 mod no_loss;
 mod recovery;
+mod rejoin;
 mod resync;
 mod reverted;
 mod unknown;

@@ -10,6 +10,8 @@ use consensus::state::{ClusterState, Member, MemberKind, ServerId, TiebreakerKin
 pub const ROUTER_RISK: &str = "if both servers reach the router but not each other, both serve; afterwards one of them stays, and the writes of the other are saved as diverged files";
 /// The step by hand.
 pub const TAKE_OVER: &str = "skcli cluster takeover --reason TEXT";
+/// What remains for a server that has discarded its log, and loses the other server before it has rejoined.
+pub const ABANDON_REJOIN: &str = "skcli cluster leave --alone    # only if the other server cannot return; the files stay, for a new cluster";
 
 /// The other server, if the cluster has two members and both are servers.
 pub fn partner(state: &ClusterState, me: ServerId) -> Option<&Member> {

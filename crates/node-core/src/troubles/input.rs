@@ -39,6 +39,8 @@ pub struct HealthInput<'a> {
     pub name: String,
     /// The state is current (R13).
     pub has_majority: bool,
+    /// It has discarded its log, so it cannot take over (R21).
+    pub is_rejoining: bool,
     /// The time since a majority last answered.
     pub majority_age_ms: Option<u64>,
     /// Of all members, this one too.

@@ -219,6 +219,7 @@ impl Scene {
             me: S2,
             name: "s2".to_owned(),
             has_majority: self.has_majority,
+            is_rejoining: false,
             majority_age_ms: Some(0),
             reports: &self.reports,
             now_unix_ms: self.now_unix_ms,

@@ -6,7 +6,7 @@ use consensus::state::ServerId;
 
 use super::readiness::DAY_MS;
 use super::{Course, Finding, Findings, HealthInput, Sign};
-use crate::cluster::tiebreaker::{TAKE_OVER, partner};
+use crate::cluster::tiebreaker::{ABANDON_REJOIN, TAKE_OVER, partner};
 
 /// A store that restarts wakes nobody.
 const FAILED_DELAY_MS: u64 = 60_000;
@@ -98,6 +98,9 @@ pub(super) fn findings(input: &HealthInput<'_>) -> Vec<Finding> {
 
 /// The command for a server of a pair that misses the other one.
 pub(super) fn step_by_hand(input: &HealthInput<'_>) -> Option<String> {
+    if input.is_rejoining {
+        return Some(ABANDON_REJOIN.to_owned());
+    }
     let other = partner(input.state, input.me).filter(|it| input.live(it.id).is_none())?;
     Some(format!(
         "{TAKE_OVER}    # only if {} is switched off",

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use api::v1::{ClusterStateReply, LanReply, MemberReply};
+use consensus::SeizeError;
 use consensus::state::{ClusterState, MemberKind, ServerId, THIRD_VOTER};
 
 use super::upgrade::programs;
-use crate::core::cluster::tiebreaker::{TAKE_OVER, on_record, partner};
+use crate::core::cluster::tiebreaker::{ABANDON_REJOIN, TAKE_OVER, on_record, partner};
 use crate::core::cluster::voter_change::{OpenChange, advice, not_voting_yet};
 use crate::core::troubles::member_names;
 use crate::daemon::Daemon;
@@ -131,7 +132,14 @@ fn notices(member: &Member, status: &consensus::Status, has_quorum: bool) -> Vec
     notices.extend(not_voting_yet(&voters, voting, &|id| state.name_of(id)));
     // With a switch a server keeps its lease although it misses the other one.
     let vote = member.consensus.third_vote();
-    if !has_quorum && !is_settling || vote.is_shielded && member.consensus.check_seize().is_ok() {
+    if member.consensus.is_rejoining() {
+        notices.push(format!(
+            "{}; otherwise: {ABANDON_REJOIN}",
+            SeizeError::Rejoining
+        ));
+    } else if !has_quorum && !is_settling
+        || vote.is_shielded && member.consensus.check_seize().is_ok()
+    {
         notices.extend(lost_partner(state, member.id(), vote.obstacle));
     }
     notices

@@ -323,6 +323,7 @@ impl<'a> OverviewBuilder<'a> {
             me: member.id(),
             name: member.name().to_string(),
             has_majority,
+            is_rejoining: member.consensus.is_rejoining(),
             majority_age_ms: age_ms,
             reports: &self.following.reports,
             now_unix_ms: unix_ms(),

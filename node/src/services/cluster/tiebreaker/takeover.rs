@@ -3,13 +3,14 @@
 use api::peer::v1::CopyCheckDepth;
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, SeizeRequest};
+use consensus::SeizeError;
 use consensus::state::command::SeizeVote;
 use consensus::state::{
     ClusterState, Command, MemberKind, ModuleName, Outline, REASON_MAX, ServerId, TiebreakerKind,
     Wanted,
 };
 
-use crate::core::cluster::tiebreaker::TAKE_OVER;
+use crate::core::cluster::tiebreaker::{ABANDON_REJOIN, TAKE_OVER};
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::control::copy_check;
@@ -28,8 +29,12 @@ pub(crate) async fn seize(daemon: &Daemon, request: SeizeRequest) -> Result<Chan
         let why = format!("it needs a reason of 1 to {REASON_MAX} characters, for the record");
         return Err(Refusal::invalid(WHAT, why).next(TAKE_OVER));
     }
-    let refused = |error: consensus::SeizeError| {
-        Refusal::not_now(WHAT, error.to_string()).next("skcli cluster status")
+    let refused = |error: SeizeError| {
+        let next = match error {
+            SeizeError::Rejoining => ABANDON_REJOIN,
+            _ => "skcli cluster status",
+        };
+        Refusal::not_now(WHAT, error.to_string()).next(next)
     };
     member.consensus.check_seize().map_err(refused)?;
     let fails_over = |module: &ModuleName| {
