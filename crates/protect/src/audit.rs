@@ -108,10 +108,10 @@ impl Audit {
             unprotected.extend(search::written(coverage, &users, &mounts, installed_at));
         }
         let units = Guard::new(root, &self.module).units();
-        let running = if has_data {
-            processes::all()
-        } else {
+        let running = if units.is_empty() || coverage.replicated.is_empty() {
             Vec::new()
+        } else {
+            processes::all()
         };
         Ok(Audited {
             unsaved: mosquitto::unsaved(running.iter().filter(|it| is_among(&it.unit, &units))),

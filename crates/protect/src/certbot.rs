@@ -1,10 +1,7 @@
 //! The certificates that certbot renews with an HTTP challenge. In a farm, that request can reach a server that does not have the response yet.
 
 use std::collections::BTreeSet;
-use std::io::Read as _;
 use std::path::Path;
-
-use rustix::fs::OFlags;
 
 use crate::tree;
 
@@ -36,10 +33,7 @@ fn find<'a>(directory: &Path, paths: impl IntoIterator<Item = &'a Path>) -> BTre
 
 /// certbot cannot renew a certificate whose file is unreadable either.
 fn uses_http(file: &Path) -> bool {
-    let mut text = String::new();
-    let _ = std::fs::canonicalize(file)
-        .and_then(|it| tree::open(&it, OFlags::NONBLOCK))
-        .and_then(|it| it.take(FILE_BYTES_MAX).read_to_string(&mut text));
+    let text = tree::read_settings(file, FILE_BYTES_MAX);
     let mut options = text.lines().filter_map(|it| it.split_once('='));
     options.any(|(name, value)| {
         name.trim() == "authenticator" && HTTP_AUTHENTICATORS.contains(&value.trim())

@@ -1,11 +1,8 @@
 //! Whether a Mosquitto saves each change. By default it keeps retained and queued messages in memory for half an hour.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 
 use crate::processes::Process;
@@ -94,15 +91,11 @@ fn included(directory: &Path) -> Vec<PathBuf> {
 
 /// A file that cannot be read has none.
 fn options(file: &Path) -> Vec<(String, String)> {
-    let mut bytes = Vec::new();
-    let _ = fs::canonicalize(file)
-        .and_then(|it| tree::open(&it, OFlags::NONBLOCK))
-        .and_then(|it| it.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
     let option = |line: &str| {
         let (name, value) = line.trim().split_once(char::is_whitespace)?;
         Some((name.to_owned(), value.trim().to_owned()))
     };
-    String::from_utf8_lossy(&bytes)
+    tree::read_settings(file, FILE_BYTES_MAX)
         .lines()
         .filter_map(option)
         .collect()
@@ -110,6 +103,8 @@ fn options(file: &Path) -> Vec<(String, String)> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -1,7 +1,7 @@
 //! File system helpers.
 
 use std::fs::{self, File, Metadata};
-use std::io;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use mountinfo::Mount;
@@ -78,6 +78,15 @@ pub(crate) fn open(path: &Path, flags: OFlags) -> io::Result<File> {
         ResolveFlags::NO_SYMLINKS,
     )?
     .into())
+}
+
+/// The first `bytes_max` of a configuration file, which may be a link. A file that cannot be read is empty, and a FIFO does not block.
+pub(crate) fn read_settings(file: &Path, bytes_max: u64) -> String {
+    let mut bytes = Vec::new();
+    let _ = fs::canonicalize(file)
+        .and_then(|it| open(&it, OFlags::NONBLOCK))
+        .and_then(|it| it.take(bytes_max).read_to_end(&mut bytes));
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// Visits `top` and everything below it, without following links. Paths for which `skip` is true are not accessed.

@@ -91,6 +91,8 @@ pub(super) struct Input<'a> {
     /// The watcher may have missed a write.
     pub(super) is_blind: bool,
     pub(super) run: Run,
+    /// One of them may keep its data in memory.
+    pub(super) has_units: bool,
     /// That of its units.
     pub(super) host_name: Option<String>,
     pub(super) is_healthy: bool,
@@ -124,11 +126,7 @@ impl Auditor {
                 .cloned(),
         );
         let follows = matching.follows || matching.has_logins;
-        if !follows
-            && input.host_name.is_none()
-            && activity.opened.is_empty()
-            && activity.read.is_empty()
-        {
+        if !follows && !input.has_units && activity.opened.is_empty() && activity.read.is_empty() {
             *self = Auditor::default();
             return None;
         }

@@ -494,6 +494,7 @@ impl Prober {
             activity: activity.as_ref().ok(),
             is_blind: evidence.blindness().is_some(),
             run: self.run,
+            has_units: !configuration.units.is_empty(),
             host_name: configuration.host_name_of_units(),
             is_healthy: has_served(report, found) && !report.in_maintenance,
             is_urgent,

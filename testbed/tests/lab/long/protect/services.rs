@@ -106,7 +106,13 @@ fn regression_a_mosquitto_that_keeps_messages_in_memory_is_reported() {
     let plan = pair.run("s1", "skcli protect mosquitto --address 10.77.1.100 --yes");
     assert!(plan.contains("risk: Mosquitto does not save"), "{plan}");
     pair.wait_reported("s1", "only in memory: Mosquitto");
+    // As release 0.3 has protected it.
+    let without_following = r#"skcli module config mosquitto --export /tmp/module; sed -i 's/ follow="on"//' /tmp/module/conf/userconfig.xml
+        skcli module config mosquitto /tmp/module; skcli module restart mosquitto --wait 60"#;
+    pair.run("s1", without_following);
+    pair.wait_reported("s1", "only in memory: Mosquitto");
     pair.run("s1", "grep -o 'printf .*' /tmp/status | sh -e");
+    pair.run("s1", "skcli module match mosquitto --yes");
     pair.wait_healthy();
     pair.run("s1", "mosquitto_pub -q 1 -r -t order -m kept");
     pair.until("s1", "grep kept /var/lib/mosquitto/mosquitto.db");
