@@ -7,7 +7,7 @@ use consensus::state::ServerId;
 use protect::accounts::{Alignment, Move, Names, Renumber};
 use protect::files::{Entry, Update};
 use protect::inventory::{Inspect, Inventory};
-use protect::standby::Adjust;
+use protect::standby::{Adjust, OwnData};
 
 use super::joined;
 use crate::member::Member;
@@ -292,6 +292,13 @@ pub(super) fn step(
     let objects = Vec::from_iter(objects);
     let verb = if objects.len() == 1 { "is" } else { "are" };
     (!objects.is_empty()).then(|| format!("on {server}, {} {verb} {action}", joined(objects)))
+}
+
+pub(super) fn renamings<'a>(server: &'a str, data: &'a [OwnData]) -> impl Iterator<Item = String> {
+    data.iter().filter_map(move |it| {
+        let (path, saved) = (it.path.display(), it.saved_as.as_ref()?.display());
+        Some(format!("on {server}, {path} is renamed to {saved}"))
+    })
 }
 
 pub(super) fn renumbering(Move { account, to }: &Move, server: &str) -> String {

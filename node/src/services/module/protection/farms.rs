@@ -279,10 +279,7 @@ impl Farm<'_> {
             &adjustment.target.name,
             rollout.copy_content(server, true).await?,
         );
-        let paths = renamed.iter().map(|it| it.path.display().to_string());
-        let steps =
-            super::adjustment::step(name, paths, "renamed to NAME.sidekick-saved-N").into_iter();
-        let steps = steps
+        let steps = super::adjustment::renamings(name, &renamed)
             .chain(rollout.content_steps(server, &content))
             .chain(adjustment.steps());
         lines.extend(

@@ -20,7 +20,7 @@ use protect::standby::{CheckStandby, OwnData};
 use watcher::{Activity, Query};
 
 use super::abridged;
-use super::adjustment::{Adjustment, Numbers, renumbering, restarts, step};
+use super::adjustment::{Adjustment, Numbers, renamings, renumbering, restarts, step};
 use super::{coverage, joined, logins};
 use crate::core::replication::amounts::size;
 use crate::member::Member;
@@ -203,16 +203,11 @@ impl Proposal {
 
     pub(super) fn standby_steps(&self) -> Vec<String> {
         let name = &self.adjustment.target.name;
-        let paths = |is_renamed| {
-            self.standby_data
-                .iter()
-                .filter(move |it| it.saved_as.is_some() == is_renamed)
-                .map(|it| it.path.display().to_string())
-        };
-        let renamed = step(name, paths(true), "renamed to NAME.sidekick-saved-N");
+        let renamed = renamings(name, &self.standby_data);
+        let mounted = self.standby_data.iter().filter(|it| it.saved_as.is_none());
         let saved = step(
             name,
-            paths(false),
+            mounted.map(|it| it.path.display().to_string()),
             &format!("saved (skcli module diverged {})", self.installation.module),
         );
         let mut steps = Vec::new();
