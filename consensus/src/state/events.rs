@@ -401,7 +401,7 @@ impl fmt::Display for EventKind {
                 was_only_whole: true,
             } => write!(
                 f,
-                "the copy on {server} is abandoned, and was the only one in sync: writes that exist nowhere else are lost; the next start needs `prim`, as the first one did"
+                "the copy on {server} is abandoned, and was the only one in sync: writes that exist nowhere else are lost; the next start needs `module promote`, as the first one did"
             ),
             Self::CopyGivenUp {
                 server,
@@ -449,7 +449,7 @@ impl fmt::Display for EventKind {
             } => {
                 write!(
                     f,
-                    "configuration and directories changed; the next start needs `prim`, as the first one did"
+                    "configuration and directories changed; the next start needs `module promote`, as the first one did"
                 )
             }
             Self::ModuleUninstalled => write!(f, "uninstalled; its files are untouched"),
