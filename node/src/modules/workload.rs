@@ -39,6 +39,10 @@ pub(crate) trait Workload: Send + Sync {
     fn fence(&self, fence: Fence) -> std::io::Result<()>;
     /// Guards the parts, and starts them in order. Returns lines for the module's log.
     async fn start(&self) -> Result<Vec<String>, String>;
+    /// After maintenance, starts the parts that an operator has stopped and that no checker would restart.
+    async fn resume(&self) -> Result<(), String> {
+        Ok(())
+    }
     /// Kills the processes, and waits until `deadline` for their end.
     fn kill(&self, deadline: Duration) -> Result<(), CgroupError>;
     /// Stops them in reverse order, unless they have the permit.
@@ -171,6 +175,15 @@ impl Workloads {
             log.extend(workload.start().await?);
         }
         Ok(log)
+    }
+
+    /// The status reports what stays stopped.
+    pub(crate) async fn resume(&self) {
+        for workload in &self.all {
+            if let Err(why) = workload.resume().await {
+                tracing::warn!(why, "could not start the application after its maintenance");
+            }
+        }
     }
 
     /// A rule restarts the application, so the next start may need other settings.

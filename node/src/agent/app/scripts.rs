@@ -363,6 +363,10 @@ impl Application {
         self.runner.workloads.note_failure();
     }
 
+    pub(crate) fn workloads(&self) -> &Workloads {
+        &self.runner.workloads
+    }
+
     pub(crate) fn shorten_next_stop(&mut self) {
         self.stop_limit = Some(UNRESPONSIVE_STOP_DEADLINE);
     }

@@ -8,6 +8,8 @@ use protect::compose::Stack;
 use protect::compose::engine::Client;
 use protect::compose::guard::{ContainerGuard, Flag};
 use protect::compose::lifecycle::{GuardStack, StartStack, StopStack};
+use protect::compose::observation::ObserveStack;
+use protect::compose::verdict::Verdict;
 
 use super::{Fence, Guarding, Workload};
 use crate::shell::blocking::blocking;
@@ -106,6 +108,18 @@ impl Workload for Containers {
             Some(stack) => task::run_attached(&self.root, StartStack(stack.clone())).await,
             None => Ok(Vec::new()),
         }
+    }
+
+    async fn resume(&self) -> Result<(), String> {
+        let Some(stack) = &self.stack else {
+            return Ok(());
+        };
+        // This also records the last changes, which a start would otherwise undo.
+        let state = task::run_attached(&self.root, ObserveStack(stack.clone())).await?;
+        if matches!(state.verdict, Verdict::Halted(_)) {
+            self.start().await?;
+        }
+        Ok(())
     }
 
     async fn stop(&self) {

@@ -211,10 +211,14 @@ impl Supervision<'_> {
             failure.is_none(),
             JoinSet::new(),
         );
+        let workloads = self.application.workloads().clone();
         task.spawn(async move {
             let was_at_work = is_known || units.await_intervention(started).await;
             if was_at_work {
                 units.start().await;
+            }
+            if is_known {
+                workloads.resume().await;
             }
             was_at_work
         });
